@@ -2,7 +2,7 @@
 
 nil, true, false, numbers, strings and characters become Python's; a keyword a string with its colon, a
 symbol a string; vectors, lists and sets tuples (a set is sorted by its text); maps dicts. Of a tagged value
-the tag is dropped.
+the tag is dropped, and of a map the namespace that its keys share (``#:db{:id 1}``).
 """
 
 import re
@@ -15,7 +15,7 @@ _TOKEN = re.compile(
     |(?P<open>\#\{|\#\(|[(\[{])
     |(?P<close>[)\]}])
     |(?P<discard>\#_)
-    |(?P<tag>\#[A-Za-z][\w.*+!?$%&=<>/-]*)
+    |(?P<tag>\#:{0,2}[A-Za-z][\w.*+!?$%&=<>/-]*)
     |(?P<char>\\(?:newline|space|tab|return|u[0-9a-fA-F]{4}|\S))
     |(?P<atom>[^\s,;"()\[\]{}\\]+)""",
     re.VERBOSE | re.DOTALL,

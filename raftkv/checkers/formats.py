@@ -1,17 +1,19 @@
 """Reading a recorded history, whatever its format."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from raftkv.checkers.history import Event, HistoryError, Operation, pair_events
-from raftkv.checkers.jepsen import edn_events, is_log, log_events
+from raftkv.checkers.jepsen import is_log, keyed_events, log_events
 from raftkv.checkers.json_lines import json_events
 from raftkv.checkers.keyed_events import frozen
 from raftkv.checkers.models import CasRegister, KvAppend, Model
 from raftkv.checkers.mvcc_kv import MvccKv
 
+_WITH_HEADER = re.compile(r'\s*\{[^\n]*"format"\s*:')
 _OPERATIONS = {model.name: model.operations for model in (CasRegister, KvAppend, MvccKv)}
 
 
@@ -23,7 +25,7 @@ class Recorded(NamedTuple):
 
 
 def read_history(path: Path, model: str) -> Recorded:
-    """Read a file in any of the formats, which its content tells: Jepsen's log, EDN, or JSON lines.
+    """Read a file in any of the formats, which its content tells: Jepsen's log, EDN, or JSON.
 
     ``model`` is the name of the model that the history is meant for: cas-register, kv-append or mvcc-kv.
     Raises ``HistoryError`` with file and line for what is no such history, ``OSError`` when the file can't
@@ -40,25 +42,27 @@ def read_text(path: Path) -> str:
         raise HistoryError(str(path), f"no text in UTF-8: {error.reason} at byte {error.start}") from None
 
 
-def parse_history(text: str, model: str, name: str = "history") -> Recorded:
+def parse_history(
+    text: str, model: str, name: str = "history", given: Mapping[str, Any] = MappingProxyType({})
+) -> Recorded:
     """Read a history from the text of a file called ``name``; see ``read_history``.
 
-    A register's initial value is what the header of JSON lines says, else nil; in EDN, which has no header,
-    0, as Knossos' own tests have it.
+    A register's initial value is what ``given`` or the header says, else nil; in EDN, and in JSON without a
+    header, 0, as Knossos' own tests have it.
     """
     header: dict[str, Any] = {}
     if not text.strip():
         raise HistoryError(name, "the file is empty")
-    if re.match(r'\s*\{\s*"', text):
+    if _WITH_HEADER.match(text) or (model == MvccKv.name and text.lstrip().startswith("{")):
         events, header = json_events(text, model, name)
     elif model == MvccKv.name:
         raise HistoryError(f"{name}:1", f"histories of {model} are JSON lines that start with a header")
     elif is_log(text):
         events = log_events(text, name)
     else:
-        events, header = edn_events(text, name), ({"initial": 0} if model == CasRegister.name else {})
+        events, header = keyed_events(text, name), ({"initial": 0} if model == CasRegister.name else {})
     try:
-        return Recorded(pair_events(_known(events, model)), _model(model, header, f"{name}:1"))
+        return Recorded(pair_events(_known(events, model)), _model(model, {**header, **given}, f"{name}:1"))
     except RecursionError:
         raise HistoryError(name, "values nest too deep") from None
 

@@ -1,8 +1,7 @@
 """Histories of list-append, bank, set and counter, read and written.
 
 They are JSON, lines or one array of objects, with or without the header of ``history/1``; or EDN. An event
-has ``process``, ``type`` (invoke, ok, fail or info), ``f`` and ``value``. Those of Jepsen's own processes,
-which have names and no numbers, are passed over, and a read of null has seen nothing.
+has ``process``, ``type`` (invoke, ok, fail or info), ``f`` and ``value``. ``jepsen`` has the conventions.
 
 ============  ====================================================================================
 list-append   ``value`` is a list of ``["append", k, v]`` and ``["r", k, null]``, in an ok with the
@@ -17,28 +16,35 @@ The inputs and outputs of an ``Operation`` are the same as tuples: ``("txn", ste
 sorted by account.
 """
 
-import json
-import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from raftkv.checkers import edn
 from raftkv.checkers.history import Event, HistoryError, Operation, Outcome, pair_events
-from raftkv.checkers.json_lines import FORMAT, no_json
+from raftkv.checkers.jepsen import ClientEvent, client_events
+from raftkv.checkers.json_lines import FORMAT
 from raftkv.checkers.json_writer import event_type, write_events
-from raftkv.checkers.keyed_events import TYPES, frozen
+from raftkv.checkers.keyed_events import frozen
+from raftkv.checkers.objects import read_objects
 
 LIST_APPEND, BANK, SET, COUNTER = "list-append", "bank", "set", "counter"
 
-_JSON = re.compile(r'\s*(?P<array>\[)?\s*\{\s*"')
-_BETWEEN = re.compile(r"[\s,]*")
-
 
 class Records(NamedTuple):
-    """A history from a text, and what its header says, if it has one."""
+    """A history from a text, and what its header says, if it has one.
+
+    ``keys`` has the key of each operation: there may be many sets, each with a history of its own.
+    """
 
     operations: list[Operation]
     header: dict[str, Any]
+    keys: list[Any]
+
+    def by_key(self) -> dict[Any, list[Operation]]:
+        """Return the operations on each key; an empty history is that of one key."""
+        found: dict[Any, list[Operation]] = {} if self.keys else {None: []}
+        for key, operation in zip(self.keys, self.operations, strict=True):
+            found.setdefault(key, []).append(operation)
+        return found
 
 
 def parse_records(text: str, model: str, name: str = "history") -> Records:
@@ -49,80 +55,30 @@ def parse_records(text: str, model: str, name: str = "history") -> Records:
     if not text.strip():
         raise HistoryError(name, "the file is empty")
     header: dict[str, Any] = {}
-    objects = _json_objects(text, name) if _JSON.match(text) else _edn_objects(text, name)
     try:
-        operations = pair_events(_events(objects, model, header))
+        events = client_events(_behind_header(read_objects(text, name), model, header))
+        operations = pair_events(_event(event, _SHAPES[model]) for event in events)
+        keys = [frozen(event.key) for event in events if event.type == "invoke"]
     except RecursionError:
         raise HistoryError(name, "values nest too deep") from None
     if model == LIST_APPEND:
         for operation in operations:
             _check_steps(operation, name)
-    return Records(operations, header)
+    return Records(operations, header, keys)
 
 
-def _json_objects(text: str, name: str) -> Iterator[tuple[str, Any]]:
-    """Yield the values of JSON lines or of one array, each with its place."""
-    decoder, line, counted = json.JSONDecoder(parse_constant=no_json), 1, 0
-    array = _JSON.match(text)
-    inside = array is not None and array["array"] is not None
-    at = text.index("[") + 1 if inside else 0
-    while (at := _end_of_gap(text, at)) < len(text):
-        line, counted = line + text.count("\n", counted, at), at
-        place = f"{name}:{line}"
-        if inside and text[at] == "]":
-            if text[at + 1 :].strip():
-                raise HistoryError(place, "something follows the end of the array")
-            return
-        try:
-            value, at = decoder.raw_decode(text, at)
-        except (ValueError, RecursionError) as error:
-            raise HistoryError(place, f"no JSON: {error}") from None
-        yield place, value
-    if inside:
-        raise HistoryError(f"{name}:{line}", "the text ends before ']'")
-
-
-def _end_of_gap(text: str, at: int) -> int:
-    found = _BETWEEN.match(text, at)
-    return at if found is None else found.end()
-
-
-def _edn_objects(text: str, name: str) -> Iterator[tuple[str, Any]]:
-    try:
-        for line, item in edn.Reader(text).items():
-            yield f"{name}:{line}", _without_colons(item)
-    except edn.EdnError as error:
-        raise HistoryError(f"{name}:{error.line}", str(error)) from None
-
-
-def _without_colons(value: Any) -> Any:
-    """Return a value with keywords as strings."""
-    if isinstance(value, str):
-        return value.removeprefix(":")
-    if isinstance(value, tuple):
-        return tuple(map(_without_colons, value))
-    if isinstance(value, dict):
-        return {_without_colons(key): _without_colons(one) for key, one in value.items()}
-    return value
-
-
-def _events(objects: Iterable[tuple[str, Any]], model: str, header: dict[str, Any]) -> Iterator[Event]:
-    """Turn objects into events; what a header in front of them says goes into ``header``."""
-    shape = _SHAPES[model]
+def _behind_header(
+    objects: Iterator[tuple[str, Any]], model: str, header: dict[str, Any]
+) -> Iterator[tuple[str, Any]]:
+    """Yield all objects but a header in front of them; what that says goes into ``header``."""
     for number, (place, item) in enumerate(objects):
-        if not isinstance(item, dict):
-            raise HistoryError(place, f"expected an event, an object: {str(item)[:40]!r}")
-        if number == 0 and "format" in item:
+        if number == 0 and isinstance(item, dict) and "format" in item:
             if item["format"] != FORMAT or item.get("model") != model:
                 told = f"{item['format']} of {item.get('model')!r}"
                 raise HistoryError(place, f"a history in {told}, not in {FORMAT} of {model!r}")
             header.update(item)
-            continue
-        process, kind = item.get("process"), item.get("type")
-        if kind not in TYPES or process is None or isinstance(process, bool | float):
-            raise HistoryError(place, "an event needs a process and a type of invoke, ok, fail or info")
-        if isinstance(process, int):
-            yield _event(place, (process, str(kind)), item, shape)
+        else:
+            yield place, item
 
 
 class _Shape(NamedTuple):
@@ -136,12 +92,10 @@ class _Shape(NamedTuple):
     """Takes f and the value of an ok."""
 
 
-def _event(place: str, head: tuple[int, str], item: dict[str, Any], shape: _Shape) -> Event:
-    (process, kind), name, value = head, item.get("f"), item.get("value")
+def _event(event: ClientEvent, shape: _Shape) -> Event:
+    place, process, kind, name, _, value = event
     if name not in shape.names:
         raise HistoryError(place, f"the model has no operation {name!r}")
-    if kind == "ok" and name == "read" and value is None:
-        kind = "fail"
     try:
         if kind == "invoke":
             return Event(place, process, kind, shape.request(name, value))

@@ -12,31 +12,45 @@ from raftkv.checkers import (
     Anomaly,
     Examined,
     HistoryError,
+    KvAppend,
     Operation,
     Outcome,
     Validity,
     Verdict,
     examine_file,
 )
+from raftkv.checkers.registry import WITH_INITIAL, Given
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import tell
+from raftkv.errors import ConfigError
 
 _WRITES = ("write", "put", "append")
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Check each file, go on after one that can't be read, and return the worst exit code."""
-    max_steps = arguments.max_steps or MAX_STEPS
-    codes = [
-        _check_file(file, arguments.model, max_steps, as_json=arguments.json) for file in arguments.files
-    ]
+    header = {} if arguments.initial is None else {"initial": _initial(arguments.initial, arguments.model)}
+    given = Given(arguments.max_steps or MAX_STEPS, header)
+    codes = [_check_file(file, arguments.model, given, as_json=arguments.json) for file in arguments.files]
     return max(codes)
 
 
-def _check_file(file: str, model_name: str, max_steps: int, *, as_json: bool) -> Exit:
+def _initial(text: str, model: str) -> Any:
+    """Return the value that ``--initial`` gives: JSON or else a text, and for kv-append always a text."""
+    if model not in WITH_INITIAL:
+        raise ConfigError(f"--initial {text!r}: {model} begins empty; {', '.join(WITH_INITIAL)} take a value")
+    if model == KvAppend.name:
+        return text
+    try:
+        return json.loads(text)
+    except ValueError:
+        return text
+
+
+def _check_file(file: str, model_name: str, given: Given, *, as_json: bool) -> Exit:
     start = time.process_time()
     try:
-        examined = examine_file(Path(file), model_name, max_steps)
+        examined = examine_file(Path(file), model_name, given)
     except (HistoryError, OSError) as error:
         reason = str(error) if isinstance(error, HistoryError) else f"{file}: {error.strerror or error}"
         if as_json:

@@ -75,7 +75,9 @@ def _history_check(history: Any) -> Any:
     )
     text = "steps for one file, after which the verdict is unknown (default: 2000000)"
     check.add_argument("--max-steps", type=positive, metavar="N", help=text)
-    check.add_argument("files", nargs="+", metavar="FILE", help="Jepsen log, EDN or JSON lines")
+    text = "what cas-register, kv-append and counter begin with, whatever the file says"
+    check.add_argument("--initial", metavar="VALUE", help=text)
+    check.add_argument("files", nargs="+", metavar="FILE", help="Jepsen log, EDN or JSON")
     return check
 
 

@@ -15,6 +15,7 @@ from raftkv.checkers import (
     write_history,
     write_records,
 )
+from raftkv.checkers.registry import Given
 from tests.checkers.lists import txns
 
 LINES = """\
@@ -93,7 +94,11 @@ INVOKE = '{"process":1,"type":"invoke",'
         ("list-append", HEADER + '\n{"process":', "f:3: no JSON"),
         ("list-append", '[{"process":1,\n"type":"invoke","value":[]}', "f:1: the text ends before ']'"),
         ("list-append", '[{"process":1,"type":"invoke","value":[]}]\n x', "f:1: something follows"),
-        ("list-append", '{"process":true,"type":"invoke","value":[]}', "f:1: an event needs a process"),
+        (
+            "list-append",
+            '{"process":true,"type":"invoke","value":[]}',
+            "f:1: a client's process is a whole number: True",
+        ),
         ("list-append", INVOKE.replace("invoke", "begin") + '"value":[]}', "f:1: an event needs a process"),
         ("list-append", INVOKE + '"value":[["w","x",1]]}', "f:1: the value has a wrong shape: .*'w'"),
         ("list-append", INVOKE + '"value":7}', "f:1: the value has a wrong shape"),
@@ -125,7 +130,7 @@ INVOKE = '{"process":1,"type":"invoke",'
 )
 def test_what_is_no_history_is_refused_with_file_and_line(model: str, text: str, message: str) -> None:
     with pytest.raises(HistoryError, match=message):
-        MODELS[model](text, "f", 1)
+        MODELS[model](text, "f", Given())
 
 
 @pytest.mark.parametrize(
@@ -153,7 +158,7 @@ def test_a_written_history_reads_as_the_same_one(
     read = parse_records("\n".join(lines), model)
     assert kinds(read.operations) == kinds(operations)
     assert read.header == {"format": "history/1", "model": model, **header}
-    assert MODELS[model]("\n".join(lines), "f", 1).verdict.reason == ""
+    assert MODELS[model]("\n".join(lines), "f", Given()).verdict.reason == ""
 
 
 def test_who_goes_on_at_the_instant_of_the_last_answer_is_answered_first() -> None:

@@ -174,3 +174,12 @@ def test_half_characters_in_names_and_values_are_printed_as_escapes(command: Com
     assert done.returncode == 1
     assert "h\\udcff.jsonl: invalid" in done.stdout
     assert "process 1: read -> \\ud800, called" in done.stdout
+
+
+def test_what_a_register_begins_with_can_be_given(tmp_path: Path, capsys: Output) -> None:
+    file = tmp_path / "history.txt"
+    file.write_text("0 :invoke :read nil\n0 :ok :read 7\n")
+    assert run(str(file)) == 1
+    assert run("--initial", "7", str(file)) == 0
+    assert run("--initial", "7", str(file), model="set") == 2
+    assert "set begins empty" in capsys.readouterr().err

@@ -7,6 +7,7 @@ import pytest
 
 from raftkv.checkers import MODELS, Validity
 from raftkv.checkers.history import Outcome
+from raftkv.checkers.registry import Given
 from raftkv.errors import ConfigError
 from raftkv.workloads import NAMES, make
 from tests.workloads.playing import play
@@ -29,7 +30,7 @@ def test_its_histories_are_read_and_found_valid(name: str) -> None:
     histories = played.workload.histories(played.truth)
     assert sorted(histories) == sorted(finding.model for finding in played.findings())
     for model, lines in histories.items():
-        examined = MODELS[model]("\n".join(lines) + "\n", model, 1_000_000)
+        examined = MODELS[model]("\n".join(lines) + "\n", model, Given())
         assert examined.verdict.validity is Validity.VALID, examined.verdict
         assert examined.operations > 0
 

@@ -1,0 +1,66 @@
+"""The objects that a text in EDN or JSON has: one after the other, or the members of one array."""
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from raftkv.checkers import edn
+from raftkv.checkers.history import HistoryError
+from raftkv.checkers.json_lines import no_json
+
+_JSON = re.compile(r'\s*(?P<array>\[)?\s*\{\s*"')
+_BETWEEN = re.compile(r"[\s,]*")
+
+
+def read_objects(text: str, name: str) -> Iterator[tuple[str, Any]]:
+    """Yield the values of a text, each with its place in the file called ``name``.
+
+    Keywords of EDN become strings. Raises ``HistoryError`` for what is neither.
+    """
+    return _json_objects(text, name) if _JSON.match(text) else _edn_objects(text, name)
+
+
+def _json_objects(text: str, name: str) -> Iterator[tuple[str, Any]]:
+    decoder, line, counted = json.JSONDecoder(parse_constant=no_json), 1, 0
+    array = _JSON.match(text)
+    inside = array is not None and array["array"] is not None
+    at = text.index("[") + 1 if inside else 0
+    while (at := _end_of_gap(text, at)) < len(text):
+        line, counted = line + text.count("\n", counted, at), at
+        place = f"{name}:{line}"
+        if inside and text[at] == "]":
+            if text[at + 1 :].strip():
+                raise HistoryError(place, "something follows the end of the array")
+            return
+        try:
+            value, at = decoder.raw_decode(text, at)
+        except (ValueError, RecursionError) as error:
+            raise HistoryError(place, f"no JSON: {error}") from None
+        yield place, value
+    if inside:
+        raise HistoryError(f"{name}:{line}", "the text ends before ']'")
+
+
+def _end_of_gap(text: str, at: int) -> int:
+    found = _BETWEEN.match(text, at)
+    return at if found is None else found.end()
+
+
+def _edn_objects(text: str, name: str) -> Iterator[tuple[str, Any]]:
+    try:
+        for line, item in edn.Reader(text).items():
+            yield f"{name}:{line}", _without_colons(item)
+    except edn.EdnError as error:
+        raise HistoryError(f"{name}:{error.line}", str(error)) from None
+
+
+def _without_colons(value: Any) -> Any:
+    """Return a value with keywords as strings."""
+    if isinstance(value, str):
+        return value.removeprefix(":")
+    if isinstance(value, tuple):
+        return tuple(map(_without_colons, value))
+    if isinstance(value, dict):
+        return {_without_colons(key): _without_colons(one) for key, one in value.items()}
+    return value
