@@ -1,6 +1,6 @@
 """A reader of EDN, the notation of Clojure's data, as far as recorded histories use it.
 
-nil, true, false, numbers, strings and characters become Python's; a keyword a string with its colon, a
+nil, true, false, numbers, strings and characters become Python's; a keyword a ``Keyword``, a
 symbol a string; vectors, lists and sets tuples (a set is sorted by its text); maps dicts. Of a tagged value
 the tag is dropped, and of a map the namespace that its keys share (``#:db{:id 1}``).
 """
@@ -34,6 +34,12 @@ class EdnError(ValueError):
     def __init__(self, line: int, reason: str) -> None:
         super().__init__(reason)
         self.line = line
+
+
+class Keyword(str):
+    """A keyword, with its colon: a string may begin with one too."""
+
+    __slots__ = ()
 
 
 class Reader:
@@ -103,14 +109,14 @@ class Reader:
         if kind == "atom":
             return self._atom(text)
         if kind == "char":
-            return _CHARACTERS.get(text[1:], text[1:] if len(text) == 2 else chr(int(text[2:], 16)))
+            return _CHARACTERS.get(text[1:]) or (text[1:] if len(text) == 2 else chr(int(text[2:], 16)))
         raise EdnError(self._line, f"unexpected {text!r}")
 
     def _atom(self, text: str) -> Any:
         if text in _NAMED:
             return _NAMED[text]
         if not _NUMBER.fullmatch(text):
-            return text
+            return Keyword(text) if text[0] == ":" else text
         digits = text.rstrip("NM")
         try:
             return int(digits) if digits.lstrip("+-").isdigit() else float(digits)

@@ -1,6 +1,5 @@
 """Reading a recorded history, whatever its format."""
 
-import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from types import MappingProxyType
@@ -8,12 +7,11 @@ from typing import Any, NamedTuple
 
 from raftkv.checkers.history import Event, HistoryError, Operation, pair_events
 from raftkv.checkers.jepsen import is_log, keyed_events, log_events
-from raftkv.checkers.json_lines import json_events
+from raftkv.checkers.json_lines import has_header, json_events
 from raftkv.checkers.keyed_events import frozen
 from raftkv.checkers.models import CasRegister, KvAppend, Model
 from raftkv.checkers.mvcc_kv import MvccKv
 
-_WITH_HEADER = re.compile(r'\s*\{[^\n]*"format"\s*:')
 _OPERATIONS = {model.name: model.operations for model in (CasRegister, KvAppend, MvccKv)}
 
 
@@ -53,14 +51,15 @@ def parse_history(
     header: dict[str, Any] = {}
     if not text.strip():
         raise HistoryError(name, "the file is empty")
-    if _WITH_HEADER.match(text) or (model == MvccKv.name and text.lstrip().startswith("{")):
+    if has_header(text) or (model == MvccKv.name and text.lstrip().startswith("{")):
         events, header = json_events(text, model, name)
     elif model == MvccKv.name:
         raise HistoryError(f"{name}:1", f"histories of {model} are JSON lines that start with a header")
     elif is_log(text):
         events = log_events(text, name)
     else:
-        events, header = keyed_events(text, name), ({"initial": 0} if model == CasRegister.name else {})
+        events = keyed_events(text, name, nil_is_read=given.get("initial", 0) is None)
+        header = {"initial": 0} if model == CasRegister.name else {}
     try:
         return Recorded(pair_events(_known(events, model)), _model(model, {**header, **given}, f"{name}:1"))
     except RecursionError:

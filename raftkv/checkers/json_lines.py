@@ -28,6 +28,14 @@ NEMESIS = "nemesis"
 """The process whose lines are about faults."""
 
 
+def has_header(text: str) -> bool:
+    """Tell whether the first line is an object that names a format."""
+    try:
+        return "format" in json_object(text.lstrip().partition("\n")[0], "")
+    except HistoryError:
+        return False
+
+
 def json_events(text: str, model: str, name: str) -> tuple[Iterator[Event], dict[str, Any]]:
     """Return the events of a history of a model, and its header. Raises ``HistoryError``."""
     lines = ((number, line) for number, line in enumerate(text.split("\n"), 1) if line.strip())

@@ -11,6 +11,12 @@ from raftkv.checkers.json_lines import no_json
 
 _JSON = re.compile(r'\s*(?P<array>\[)?\s*\{\s*"')
 _BETWEEN = re.compile(r"[\s,]*")
+_FIRST_MAP = re.compile(r"(?:[\s,(\[]|;[^\n]*|\#[\w.:/-]+)*+\{")
+
+
+def has_objects(text: str) -> bool:
+    """Tell whether a text begins with an object, or with an array of them."""
+    return _FIRST_MAP.match(text) is not None
 
 
 def read_objects(text: str, name: str) -> Iterator[tuple[str, Any]]:
@@ -57,8 +63,8 @@ def _edn_objects(text: str, name: str) -> Iterator[tuple[str, Any]]:
 
 def _without_colons(value: Any) -> Any:
     """Return a value with keywords as strings."""
-    if isinstance(value, str):
-        return value.removeprefix(":")
+    if isinstance(value, edn.Keyword):
+        return value[1:]
     if isinstance(value, tuple):
         return tuple(map(_without_colons, value))
     if isinstance(value, dict):

@@ -58,13 +58,28 @@ def parse_records(text: str, model: str, name: str = "history") -> Records:
     try:
         events = client_events(_behind_header(read_objects(text, name), model, header))
         operations = pair_events(_event(event, _SHAPES[model]) for event in events)
-        keys = [frozen(event.key) for event in events if event.type == "invoke"]
+        keys = _keys(events)
     except RecursionError:
         raise HistoryError(name, "values nest too deep") from None
     if model == LIST_APPEND:
         for operation in operations:
             _check_steps(operation, name)
     return Records(operations, header, keys)
+
+
+def _keys(events: list[ClientEvent]) -> list[Any]:
+    """Return the key of each operation. Raises ``HistoryError`` where that is in doubt."""
+    keys: list[Any] = []
+    asked: dict[int, Any] = {}
+    for event in events:
+        if event.type == "invoke":
+            asked[event.process] = event.key
+            keys.append(frozen(event.key))
+            if (event.key is None) != (keys[0] is None):
+                raise HistoryError(event.place, "some operations have a key, and others have none")
+        elif event.type == "ok" and event.key not in (None, asked[event.process]):
+            raise HistoryError(event.place, f"key {event.key!r} answers key {asked[event.process]!r}")
+    return keys
 
 
 def _behind_header(

@@ -36,13 +36,13 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _initial(text: str, model: str) -> Any:
-    """Return the value that ``--initial`` gives: JSON or else a text, and for kv-append always a text."""
+    """Return the value that ``--initial`` gives: nil, JSON or else a text; for kv-append always a text."""
     if model not in WITH_INITIAL:
         raise ConfigError(f"--initial {text!r}: {model} begins empty; {', '.join(WITH_INITIAL)} take a value")
     if model == KvAppend.name:
         return text
     try:
-        return json.loads(text)
+        return None if text == "nil" else json.loads(text)
     except ValueError:
         return text
 

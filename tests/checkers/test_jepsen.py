@@ -73,10 +73,52 @@ def test_independent_sets_and_counters_are_checked_one_by_one(model: str, right:
 
 def test_a_cas_that_failed_with_an_error_has_compared_nothing() -> None:
     text = as_text(*done("write", 3), ("invoke", "cas", [3, 4]), ("fail", "cas", [3, 4]))
-    assert verdict("cas-register", text).validity is Validity.INVALID
-    assert verdict("cas-register", text + "\t:no-leader").validity is Validity.VALID
+    for error in ("", "nil", ":value-mismatch"):
+        assert verdict("cas-register", f"{text}\t{error}").validity is Validity.INVALID
+    assert verdict("cas-register", text.removesuffix("[3, 4]") + ":timed-out").validity is Validity.VALID
+    for error in (":no-leader", '{:body "cut sho', 'status 500 {:body "'):
+        assert verdict("cas-register", f"{text}\t{error}").validity is Validity.VALID
 
 
-def test_a_map_with_a_namespace_is_read() -> None:
-    text = "{:process 0 :type :invoke :f :write :value 1 :error #:db{:id 1}}"
+def test_a_map_with_a_namespace_and_a_named_character_is_read() -> None:
+    text = "{:process 0 :type :invoke :f :write :value 1 :error #:db{:id \\newline}}"
     assert len(parse_history(text, "cas-register").operations) == 1
+
+
+@pytest.mark.parametrize(("seen", "validity"), [("a:b", Validity.VALID), ("ab", Validity.INVALID)])
+def test_a_string_keeps_its_colon(seen: str, validity: Validity) -> None:
+    get = ("invoke", "get", ["k", None]), ("ok", "get", ["k", seen])
+    text = as_edn(*done("put", ["k", "a"]), *done("append", ["k", ":b"]), *get)
+    assert verdict("kv-append", text).validity is validity
+
+
+def test_what_the_report_in_a_log_repeats_is_not_read_again() -> None:
+    bare = as_text(*done("write", 1))
+    log = "".join(f"INFO jepsen.util - {line}\n" for line in bare.splitlines())
+    assert len(parse_history(f"{log}Linearizable prefix was:\n{bare}", "cas-register").operations) == 1
+
+
+@pytest.mark.parametrize(
+    "noise",
+    ["; jepsen.util - 3 :invoke :read nil", '{:process :clock :type :info :value "\n3 :invoke :read nil\n"}'],
+)
+def test_edn_that_quotes_a_log_is_edn(noise: str) -> None:
+    text = as_edn(*done("write", 1), *done("read", 2))
+    assert verdict("cas-register", f"{noise}\n{text}").validity is Validity.INVALID
+
+
+def test_a_swap_of_pairs_has_no_key() -> None:
+    text = as_edn(*done("write", [1, 2]), *done("cas", [[1, 2], [3, 4]]))
+    assert verdict("cas-register", text).validity is Validity.VALID
+
+
+def test_a_value_may_have_what_a_header_has() -> None:
+    line = as_json(("invoke", "write", {"format": 1}))[1:-1]
+    assert len(parse_history(line, "cas-register").operations) == 1
+
+
+def test_a_key_that_is_in_doubt_is_refused() -> None:
+    with pytest.raises(HistoryError, match="f:2: key 2 answers key 1"):
+        verdict("set", as_edn(("invoke", "read", [1, None]), ("ok", "read", [2, []])))
+    with pytest.raises(HistoryError, match="f:2: some operations have a key"):
+        verdict("counter", "{:process 1 :type :invoke :f :add :key 7 :value 1}\n" + as_edn(*done("read", 0)))

@@ -12,6 +12,7 @@ import pytest
 
 from raftkv.checkers import MODELS
 from raftkv.cli.main import main
+from tests.checkers.test_jepsen import as_edn, done
 from tests.cli.command import Command
 
 HISTORIES = Path(__file__).parent.parent / "checkers" / "histories"
@@ -183,3 +184,11 @@ def test_what_a_register_begins_with_can_be_given(tmp_path: Path, capsys: Output
     assert run("--initial", "7", str(file)) == 0
     assert run("--initial", "7", str(file), model="set") == 2
     assert "set begins empty" in capsys.readouterr().err
+
+
+def test_where_a_register_begins_as_nil_to_read_nil_may_be_wrong(tmp_path: Path) -> None:
+    file = tmp_path / "history.edn"
+    file.write_text(as_edn(*done("read", None), *done("write", 1)))
+    assert run("--initial", "nil", str(file)) == 0
+    file.write_text(as_edn(*done("write", 1), *done("read", None)))
+    assert (run(str(file)), run("--initial", "nil", str(file))) == (0, 1)
