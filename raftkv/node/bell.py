@@ -6,9 +6,10 @@ import asyncio
 class Bell:
     """An ``asyncio.Event`` for one waiting task, in half the calls: the pump sleeps after each batch."""
 
-    __slots__ = ("_waiter", "rung")
+    __slots__ = ("_loop", "_waiter", "rung")
 
     def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()  # in Python 3.11 a system call, each time
         self.rung = False
         self._waiter: asyncio.Future[None] | None = None
 
@@ -26,7 +27,7 @@ class Bell:
     async def wait(self) -> None:
         """Return once it has rung since ``clear``."""
         while not self.rung:
-            self._waiter = asyncio.get_running_loop().create_future()
+            self._waiter = self._loop.create_future()
             try:
                 await self._waiter
             finally:

@@ -51,6 +51,9 @@ class Notices:
             self._send(now)
         if self._waiting and self._timer is None:
             self._timer = self._loop.call_later(WAIT_SECONDS, self._flush)
+        elif not self._waiting and self._timer is not None:
+            self._timer.cancel()  # or it would cut the wait of the next notice short
+            self._timer = None
 
     def stop(self) -> None:
         """Forget what waits."""

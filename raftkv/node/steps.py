@@ -46,7 +46,6 @@ class Steps:
         self.total += seconds
         if seconds > self.longest:
             self.longest, self.longest_name = seconds, name
-        now = self._now()
-        if seconds >= WARN_SECONDS and now - self._warned_at >= QUIET_SECONDS:
+        if seconds >= WARN_SECONDS and (now := self._now()) - self._warned_at >= QUIET_SECONDS:
             self._warned_at = now
             self._emit(SlowStep(name, seconds * 1000))

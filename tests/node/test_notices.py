@@ -1,12 +1,14 @@
 """Notices of a commit: they wait for company, but for nobody who waits for them."""
 
 import asyncio
+from contextlib import closing
 from pathlib import Path
 
-from raftkv.node.notices import Notices
+from raftkv.node.notices import WAIT_SECONDS, Notices
 from raftkv.raft import Entry, Message
 from raftkv.raft.messages import AppendEntries, Heartbeat
 from raftkv.schema.kv import PutRequest
+from raftkv.sim.loop import SimLoop
 from tests.node.loopback import LoopbackCluster
 
 BEAT = Heartbeat(1, 2, 1, 0, 0)
@@ -36,6 +38,22 @@ async def test_a_notice_gives_way_to_entries_that_follow_soon() -> None:
     while len(line.sent) < 3:
         await asyncio.sleep(0.001)
     assert line.sent[2:] == [[notice(3, 5)]]
+
+
+def test_a_notice_waits_its_whole_time_after_one_that_gave_way() -> None:
+    async def play() -> None:
+        line = Line()
+        line.notices.send([notice(2, 5)])
+        await asyncio.sleep(0.6 * WAIT_SECONDS)
+        line.notices.send([entries(2, 5)])
+        line.notices.send([notice(2, 6)])
+        await asyncio.sleep(0.6 * WAIT_SECONDS)
+        assert line.sent == [[entries(2, 5)]]
+        await asyncio.sleep(0.6 * WAIT_SECONDS)
+        assert line.sent[1:] == [[notice(2, 6)]]
+
+    with closing(SimLoop()) as loop:
+        loop.run_until_complete(play())
 
 
 async def test_the_newest_notice_is_sent() -> None:
