@@ -33,6 +33,10 @@ class FrameReader:
         Raises PeerProtocolError at a frame that says to be longer than allowed, before any of it is
         kept. Nothing can be read from the stream after that.
         """
+        length = len(piece) - HEADER_BYTES
+        if not self._rest and 0 < length <= self._max_frame_bytes and piece.startswith(frame_header(length)):
+            yield piece[HEADER_BYTES:]  # as most pieces are: one frame, and all of it
+            return
         self._rest += piece
         start = 0
         while len(self._rest) >= start + HEADER_BYTES:

@@ -57,6 +57,7 @@ MAX_ITEMS: Final = 131_072
 
 _ENTRY_FIELDS: Final = len(Entry._fields)
 _KINDS: Final = frozenset(int(kind) for kind in EntryKind)
+_COMMAND: Final = int(EntryKind.COMMAND)
 _CONFIGURATION: Final = int(EntryKind.CONFIGURATION)
 _COMPILED: Final = msgpack.Unpacker.__module__ != "msgpack.fallback"
 _MAX_ARRAY: Final = _ENTRY_FIELDS if _COMPILED else MAX_ITEMS + 1
@@ -64,10 +65,12 @@ _MAX_ARRAY: Final = _ENTRY_FIELDS if _COMPILED else MAX_ITEMS + 1
 there the limit holds for headers that are read one by one as well, and nothing is reserved, so that a large
 limit does no harm."""
 
+_pack = msgpack.Packer().pack
+
 
 def encode_message(message: Message) -> bytes:
     """Return the message as bytes; its integers are in 0..2**64-1 and its arrays within MAX_ITEMS."""
-    data: bytes = msgpack.packb((TAGS[type(message)], *message))
+    data: bytes = _pack((TAGS[type(message)], *message))
     return data
 
 
@@ -101,22 +104,36 @@ def _unpacker_of(data: bytes) -> Any:
 
 
 def _plain_message(data: bytes) -> Message | None:
-    """Return a short message that has numbers only, as most acknowledgements; None for anything else.
+    """Return a short message that has numbers and some commands only, as most have; None for anything else.
 
     Read as one msgpack object, in a third of the time. Whatever is wrong with ``data`` is said by who reads
     it field by field.
     """
     try:
-        values = msgpack.unpackb(data, use_list=False, max_array_len=_SHORT_BYTES)
-        if type(values) is not tuple:
+        tag, *fields = values = msgpack.unpackb(data, use_list=False, max_array_len=_FEW_ITEMS, max_map_len=0)
+        type_, types = _PLAIN[tag]
+        if type(values) is not tuple or [*map(type, values)] != types or not (fields[0] and fields[1]):
             return None
-        type_, types = _PLAIN[values[0]]
-    except (ValueError, TypeError, LookupError, msgpack.UnpackException):
+        if type_ is AppendEntries:
+            return _plain_append(fields)
+    except (ValueError, TypeError, LookupError, RecursionError, msgpack.UnpackException):
         return None
-    if tuple(map(type, values)) != types or min(values) < 0 or not (values[1] and values[2]):
+    return None if min(fields) < 0 else type_(*fields)
+
+
+def _plain_append(fields: list[Any]) -> AppendEntries | None:
+    """See ``_plain_message``. Raises ValueError or TypeError for what has not the four fields of an entry."""
+    source, target, term, prev_index, prev_term, rows, commit = fields
+    if source | target | term | prev_index | prev_term | commit < 0:
         return None
-    message: Message = type_(*values[1:])
-    return message
+    entries: list[Entry] = []
+    for entry_term, index, kind, data in rows:
+        if not (type(entry_term) is type(index) is type(kind) is int and type(data) is bytes):
+            return None
+        if entry_term < 0 or index != prev_index + len(entries) + 1 or kind != _COMMAND:
+            return None
+        entries.append(Entry(entry_term, index, kind, data))
+    return AppendEntries(source, target, term, prev_index, prev_term, tuple(entries), commit)
 
 
 def _read_message(unpacker: Any) -> Message:
@@ -255,17 +272,25 @@ _READERS: Final[dict[str, Callable[[Any], Any]]] = {
 }
 """Field name to its reader; every other field is an unsigned integer."""
 
-_SHORT_BYTES: Final = 128
-"""So few bytes can't ask for much memory, however deep their arrays nest."""
+_SHORT_BYTES: Final = 32 * 1024
+_FEW_ITEMS: Final = 64
+"""So few bytes, in arrays so short, can't ask for much memory, however deep these nest."""
 
 _FORMS: Final[dict[int, _Form]] = {
     tag: _Form(type_, tuple(_READERS.get(name, _read_integer) for name in type_._fields))
     for type_, tag in TAGS.items()
 }
 
-_PLAIN: Final[dict[int, tuple[type[Any], tuple[type, ...]]]] = {
-    tag: (form.type, (int, *(bool if read is _read_boolean else int for read in form.readers)))
-    for tag, form in _FORMS.items()
-    if {*form.readers} <= {_read_member, _read_integer, _read_boolean}
+_PLAIN_TYPES: Final[dict[Callable[[Any], Any], type]] = {
+    _read_member: int,
+    _read_integer: int,
+    _read_boolean: bool,
+    _read_entries: tuple,
 }
-"""By tag, a message whose fields are numbers and booleans: its type, and those of the tag and the fields."""
+
+_PLAIN: Final[dict[int, tuple[type[Any], list[type]]]] = {
+    tag: (form.type, [int, *(_PLAIN_TYPES[read] for read in form.readers)])
+    for tag, form in _FORMS.items()
+    if all(read in _PLAIN_TYPES for read in form.readers)
+}
+"""By tag, a message of numbers, booleans and entries: its type, and those of the tag and the fields."""

@@ -143,14 +143,30 @@ ALMOST_NUMBERS = st.integers(-1, 3) | st.booleans() | st.sampled_from([1.0, 7.0,
 
 @given(st.sampled_from(sorted(TAGS.values())) | ALMOST_NUMBERS, st.lists(ALMOST_NUMBERS, max_size=8))
 def test_what_is_read_at_once_is_what_is_read_field_by_field(tag: Any, fields: list[Any]) -> None:
-    data = packed(tag, *fields)
+    is_read_at_once(packed(tag, *fields))
+
+
+def test_entries_that_are_read_at_once_are_looked_at_as_closely() -> None:
+    def append(*fields: Any) -> bytes:
+        return packed(*fields[:6], [fields[6:10], fields[10:14]], fields[14])
+
+    right = [5, 1, 2, 3, 0, 0, 1, 1, 0, b"a", 1, 2, 0, b"b", 1]
+    assert is_read_at_once(append(*right))
+    for wrong in (-1, 0, 1, 2, 9, True, False, 1.0, 5.0, None, b"\1\1\0\0", "abcd", [], [1], {}):
+        for place in range(len(right)):
+            is_read_at_once(append(*right[:place], wrong, *right[place + 1 :]))
+        assert not is_read_at_once(packed(*right[:6], [wrong], 1))
+
+
+def is_read_at_once(data: bytes) -> bool:
+    """Fails if it is, and field by field it is another message or none."""
     at_once = codec._plain_message(data)
     if at_once is not None:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(codec, "_plain_message", lambda data: None)
             slowly = decode_message(data)
-        assert (type(at_once), at_once) == (type(slowly), slowly)
-        assert [type(field) for field in at_once] == [type(field) for field in slowly]
+        assert repr(at_once) == repr(slowly)  # also the types: True is equal to 1
+    return at_once is not None
 
 
 @given(MESSAGES, st.data())
