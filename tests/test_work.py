@@ -28,10 +28,10 @@ ROUNDS = 20
 ALONE = 3_100
 """Calls of all members together for a put that comes alone."""
 
-AMONG_OTHERS = 850
+AMONG_OTHERS = 705
 """The same for one of many."""
 
-RANGE, TXN, KEEPALIVE = 450, 1_430, 480
+RANGE, TXN, KEEPALIVE = 345, 1_040, 435
 """The same for a range of one key, for a txn that swaps a value, and for a keepalive of a lease."""
 
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext
 from typing import NamedTuple, TypeVar
 
 from aiohttp import StreamReader, web
@@ -79,8 +79,11 @@ class Decoding:
     ) -> M:
         """Return what ``decode`` makes of a request. Raises what it raises, and TooManyRequests."""
         if len(data) <= SHORT_BYTES:
-            with suppress(TooManyOps):
+            try:
                 message = decode(cls, data, SHORT_PARTS)
+            except TooManyOps:
+                pass  # few bytes, but much work
+            else:
                 self.was_short = True
                 return message
         await self.turn(len(data), holding_back)

@@ -210,12 +210,11 @@ class Calls:
     def begin(self, counts: CallCounts, headers: Mapping[str, str], *, stream: bool = False) -> Call:
         """Count a call that begins; what is returned counts what comes of it."""
         version = headers.get(VERSION_HEADER, UNTOLD)[:LONGEST_VERSION]
-        self._count_version("stream" if stream else "unary", version)
+        kind = "stream" if stream else "unary"
+        try:
+            self.versions[kind, version] += 1
+        except KeyError:
+            key = kind, version if len(self.versions) < MAX_VERSIONS else UNTOLD
+            self.versions[key] = self.versions.get(key, 0) + 1
         counts.started += 1
         return Call(counts, self._tally)
-
-    def _count_version(self, kind: str, version: str) -> None:
-        if (kind, version) not in self.versions and len(self.versions) >= MAX_VERSIONS:
-            version = UNTOLD
-        key = kind, version
-        self.versions[key] = self.versions.get(key, 0) + 1

@@ -6,6 +6,7 @@ Behaviour follows grpc-gateway v1.16 as etcd 3.5.1 runs it.
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing
+from dataclasses import dataclass
 from functools import partial
 from itertools import chain
 from typing import Any, NamedTuple
@@ -44,7 +45,8 @@ PARTS_PER_OPERATION = 16
 """Members and elements that one operation of a txn may have in JSON."""
 
 
-class Answer(NamedTuple):
+@dataclass(slots=True)
+class Answer:
     """What a call is answered with; ``more`` follows ``body`` where a response is too long for one piece.
 
     Each piece of that is made in a ``turn``. ``is_line``: ``body`` is all there is to a stream.

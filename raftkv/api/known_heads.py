@@ -65,9 +65,13 @@ class KnownHeads:
         self._prefix = prefix
         self._find_call = find_call
         self._known: dict[tuple[bytes, bytes], tuple[Any, bool] | None] = {}
+        self._last_head = b""
+        self._last: Begun | None = None
 
     def find(self, data: bytes) -> Begun | None:
         """Return the request that ``data`` begins with, None if aiohttp's server is to look at it."""
+        if self._last is not None and data.startswith(self._last_head):
+            return self._last
         if not data.startswith(self._prefix):
             return None
         start = data.find(b"\r\n\r\n", 0, LONGEST_HEAD) + 4
@@ -83,7 +87,8 @@ class KnownHeads:
             known = self._learn(key, data[:start])
         if known is None or size > LONGEST_BODY:
             return None
-        return Begun(*known, start, start + size)
+        self._last_head, self._last = data[:start], Begun(*known, start, start + size)
+        return self._last
 
     def _learn(self, key: tuple[bytes, bytes], head: bytes) -> tuple[Any, bool] | None:
         """Let the parser look at a head; strangers choose the heads, so the oldest give way to new ones."""

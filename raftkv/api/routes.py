@@ -194,16 +194,25 @@ class Routes:
         }
         return {f"/v3/auth/{name}": route for name, route in calls.items()}
 
-    async def answer(self, route: Route, message: Any, options: CallOptions) -> Any:
-        """Return the response to a request. Raises RaftKvError and TimeoutError."""
+    def answer(self, route: Route, message: Any, options: CallOptions) -> Awaitable[Any]:
+        """Return the response to a request, to be awaited at once. Raises RaftKvError and TimeoutError.
+
+        No coroutine: a call that waits is put aside and taken up again through each one on its way.
+        """
         if self._node.machine.auth.enabled and not isinstance(message, FOR_ALL):
-            caller, options = await self._caller_for(message, options)
-            with asking(caller):
-                return await self.carry_out(route.call, message, options)
+            return self._answer_user(route, message, options)
         if options.address:
-            with coming_from(options.address):
-                return await self.carry_out(route.call, message, options)
-        return await self.carry_out(route.call, message, options)
+            return self._answer_login(route, message, options)
+        return self.carry_out(route.call, message, options)
+
+    async def _answer_user(self, route: Route, message: Any, options: CallOptions) -> Any:
+        caller, options = await self._caller_for(message, options)
+        with asking(caller):
+            return await self.carry_out(route.call, message, options)
+
+    async def _answer_login(self, route: Route, message: Any, options: CallOptions) -> Any:
+        with coming_from(options.address):
+            return await self.carry_out(route.call, message, options)
 
     async def _caller_for(self, message: Any, options: CallOptions) -> tuple[Caller, CallOptions]:
         """See ``caller_of``; for locks and elections its error is one of theirs."""
@@ -214,18 +223,14 @@ class Routes:
                 raise failed(error) from error
             raise
 
-    async def carry_out(
+    def carry_out(
         self, call: Callable[[Any], Awaitable[Any]], message: Any, options: CallOptions
-    ) -> Any:
-        """Return the response of ``call`` for who is ``asking``. Raises RaftKvError and TimeoutError."""
+    ) -> Awaitable[Any]:
+        """Return the response of ``call`` for who is ``asking``, as ``answer`` does."""
         self.check(message)
         if options.needs_leader and not self._node.has_leader:
             raise NoLeader
-        if options.seconds is None:
-            return await call(message)
-        check_begins(options.seconds)
-        async with asyncio.timeout(options.seconds):
-            return await call(message)
+        return call(message) if options.seconds is None else _within(options.seconds, call, message)
 
     def check(self, message: Any) -> None:
         """Refuse a request that is not for a learner, or not for who asks. Raises RequestError."""
@@ -278,6 +283,12 @@ class Routes:
         if not token:
             return Asker(name or "", auth.revision)
         return self._node.tokens.asker_of(token, auth.revision)
+
+
+async def _within(seconds: float, call: Callable[[Any], Awaitable[Any]], message: Any) -> Any:
+    check_begins(seconds)
+    async with asyncio.timeout(seconds):
+        return await call(message)
 
 
 def pairs_in(response: Any) -> int:

@@ -10,6 +10,7 @@ version or kind it does not know stops before it applies the entry: skipping it 
 differ from the others'.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any, NamedTuple, TypeAlias
@@ -178,9 +179,11 @@ _FIRST_KINDS = frozenset(
 _KINDS = {cls: int(kind) for kind, cls in _CLASSES.items()}
 
 _ENVELOPE: list[type] = [int, int, int, int, int, str, int]
+_pack = msgpack.Packer().pack
 
 
-class Command(NamedTuple):
+@dataclass(slots=True)
+class Command:
     """A decoded command. ``asker`` is checked when it is applied."""
 
     request_id: RequestId
@@ -203,11 +206,12 @@ def level_of(request: CommandRequest) -> int:
 def encode_command(request_id: RequestId, request: CommandRequest, asker: Asker = NOBODY) -> bytes:
     """Return the bytes of a command; its kind follows from the class of ``request``."""
     kind = _KINDS[type(request)]
-    packed: bytes = msgpack.packb((FORMAT_VERSION, *request_id, kind, *asker, _fields_of(request)))
+    fields = _own_fields(request) if type(request) in _OWN_READERS else pack(request)
+    packed: bytes = _pack((FORMAT_VERSION, *request_id, kind, *asker, fields))
     return packed
 
 
-def _fields_of(request: CommandRequest) -> list[Any]:
+def _own_fields(request: CommandRequest) -> list[Any]:
     match request:
         case PublishMember():
             return [request.id, request.name, request.client_urls]
@@ -220,7 +224,7 @@ def _fields_of(request: CommandRequest) -> list[Any]:
         case CheckpointLeases():
             return [request.term, [pack(checkpoint) for checkpoint in request.checkpoints], request.seen]
         case _:
-            return pack(request)
+            raise AssertionError(f"a {type(request).__name__} is no member's own command")
 
 
 def decode_command(data: bytes) -> Command:
@@ -232,19 +236,20 @@ def decode_command(data: bytes) -> Command:
     values = _unpack_array(data)
     if values[0] != FORMAT_VERSION:
         raise FormatTooNew(f"the log holds a command of format {values[0]!r}; known here is {FORMAT_VERSION}")
-    if [type(value) for value in values[:7]] != _ENVELOPE or len(values) != 8:
+    if len(values) != 8 or [*map(type, values[:7])] != _ENVELOPE:
         raise PeerProtocolError(f"not a command: {data[:40]!r}")
     _, member, boot, sequence, kind, user, auth_revision, fields = values
-    if min(member, boot, sequence) < 0:  # a snapshot that has such a request can't be loaded
+    if member < 0 or boot < 0 or sequence < 0:  # a snapshot that has such a request can't be loaded
         raise PeerProtocolError(f"a command of request {member}, {boot}, {sequence}")
     cls = _CLASSES.get(kind)
     if cls is None:
         raise FormatTooNew(f"the log holds a command of kind {kind}, which is not known here")
     try:
-        request = _request(cls, fields)
+        request = _OWN_READERS[cls](fields) if cls in _OWN_READERS else unpack(cls, fields)
     except ValueError as error:
         raise PeerProtocolError(f"a command of kind {kind} can't be decoded: {error}") from error
-    return Command(RequestId(member, boot, sequence), Asker(user, auth_revision), request)
+    asker = Asker(user, auth_revision) if user or auth_revision else NOBODY
+    return Command(RequestId(member, boot, sequence), asker, request)
 
 
 def is_command(data: bytes) -> bool:
@@ -269,20 +274,6 @@ def _unpack_array(data: bytes) -> list[Any]:
     if not isinstance(values, list) or not values:
         raise PeerProtocolError(f"not a command: {data[:40]!r}")
     return values
-
-
-def _request(cls: type[CommandRequest], fields: Any) -> CommandRequest:
-    if cls is PublishMember:
-        return _publish_member(fields)
-    if cls is ExpireLease:
-        return _expire_lease(fields)
-    if cls is RaiseLevel:
-        return _raise_level(fields)
-    if cls is CheckpointLeases:
-        return _checkpoint_leases(fields)
-    if cls is GrantToken:
-        return _grant_token(fields)
-    return unpack(cls, fields)
 
 
 def _publish_member(fields: Any) -> PublishMember:
@@ -319,3 +310,13 @@ def _checkpoint_leases(fields: Any) -> CheckpointLeases:
         case [int(term), [*checkpoints], int(seen)]:
             return CheckpointLeases(term, [unpack(LeaseCheckpoint, one) for one in checkpoints], seen)
     raise ValueError("not a term, checkpoints and an index")
+
+
+_OWN_READERS: dict[type, Callable[[Any], CommandRequest]] = {
+    PublishMember: _publish_member,
+    ExpireLease: _expire_lease,
+    RaiseLevel: _raise_level,
+    GrantToken: _grant_token,
+    CheckpointLeases: _checkpoint_leases,
+}
+"""The commands that are no message of the API, and what makes each of its fields."""

@@ -1,7 +1,8 @@
 """The state machine: applies committed entries, one at a time, the same on every member."""
 
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias
+from dataclasses import dataclass
+from typing import TypeAlias
 
 from raftkv.errors import RequestError
 from raftkv.mvcc.auth_store import Asker, AuthChange
@@ -67,7 +68,8 @@ IsAwaited: TypeAlias = Callable[[RequestId], bool]
 LeaseRequest: TypeAlias = LeaseGrantRequest | LeaseRevokeRequest | ExpireLease | CheckpointLeases
 
 
-class Applied(NamedTuple):
+@dataclass(slots=True)
+class Applied:
     """What came of a command: a response, or the same error on every member, or a duplicate's nothing.
 
     ``response`` is None too for a command that has none (publishing a member), and for a leader's own
@@ -77,8 +79,8 @@ class Applied(NamedTuple):
 
     request_id: RequestId
     response: CommandResponse | None
-    error: RequestError | None
-    duplicate: bool
+    error: RequestError | None = None
+    duplicate: bool = False
 
 
 class Machine(Content):
@@ -112,13 +114,11 @@ class Machine(Content):
                 self.check_asker(command.request, command.asker)
             response = self._run(command, term, is_awaited)
         except RequestError as error:
-            return Applied(command.request_id, None, error, duplicate=False)
-        return Applied(command.request_id, response, None, duplicate=False)
+            return Applied(command.request_id, None, error)
+        return Applied(command.request_id, response)
 
     def _run(self, command: Command, term: int, is_awaited: IsAwaited | None) -> CommandResponse | None:
         request = command.request
-        if isinstance(request, LeaseRequest):
-            return self._run_lease(request, term)
         match request:
             case PutRequest():
                 return self.store.put(request)
@@ -136,7 +136,9 @@ class Machine(Content):
             case PublishMember() | RaiseLevel():
                 self._run_own(request, term)
                 return None
-        return self._run_auth(request)
+        return (
+            self._run_lease(request, term) if isinstance(request, LeaseRequest) else self._run_auth(request)
+        )
 
     def _run_own(self, request: PublishMember | RaiseLevel, term: int) -> None:
         if isinstance(request, PublishMember):
@@ -207,7 +209,7 @@ class Machine(Content):
         self.applied_index = index
         if request_id is None:
             return None
-        return Applied(request_id, self.membership.members(), None, duplicate=False)
+        return Applied(request_id, self.membership.members())
 
     def digest(self) -> bytes:
         """Return a SHA-256 over the whole content; equal on all members at one applied index.

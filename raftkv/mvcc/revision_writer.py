@@ -8,16 +8,15 @@ from collections.abc import Container, Iterable
 
 from raftkv import errors
 from raftkv.mvcc.bounds import bounds
-from raftkv.mvcc.scan import RangeScan, is_filtered
+from raftkv.mvcc.scan import RangeScan, is_lookup, look_up
 from raftkv.mvcc.version_table import LATEST, Entry, VersionTable, newest_of, seen_at
-from raftkv.mvcc.versions import CREATE, KEY, LEASE, VALUE, VERSION, deletion, to_bare_key, to_key_value
+from raftkv.mvcc.versions import CREATE, KEY, LEASE, VALUE, VERSION, deletion, to_key_value
 from raftkv.schema.kv import (
     DeleteRangeRequest,
     DeleteRangeResponse,
     PutRequest,
     PutResponse,
     RangeRequest,
-    RangeResponse,
     ResponseHeader,
     ResponseOp,
 )
@@ -92,14 +91,6 @@ class RevisionWriter:
             self._table.append(entry, deletion(revision, self._changes, newest_of(entry)[KEY]))
             self._changes += 1
 
-    def _read_key(self, request: RangeRequest) -> RangeResponse:
-        """Read one key at once, which is no more work than to open a range."""
-        version = self._table.live(request.key)
-        response = RangeResponse(ResponseHeader(revision=self.revision), count=int(version is not None))
-        if version is not None and not request.count_only:
-            response.kvs.append(to_bare_key(version) if request.keys_only else to_key_value(version))
-        return response
-
     def open_range(self, request: RangeRequest) -> ResponseOp:
         """Open a range as the operations so far left it, or at the older revision asked for.
 
@@ -107,8 +98,8 @@ class RevisionWriter:
         """
         self._table.counts.ranges += 1
         reply, current = ResponseOp(), self.revision
-        if self._is_awaited and not request.range_end and request.revision <= 0 and not is_filtered(request):
-            reply.response_range = self._read_key(request)
+        if self._is_awaited and is_lookup(request):
+            reply.response_range = look_up(self._table, request, current)
         elif self._is_awaited:
             revision = request.revision if request.revision > 0 else current
             position = (current, self._changes) if self._changes and revision == current else None

@@ -53,6 +53,21 @@ def stops_at_limit(request: RangeRequest) -> bool:
     return is_now and request.limit > 0 and not is_sorted and not is_filtered(request)
 
 
+def is_lookup(request: RangeRequest) -> bool:
+    """Return whether a range asks for one key as it is now, as most do: that needs no scan."""
+    return not request.range_end and request.revision <= 0 and not is_filtered(request)
+
+
+def look_up(table: VersionTable, request: RangeRequest, revision: int) -> RangeResponse:
+    """Answer a range that ``is_lookup`` from a table that is at ``revision``."""
+    response = RangeResponse(ResponseHeader(revision=revision))
+    if (version := table.live(request.key)) is not None:
+        response.count = 1
+        if not request.count_only:
+            response.kvs.append(to_bare_key(version) if request.keys_only else to_key_value(version))
+    return response
+
+
 class RangeScan:
     """One range request being answered.
 

@@ -12,7 +12,7 @@ from raftkv.mvcc.compaction import Compactor
 from raftkv.mvcc.hashing import RevisionHash
 from raftkv.mvcc.open_txn import OpenTxn
 from raftkv.mvcc.revision_writer import RevisionWriter
-from raftkv.mvcc.scan import RangeScan
+from raftkv.mvcc.scan import RangeScan, is_lookup, look_up
 from raftkv.mvcc.store_dump import StoreDump
 from raftkv.mvcc.store_loading import StoreLoader
 from raftkv.mvcc.txn import TxnPlan
@@ -169,6 +169,10 @@ class Store:
 
     def range(self, request: RangeRequest) -> RangeResponse:
         """Answer a small range at once; raises what ``check_range`` raises."""
+        if is_lookup(request):
+            check_range(request)
+            self.table.counts.ranges += 1
+            return look_up(self.table, request, self.revision)
         with self.open_range(request) as scan:
             return scan.run()
 

@@ -39,6 +39,15 @@ _RELATIONS: dict[int, Callable[[Any, Any], bool]] = {
     CompareResult.LESS: operator.lt,
 }
 
+_TARGETS: dict[int, tuple[int, str]] = {
+    CompareTarget.VERSION: (VERSION, "version"),
+    CompareTarget.CREATE: (CREATE, "create_revision"),
+    CompareTarget.MOD: (MOD, "mod_revision"),
+    CompareTarget.VALUE: (VALUE, "value"),
+    CompareTarget.LEASE: (LEASE, "lease"),
+}
+"""What is compared: a place in a version, and a field of the compare."""
+
 
 def is_read_only(request: TxnRequest) -> bool:
     """Return whether every operation of both branches is a plain range (a nested txn is not)."""
@@ -75,13 +84,14 @@ class TxnPlan:
 
         Raises KeyNotFound, LeaseNotFound, FutureRevision, Compacted.
         """
+        path = list(self.path()) if self.nested else self.operations
         deleted = BoundsSet()
-        for op in self.path():
+        for op in path:
             if op.request_delete_range is not None:
                 deleted.add(*bounds(op.request_delete_range.key, op.request_delete_range.range_end))
             elif op.request_put is not None:
                 _check_put(table, leases, op.request_put, deleted)
-        for op in self.path():
+        for op in path:
             if op.request_range is not None and op.request_range.revision:
                 check_revision(op.request_range.revision)
 
@@ -114,39 +124,27 @@ def _check_put(table: VersionTable, leases: Container[int], request: PutRequest,
 
 def holds(table: VersionTable, compare: Compare) -> bool:
     """Return whether a compare holds for every key of its range; no key counts as one missing key."""
-    condition, exists = condition_of(compare), False
     if compare.range_end:
-        entries = table.walk(*bounds(compare.key, compare.range_end))
-    else:
-        entries = filter(None, (table.entries.get(compare.key),))
-    for version in map(newest_of, entries):
-        if version[VERSION]:
-            exists = True
-            if not condition(version):
-                return False
-    if exists:
-        return True
+        exists = False
+        for version in map(newest_of, table.walk(*bounds(compare.key, compare.range_end))):
+            if version[VERSION]:
+                exists = True
+                if not holds_for(version, compare):
+                    return False
+        if exists:
+            return True
+    elif (live := table.live(compare.key)) is not None:
+        return holds_for(live, compare)
     # There is no way to say "no value", so a value compare on a missing key never holds.
-    return compare.target != CompareTarget.VALUE and condition(_MISSING)
+    return compare.target != CompareTarget.VALUE and holds_for(_MISSING, compare)
 
 
-def condition_of(compare: Compare) -> Callable[[Version], bool]:
-    """Return what a compare asks of each version."""
-    relation = _RELATIONS.get(compare.result)
+def holds_for(version: Version, compare: Compare) -> bool:
+    """Return whether one version is as a compare asks."""
+    relation, target = _RELATIONS.get(compare.result), _TARGETS.get(compare.target)
     if relation is None:
-        return lambda version: True  # etcd lets an unknown result hold
-    wanted: int | bytes
-    match compare.target:
-        case CompareTarget.VERSION:
-            place, wanted = VERSION, compare.version
-        case CompareTarget.CREATE:
-            place, wanted = CREATE, compare.create_revision
-        case CompareTarget.MOD:
-            place, wanted = MOD, compare.mod_revision
-        case CompareTarget.VALUE:
-            place, wanted = VALUE, compare.value
-        case CompareTarget.LEASE:
-            place, wanted = LEASE, compare.lease
-        case _:
-            return lambda version: relation(0, 0)  # etcd takes an unknown target for equal
-    return lambda version: relation(version[place], wanted)
+        return True  # etcd lets an unknown result hold
+    if target is None:
+        return relation(0, 0)  # and takes an unknown target for equal
+    place, wanted = target
+    return relation(version[place], getattr(compare, wanted))

@@ -654,7 +654,8 @@ class Node:
         if ready.configuration is not None:
             self._addresses.learn(self.members())  # also those that a change had which was rolled back
             self._connect_peers()
-        self._notices.send(ready.messages)
+        if ready.messages:
+            self._notices.send(ready.messages)
         if ready.write is not None and ready.write.snapshot is not None:
             self._install(ready.write)
         elif ready.write is not None:

@@ -25,6 +25,7 @@ MAX_NESTING = 100
 MAX_PARTS = 20_000
 _MARKS = b",", b"{", b"["
 _SEARCHED = 100
+_SHORT_BYTES = 2048
 OBJECT = "map[string]json.RawMessage"
 LIST = "[]json.RawMessage"
 
@@ -60,7 +61,6 @@ def _parse_constant(text: str) -> NoReturn:
 
 
 _parser = json.JSONDecoder(parse_float=_Literal, parse_int=_parse_int, parse_constant=_parse_constant)
-_NOT_SPACE = re.compile(r"[^ \t\r\n]")
 
 
 def decode(cls: type[M], body: bytes, max_parts: int = MAX_PARTS) -> M:
@@ -83,6 +83,8 @@ def decode(cls: type[M], body: bytes, max_parts: int = MAX_PARTS) -> M:
 
 def _has_more_parts(body: bytes, most: int) -> bool:
     """Whether there are more; ``find`` passes over long values thirty times as fast as ``count``."""
+    if len(body) <= _SHORT_BYTES:
+        return len(body) - len(body.translate(None, b",{[")) > most
     found, place = 0, -1
     for mark in _MARKS:
         while (place := body.find(mark, place + 1)) >= 0:
@@ -93,12 +95,11 @@ def _has_more_parts(body: bytes, most: int) -> bool:
 
 
 def _parse(body: bytes) -> Any:
-    text = body.decode("utf-8", "replace")
-    start = _NOT_SPACE.search(text)
-    if start is None:
+    text = body.lstrip(b" \t\r\n").decode("utf-8", "replace")
+    if not text:
         return None
     try:
-        return _parser.raw_decode(text, start.start())[0]
+        return _parser.raw_decode(text)[0]
     except RecursionError:
         raise InvalidRequest(MAX_DEPTH_TEXT) from None
     except ValueError:
@@ -123,7 +124,7 @@ def decoder_of(cls: type[M]) -> Callable[[dict[str, Any], int], M]:
     find = fields.get
 
     def decode_object(value: dict[str, Any], depth: int) -> M:
-        found: dict[str, Any] = {}
+        message = cls()
         chosen: dict[str, str] = {}
         for key, item in value.items():
             field = find(key)
@@ -132,13 +133,12 @@ def decoder_of(cls: type[M]) -> Callable[[dict[str, Any], int], M]:
             name, convert, rival, oneof = field
             if rival is not None and rival in value:
                 continue
-            found[name] = convert(item, depth)
             if oneof:
-                previous = chosen.get(oneof, name)
-                if previous != name:
-                    del found[previous]
+                if oneof in chosen:
+                    setattr(message, chosen[oneof], getattr(cls(), chosen[oneof]))
                 chosen[oneof] = name
-        return cls(**found)
+            setattr(message, name, convert(item, depth))
+        return message
 
     return decode_object
 

@@ -52,28 +52,28 @@ def quote(text: str) -> bytes:
 @cache
 def encoder_of(cls: type) -> Write:
     """Make the encoding function of a message class."""
-    known: dict[str, Any] = {"base64": b2a_base64}
+    known: dict[str, Any] = {"base64": b2a_base64, "encoder_of": encoder_of}
     lines = ["parts = []"]
     for place, spec in enumerate(fields_of(cls)):
-        known[f"write{place}"] = _writer(spec)
-        text = f"write{place}(value)"
-        if not spec.repeated:
-            text = _IN_PLACE.get(spec.kind, text)
+        known |= {f"write{place}": _writer(spec), f"of{place}": spec.of}
+        form, value = _IN_PLACE.get((spec.kind, spec.repeated), ("%s", "write{}(value)"))
         # a sub-message that is there is true, even with all its fields zero
-        lines += [f"value = message.{spec.name}", "if value:"]
-        lines.append(f"    parts.append(b'\"{spec.name}\":' + {text})")
-    lines.append("return b'{' + b','.join(parts) + b'}'")
+        lines.append(f"if value := message.{spec.name}:")
+        lines.append(f"    parts.append(b'\"{spec.name}\":{form}' % {value.format(place)})")
+    lines.append("return b'{%s}' % b','.join(parts)")
     encode_fields: Write = make_function(f"encode_{cls.__name__}", "message", lines, known)
     return encode_fields
 
 
 _IN_PLACE = {
-    Kind.BYTES: "b'\"' + base64(value, newline=False) + b'\"'",
-    Kind.INT64: "b'\"%d\"' % value",
-    Kind.UINT64: "b'\"%d\"' % value",
-    Kind.BOOL: "b'true'",
+    (Kind.BYTES, False): ('"%s"', "base64(value, newline=False)"),
+    (Kind.INT64, False): ('"%d"', "value"),
+    (Kind.UINT64, False): ('"%d"', "value"),
+    (Kind.BOOL, False): ("true", "()"),
+    (Kind.MESSAGE, False): ("%s", "encoder_of(of{})(value)"),
+    (Kind.MESSAGE, True): ("[%s]", "b','.join(map(encoder_of(of{}), value))"),
 }
-"""What is quicker written where it stands than called."""
+"""By kind and whether it is repeated, what is quicker written where it stands than called: form and value."""
 
 
 def _writer(spec: FieldSpec) -> Write:
@@ -85,10 +85,7 @@ def _writer(spec: FieldSpec) -> Write:
 
 def _value_writer(spec: FieldSpec) -> Write:
     if spec.kind is Kind.MESSAGE:
-        of = spec.of
-        assert of is not None
-        # looked up at use, because a class may hold itself (a txn in a txn)
-        return lambda value: encoder_of(of)(value)  # noqa: PLW0108
+        return encode
     if spec.kind is Kind.ENUM:
         return _enum_writer(spec)
     return _SCALAR_WRITERS[spec.kind]

@@ -38,7 +38,7 @@ from raftkv.service.large_txns import (
     WAITING_A_WRITE,
     Cost,
     LargeTxns,
-    cost_of,
+    keys_of,
     most_keys,
     operations_of,
 )
@@ -80,8 +80,11 @@ class KvService:
         if not request.serializable:
             await self._node.read_barrier()
         self._check_read(request)
-        with self._store.open_range(request) as scan:
-            response = await self._finish(scan)
+        if request.range_end:
+            with self._store.open_range(request) as scan:
+                response = await self._finish(scan)
+        else:
+            response = self._store.range(request)
         complete(response.header, self._node)
         return response
 
@@ -112,9 +115,10 @@ class KvService:
         if not self._node.quota.admits(request):
             await self._node.quota.refuse()
         validate.check_txn(request, self._max_txn_ops)
-        if operations_of(request) > MOST_LISTS * self._max_txn_ops:
+        operations = operations_of(request)
+        if operations > MOST_LISTS * self._max_txn_ops:
             raise TooManyOps
-        cost = cost_of(request, self._store.table)
+        cost = Cost(operations, keys_of(request, self._store.table))
         if cost.whole <= SMALL:
             self._large.notice()
             return await self._run(request, size, cost)
@@ -124,7 +128,7 @@ class KvService:
             return await self._run(request, size, cost)
 
     async def _run(self, request: TxnRequest, size: int, cost: Cost) -> TxnResponse:
-        if cost.keys > most_keys(self._store.table):
+        if cost.keys and cost.keys > most_keys(self._store.table):
             raise TooManyOps
         if is_read_only(request):
             if not is_serializable(request):

@@ -60,23 +60,25 @@ def operations_of(request: TxnRequest) -> int:
     return count
 
 
-def cost_of(request: TxnRequest, table: VersionTable) -> Cost:
-    """Return what a txn costs with the keys that there are now; only the branch with more keys counts."""
-    return Cost(operations_of(request), _keys_of(request, table))
-
-
-def _keys_of(request: TxnRequest, table: VersionTable) -> int:
+def keys_of(request: TxnRequest, table: VersionTable) -> int:
+    """Return how many keys the ranges of a txn have now; only the branch with more keys counts."""
     keys = 0
     for compare in request.compare:
         if compare.range_end:
             keys += table.entries.estimate(*bounds(compare.key, compare.range_end))
-    branches = (request.success, request.failure)
-    return keys + max(sum(_keys_of_operation(op, table) for op in branch) for branch in branches)
+    return keys + max(_keys_of_branch(request.success, table), _keys_of_branch(request.failure, table))
+
+
+def _keys_of_branch(branch: list[RequestOp], table: VersionTable) -> int:
+    keys = 0
+    for op in branch:
+        keys += _keys_of_operation(op, table)
+    return keys
 
 
 def _keys_of_operation(op: RequestOp, table: VersionTable) -> int:
     if op.request_txn is not None:
-        return _keys_of(op.request_txn, table)
+        return keys_of(op.request_txn, table)
     if op.request_range is not None and op.request_range.range_end:
         return _keys_read(op.request_range, table)
     if op.request_delete_range is not None and op.request_delete_range.range_end:

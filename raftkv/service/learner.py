@@ -16,7 +16,7 @@ def check_learner(node: Node, request: Any) -> None:
 
     As in etcd it is one once it has applied its own addition.
     """
-    if isinstance(request, ANSWERED) or (isinstance(request, RangeRequest) and request.serializable):
+    if not node.is_learner or isinstance(request, ANSWERED):
         return
-    if node.is_learner:
+    if not (isinstance(request, RangeRequest) and request.serializable):
         raise NotSupportedForLearner(f"{type(request).__name__} on a learner")

@@ -42,7 +42,7 @@ async def range_(folder: Path, watched: Watched) -> None:
         node = cluster.node(await cluster.leader())
         await cluster.converged()
         with watched():
-            await KvService(node).range(RangeRequest(b"k"))
+            await KvService(node).range(RangeRequest(b"k", b"l"))
 
 
 async def watch(folder: Path, watched: Watched) -> None:

@@ -18,7 +18,8 @@ from raftkv.service.large_txns import (
     SECONDS_AN_OPERATION,
     Cost,
     LargeTxns,
-    cost_of,
+    keys_of,
+    operations_of,
 )
 from tests.moved_clock import Clock
 from tests.mvcc.requests import EVERYTHING, delete, nested, put, read, store_with
@@ -137,13 +138,15 @@ def keys(count: int) -> Store:
     ],
 )
 def test_what_a_txn_costs(operations: list[RequestOp], cost: Cost) -> None:
-    table = keys(9).table
-    assert cost_of(TxnRequest(success=operations), table) == cost
+    def cost_of(request: TxnRequest) -> Cost:
+        return Cost(operations_of(request), keys_of(request, keys(9).table))
+
+    assert cost_of(TxnRequest(success=operations)) == cost
     compare = Compare(key=b"3", range_end=b"6")
     other = [read(b"1", b"2")]
     operations_, keys_ = cost
     expected = Cost(operations_ + 2, 3 + max(1, keys_))
-    assert cost_of(TxnRequest([compare], other, operations), table) == expected
+    assert cost_of(TxnRequest([compare], other, operations)) == expected
 
 
 async def test_a_txn_whose_ranges_have_each_key_thrice_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:

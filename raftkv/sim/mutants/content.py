@@ -116,7 +116,7 @@ def a5_waiter_by_index(patch: Patch) -> None:
         sequence = self.__dict__.get("asked_at", {}).pop(entry.index, None)
         if entry.kind == EntryKind.COMMAND and sequence is not None:
             mine = RequestId(self._member_id, self._boot, sequence)
-            applied = applied._replace(request_id=mine)
+            applied.request_id = mine
         resolve(self, applied)
 
     patch.set(Proposals, "give", noting)
