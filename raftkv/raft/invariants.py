@@ -396,6 +396,15 @@ def match_is_durable(step: Step, ledger: Ledger) -> str | None:
     return None
 
 
+@rule("§3.5", ELECTED)
+def match_begins_at_zero(step: Step, ledger: Ledger) -> str | None:
+    """A new leader knows nothing of the others' logs: what they held may have been replaced since."""
+    for peer, progress in step.after.peers.items() if step.begins_to_lead else ():
+        if progress.match_index:
+            return f"match index {progress.match_index} of member {peer}, who has not answered yet"
+    return None
+
+
 @rule("§3.5", PEERS)
 def match_grows(step: Step, ledger: Ledger) -> str | None:
     """Within a leadership a match index never goes back, and stays below the next index."""
@@ -564,6 +573,7 @@ RULES: tuple[Rule, ...] = (
     writes_fit,
     restart_recovers,
     match_is_durable,
+    match_begins_at_zero,
     match_grows,
     configuration_follows_log,
     one_change_at_a_time,

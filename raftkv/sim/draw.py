@@ -54,6 +54,7 @@ DEFAULT_SIZES = {
     "append-bytes": ("", "", "", "", "500"),
     "chunk-bytes": ("", "", "512"),
     "tiny-slices": ("", "", "true"),
+    "lockstep": ("", "true"),
 }
 """What may be smaller than usual, as options of a scenario; "" = as usual."""
 

@@ -1,5 +1,6 @@
 """One member of the simulated cluster: the production node on a simulated disk, network and clock."""
 
+import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
@@ -33,7 +34,7 @@ LEFT_TO_ROT = "left to rot"
 LOG = "data/wal"
 SNAPSHOTS = "data/snap"
 
-SIZES = ("append-entries", "append-bytes", "chunk-bytes", "tiny-slices")
+SIZES = ("append-entries", "append-bytes", "chunk-bytes", "tiny-slices", "lockstep")
 """Options of a scenario that are no member's to choose: how small the pieces are in which it works."""
 
 
@@ -42,18 +43,21 @@ class Sizes(NamedTuple):
 
     ``append_entries``, ``append_bytes``: most in one AppendEntries, the latter also in what is applied at
     once. ``chunk_bytes``: of a snapshot on its way. ``tiny_slices``: others run after each entry applied.
+    ``lockstep``: time, too, comes in the same pieces for all. Members begin at a whole heartbeat interval, so
+    they tick together; else one is nearly always ahead by more than a message takes, and no vote is split.
     """
 
     append_entries: int = 0
     append_bytes: int = 0
     chunk_bytes: int = 0
     tiny_slices: bool = False
+    lockstep: bool = False
 
     @staticmethod
     def of(options: Mapping[str, str]) -> "Sizes":
         """Return the sizes in a scenario's options."""
         entries, size, chunk = (int(options.get(name, "0")) for name in SIZES[:3])
-        return Sizes(entries, size, chunk, options.get("tiny-slices") == "true")
+        return Sizes(entries, size, chunk, *(options.get(name) == "true" for name in SIZES[3:]))
 
     def set_core(self, core: Consensus) -> None:
         """Let a core send and hand out no more; a core that has no such bounds stays as it is."""
@@ -149,6 +153,8 @@ class Assembly:
             restored = await restore(wal, recovered, folder, emit)
             running.restored = restored.snapshot
             config = self._config(member.name)
+            if self._sizes.lockstep:
+                await asyncio.sleep(-asyncio.get_running_loop().time() % (config.heartbeat_interval / 1000))
             core = self._make(
                 member.number,
                 restored.entries,

@@ -190,6 +190,7 @@ BROKEN: list[tuple[str, Step, Setup]] = [
     ("restart_recovers", step(None, status(term=1), event=Started(HardState(1), (BOOT, SECOND))), nothing),
     ("restart_recovers", step(None, status(BOOT), event=Started(HardState(2), (BOOT,))), nothing),
     ("match_is_durable", step(leader(), leader(BOOT, SECOND, THIRD, peers=peer(3, 4))), nothing),
+    ("match_begins_at_zero", step(status(), leader(peers=peer(1, 3))), nothing),
     ("match_grows", step(leader(peers=peer(2, 3)), leader(peers=peer(1, 3))), nothing),
     ("match_grows", step(leader(), leader(peers=peer(2, 2))), nothing),
     ("configuration_follows_log", step(status(), status(BOOT, SECOND, members(1, 2, 3, 4))), nothing),

@@ -33,7 +33,12 @@ LOG_MATCHING = _rules(
 )
 LEADER_COMPLETENESS = _rules("leader_completeness", "vote_for_up_to_date_log")
 QUORUM_DURABLE = _rules(
-    "committed_is_on_majority", "match_is_durable", "match_grows", "commit_own_term", "applied_is_durable"
+    "committed_is_on_majority",
+    "match_is_durable",
+    "match_begins_at_zero",
+    "match_grows",
+    "commit_own_term",
+    "applied_is_durable",
 )
 STATE_MACHINE_SAFETY = (
     *_rules("committed_is_the_same", "committed_stays", "commit_grows", "applied_in_order"),

@@ -173,9 +173,8 @@ MUTANTS = (
         l7_match_from_before,
         Hardness.MEDIUM,
         (*STATE_MACHINE_SAFETY, *QUORUM_DURABLE),
-        remark="A member has to lead twice without a restart, of five members, with its tail replaced "
-        "between, and a peer still behind at its second election: seed 7009 with `--nodes 5` shows it, and "
-        "so does `tests/sim/scripts/l7.txt`, made of it; a claim of `tests/raft` sees it, too",
+        remark="The rule of figure 3.1 tells it as soon as a member leads again. For the index to be wrong, "
+        "too, its tail has to be replaced between, of five members, which few runs reach",
     ),
     Mutant(
         "L9",
