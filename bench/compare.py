@@ -41,6 +41,7 @@ KEYS = 10_000
 LEASE = 7777
 LARGE = 16 * 1024
 WARM_UP_SECONDS = 2
+COMPACTION_SECONDS = 300
 
 
 class Goal(NamedTuple):
@@ -135,6 +136,9 @@ def measure(folder: Path, works: Sequence[Work], rounds: int, seconds: int) -> t
             ask(cluster, Work("put", 64), WARM_UP_SECONDS, 0)
         # Large values last of all: they are what ranges would bring, and snapshots of them go on for a while.
         for large, number in product((False, True), range(rounds)):
+            if large and any(work.value >= LARGE for work in works):
+                for cluster in clusters.values():
+                    forget_history(cluster)
             disk.append(fsync_loop(folder).rate)
             for place, row in enumerate(rows):
                 if (row.work.value >= LARGE) is not large:
@@ -145,6 +149,13 @@ def measure(folder: Path, works: Sequence[Work], rounds: int, seconds: int) -> t
                     row.loads[system].append(ask(clusters[system], row.work, seconds, seed))
                 print(f"{number + 1}/{rounds} {row.work.name}: {latest(row)}", file=sys.stderr, flush=True)
     return rows, disk
+
+
+def forget_history(cluster: Cluster) -> None:
+    """Compact to the present: the large values of six rounds are more than the quota of 2 GB allows."""
+    leader = cluster.leader()
+    revision = leader.status()["header"]["revision"]
+    leader.post("/v3/kv/compaction", {"revision": revision, "physical": True}, timeout=COMPACTION_SECONDS)
 
 
 def ask(cluster: Cluster, work: Work, seconds: int, seed: int) -> Load:
