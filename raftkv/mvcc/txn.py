@@ -51,7 +51,10 @@ _TARGETS: dict[int, tuple[int, str]] = {
 
 def is_read_only(request: TxnRequest) -> bool:
     """Return whether every operation of both branches is a plain range (a nested txn is not)."""
-    return all(op.request_range is not None for op in (*request.success, *request.failure))
+    for op in (*request.success, *request.failure):  # noqa: SIM110 - a generator takes thrice as long
+        if op.request_range is None:
+            return False
+    return True
 
 
 def is_serializable(request: TxnRequest) -> bool:
@@ -64,7 +67,11 @@ class TxnPlan:
     """The path a txn takes, decided on the state before it: its branch, and the plans of nested txns."""
 
     def __init__(self, table: VersionTable, request: TxnRequest) -> None:
-        self.succeeded = all(holds(table, compare) for compare in request.compare)
+        self.succeeded = True
+        for compare in request.compare:
+            if not holds(table, compare):
+                self.succeeded = False
+                break
         self.operations = request.success if self.succeeded else request.failure
         self.nested = [TxnPlan(table, op.request_txn) for op in self.operations if op.request_txn is not None]
 

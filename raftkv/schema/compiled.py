@@ -4,7 +4,7 @@ A codec that goes through a list of fields spends most of its time on the list; 
 them on its way. In the text of a made function the fields stand one after the other.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 
@@ -16,3 +16,13 @@ def make_function(name: str, argument: str, lines: Iterable[str], known: dict[st
     text = "".join([f"def {name}({argument}):\n", *(f"    {line}\n" for line in lines)])
     exec(compile(text, f"<{name}>", "exec"), known)  # noqa: S102
     return known[name]
+
+
+def link(known: dict[str, Any], name: str, make: Callable[[Any], Any], cls: type | None) -> None:
+    """Let ``name`` be the function ``make(cls)``, made at its first call: a class may hold itself."""
+
+    def first_call(argument: Any) -> Any:
+        known[name] = make(cls)
+        return known[name](argument)
+
+    known[name] = first_call

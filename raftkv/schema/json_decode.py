@@ -111,33 +111,44 @@ def camel_case(name: str) -> str:
     return re.sub(r"_([a-z])", lambda match: match.group(1).upper(), name)
 
 
-@cache
-def decoder_of(cls: type[M]) -> Callable[[dict[str, Any], int], M]:
-    """Compile the decoding function of a message class; it takes a JSON object and its depth."""
-    fields: dict[str, tuple[str, Convert, str | None, str]] = {}
-    for spec in fields_of(cls):
-        camel = camel_case(spec.name)
-        rival = None if camel == spec.name else camel
-        convert = _converter(cls, spec)
-        fields[spec.name] = (spec.name, convert, rival, spec.oneof)
-        fields[camel] = (spec.name, convert, None, spec.oneof)
-    find = fields.get
+_Field = tuple[str, Convert, str | None, str]
+"""Of a name in JSON: the field, its converter, another spelling that wins where both are there, its oneof."""
 
-    def decode_object(value: dict[str, Any], depth: int) -> M:
+
+def _fields_by_name(cls: type) -> dict[str, _Field]:
+    fields: dict[str, _Field] = {}
+    for spec in fields_of(cls):
+        camel, convert = camel_case(spec.name), _converter(cls, spec)
+        fields[spec.name] = (spec.name, convert, camel, spec.oneof)
+        fields[camel] = (spec.name, convert, None, spec.oneof)
+    return fields
+
+
+@cache
+def decoder_of(cls: type[M]) -> Callable[[Any, int], M]:
+    """Return the decoding function of a message class; it takes a JSON object and its depth."""
+    fields: dict[str, _Field] = {}
+
+    def decode_object(value: Any, depth: int) -> M:
+        if type(value) is not dict:
+            raise InvalidRequest(wrong_type(value, OBJECT))
+        if depth > MAX_NESTING:
+            raise InvalidRequest(MAX_DEPTH_TEXT.replace("[", "{"))
+        if not fields:  # not before the first use, because a class may hold itself
+            fields.update(_fields_by_name(cls))
         message = cls()
         chosen: dict[str, str] = {}
         for key, item in value.items():
-            field = find(key)
-            if field is None or item is None:
+            if item is None or key not in fields:
                 continue
-            name, convert, rival, oneof = field
+            name, convert, rival, oneof = fields[key]
             if rival is not None and rival in value:
                 continue
             if oneof:
                 if oneof in chosen:
                     setattr(message, chosen[oneof], getattr(cls(), chosen[oneof]))
                 chosen[oneof] = name
-            setattr(message, name, convert(item, depth))
+            setattr(message, name, convert(item, depth + 1))
         return message
 
     return decode_object
@@ -152,6 +163,8 @@ def _converter(owner: type, spec: FieldSpec) -> Convert:
     def convert_list(value: Any, depth: int) -> Any:
         if type(value) is not list:
             raise InvalidRequest(wrong_type(value, LIST))
+        if len(value) == 1 and value[0] is not None:  # as most are, and a comprehension is a call
+            return [one(value[0], depth)]
         return [zero() if item is None else one(item, depth) for item in value]
 
     return convert_list
@@ -165,26 +178,13 @@ def _element_zero(spec: FieldSpec) -> Callable[[], Any]:
 
 def _value_converter(owner: type, spec: FieldSpec) -> Convert:
     if spec.kind is Kind.MESSAGE:
-        return _message_converter(spec)
+        assert spec.of is not None
+        return decoder_of(spec.of)
     if spec.kind is Kind.ENUM:
         return _enum_converter(owner, spec)
     if spec.kind in RANGES:
         return _integer_converter(spec.kind)
     return {Kind.BYTES: _to_bytes, Kind.STRING: _to_string, Kind.BOOL: _to_bool}[spec.kind]
-
-
-def _message_converter(spec: FieldSpec) -> Convert:
-    assert spec.of is not None
-    of = spec.of
-
-    def to_message(value: Any, depth: int) -> Any:
-        if type(value) is not dict:
-            raise InvalidRequest(wrong_type(value, OBJECT))
-        if depth >= MAX_NESTING:
-            raise InvalidRequest(MAX_DEPTH_TEXT.replace("[", "{"))
-        return decoder_of(of)(value, depth + 1)  # looked up at use, because a class may hold itself
-
-    return to_message
 
 
 def _to_bytes(value: Any, depth: int) -> bytes:

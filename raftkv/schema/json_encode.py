@@ -11,7 +11,7 @@ from functools import cache
 from typing import Any
 
 from raftkv.schema.base import FieldSpec, Kind, fields_of
-from raftkv.schema.compiled import make_function
+from raftkv.schema.compiled import link, make_function
 
 Write = Callable[[Any], bytes]
 CHUNK_BYTES = 64 * 1024
@@ -52,10 +52,12 @@ def quote(text: str) -> bytes:
 @cache
 def encoder_of(cls: type) -> Write:
     """Make the encoding function of a message class."""
-    known: dict[str, Any] = {"base64": b2a_base64, "encoder_of": encoder_of}
+    known: dict[str, Any] = {"base64": b2a_base64}
     lines = ["parts = []"]
     for place, spec in enumerate(fields_of(cls)):
-        known |= {f"write{place}": _writer(spec), f"of{place}": spec.of}
+        known[f"write{place}"] = _writer(spec)
+        if spec.kind is Kind.MESSAGE:
+            link(known, f"encode{place}", encoder_of, spec.of)
         form, value = _IN_PLACE.get((spec.kind, spec.repeated), ("%s", "write{}(value)"))
         # a sub-message that is there is true, even with all its fields zero
         lines.append(f"if value := message.{spec.name}:")
@@ -70,8 +72,8 @@ _IN_PLACE = {
     (Kind.INT64, False): ('"%d"', "value"),
     (Kind.UINT64, False): ('"%d"', "value"),
     (Kind.BOOL, False): ("true", "()"),
-    (Kind.MESSAGE, False): ("%s", "encoder_of(of{})(value)"),
-    (Kind.MESSAGE, True): ("[%s]", "b','.join(map(encoder_of(of{}), value))"),
+    (Kind.MESSAGE, False): ("%s", "encode{}(value)"),
+    (Kind.MESSAGE, True): ("[%s]", "b','.join(map(encode{}, value))"),
 }
 """By kind and whether it is repeated, what is quicker written where it stands than called: form and value."""
 

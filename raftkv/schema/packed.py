@@ -11,7 +11,7 @@ from functools import cache, partial
 from typing import Any, NoReturn, TypeVar
 
 from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of
-from raftkv.schema.compiled import make_function
+from raftkv.schema.compiled import link, make_function
 
 M = TypeVar("M")
 Packer = Callable[[Any], list[Any]]
@@ -44,20 +44,18 @@ def unpack(cls: type[M], values: Sequence[Any]) -> M:
 @cache
 def packer_of(cls: type) -> Packer:
     """Make the packing function of a message class."""
-    known: dict[str, Any] = {"packer_of": packer_of}
-    specs = fields_of(cls)
-    values = ", ".join(f"message.{spec.name}" for spec in specs)
-    # a sub-message that is there is true, even with all its fields zero
-    lines = [f"values = [{values}]", f"length = {len(specs)}"]
-    lines += ["while length and not values[length - 1]:", "    length -= 1", "del values[length:]"]
-    for place, spec in enumerate(specs):
+    known: dict[str, Any] = {}
+    values: list[str] = []
+    lines = ["return []"]
+    for place, spec in enumerate(fields_of(cls)):
+        value = field = f"message.{spec.name}"
         if spec.kind is Kind.MESSAGE:
-            known[f"of{place}"] = spec.of
-            one = f"packer_of(of{place})(%s)"
-            packed = f"[{one % 'item'} for item in value]" if spec.repeated else f"value and {one % 'value'}"
-            lines += [f"if length > {place}:", f"    value = values[{place}]"]
-            lines.append(f"    values[{place}] = {packed}")
-    pack_fields: Packer = make_function(f"pack_{cls.__name__}", "message", [*lines, "return values"], known)
+            link(known, f"pack{place}", packer_of, spec.of)
+            # a sub-message that is there is true, even with all its fields zero
+            value = f"[*map(pack{place}, {field})]" if spec.repeated else f"{field} and pack{place}({field})"
+        values.append(value)
+        lines.insert(0, f"if {field}: return [{', '.join(values)}]")
+    pack_fields: Packer = make_function(f"pack_{cls.__name__}", "message", lines, known)
     return pack_fields
 
 
@@ -66,17 +64,18 @@ def unpacker_of(cls: type[M]) -> Callable[[Sequence[Any]], M]:
     """Make the unpacking function of a message class."""
     specs = fields_of(cls)
     known: dict[str, Any] = {"cls": cls, "refuse": partial(_refuse, cls), "unpack_list": _unpack_list}
-    known |= {"unpacker_of": unpacker_of, "absent": tuple(map(_absent, specs))}
+    known["absent"] = tuple(map(_absent, specs))
     names = [f"v{place}" for place in range(len(specs))]
     lines = [f"if type(values) not in (list, tuple) or len(values) > {len(specs)}:", "    refuse(values)"]
     if specs:
         lines.append(f"{', '.join(names)}, = (*values, *absent[len(values):])")
     for place, (name, spec) in enumerate(zip(names, specs, strict=True)):
-        known |= {f"of{place}": spec.of, f"type{place}": SCALAR_TYPE.get(spec.kind), f"spec{place}": spec}
+        known |= {f"type{place}": SCALAR_TYPE.get(spec.kind), f"spec{place}": spec}
         if spec.repeated:
             lines.append(f"{name} = unpack_list(spec{place}, {name})")
         elif spec.kind is Kind.MESSAGE:
-            lines += [f"if {name} is not None:", f"    {name} = unpacker_of(of{place})({name})"]
+            link(known, f"unpack{place}", unpacker_of, spec.of)
+            lines += [f"if {name} is not None:", f"    {name} = unpack{place}({name})"]
         else:
             lines += [f"if type({name}) is not type{place}:", f"    refuse(values, spec{place})"]
     lines.append(f"return cls({', '.join(names)})")

@@ -10,7 +10,7 @@ from functools import cache
 from typing import Any
 
 from raftkv.schema.base import FieldSpec, Kind, fields_of
-from raftkv.schema.compiled import make_function
+from raftkv.schema.compiled import link, make_function
 
 Size = Callable[[Any], int]
 _UINT64_MASK = (1 << 64) - 1
@@ -31,11 +31,12 @@ def varint_size(number: int) -> int:
 @cache
 def sizer_of(cls: type) -> Size:
     """Make the size function of a message class."""
-    known: dict[str, Any] = {"varint_size": varint_size, "sizer_of": sizer_of}
+    known: dict[str, Any] = {"varint_size": varint_size}
     lines = ["total = 0"]
     for place, spec in enumerate(fields_of(cls)):
-        known[f"of{place}"] = spec.of
-        lines += [f"value = message.{spec.name}", "if value:", *_added(spec, f"sizer_of(of{place})(%s)")]
+        if spec.kind is Kind.MESSAGE:
+            link(known, f"size{place}", sizer_of, spec.of)
+        lines += [f"value = message.{spec.name}", "if value:", *_added(spec, f"size{place}(%s)")]
     size: Size = make_function(f"size_of_{cls.__name__}", "message", [*lines, "return total"], known)
     return size
 
