@@ -33,11 +33,9 @@ the seed divided by four leaves three. A later change of the program moves what 
 `raftkv sim mutants --again docs/mutants.md` tries all seeds again, and puts the next one that shows the bug
 in the place of one that does not. Some rows have a seed though most searches found none in their time.
 
-*Seconds* are those of the processor for all searches together; of T1, T2, T5, T7, T8 and S6b they are those
-of a busy machine's clock. What the first search found was shrunk to a script by itself: its lines, and the
-seconds that took.
-
-But for its seed a row stays until its bug is hunted again. Most are of revision `9825ec8`.
+*Seconds* are those of the processor for all searches together. What the first search found was shrunk to a
+script by itself: its lines, and the seconds that took. Hundreds of lines are left where the time for that was
+up. But for its seed a row stays until its bug is hunted again.
 """
 
 _BLIND = """
