@@ -1,7 +1,7 @@
 """raftkv beside a real etcd: the same requests over HTTP, from the same generator, in turns.
 
-    .venv/bin/python bench/compare.py [--rounds K] [--seconds S] [--only TEXT] [--json FILE] [--plot FILE]
-                                      [--folder DIR]
+    .venv/bin/python bench/compare.py [--rounds K] [--seconds S] [--only TEXT] [--goals] [--json FILE]
+                                      [--plot FILE] [--folder DIR]
 
 Three members of each run at once, on free ports and on the same disk, with the same time-outs and the same
 keys. Each kind of work is given to one and then to the other, K times in turns, S seconds each; what counts
@@ -247,6 +247,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=3, metavar="K", help="default: 3")
     parser.add_argument("--seconds", type=int, default=5, metavar="S", help="of each load (default: 5)")
     parser.add_argument("--only", default="", metavar="TEXT", help="work whose name has this in it")
+    parser.add_argument("--goals", action="store_true", help="only work that has a goal")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write all figures there")
     parser.add_argument("--plot", type=Path, metavar="FILE", help="draw the ratios (needs matplotlib)")
     parser.add_argument(
@@ -264,9 +265,10 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> int:
     arguments = parse_arguments()
-    works = [work for work in WORKS if arguments.only in work.name]
+    works = [work for work in WORKS if arguments.only in work.name and (work.goals or not arguments.goals)]
     if not works:
-        print(f"compare.py: no work has {arguments.only!r} in its name", file=sys.stderr)
+        which = "work with a goal" if arguments.goals else "work"
+        print(f"compare.py: no {which} has {arguments.only!r} in its name", file=sys.stderr)
         return 2
     try:
         with tempfile.TemporaryDirectory(prefix=".raftkv-bench-", dir=arguments.folder) as folder:
