@@ -10,6 +10,7 @@ has long been told that the outcome is unknown. So a member must have at most ``
 """
 
 import zlib
+from functools import lru_cache
 from typing import Any, ClassVar
 
 from raftkv.mvcc.commands import RequestId
@@ -23,13 +24,16 @@ BOOTS = 4
 
 
 class _Boot:
-    """The applied requests of one boot: a ring with one byte for each of the last WINDOW numbers."""
+    """The applied requests of one boot: a ring with one byte for each of the last WINDOW numbers.
+
+    Until it has come round once, it ends with the highest number.
+    """
 
     __slots__ = ("highest", "ring")
 
-    def __init__(self, highest: int = -1, ring: bytes = bytes(WINDOW)) -> None:
+    def __init__(self, highest: int = -1, ring: bytes = b"") -> None:
         self.highest = highest
-        self.ring = bytearray(ring)
+        self.ring = bytearray(ring[: highest + 1])
 
     def admit(self, sequence: int) -> bool:
         """Record a number; return False if it was recorded before or is below the window."""
@@ -42,6 +46,8 @@ class _Boot:
         return True
 
     def _advance(self, sequence: int) -> None:
+        if len(self.ring) < WINDOW:
+            self.ring += bytes(min(sequence + 1, WINDOW) - len(self.ring))
         if sequence - self.highest >= WINDOW:
             self.ring = bytearray(WINDOW)
         elif sequence != self.highest + 1:
@@ -58,7 +64,7 @@ class _Boot:
 
 
 class Sessions:
-    """The applied request ids of all members; 64 KiB for each of at most four boots of a member."""
+    """The applied request ids of all members; up to 64 KiB for each of at most four boots of a member."""
 
     name: ClassVar[str] = "sessions"
     version: ClassVar[int] = 1
@@ -124,7 +130,13 @@ def _encode(session: tuple[Any, ...]) -> bytes:
     if not session:
         return pack_block()
     member, boot, highest, ring = session
-    return pack_block(member, boot, highest, zlib.compress(ring, 1))
+    return pack_block(member, boot, highest, _encode_ring(ring))
+
+
+@lru_cache(maxsize=32)
+def _encode_ring(ring: bytes) -> bytes:
+    """Return a ring in its full length, compressed; that of an earlier boot is the same in each snapshot."""
+    return zlib.compress(ring.ljust(WINDOW, b"\0"), 1)
 
 
 def _decode_ring(packed: bytes) -> bytes:
@@ -134,6 +146,6 @@ def _decode_ring(packed: bytes) -> bytes:
         ring = inflater.decompress(packed, WINDOW + 1)
     except zlib.error as error:
         raise nonsense(f"a session: {error}") from error
-    if len(ring) != WINDOW or not inflater.eof or ring.count(0) + ring.count(1) != WINDOW:
+    if len(ring) != WINDOW or not inflater.eof or ring.translate(None, b"\0\1"):
         raise nonsense("a session without its window")
     return ring

@@ -1,11 +1,14 @@
 """Each request of a member is applied at most once."""
 
+import zlib
+
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftkv.mvcc import sessions
 from raftkv.mvcc.commands import RequestId
+from raftkv.mvcc.parts import unpack_block
 from raftkv.mvcc.sessions import BOOTS, WINDOW, Sessions
 
 
@@ -100,3 +103,17 @@ def test_any_arrival_order_follows_the_rule(arrivals: list[tuple[int, int]], sta
                 if expected:
                     seen.add(sequence)
             assert table.admit(RequestId(1, boot, sequence)) is expected
+
+
+@pytest.mark.parametrize("highest", [0, 300, WINDOW - 2, WINDOW - 1, WINDOW, 3 * WINDOW + 5])
+def test_a_dump_has_the_whole_window_however_little_of_it_is_used(highest: int) -> None:
+    """Members of other versions load it, and take no shorter one."""
+    table, loaded = Sessions(), Sessions()
+    admit(table, highest // 2, highest)
+    blocks = list(table.dump().blocks())
+    assert len(zlib.decompress(unpack_block(blocks[1])[3])) == WINDOW
+    for block in blocks:
+        loaded.load(block)
+    assert loaded.content() == table.content()
+    later = (highest, highest + 2, highest + 1, highest + 2)
+    assert admit(loaded, *later) == [False, True, True, False]
