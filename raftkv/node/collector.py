@@ -13,13 +13,15 @@ from contextlib import contextmanager
 def set_aside() -> Iterator[None]:
     """Collect nothing in the body; what lives after it is never looked at again.
 
-    It is freed as before when nothing refers to it any more.
+    It is freed as before when nothing refers to it any more. Where the collector is off already, what becomes
+    of it is left to whoever switched it off.
     """
-    was_enabled = gc.isenabled()
+    if not gc.isenabled():
+        yield
+        return
     gc.disable()
     try:
         yield
         gc.freeze()
     finally:
-        if was_enabled:
-            gc.enable()
+        gc.enable()

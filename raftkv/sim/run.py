@@ -50,9 +50,6 @@ POLL_SECONDS = 0.05
 LONGEST_POLL_SECONDS = 2.0
 """How long a client pauses at most that is refused at once again and again: all of them together are many."""
 
-MAX_SET_ASIDE = 150_000
-"""Objects of runs that may stay set aside from the collector: members do so with what they load."""
-
 
 @dataclass(slots=True)
 class Result:
@@ -106,33 +103,10 @@ def run_scenario(
         result = _play(scenario, make, listener, watcher, safety_only=safety_only)
     finally:
         if collecting:
-            _COLLECTOR.collect()
+            gc.collect(0)  # nothing was collected during the run, so what it has made is young
             gc.enable()
     result.seconds = time.perf_counter() - begun
     return result
-
-
-class _Collector:
-    """Frees what a run has left: what is young, and now and then what its members set aside for good.
-
-    They set aside all that lives in the process, be it a run's or not. So what was there after the last full
-    collection does not count: looking at it again after every run would free nothing, and takes longer than
-    many a run where the process has imported much.
-    """
-
-    def __init__(self) -> None:
-        self._lasting = 0
-
-    def collect(self) -> None:
-        if gc.get_freeze_count() <= self._lasting + MAX_SET_ASIDE:
-            gc.collect(0)
-            return
-        gc.unfreeze()
-        gc.collect()
-        self._lasting = len(gc.get_objects())
-
-
-_COLLECTOR = _Collector()
 
 
 def _play(

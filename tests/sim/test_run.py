@@ -75,19 +75,15 @@ def test_a_client_whose_watch_a_failure_cuts_short_ends_without_a_word(
     assert told == []
 
 
-def test_only_what_runs_set_aside_makes_the_collector_look_at_all_again(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """A process that holds much for itself, as one of tests, would do so after most runs with faults."""
-    monkeypatch.setattr(run, "MAX_SET_ASIDE", 10_000)
-    collector, kept, looked = run._Collector(), [], []
-    for more in (0, 0, 20_000):
-        kept += [[number] for number in range(more)]
-        gc.freeze()
-        collector.collect()
-        looked.append(gc.get_freeze_count() == 0)
-    gc.unfreeze()
-    assert looked == [True, False, True]
+def test_nothing_of_a_run_is_left_for_a_later_collection() -> None:
+    """Its members load snapshots; what they set aside for good would stay in a campaign's memory."""
+    text = "at 1.5 snapshot n3\nat 2 crash n3 all"
+    scenario = parse_scenario(f"# raftkv scenario 1\nnodes 3\nseed 5\n{text}\nheal at 3 with n1 n2 n3\n")
+    gc.collect()
+    frozen = gc.get_freeze_count()
+    assert run_scenario(scenario).marks["SnapshotTaken"] == 1
+    assert gc.get_freeze_count() <= frozen
+    assert not [one for one in gc.get_objects() if isinstance(one, World) and one.scenario is scenario]
 
 
 def test_a_faulty_run_counts_its_faults() -> None:
