@@ -12,17 +12,19 @@ from raftkv.raft.ledger import Ledger, MemberRecord, Persisted, Step
 from raftkv.raft.messages import (
     AppendEntriesReply,
     InstallSnapshot,
+    Message,
     RemovedNotice,
     RequestVote,
     RequestVoteReply,
 )
+from raftkv.raft.ready import Ready
 from raftkv.raft.types import Role, Status
 
 VOTE: Final = 1 << 0
 """The term or the vote is another one."""
 
-LEADS: Final = 1 << 1
-"""The member is a leader."""
+INSTALL: Final = 1 << 1
+"""A snapshot is to take the place of the state machine."""
 
 ELECTED: Final = 1 << 2
 """The step made a leader of the member."""
@@ -64,7 +66,7 @@ SENT_NOTICE: Final = 1 << 14
 """Somebody was told that it was removed."""
 
 WRITE: Final = 1 << 15
-"""There is something to write, maybe a snapshot to take."""
+"""There is something to write."""
 
 HANDED: Final = 1 << 16
 """Entries were handed out to be applied."""
@@ -88,34 +90,35 @@ _OF_MESSAGES: Final[dict[type, int]] = {
 
 def aspects_of(step: Step, member: MemberRecord, ledger: Ledger) -> int:
     """Return what a step touched that ``ledger`` has taken in just now; all of it for a start."""
-    before, after = step.before, step.after
+    _, before, event, after, effects, sent = step
     if before is None:
         return ALL
-    found = _differences(before, after) | _effects(step)
-    if after.role is Role.LEADER:
-        goes_on = before.role is Role.LEADER and before.term == after.term
-        found |= LEADS if goes_on else LEADS | ELECTED
+    found = 0 if before == after else _differences(before, after)
+    if effects or sent:
+        found |= _effects(effects, sent)
+    if member.leads and member.leads != member.led:  # also where no step saw it begin, as in ``applied``
+        found |= ELECTED
     if member.changed:
         found |= LOG
     if member.rebased:
         found |= BASE
     if ledger.newly_committed:
         found |= NEWS
-    if type(step.event) is Persisted:
+    if type(event) is Persisted:
         found |= DISK
-    if after.peers and (member.changed or member.peers_may_lack or after.peers != before.peers):
+    if (member.changed or member.peers_may_lack) and after.peers:
         found |= PEERS
     return found
 
 
-def _effects(step: Step) -> int:
+def _effects(effects: tuple[Ready, ...], sent: tuple[Message, ...]) -> int:
     """Return the aspects of what went out."""
     found = 0
-    for message in step.sent:
+    for message in sent:
         found |= _OF_MESSAGES.get(type(message), SENT)
-    for ready in step.effects:
+    for ready in effects:
         if ready.write is not None:
-            found |= WRITE
+            found |= WRITE if ready.write.snapshot is None else WRITE | INSTALL
         if ready.committed:
             found |= HANDED
         if ready.reads:
@@ -128,6 +131,10 @@ def _differences(before: Status, after: Status) -> int:
     found = 0
     if before.term != after.term or before.vote != after.vote:
         found |= VOTE
+    if (before.term != after.term or before.role is not after.role) and after.role is Role.LEADER:
+        found |= ELECTED
+    if after.peers and after.peers != before.peers:
+        found |= PEERS
     if before.commit_index != after.commit_index:
         found |= COMMIT
     if before.durable_index != after.durable_index or before[5:7] != after[5:7]:

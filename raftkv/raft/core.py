@@ -893,7 +893,7 @@ class Raft:
             self.configuration,
             self.configurations.latest_index,
             self.transferee,
-            {peer: progress.status() for peer, progress in self.progress.items()},
+            {peer: progress.status() for peer, progress in self.progress.items()} if self.progress else {},
         )
 
     def _gather(self) -> None:

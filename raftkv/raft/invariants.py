@@ -19,7 +19,7 @@ from raftkv.raft.aspects import (
     DISK,
     ELECTED,
     HANDED,
-    LEADS,
+    INSTALL,
     LOG,
     NEWS,
     PEERS,
@@ -44,7 +44,7 @@ from raftkv.raft.messages import (
     RequestVote,
 )
 from raftkv.raft.quorum import majority
-from raftkv.raft.types import NO_NODE, Configuration, EntryKind, Role
+from raftkv.raft.types import NO_NODE, Configuration, Role
 
 Check = Callable[[Step, Ledger], str | None]
 
@@ -145,7 +145,7 @@ def pre_vote_changes_nothing(step: Step, ledger: Ledger) -> str | None:
     return None
 
 
-@rule("§3.4", LEADS)
+@rule("§3.4", ELECTED)
 def one_leader_a_term(step: Step, ledger: Ledger) -> str | None:
     """Election safety: at most one leader in a term."""
     if step.after.role is Role.LEADER and ledger.leaders[step.after.term] != step.node_id:
@@ -264,11 +264,13 @@ def committed_is_the_same(step: Step, ledger: Ledger) -> str | None:
     """State machine safety: at an index all members have the same committed entry."""
     log = ledger.members[step.node_id].log
     earlier = step.before.commit_index if step.before is not None else 0
-    claimed = log[earlier : step.after.commit_index]
-    for entry in (*claimed, *step.committed):
-        known = ledger.committed[entry.index - 1 : entry.index]
-        if known != [entry]:
-            return f"entry {entry[:2]}, where {[other[:2] for other in known]} is committed"
+    for entries in (log[earlier : step.after.commit_index], step.committed):
+        if not entries or entries == ledger.committed[entries[0].index - 1 : entries[-1].index]:
+            continue
+        for entry in entries:
+            known = ledger.committed[entry.index - 1 : entry.index]
+            if known != [entry]:
+                return f"entry {entry[:2]}, where {[other[:2] for other in known]} is committed"
     return None
 
 
@@ -304,9 +306,9 @@ def sent_term_is_durable(step: Step, ledger: Ledger) -> str | None:
     """No message speaks of a term that the sender's disk does not hold."""
     term = ledger.members[step.node_id].hard_state.term
     for message in step.sent:
-        asks = isinstance(message, RequestPreVote)
-        promises = not (asks or (isinstance(message, PreVoteReply) and message.granted))
-        if promises and message.term > term:
+        if message.term <= term or isinstance(message, RequestPreVote):
+            continue
+        if not (isinstance(message, PreVoteReply) and message.granted):
             return f"{message} left with term {term} on disk"
     return None
 
@@ -408,12 +410,11 @@ def match_begins_at_zero(step: Step, ledger: Ledger) -> str | None:
 @rule("§3.5", PEERS)
 def match_grows(step: Step, ledger: Ledger) -> str | None:
     """Within a leadership a match index never goes back, and stays below the next index."""
+    before = step.before.peers if step.before is not None and step.goes_on_leading else {}
     for peer, progress in step.after.peers.items():
         if progress.match_index >= progress.next_index:
             return f"match {progress.match_index}, next {progress.next_index} of member {peer}"
-        if not step.goes_on_leading or step.before is None or peer not in step.before.peers:
-            continue
-        if progress.match_index < (earlier := step.before.peers[peer].match_index):
+        if peer in before and progress.match_index < (earlier := before[peer].match_index):
             return f"match {earlier}, then {progress.match_index} of member {peer}"
     return None
 
@@ -430,7 +431,7 @@ def configuration_follows_log(step: Step, ledger: Ledger) -> str | None:
 @rule("§4.1", LOG)
 def one_change_at_a_time(step: Step, ledger: Ledger) -> str | None:
     """At most one change of the members is uncommitted, in any log."""
-    known = len(ledger.committed)
+    known = ledger.committed.end
     waiting = [index for index, _ in ledger.members[step.node_id].configurations if index > known]
     return f"the changes {waiting} are not committed" if len(waiting) > 1 else None
 
@@ -466,8 +467,7 @@ def change_waits_for_own_term(step: Step, ledger: Ledger) -> str | None:
     if not step.goes_on_leading or step.before is None:
         return None
     member, commit = ledger.members[step.node_id], step.before.commit_index
-    new = member.log[member.changed_from - 1 :]
-    changes = [entry.index for entry in new if entry.kind == EntryKind.CONFIGURATION]
+    changes = [index for index, _ in member.configurations if index >= member.changed_from]
     if changes and (not commit or member.log.term_before(commit) != step.after.term):
         return f"change {changes} in term {step.after.term}, of which nothing is committed"
     return None
@@ -487,7 +487,7 @@ def notice_is_true(step: Step, ledger: Ledger) -> str | None:
 def removed_leader_leaves(step: Step, ledger: Ledger) -> str | None:
     """A leader that knows its own removal committed leads no more."""
     after = step.after
-    if after.role is not Role.LEADER or after.node_id in after.configuration.voters:
+    if after.node_id in after.configuration.voters or after.role is not Role.LEADER:
         return None
     if after.configuration_index > after.commit_index:
         return None
@@ -504,7 +504,7 @@ def moving_leader_appends_nothing(step: Step, ledger: Ledger) -> str | None:
     return None
 
 
-@rule("§5.1", BASE | SENT_SNAPSHOT | WRITE, whole_cluster=True)
+@rule("§5.1", BASE | SENT_SNAPSHOT | INSTALL, whole_cluster=True)
 def snapshot_is_committed_prefix(step: Step, ledger: Ledger) -> str | None:
     """A snapshot stands for a committed prefix, and names the configuration at its end."""
     sent = [message.snapshot for message in step.sent if isinstance(message, InstallSnapshot)]
@@ -614,7 +614,8 @@ class Observer:
         for candidate in concerned:
             if detail := candidate.check(step, ledger):
                 raise RuleViolated(Violation(candidate, step.node_id, detail))
-        ledger.forget()
+        if ledger.window is not None:
+            ledger.forget()
 
     def _concerned_by(self, aspects: int) -> tuple[Rule, ...]:
         """Return the rules that look at one of the aspects, in order."""

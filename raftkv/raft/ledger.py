@@ -35,6 +35,9 @@ from raftkv.raft.types import (
     Status,
 )
 
+_VOTING = (RequestVote, RequestVoteReply)
+_LEADER = Role.LEADER  # every step asks for it, and an Enum of Python 3.11 is slow to tell
+
 
 class Started(NamedTuple):
     """The member came up with this from its disk; ``entries`` begin after ``snapshot``."""
@@ -133,12 +136,7 @@ class Step(NamedTuple):
     def goes_on_leading(self) -> bool:
         """Whether the member led the same term before and after."""
         before, after = self.before, self.after
-        return (
-            before is not None
-            and before.role is Role.LEADER
-            and after.role is Role.LEADER
-            and before.term == after.term
-        )
+        return before is not None and before.role is after.role is _LEADER and before.term == after.term
 
     @property
     def begins_to_lead(self) -> bool:
@@ -148,13 +146,18 @@ class Step(NamedTuple):
     @property
     def committed(self) -> list[Entry]:
         """The entries handed out to be applied."""
-        return [entry for ready in self.effects for entry in ready.committed]
+        entries: list[Entry] = []
+        for ready in self.effects:
+            entries += ready.committed
+        return entries
 
     @property
     def installed(self) -> Snapshot | None:
         """The snapshot that replaces the state machine, if the step asks for that."""
-        snapshots = [ready.write.snapshot for ready in self.effects if ready.write is not None]
-        return next(filter(None, reversed(snapshots)), None)
+        for ready in reversed(self.effects):
+            if ready.write is not None and ready.write.snapshot is not None:
+                return ready.write.snapshot
+        return None
 
 
 class MemberRecord:
@@ -174,9 +177,21 @@ class MemberRecord:
         self.applied = 0
         self.applied_before = 0
         self.leads = 0  # the term it leads, 0 for none
+        self.led = 0  # the same before its last step
         self.surviving: tuple[HardState, PartialLog] | None = None
         self.losses_seen = 0
         self.peers_may_lack = True  # whether a disk lost something since this member's last step
+
+    def take_effects(self, effects: Sequence[Ready]) -> None:
+        """Take note of the Writes that are under way now, and of how far the member has applied."""
+        for ready in effects:
+            if (write := ready.write) is not None:
+                self.pending.append(write)
+                if write.snapshot is not None:
+                    self.applied = self.applied_before = write.snapshot.index
+        for ready in effects:
+            for entry in ready.committed:
+                self.applied = max(self.applied, entry.index)
 
     def make_durable(self, number: int, committed: PartialLog) -> bool:
         """Let the Writes up to ``number`` reach the disk; return whether it may have lost entries by that."""
@@ -360,37 +375,32 @@ class Ledger:
 
     def record(self, step: Step) -> None:
         """Take in one step, before the rules look at it. What was known first is kept."""
-        if (member := self.members.get(step.node_id)) is None:
-            member = self.members[step.node_id] = MemberRecord()
+        node_id, _, event, after, effects, sent = step
+        if (member := self.members.get(node_id)) is None:
+            member = self.members[node_id] = MemberRecord()
             self.losses += 1
-        event = step.event
-        if isinstance(event, Persisted):
+        if type(event) is Persisted:
             self.losses += member.make_durable(event.number, self.committed)
-        elif isinstance(event, ReadAsked):
-            self.read_floors[step.node_id, event.context] = len(self.committed)
-        elif isinstance(event, Started):
+        elif type(event) is ReadAsked:
+            self.read_floors[node_id, event.context] = self.committed.end
+        elif type(event) is Started:
             self.losses += 1
             member.restart(event, self.committed)
         member.peers_may_lack, member.losses_seen = member.losses_seen != self.losses, self.losses
-        member.follow_log(step.after.log, self.committed)
+        member.follow_log(after.log, self.committed)
         member.applied_before = member.applied
-        if step.effects:
-            self._record_effects(member, step)
+        if effects:
+            member.take_effects(effects)
         if member.changed:
             self._enter(member.log, member.changed_from)
-        if step.sent:
-            self._enter_votes(step.sent)
-        member.leads = step.after.term if step.after.role is Role.LEADER else 0
+        if sent:
+            self._enter_votes(sent)
+        member.led, member.leads = member.leads, after.term if after.role is _LEADER else 0
         if member.leads:
-            self.leaders.setdefault(member.leads, step.node_id)
-        self._record_committed(member.log, step.after)
-
-    def _record_effects(self, member: MemberRecord, step: Step) -> None:
-        member.pending.extend(ready.write for ready in step.effects if ready.write is not None)
-        if (installed := step.installed) is not None:
-            member.applied = member.applied_before = installed.index
-        for entry in step.committed:
-            member.applied = max(member.applied, entry.index)
+            self.leaders.setdefault(member.leads, node_id)
+        self.newly_committed = 0
+        if after.commit_index > self.committed.end or member.log.start > self.committed.end:
+            self._record_committed(member.log, after)
 
     def _record_committed(self, log: PartialLog, status: Status) -> None:
         known = self.committed.end
@@ -440,7 +450,7 @@ class Ledger:
 
     def _enter_votes(self, sent: Sequence[Message]) -> None:
         for message in sent:
-            if (candidate := vote_in(message)) != NO_NODE:
+            if isinstance(message, _VOTING) and (candidate := vote_in(message)) != NO_NODE:
                 self.votes.setdefault((message.source, message.term), candidate)
 
 
@@ -475,8 +485,8 @@ def keep_newest(known: dict[Any, Any], size: int) -> None:
 
 def configurations_in(entries: Sequence[Entry]) -> History:
     """Return the configurations that ``entries`` bring, by index."""
-    changes = [entry for entry in entries if entry.kind == EntryKind.CONFIGURATION]
-    return [(entry.index, decode_configuration(entry.data)[0]) for entry in changes]
+    change = EntryKind.CONFIGURATION
+    return [(entry.index, decode_configuration(entry.data)[0]) for entry in entries if entry.kind == change]
 
 
 def vote_in(message: Message) -> int:

@@ -6,11 +6,11 @@ from random import Random
 
 import pytest
 
-from raftkv.raft import Configuration, Entry, EntryKind, HardState, Role, Snapshot, bootstrap_entry
+from raftkv.raft import Configuration, Entry, EntryKind, HardState, PeerEvent, Role, Snapshot, bootstrap_entry
 from raftkv.raft.checked import CheckedCore
 from raftkv.raft.core import Raft
 from raftkv.raft.figure2 import Figure2
-from raftkv.raft.invariants import RuleViolated
+from raftkv.raft.invariants import Observer, RuleViolated, one_leader_a_term
 from raftkv.raft.ledger import Ledger
 from raftkv.raft.messages import AppendEntries, Heartbeat, Message, ReadIndexReply, RequestVote
 
@@ -55,6 +55,33 @@ def test_a_sound_core_is_not_accused() -> None:
 def test_a_broken_rule_is_named(wrong: type[Raft]) -> None:
     with pytest.raises(RuleViolated, match="§3"):
         drive(checked(wrong))
+
+
+def test_a_second_leader_is_told_though_it_began_to_lead_between_two_steps() -> None:
+    class LeadsOnceApplied(Raft):
+        def applied(self, index: int) -> None:
+            self.role = Role.LEADER
+
+    observer = Observer([one_leader_a_term])
+    first, second = (
+        CheckedCore(LeadsOnceApplied(node_id, DISK[1], DISK[0], rng=Random(1)), *DISK, observer=observer)
+        for node_id in (1, 2)
+    )
+    first.applied(0)
+    first.report(3, PeerEvent.UNREACHABLE)
+    second.applied(0)
+    with pytest.raises(RuleViolated, match="member 1 leads term 1 too"):
+        second.report(3, PeerEvent.UNREACHABLE)
+
+
+def test_the_rules_see_the_configuration_that_a_core_acts_on() -> None:
+    class Forgetful(Raft):
+        @property
+        def configuration(self) -> Configuration:
+            return Configuration((1, 2))
+
+    with pytest.raises(RuleViolated, match="is in force"):
+        CheckedCore(Forgetful(1, DISK[1], DISK[0], rng=Random(1)), *DISK, observer=Observer())
 
 
 def test_a_late_answer_to_a_question_of_an_earlier_start_is_no_fault() -> None:
