@@ -10,6 +10,8 @@ from hashlib import sha256
 from math import isinf
 from typing import NamedTuple
 
+import msgpack
+
 from raftkv.checkers.history import Operation
 from raftkv.checkers.models import CasRegister
 from raftkv.checkers.mvcc_kv import MvccKv
@@ -44,10 +46,8 @@ class TimedObserver(Observer):
     def observe(self, step: Step) -> None:
         """See ``Observer``."""
         begun = time.perf_counter()
-        try:
-            super().observe(step)
-        finally:
-            self.seconds += time.perf_counter() - begun
+        super().observe(step)
+        self.seconds += time.perf_counter() - begun
 
 
 class Replay:
@@ -137,12 +137,11 @@ def snapshot_digest(meta: SnapshotMeta | None, blocks: Iterable[tuple[str, int, 
 
     Where the store's blocks end depends on what came while it was dumped: what they hold together counts.
     """
-    hashed = sha256(repr(meta).encode())
+    hashed, pack = sha256(repr(meta).encode()), msgpack.Packer().pack
     for part, version, data in blocks:
         match unpack_block(data) if part == Store.name else ():
             case (int(kind), tuple(rows)) if kind in (VERSIONS, CHANGES):
-                for row in rows:
-                    hashed.update(f"{kind} {row}".encode())
+                hashed.update(b"".join([pack((kind, row)) for row in rows]))
             case _:
                 hashed.update(b"%s %d %d " % (part.encode(), version, len(data)) + data)
     return hashed.digest()

@@ -20,6 +20,7 @@ import math
 import sys
 from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar, copy_context
+from functools import partial
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -59,7 +60,7 @@ class Incarnation:
         Who finds that a timer went off too early sets it again, for ever if no time passes.
         """
         now = (when - self.offset) / self.drift
-        while (short := when - self.local(now)) > 0:
+        while (short := when - (now * self.drift + self.offset)) > 0:
             now = math.nextafter(now + short / self.drift, math.inf)
         return now
 
@@ -123,6 +124,9 @@ class SimLoop(asyncio.BaseEventLoop):
         assert OWNER.get() is None, "a loop belongs to the world"
         self.failures: list[tuple[Incarnation | None, dict[str, Any]]] = []
         self.set_exception_handler(_keep_failure)
+        # A run makes some 15,000 futures, and each asks whether it is debugged: no Python is run for either.
+        self.create_future = partial(asyncio.Future, loop=self)  # type: ignore[method-assign]
+        self.get_debug = bool  # type: ignore[method-assign]
 
     def time(self) -> float:
         """Return the time on the clock of whoever asks."""
@@ -155,23 +159,25 @@ class SimLoop(asyncio.BaseEventLoop):
         owner = OWNER.get()
         if owner is not None:
             when = owner.true(when)
-        context = copy_context() if context is None else context
-        return self._set_timer(when, Handle(callback, args, context, when))
+        return self._set_timer(Handle(callback, args, copy_context() if context is None else context, when))
 
     def call_later(  # type: ignore[override]
         self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
         """Call back after ``delay`` seconds on the clock of whoever asks."""
-        return self.call_at(self.time() + delay, callback, *args, context=context)
+        owner = OWNER.get()
+        when = self.now + delay if owner is None else owner.true(owner.local(self.now) + delay)
+        return self._set_timer(Handle(callback, args, copy_context() if context is None else context, when))
 
     def call_world_at(self, when: float, callback: Callable[..., object], *args: Any) -> None:
         """Call back at ``when`` in the world's name, whoever asks: the asker may be gone by then."""
-        self._set_timer(when, Handle(callback, args, self.world, when))
+        self._set_timer(Handle(callback, args, self.world, when))
 
-    def _set_timer(self, when: float, handle: Handle) -> Handle:
+    def _set_timer(self, handle: Handle) -> Handle:
         # A timer that is due would run before what is ready already: asyncio rounds so too.
         self._timers_set += 1
-        heapq.heappush(self._timers, (max(when, self.now), self._timers_set, handle))
+        when = handle.moment if handle.moment > self.now else self.now
+        heapq.heappush(self._timers, (when, self._timers_set, handle))
         return handle
 
     def spawn(self, owner: Incarnation, work: Coroutine[Any, Any, T], name: str) -> "asyncio.Task[T]":
@@ -231,15 +237,18 @@ class SimLoop(asyncio.BaseEventLoop):
     def _pass_time(self) -> None:
         """Move to the next instant for which a timer is set, and make its timers ready."""
         timers = self._timers
-        while timers and (timers[0][2].dropped or _is_of_the_dead(timers[0][2])):
-            heapq.heappop(timers)
-        if not timers:
+        while timers:
+            when, _, handle = heapq.heappop(timers)
+            if not handle.dropped and ((owner := handle.context.get(OWNER)) is None or owner.alive):
+                break
+        else:
             if self._stopping:
                 return
             raise Deadlock(f"nothing will ever happen after {self.now:.6f} s")
-        if timers[0][0] > self.now:
-            self.now = timers[0][0]
+        if when > self.now:
+            self.now = when
             self._same_instant = 0
+        self._ready.append(handle)
         while timers and timers[0][0] <= self.now:
             self._ready.append(heapq.heappop(timers)[2])
 
@@ -289,11 +298,6 @@ def _close_all(owner: Incarnation) -> None:
                 break
             break
     owner.tasks.clear()
-
-
-def _is_of_the_dead(handle: Handle) -> bool:
-    owner = handle.context.get(OWNER)
-    return owner is not None and not owner.alive
 
 
 def _keep_failure(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

@@ -30,6 +30,7 @@ delays within their bounds, which sectors survive); two runs of one scenario are
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cache
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError
@@ -118,6 +119,7 @@ class Scenario:
         return tuple(f"n{number}" for number in range(1, self.nodes + 1))
 
 
+@cache
 def member_number(name: str) -> int:
     """Return 3 for ``n3``; raises ConfigError."""
     if not _MEMBER.fullmatch(name):

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from contextlib import aclosing, asynccontextmanager
 from hashlib import blake2b
 from random import Random
+from struct import Struct
 from typing import Any
 
 from raftkv.client.outcome import OutcomeUnknown
@@ -67,6 +68,9 @@ PROGRESS = "700ms"
 
 CLIENT_SECONDS = 0.0005
 """How long a request or an answer takes between a client and a member."""
+
+_ARRIVAL = Struct("<QQd")
+"""From whom, to whom and when a frame came, for the digest."""
 
 
 class Broken(Exception):
@@ -407,7 +411,7 @@ class World:
     # ---------------------------------------------------------------- witnesses
 
     def _witness(self, source: int, target: int, frame: bytes) -> None:
-        self._digest.update(b"%d>%d %.9f " % (source, target, self.loop.now) + frame)
+        self._digest.update(_ARRIVAL.pack(source, target, self.loop.now) + frame)
 
     def _told(self, member: Member, event: Event) -> None:
         self.note(f"{member.name} {event!r}")
