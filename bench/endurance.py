@@ -1,13 +1,13 @@
 """How a cluster writes for ten minutes and more: the cost of a put at the end, and the longest wait of one.
 
-    .venv/bin/python bench/endurance.py [--minutes M] [--connections C] [--json FILE] [--folder DIR]
+    .venv/bin/python bench/endurance.py [--minutes M] [--connections C] [--alone] [--json FILE] [--folder DIR]
 
 Three members of raftkv and three of etcd, the same keys written over and over as fast as they are answered, a
 minute the one and a minute the other, so that both see the same changes of the machine's own speed. Both keep
 a minute of history: what they store stops growing after that, what they have written does not. With M
 minutes each, the last one is compared with the first; a minute more than ten comes after ten minutes of
 writing. Beside the rates stands the processor time that all members together took for a put: it shows a cost
-that grows also where the machine is busy with other things.
+that grows also where the machine is busy with other things. ``--alone`` leaves etcd out.
 
 Exit codes: as for ``compare.py``.
 """
@@ -20,7 +20,6 @@ import tempfile
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from statistics import median
 from typing import Any, NamedTuple
 
 import generator
@@ -50,18 +49,18 @@ class Minute(NamedTuple):
 Minutes = dict[System, list[Minute]]
 
 
-def measure(folder: Path, minutes: int, connections: int) -> Minutes:
+def measure(folder: Path, systems: Sequence[System], minutes: int, connections: int) -> Minutes:
     """Return what each system did in each of its minutes."""
-    found: Minutes = {system: [] for system in SYSTEMS}
+    found: Minutes = {system: [] for system in systems}
     with ExitStack() as stack:
         clusters: dict[System, Cluster] = {
             system: stack.enter_context(running(system, folder / system, MEMBERS, FLAGS))
-            for system in SYSTEMS
+            for system in systems
         }
         for cluster in clusters.values():
             load_keys(cluster.leader().url, 0, KEYS)
         for minute in range(minutes):
-            for system in SYSTEMS if minute % 2 else reversed(SYSTEMS):
+            for system in systems if minute % 2 else reversed(systems):
                 done = one_minute(clusters[system], connections, seed=minute + 1)
                 found[system].append(done)
                 memory = max(member.memory().resident for member in clusters[system].members)
@@ -91,40 +90,32 @@ def figures(found: Minutes) -> dict[str, Any]:
         "rates": {system: [minute.load.rate for minute in done] for system, done in found.items()},
         "microseconds": {system: [minute.cost for minute in done] for system, done in found.items()},
         "last_to_first": share,
-        "last_to_first_beside_etcd": share["raftkv"] / share["etcd"],
         "longest_ms": longest,
         "met": {
             "rate": share["raftkv"] >= LEAST_SHARE,
-            "longest": longest["raftkv"] <= max(LONGEST_MS, LONGEST_RATIO * longest["etcd"]),
+            "longest": longest["raftkv"] <= max(LONGEST_MS, LONGEST_RATIO * longest.get("etcd", 0.0)),
         },
     }
 
 
 def report(measured: Minutes, found: dict[str, Any]) -> str:
     """Return a table of the minutes and what the goals are about."""
-    columns = [
-        *("minute", "etcd /s", "raftkv /s", "ratio", "etcd µs", "raftkv µs", "ratio"),
-        *("etcd longest, ms", "raftkv longest, ms"),
-    ]
+    headings = ("/s", "µs", "longest, ms")
+    columns = ["minute", *(f"{system} {heading}" for system in measured for heading in headings)]
     lines = [f"| {' | '.join(columns)} |", f"|{' ---: |' * len(columns)}"]
-    pairs = zip(measured["etcd"], measured["raftkv"], strict=True)
-    lines += [
-        f"| {minute} | {theirs.load.rate:,.0f} | {ours.load.rate:,.0f} "
-        f"| {ours.load.rate / theirs.load.rate:.2f} | {theirs.cost:.0f} | {ours.cost:.0f} "
-        f"| {ours.cost / theirs.cost:.2f} | {theirs.load.worst:.0f} | {ours.load.worst:.0f} |"
-        for minute, (theirs, ours) in enumerate(pairs, 1)
-    ]
-    share, longest, met = found["last_to_first"], found["longest_ms"], found["met"]
-    verdict = {True: "met", False: "MISSED"}
-    middle = median(ours.load.rate for ours in measured["raftkv"])
+    for number, minutes in enumerate(zip(*measured.values(), strict=True), 1):
+        cells = [f"{one.load.rate:,.0f} | {one.cost:.0f} | {one.load.worst:.0f}" for one in minutes]
+        lines.append(f"| {number} | {' | '.join(cells)} |")
+    shares = ", ".join(f"{share:.3f} x for {system}" for system, share in found["last_to_first"].items())
+    longest = ", ".join(f"{ms:.0f} ms of {system}" for system, ms in found["longest_ms"].items())
+    verdict = {name: "met" if is_met else "MISSED" for name, is_met in found["met"].items()}
     return "\n".join(
         [
             *lines,
             "",
-            f"- the last minute is {share['raftkv']:.2f} x the first (etcd: {share['etcd']:.2f} x), median "
-            f"{middle:,.0f}/s; goal at least {LEAST_SHARE}: {verdict[met['rate']]}",
-            f"- the longest request took {longest['raftkv']:.0f} ms (etcd: {longest['etcd']:.0f} ms), "
-            f"goal at most {LONGEST_MS:.0f} ms or {LONGEST_RATIO} x etcd's: {verdict[met['longest']]}",
+            f"- the last minute to the first: {shares}; goal at least {LEAST_SHARE}: {verdict['rate']}",
+            f"- the longest request: {longest}; goal at most {LONGEST_MS:.0f} ms or {LONGEST_RATIO} x "
+            f"etcd's: {verdict['longest']}",
         ]
     )
 
@@ -134,6 +125,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description=summary, allow_abbrev=False)
     parser.add_argument("--minutes", type=int, default=11, metavar="M", help="of each system (default: 11)")
     parser.add_argument("--connections", type=int, default=64, metavar="C", help="default: 64")
+    parser.add_argument("--alone", action="store_true", help="without etcd")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write all figures there")
     parser.add_argument("--folder", type=Path, default=Path.cwd(), metavar="DIR", help="on the disk to use")
     arguments = parser.parse_args(argv)
@@ -143,7 +135,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         parser.error(generator.MISSING)
     try:
         with tempfile.TemporaryDirectory(prefix=".raftkv-bench-", dir=arguments.folder) as folder:
-            measured = measure(Path(folder), arguments.minutes, arguments.connections)
+            systems = SYSTEMS[1:] if arguments.alone else SYSTEMS
+            measured = measure(Path(folder), systems, arguments.minutes, arguments.connections)
     except (BenchError, OSError) as error:
         print(f"endurance.py: {error}", file=sys.stderr)
         return 1
