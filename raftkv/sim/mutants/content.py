@@ -245,7 +245,12 @@ MUTANTS = (
     ),
     Mutant("A4", "retry applied twice", a4_retry_applied_twice, Hardness.MEDIUM, LOST_WRITE),
     Mutant(
-        "A5", "waiter of an index answered by another entry", a5_waiter_by_index, Hardness.MEDIUM, LOST_WRITE
+        "A5",
+        "waiter of an index answered by another entry",
+        a5_waiter_by_index,
+        Hardness.MEDIUM,
+        (*LOST_WRITE, "TypeError in KvService"),
+        remark="Where the answer is to a request of another kind, the service fails on it before any client",
     ),
     Mutant("A6", "time-out reported as a failure", a6_time_out_is_a_failure, Hardness.EASY, LOST_WRITE),
     Mutant("K1", "compare outside apply", k1_compare_outside_apply, Hardness.EASY, LOST_WRITE),

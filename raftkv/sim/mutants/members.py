@@ -91,7 +91,8 @@ MUTANTS = (
         "second change before the first commits",
         m1_two_changes_at_once,
         Hardness.HARD,
-        (*ELECTION_SAFETY, *MEMBERSHIP),
+        # Three voters become one in two steps, who commits alone while the other two elect a leader.
+        (*ELECTION_SAFETY, *LEADER_COMPLETENESS, *MEMBERSHIP),
     ),
     Mutant(
         "M2",
