@@ -49,7 +49,7 @@ class TornKill(OfNodes):
 async def tear(data: Path, random: Random) -> int:
     """Write part of a batch behind the last good one of a log that nobody uses; return how many bytes.
 
-    0 where the segment has no room for it, or has a torn tail. Raises ``ChaosError`` for a damaged log.
+    0 where the segment has no room for any batch, or a torn tail. Raises ``ChaosError`` for a damaged log.
     """
     disk = FileDisk(writable=False)
     try:
@@ -61,9 +61,10 @@ async def tear(data: Path, random: Random) -> int:
     if found.damage is not None:
         raise ChaosError(f"{data}: damaged after kill -9: {found.damage}")
     segment = found.log.segments[-1]
-    piece = _piece(found, random)
-    if found.torn is not None or segment.size - segment.offset < len(piece):
+    room = segment.size - segment.offset - BATCH_HEADER_BYTES
+    if found.torn is not None or room < 1:
         return 0
+    piece = _piece(found, random, min(room, random.randint(200, MAX_PAYLOAD_BYTES)))
     _write(Path(segment.path), segment.offset, piece)
     return len(piece)
 
@@ -74,11 +75,11 @@ def _write(path: Path, offset: int, piece: bytes) -> None:
         file.write(piece)
 
 
-def _piece(found: Inspection, random: Random) -> bytes:
-    """Return what got to the disk of a batch that would have been the next one: a part, or a gap in it."""
+def _piece(found: Inspection, random: Random, size: int) -> bytes:
+    """Return what got to the disk of the next batch, with ``size`` bytes in it: a part, or a gap in it."""
     log = found.log
     header = BatchHeader(log.number, log.chain, log.position, log.replay.hard_state)
-    payload = random.randbytes(random.randint(200, MAX_PAYLOAD_BYTES)) + b"\1"  # no zero could stand for
+    payload = random.randbytes(size - 1) + b"\1"  # no zero could stand for
     batch, _ = encode_batch(log.marker, header, payload)
     kept = random.randint(1, len(batch) - 1)
     if random.random() < 0.3 and kept > BATCH_HEADER_BYTES:
