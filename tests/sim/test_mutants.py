@@ -133,7 +133,7 @@ def test_the_page_has_a_row_of_every_bug_and_what_is_hunted_anew_changes_no_othe
     changed = [line for line in hunted.splitlines() if line not in kept.splitlines()]
     assert [line.split(" | ")[:4] for line in changed] == [
         ["| E1", BY_ID["E1"].text, "E", "21"],
-        ["| E", "18", "18", "16"],
+        ["| E", "18", "18", "17"],
     ]
 
 

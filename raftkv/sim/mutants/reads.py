@@ -100,7 +100,7 @@ MUTANTS = (
         FRESH_READS,
         "lease-reads",
         remark="Who does not hear the leader soon lacks entries, and gets no vote for that reason alone. "
-        "Where clients only read for a while it may win within a lease: some 1 run in 300; a claim of "
+        "Where clients only read for a while it may win within a lease: some 1 run in 450; a claim of "
         "`tests/raft` sees it, too",
     ),
 )
