@@ -154,7 +154,8 @@ class Watches:
         self._follow()
         if not self._live:
             self._begin_at(self._store.revision)
-        if watcher.next_revision > self._seen:
+        # What is compacted may still be kept for live watchers; one that comes now has no right to it.
+        if watcher.next_revision > max(self._seen, self._store.compact_revision - 1):
             self._join(watcher)
         else:
             watcher.fall_behind()

@@ -106,6 +106,20 @@ def test_what_live_watchers_have_not_got_yet_survives_a_compaction() -> None:
     assert machine.store.compacted_physically() == 6
 
 
+def test_a_start_that_is_compacted_is_refused_though_live_watchers_still_need_it() -> None:
+    """As on a member that has just applied its whole log again, with a watcher from before that."""
+    machine, watches = machine_with()
+    live = watch(watches, 2)
+    for _ in range(5):
+        machine.store.put(PutRequest(b"k"))
+    machine.store.compact(CompactionRequest(5))
+    early, first = watch(watches, 4), watch(watches, 5)
+    settle(watches, live, early, first)
+    assert (early.revisions, early.compacted) == ([], True)
+    assert (first.revisions, first.compacted) == ([5, 6], False)
+    assert live.revisions == [2, 3, 4, 5, 6]
+
+
 def test_history_begins_at_the_compact_revision_even_with_a_deletion() -> None:
     for key, end in ((b"k", b""), (b"k", b"l")):
         machine, watches = machine_with(b"k")
