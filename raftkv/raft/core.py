@@ -357,6 +357,17 @@ class Raft:
         term = message.term if granted else self.current_term
         self._emit(VoteCast(message.source, message.term, granted, pre_vote=True))
         self._send(PreVoteReply(self.node_id, message.source, term, granted))
+        self.stand_in(message)
+
+    def stand_in(self, message: RequestPreVote) -> None:
+        """§4.2.2: a learner stands when it is asked for its vote and its log is the newer one.
+
+        Who asks has its promotion, uncommitted, and may need a vote that it can't get; others can't get the
+        asker's. The learner wins by the voters alone, and hands over once its empty entry is committed.
+        """
+        is_ahead = not self.log_is_up_to_date(message.last_log_index, message.last_log_term)
+        if is_ahead and self.node_id in self.configuration.learners and not self.hears_leader():
+            self.pre_vote()
 
     def on_request_vote(self, message: RequestVote) -> None:
         """§3.4: vote first come, first served, at most once a term."""

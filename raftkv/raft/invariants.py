@@ -491,6 +491,8 @@ def removed_leader_leaves(step: Step, ledger: Ledger) -> str | None:
         return None
     if after.configuration_index > after.commit_index:
         return None
+    if after.node_id in after.configuration.learners and after.log.term(after.commit_index) != after.term:
+        return None  # a learner that stood in leads until an entry of its term is committed
     return f"leads term {after.term}, and entry {after.configuration_index}, committed, removed it"
 
 

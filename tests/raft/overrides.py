@@ -222,6 +222,13 @@ class LearnerHoldsOn(Raft):
             super().on_election_timeout()
 
 
+class NobodyStandsIn(Raft):
+    """A learner never stands, though nobody else can win."""
+
+    def stand_in(self, message: RequestPreVote) -> None:
+        pass
+
+
 class StandsUnasked(Raft):
     """A pre-candidate that nobody answers begins a term all the same."""
 

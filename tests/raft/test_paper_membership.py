@@ -261,6 +261,21 @@ def test_a_learner_may_be_asked_for_its_vote(make: CoreMaker) -> None:
     assert one.ask_vote(5, (9, 2)) == [RequestVoteReply(1, 3, 5, granted=True)]
 
 
+def test_a_learner_that_is_asked_and_has_the_newer_log_stands_in_and_hands_over(make: CoreMaker) -> None:
+    """§4.2.2: who has its uncommitted promotion can't win without it, and may keep all others from it."""
+    one = follower_of(make, Configuration((2, 3, 4), (1,)))
+    assert of(RequestPreVote, one.ask_pre_vote(2, (0, 0))) == [], "it hears a leader"
+    one.timeout()
+    assert {message.target for message in of(RequestPreVote, one.ask_pre_vote(2, (0, 0)))} == {2, 3, 4}
+    one.step(PreVoteReply(2, 1, 2, granted=True))
+    assert one.status.role is Role.PRE_CANDIDATE, "its own vote does not count"
+    one.step(PreVoteReply(3, 1, 2, granted=True))
+    one.step(*(RequestVoteReply(voter, 1, 2, granted=True) for voter in (2, 3)))
+    sent = one.acknowledge(one.status.log.last_index, 2, 3)
+    assert [message.target for message in of(TimeoutNow, sent)] == [2]
+    assert one.status.leader == 0
+
+
 def test_a_learner_is_promoted_once_it_has_caught_up(make: CoreMaker) -> None:
     """§4.2.1: only then, lest the cluster waits for it."""
     one = with_learner(make)

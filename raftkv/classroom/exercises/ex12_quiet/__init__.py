@@ -33,6 +33,7 @@ class RaftWithoutQuiet(Raft):
         term = message.term if granted else self.current_term
         self._emit(VoteCast(message.source, message.term, granted, pre_vote=True))
         self._send(PreVoteReply(self.node_id, message.source, term, granted))
+        self.stand_in(message)
 
     def check_quorum(self) -> None:
         """Ask ``hears_majority``, once in an election time-out, whether to go on leading."""
