@@ -54,6 +54,8 @@ class Driver:
         self.safety_seconds = 0.0
         self.operations = 0
         self.completed = 0
+        self.unanswered_at = 0.0
+        """When the last request began of which nobody knows the outcome."""
         self.healed_at: float | None = None
         self._changes: dict[asyncio.Task[None], tuple[ChangeKind, int]] = {}
         self.sessions: dict[str, Client] = {}
@@ -495,6 +497,7 @@ class Driver:
             return False
         except TimeoutError:
             session.give_up(operation.words, begun)
+            self.unanswered_at = max(self.unanswered_at, begun)
             self._world.note(f"{operation.client} gave up")
             watcher.answered(loop.now, number, Outcome.UNKNOWN.value, None)
             return False
@@ -502,6 +505,8 @@ class Driver:
             session.give_up(operation.words, begun)  # the run ends; what is known so far is looked at
             raise
         self._world.note(f"{operation.client} {operation.words} {outcome.value}")
+        if outcome is Outcome.UNKNOWN:
+            self.unanswered_at = max(self.unanswered_at, begun)
         if port.asked:
             self.completed += outcome is not Outcome.UNKNOWN
         else:

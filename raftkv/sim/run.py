@@ -260,7 +260,7 @@ class _Run:
             if self.loop.now > deadline:
                 raise Broken("liveness of elections", self._why_not())
             await asyncio.sleep(POLL_SECONDS)
-        await self._in_time("clients", asyncio.gather(*self._tasks))
+        await self._clients_end()
         await self._in_time("requests", self._probe())
         if self.driver.probes is not self.workload:
             try:
@@ -277,6 +277,27 @@ class _Run:
         while not self._idle():  # a lease may end at any time
             self._stop_if_broken()
             await asyncio.sleep(POLL_SECONDS)
+
+    async def _clients_end(self) -> None:
+        """Wait for the clients; longer than the bound only while all that they ask is answered.
+
+        A watch lasts as long as its client likes, and it may have many to come.
+        """
+        agreed_at, clients = self.loop.now, asyncio.gather(*self._tasks)
+
+        def look() -> None:
+            if self.driver.unanswered_at >= agreed_at:
+                clients.cancel()
+            elif not clients.done():
+                self.loop.call_later(LIVENESS_SECONDS, look)
+
+        self.loop.call_later(LIVENESS_SECONDS, look)
+        try:
+            await clients
+        except asyncio.CancelledError:
+            self._stop_if_broken()
+            raise Broken("liveness of clients", self._why_not()) from None
+        self._stop_if_broken()
 
     async def _stays_calm(self) -> None:
         """See that nobody disturbs a leader that all of a healed core follow."""

@@ -86,6 +86,14 @@ def test_nothing_of_a_run_is_left_for_a_later_collection() -> None:
     assert not [one for one in gc.get_objects() if isinstance(one, World) and one.scenario is scenario]
 
 
+def test_a_client_that_watches_on_and_on_after_the_healing_is_not_late() -> None:
+    watches = "at 2.5 c1 via n1 watch w1 now 2.5\n" * 9
+    text = f"# raftkv scenario 1\nnodes 1\nworkload watch\n{watches}heal at 2 with n1\n"
+    result = run_scenario(parse_scenario(text))
+    assert result.passed, f"{result.check}: {result.detail}"
+    assert result.simulated > 2.5 + 9 * 2.5 > 2 + run.LIVENESS_SECONDS
+
+
 def test_a_faulty_run_counts_its_faults() -> None:
     text = "at 1.5 cut n1>n2 n2>n1 for 1\nat 2 crash n3 all\nat 3.5 start n3"
     scenario = parse_scenario(f"# raftkv scenario 1\nnodes 3\nseed 5\n{text}\nheal at 5 with n1 n2 n3\n")
