@@ -14,6 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from raftkv.net import thrift
+from raftkv.node import notices
 from raftkv.node.config import Config
 from raftkv.raft import Role
 from raftkv.server import EventLog, Server, build
@@ -26,7 +28,8 @@ CLIENTS = 16
 ROUNDS = 20
 
 ALONE = 3_100
-"""Calls of all members together for a put that comes alone."""
+"""Calls of all members together for a put that comes alone, where a machine is so slow that no follower is
+spared a batch; a quick one counts 1,800."""
 
 AMONG_OTHERS = 705
 """The same for one of many."""
@@ -52,7 +55,7 @@ def config_of(folder: Path, names: dict[str, str], name: str) -> Config:
 
 
 @pytest.fixture
-async def leader(tmp_path: Path) -> AsyncIterator[Server]:
+async def cluster(tmp_path: Path) -> AsyncIterator[list[Server]]:
     names = {f"n{number}": f"http://127.0.0.1:{free_port()}" for number in range(MEMBERS)}
     async with AsyncExitStack() as stack:
         servers = []
@@ -62,12 +65,17 @@ async def leader(tmp_path: Path) -> AsyncIterator[Server]:
             task = asyncio.create_task(server.run())
             stack.push_async_callback(_end, server, task)
             servers.append(server)
-        async with asyncio.timeout(60):
-            while not (leading := [s for s in servers if s.node.status().role is Role.LEADER]):
-                await asyncio.sleep(0.05)
-            await leading[0].node.recovered()
-            await leading[0].node.read_barrier()
-        yield leading[0]
+        yield servers
+
+
+@pytest.fixture
+async def leader(cluster: list[Server]) -> Server:
+    async with asyncio.timeout(60):
+        while not (leading := [s for s in cluster if s.node.status().role is Role.LEADER]):
+            await asyncio.sleep(0.05)
+        await leading[0].node.recovered()
+        await leading[0].node.read_barrier()
+    return leading[0]
 
 
 async def _end(server: Server, task: "asyncio.Task[None]") -> None:
@@ -126,6 +134,24 @@ async def test_a_put_alone_is_not_more_work_than_it_was(leader: Server, tell: Ca
         await puts(leader, PUTS)
     tell(f"a put alone: {calls.count / PUTS:.0f} calls of three members")
     assert calls.count / PUTS < ALONE
+
+
+async def test_a_put_alone_costs_one_follower_a_sync(
+    cluster: list[Server], leader: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with asyncio.timeout(60):
+        while not all(member.client_urls for member in leader.node.members()):
+            await asyncio.sleep(0.05)
+    # Followers that have just published themselves count as ones with clients, for a heartbeat and two races.
+    for _ in range(2):
+        await puts(leader, 1)
+        await asyncio.sleep(1.1 * leader.config.heartbeat_interval / 1000)
+    for module, name in ((notices, "WAIT_SECONDS"), (thrift, "WAIT_SECONDS"), (thrift, "RACE_SECONDS")):
+        monkeypatch.setattr(module, name, 3600.0)  # however slow this machine is
+    followers = [server.node.wal.counters for server in cluster if server is not leader]
+    before = sum(counters.batches for counters in followers)
+    await puts(leader, PUTS)
+    assert PUTS <= sum(counters.batches for counters in followers) - before < 1.5 * PUTS
 
 
 async def test_many_puts_share_their_work(leader: Server, tell: Callable[[str], None]) -> None:

@@ -58,6 +58,7 @@ class PeerPort:
         self._questions = QuestionServer(local, self._refusals)
         self._receiver: Receiver | None = None
         self._arrived: Callable[[Hello], None] = lambda hello: None
+        self._heard: Callable[[Message], None] = lambda message: None
         self._left: Callable[[int], None] = lambda peer: None
         self._listener: Listener | None = None
         self._handshakes: list[Handshakes[web.RequestHandler]] = []
@@ -93,11 +94,19 @@ class PeerPort:
         self._refusals.tell(0, f"no handshake (TLS): {reason}")
 
     def start(
-        self, receiver: Receiver, arrived: Callable[[Hello], None], left: Callable[[int], None]
+        self,
+        receiver: Receiver,
+        arrived: Callable[[Hello], None],
+        heard: Callable[[Message], None],
+        left: Callable[[int], None],
     ) -> None:
-        """Take streams from now on; ``arrived`` is told of each one taken, ``left`` whose last one ended."""
+        """Take streams from now on.
+
+        ``arrived`` is told of each one taken, ``heard`` of each message, ``left`` whose last stream ended.
+        """
         self._receiver = receiver
         self._arrived = arrived
+        self._heard = heard
         self._left = left
 
     def hears(self, peer: int) -> bool:
@@ -215,6 +224,7 @@ class PeerPort:
 
     def _deliver(self, message: Message) -> None:
         if self._receiver is not None:
+            self._heard(message)
             self._receiver.receive(message)
 
 

@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 
 import aiohttp
@@ -17,6 +17,7 @@ from raftkv.net.ping import ping
 from raftkv.net.questions import ask
 from raftkv.net.requests import PeerRequests
 from raftkv.net.snapshots import Wanted, fetch
+from raftkv.net.thrift import Thrift
 from raftkv.node.tally import Traffic
 from raftkv.node.transport import Connection, Receiver, SnapshotChunk
 from raftkv.raft.messages import Message
@@ -29,9 +30,9 @@ class PeerTransport:
     """Implements ``raftkv.node.transport.Transport``.
 
     ``await listen(urls)`` binds the peer port, before the node is started; streams are refused until
-    ``start``. ``members``, ``cluster_level`` and ``version`` give what /members and /version answer. One
-    task a peer sends, one a peer's stream receives; a task that dies of an own bug goes to the loop's
-    exception handler.
+    ``start``. ``members``, ``cluster_level`` and ``version`` give what /members and /version answer, and
+    ``voters`` the ids of those of whom a commit needs a majority. One task a peer sends, one a peer's stream
+    receives; a task that dies of an own bug goes to the loop's exception handler.
 
     A *guest* is who sends to this member without being reached by it: one that this member, lagging
     behind, has not heard of, or one that was removed. It is answered at the ``urls`` that it says to have,
@@ -47,6 +48,7 @@ class PeerTransport:
         rng: random.Random,
         *,
         members: Members,
+        voters: Callable[[], Collection[int]],
         version: Version,
         urls: Callable[[], Sequence[str]],
         cluster_level: Callable[[], int],
@@ -57,6 +59,7 @@ class PeerTransport:
         self.traffic = Traffic()
         self._local = Local(member_id, cluster_id, emit, rng, self.traffic, timing, queue_bytes, urls, tls)
         self._port = PeerPort(self._local, members, version, cluster_level)
+        self._thrift = Thrift(self._send_now, voters)
         self._urls: dict[int, tuple[str, ...]] = {}
         self._guests: dict[int, tuple[str, ...]] = {}
         self._peers: dict[int, Outgoing] = {}
@@ -84,7 +87,7 @@ class PeerTransport:
         self._requests = PeerRequests(self._local)
         self._prober = asyncio.get_running_loop().create_task(self._probe_all(), name="prober")
         self._prober.add_done_callback(_surface_failure)
-        self._port.start(receiver, self._peer_arrived, self._peer_left)
+        self._port.start(receiver, self._peer_arrived, self._thrift.heard, self._peer_left)
         self._connect_peers()
 
     def set_peers(self, peers: Mapping[int, Sequence[str]]) -> None:
@@ -95,10 +98,13 @@ class PeerTransport:
             self._connect_peers()
 
     def send(self, messages: Sequence[Message]) -> None:
-        """Queue messages; see the port."""
+        """Queue messages; see the port. Entries may wait a moment and be joined: ``raftkv.net.thrift``."""
         for message in messages:
-            if (peer := self._peers.get(message.target)) is not None:
-                peer.send(message)
+            self._thrift.send(message)
+
+    def _send_now(self, message: Message) -> None:
+        if (peer := self._peers.get(message.target)) is not None:
+            peer.send(message)
 
     async def fetch_snapshot(self, peer: int, index: int, term: int, offset: int) -> SnapshotChunk:
         """Bring a piece of a peer's snapshot file; see the port."""
@@ -136,6 +142,7 @@ class PeerTransport:
 
     async def close(self) -> None:
         """End every stream and task."""
+        self._thrift.flush()
         self._guests = {}
         self.set_peers({})
         if self._prober is not None:
