@@ -9,6 +9,9 @@ minutes each, the last one is compared with the first; a minute more than ten co
 writing. Beside the rates stands the processor time that all members together took for a put: it shows a cost
 that grows also where the machine is busy with other things. ``--alone`` leaves etcd out.
 
+A shared machine may be twice as fast in one minute as in another. So at the end raftkv's cluster writes for
+one more minute, at the same time as a new one does for its first: what differs then is their age alone.
+
 Exit codes: as for ``compare.py``.
 """
 
@@ -18,6 +21,7 @@ import shutil
 import sys
 import tempfile
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -49,8 +53,15 @@ class Minute(NamedTuple):
 Minutes = dict[System, list[Minute]]
 
 
-def measure(folder: Path, systems: Sequence[System], minutes: int, connections: int) -> Minutes:
-    """Return what each system did in each of its minutes."""
+class Pair(NamedTuple):
+    """One minute of two clusters of raftkv that wrote at the same time."""
+
+    old: Minute
+    new: Minute
+
+
+def measure(folder: Path, systems: Sequence[System], minutes: int, connections: int) -> tuple[Minutes, Pair]:
+    """Return what each system did in each of its minutes, and raftkv after them beside a new cluster."""
     found: Minutes = {system: [] for system in systems}
     with ExitStack() as stack:
         clusters: dict[System, Cluster] = {
@@ -70,7 +81,12 @@ def measure(folder: Path, systems: Sequence[System], minutes: int, connections: 
                     file=sys.stderr,
                     flush=True,
                 )
-    return found
+        new = stack.enter_context(running("raftkv", folder / "new", MEMBERS, FLAGS))
+        load_keys(new.leader().url, 0, KEYS)
+        with ThreadPoolExecutor(1) as thread:
+            old = thread.submit(one_minute, clusters["raftkv"], connections, minutes + 1)
+            young = one_minute(new, connections, minutes + 1)
+            return found, Pair(old.result(), young)
 
 
 def one_minute(cluster: Cluster, connections: int, seed: int) -> Minute:
@@ -82,7 +98,7 @@ def one_minute(cluster: Cluster, connections: int, seed: int) -> Minute:
     return Minute(load, used / (load.rate * MINUTE) * 1e6)
 
 
-def figures(found: Minutes) -> dict[str, Any]:
+def figures(found: Minutes, pair: Pair) -> dict[str, Any]:
     """Return what counts: shares of the first minute's rate, and the longest requests in milliseconds."""
     share = {system: done[-1].load.rate / done[0].load.rate for system, done in found.items()}
     longest = {system: max(minute.load.worst for minute in done) for system, done in found.items()}
@@ -90,6 +106,10 @@ def figures(found: Minutes) -> dict[str, Any]:
         "rates": {system: [minute.load.rate for minute in done] for system, done in found.items()},
         "microseconds": {system: [minute.cost for minute in done] for system, done in found.items()},
         "last_to_first": share,
+        "old_to_new": {
+            "rate": pair.old.load.rate / pair.new.load.rate,
+            "cost": pair.old.cost / pair.new.cost,
+        },
         "longest_ms": longest,
         "met": {
             "rate": share["raftkv"] >= LEAST_SHARE,
@@ -114,6 +134,8 @@ def report(measured: Minutes, found: dict[str, Any]) -> str:
             *lines,
             "",
             f"- the last minute to the first: {shares}; goal at least {LEAST_SHARE}: {verdict['rate']}",
+            f"- at the same time as a new cluster: {found['old_to_new']['rate']:.3f} x its puts, "
+            f"with {found['old_to_new']['cost']:.3f} x its processor time for each",
             f"- the longest request: {longest}; goal at most {LONGEST_MS:.0f} ms or {LONGEST_RATIO} x "
             f"etcd's: {verdict['longest']}",
         ]
@@ -136,14 +158,14 @@ def main(argv: Sequence[str] | None = None) -> int:
     try:
         with tempfile.TemporaryDirectory(prefix=".raftkv-bench-", dir=arguments.folder) as folder:
             systems = SYSTEMS[1:] if arguments.alone else SYSTEMS
-            measured = measure(Path(folder), systems, arguments.minutes, arguments.connections)
+            measured, pair = measure(Path(folder), systems, arguments.minutes, arguments.connections)
     except (BenchError, OSError) as error:
         print(f"endurance.py: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
         print("endurance.py: interrupted; all members are ended and their data is removed", file=sys.stderr)
         return 130
-    found = figures(measured)
+    found = figures(measured, pair)
     print(report(measured, found))
     if arguments.json is not None:
         arguments.json.write_text(json.dumps(found, indent=1) + "\n", encoding="utf-8")
