@@ -27,9 +27,8 @@ PUTS = 100
 CLIENTS = 16
 ROUNDS = 20
 
-ALONE = 3_100
-"""Calls of all members together for a put that comes alone, where a machine is so slow that no follower is
-spared a batch; a quick one counts 1,800."""
+ALONE = 1_720
+"""Calls of all members together for a put that comes alone."""
 
 AMONG_OTHERS = 705
 """The same for one of many."""
@@ -128,17 +127,9 @@ def tell(capsys: pytest.CaptureFixture[str]) -> Callable[[str], None]:
     return say
 
 
-async def test_a_put_alone_is_not_more_work_than_it_was(leader: Server, tell: Callable[[str], None]) -> None:
-    await puts(leader, PUTS)
-    with Calls() as calls:
-        await puts(leader, PUTS)
-    tell(f"a put alone: {calls.count / PUTS:.0f} calls of three members")
-    assert calls.count / PUTS < ALONE
-
-
-async def test_a_put_alone_costs_one_follower_a_sync(
-    cluster: list[Server], leader: Server, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+async def thrifty(leader: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
+    """The leader, with a follower that stays spare however slow this machine is."""
     async with asyncio.timeout(60):
         while not all(member.client_urls for member in leader.node.members()):
             await asyncio.sleep(0.05)
@@ -147,10 +138,22 @@ async def test_a_put_alone_costs_one_follower_a_sync(
         await puts(leader, 1)
         await asyncio.sleep(1.1 * leader.config.heartbeat_interval / 1000)
     for module, name in ((notices, "WAIT_SECONDS"), (thrift, "WAIT_SECONDS"), (thrift, "RACE_SECONDS")):
-        monkeypatch.setattr(module, name, 3600.0)  # however slow this machine is
-    followers = [server.node.wal.counters for server in cluster if server is not leader]
+        monkeypatch.setattr(module, name, 3600.0)
+    return leader
+
+
+async def test_a_put_alone_is_not_more_work_than_it_was(thrifty: Server, tell: Callable[[str], None]) -> None:
+    await puts(thrifty, PUTS)
+    with Calls() as calls:
+        await puts(thrifty, PUTS)
+    tell(f"a put alone: {calls.count / PUTS:.0f} calls of three members")
+    assert calls.count / PUTS < ALONE
+
+
+async def test_a_put_alone_costs_one_follower_a_sync(cluster: list[Server], thrifty: Server) -> None:
+    followers = [server.node.wal.counters for server in cluster if server is not thrifty]
     before = sum(counters.batches for counters in followers)
-    await puts(leader, PUTS)
+    await puts(thrifty, PUTS)
     assert PUTS <= sum(counters.batches for counters in followers) - before < 1.5 * PUTS
 
 
