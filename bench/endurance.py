@@ -10,7 +10,8 @@ writing. Beside the rates stands the processor time that all members together to
 that grows also where the machine is busy with other things. ``--alone`` leaves etcd out.
 
 A shared machine may be twice as fast in one minute as in another. So at the end raftkv's cluster writes for
-one more minute, at the same time as a new one does for its first: what differs then is their age alone.
+one more minute, at the same time as a new one does for its first. That is hard on the old one: with half the
+processor it has to remove the history of a minute in which it had all of it.
 
 Exit codes: as for ``compare.py``.
 """
