@@ -7,13 +7,17 @@ shows in no answer.
 from collections.abc import Callable
 
 from raftkv.mvcc.version_table import VersionTable
-from raftkv.mvcc.versions import KEY, MOD, SUB
+from raftkv.mvcc.versions import KEY, MOD, SUB, Version, position_of
 
 NEVER = -1
 """The compact revision of a store that was never compacted (so that compacting to 0 works once)."""
 
 _DROPPED_AT_ONCE = 32_768
 """Most versions that one step takes away, of all keys together: some 3 ms."""
+
+_REMEMBERED = 32_768
+_REMEMBERED_LENGTH = 512
+"""Most keys that are remembered as pruned, and most bytes of one: they may all be freed in one step."""
 
 
 class Compactor:
@@ -27,6 +31,8 @@ class Compactor:
         self._table = table
         self._pins: dict[int, int] = {}
         self._next = (0, 0)
+        self._pruned: set[bytes] = set()
+        self._pruned_to = NEVER
         self.revision = NEVER
         self.done = NEVER
 
@@ -76,15 +82,37 @@ class Compactor:
             return True
         changes = self._table.changes
         batch = changes.read(self._next, target, budget)
-        room = _DROPPED_AT_ONCE
-        for version in batch:
-            room -= self._table.prune(version[KEY], target, room)
-            if room == 0:
-                return True
-            self._next = (version[MOD], version[SUB] + 1)
+        if not self._prune(batch, target):
+            return True
         walked = len(batch) < budget
         reached = target if walked else min(self._next[0], target)
         dropped = changes.drop_before(reached, 2 * budget)
         if walked and dropped < 2 * budget:
             self.done = target
+            self._pruned.clear()
         return self.done < self.revision
+
+    def _prune(self, batch: list[Version], target: int) -> bool:
+        """Prune the keys of the next changes, and move on behind them; return False where a step's room ends.
+
+        A key that is pruned has nothing more to spare until the target moves. To find that out in the table
+        for each of its changes would be most of the work of a compaction.
+        """
+        pruned = self._pruned
+        if target != self._pruned_to:
+            self._pruned_to = target
+            pruned.clear()
+        room = _DROPPED_AT_ONCE
+        for version in batch:
+            key = version[KEY]
+            if key in pruned:
+                continue
+            room -= self._table.prune(key, target, room)
+            if room == 0:
+                self._next = position_of(version)
+                return False
+            if len(pruned) < _REMEMBERED and len(key) <= _REMEMBERED_LENGTH:
+                pruned.add(key)
+        if batch:
+            self._next = (batch[-1][MOD], batch[-1][SUB] + 1)
+        return True

@@ -1,5 +1,7 @@
 """Compaction: what it forbids at once, and what it removes with time."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from raftkv import errors
@@ -187,6 +189,34 @@ def test_long_histories_of_many_keys_share_what_one_step_may_drop(monkeypatch: p
         left.append(kept(store))
     assert left == [23, 13, 3]
     assert keys_of(store.range(RangeRequest(**EVERYTHING))) == [b"a", b"b", b"c"]
+
+
+@pytest.mark.parametrize(
+    ("remembered", "length", "looks"), [(3, 512, 3), (2, 1, 2 + 20), (3, 513, 2 + 20), (0, 1, 60)]
+)
+def test_a_key_is_looked_up_once_for_all_its_changes_while_there_is_room_to_remember_it(
+    monkeypatch: pytest.MonkeyPatch, remembered: int, length: int, looks: int
+) -> None:
+    monkeypatch.setattr("raftkv.mvcc.compaction._REMEMBERED", remembered)
+    store = store_with(*[b"a", b"b", b"c" * length] * 20)
+    prune = Mock(wraps=store.table.prune)
+    monkeypatch.setattr(store.table, "prune", prune)
+    store.compact(CompactionRequest(store.revision))
+    while store.compact_step(7):
+        pass
+    assert (prune.call_count, kept(store)) == (looks, 3)
+
+
+def test_keys_that_were_pruned_as_far_as_a_reader_allowed_are_pruned_again_when_it_has_left() -> None:
+    store = store_with(*[b"a", b"b"] * 50)
+    unpin = store.pin(51)
+    store.compact(CompactionRequest(101))
+    assert store.compact_step(10)
+    assert kept(store) == 52
+    unpin()
+    while store.compact_step(10):
+        pass
+    assert kept(store) == 2
 
 
 def test_what_is_removed_is_no_longer_counted_in_the_size() -> None:
