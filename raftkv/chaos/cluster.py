@@ -299,7 +299,8 @@ class Cluster:
         deadline = asyncio.get_running_loop().time() + START_SECONDS
         while True:
             states = await self.look()
-            if all(state.role in ("leader", "follower") for state in states):
+            # The nodes are asked directly: a proxy may not have found yet that its node is there.
+            if self.network.listens and all(state.role in ("leader", "follower") for state in states):
                 return
             if self.note_crashes():
                 name, lines = self.crashes[0]

@@ -56,6 +56,11 @@ class Network:
         proxy.open(at)
         self._proxies.setdefault(node, []).append(proxy)
 
+    @property
+    def listens(self) -> bool:
+        """Whether all proxies take connections."""
+        return all(proxy.listens for proxies in self._proxies.values() for proxy in proxies)
+
     def node_is_gone(self, node: str) -> None:
         """Let the proxies of a node whose process is not there refuse connections, until it listens again."""
         for proxy in self._proxies.get(node, ()):

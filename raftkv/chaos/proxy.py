@@ -64,6 +64,11 @@ class Proxy:
         if door is not None:
             await door.close()
 
+    @property
+    def listens(self) -> bool:
+        """Whether connections are taken."""
+        return self._door is not None and self._door.is_open
+
     def node_is_gone(self) -> None:
         """Take note that nobody listens at the node; that somebody does again is found out here."""
         if self._trying is None and self._door is not None:
