@@ -279,14 +279,15 @@ class _Run:
             await asyncio.sleep(POLL_SECONDS)
 
     async def _clients_end(self) -> None:
-        """Wait for the clients; longer than the bound only while all that they ask is answered.
+        """Wait for the clients; beyond the bound only if all was answered that they asked in its second half.
 
-        A watch lasts as long as its client likes, and it may have many to come.
+        A watch lasts as long as its client likes, and it may have many to come. Before that half an outcome
+        may still be unknown: a member that catches up gets a snapshot in the place of the entry, say.
         """
-        agreed_at, clients = self.loop.now, asyncio.gather(*self._tasks)
+        settled_at, clients = self.loop.now + LIVENESS_SECONDS / 2, asyncio.gather(*self._tasks)
 
         def look() -> None:
-            if self.driver.unanswered_at >= agreed_at:
+            if self.driver.unanswered_at >= settled_at:
                 clients.cancel()
             elif not clients.done():
                 self.loop.call_later(LIVENESS_SECONDS, look)

@@ -17,6 +17,7 @@ from raftkv.sim.checks import TimedObserver
 from raftkv.sim.disk import SimFile
 from raftkv.sim.draw import draw_scenario, profile_named
 from raftkv.sim.driver import Driver
+from raftkv.sim.port import SimPort
 from raftkv.sim.run import Result, run_scenario
 from raftkv.sim.scenario import Fault, Heal, Operation, Scenario, parse_scenario
 from raftkv.sim.watch import Watcher
@@ -92,6 +93,24 @@ def test_a_client_that_watches_on_and_on_after_the_healing_is_not_late() -> None
     result = run_scenario(parse_scenario(text))
     assert result.passed, f"{result.check}: {result.detail}"
     assert result.simulated > 2.5 + 9 * 2.5 > 2 + run.LIVENESS_SECONDS
+
+
+@pytest.mark.parametrize(("lost_at", "check"), [(3, ""), (13, "liveness of clients")])
+def test_a_lost_request_makes_such_a_client_late_unless_it_was_soon_after_the_healing(
+    monkeypatch: pytest.MonkeyPatch, lost_at: int, check: str
+) -> None:
+    call = SimPort.call
+
+    async def losing(self: SimPort, request: Any) -> Any:
+        if "c3.lost" in repr(request):
+            await asyncio.Event().wait()
+        return await call(self, request)
+
+    monkeypatch.setattr(SimPort, "call", losing)
+    watches = "at 2.5 c1 via n1 watch w1 now 2.5\n" * 9
+    asked = f"{watches}at {lost_at} c3 via n1 change w1=c3.lost\n"
+    text = f"# raftkv scenario 1\nnodes 1\nworkload watch\n{asked}heal at 2 with n1\n"
+    assert run_scenario(parse_scenario(text)).check == check
 
 
 def test_a_faulty_run_counts_its_faults() -> None:
