@@ -14,6 +14,7 @@ from raftkv.chaos.system import System
 from raftkv.chaos.wire import Seen
 from raftkv.checkers.history import Outcome
 from raftkv.checkers.verdict import Anomaly, Validity, Verdict
+from raftkv.workloads.mixed import TURNS
 from raftkv.workloads.outcomes import WrongAnswer
 from raftkv.workloads.port import Client, Finding, Port, Words, Workload
 
@@ -140,7 +141,9 @@ class _Member:
         self._crowd = crowd
         self._client = client
         self._process = number
-        self._patience = PATIENT_SECONDS if number % 4 == 1 else CALL_SECONDS
+        # Every twelfth client of `mixed` does the same: by their numbers they all have one node of three.
+        self._seat = number + number // len(TURNS)
+        self._patience = PATIENT_SECONDS if self._seat % 4 == 1 else CALL_SECONDS
 
     async def work(self, random: Random, until: float) -> None:
         crowd = self._crowd
@@ -148,7 +151,7 @@ class _Member:
         async with _Connection(crowd, self._patience) as connection:
             while crowd.clock() < until:
                 words = crowd.workload.draw(random, self.number)
-                node = crowd.node_of(self.number)
+                node = crowd.node_of(self._seat)
                 port = await connection.to(node)
                 outcome = await self._do(words, node, port)
                 if port.asked:

@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from random import Random
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -10,7 +11,9 @@ import pytest
 from raftkv.chaos.crowd import Crowd, OwnPort
 from raftkv.chaos.figures import unavailable
 from raftkv.chaos.system import System
+from raftkv.checkers.history import Outcome
 from raftkv.workloads import make
+from raftkv.workloads.mixed import TURNS
 from raftkv.workloads.outcomes import NotSent
 from raftkv.workloads.port import Words
 
@@ -63,3 +66,32 @@ async def test_what_asks_for_nothing_is_no_operation(
     await crowd.work(1, 1, 5.0)
     assert [(one.words, one.outcome) for one in crowd.operations] == [(" ".join(asks), "fail")]
     assert unavailable(crowd.operations, 5.0) == [(0.0, 5.0)]
+
+
+@pytest.mark.parametrize("size", [3, 4, 5])
+async def test_the_clients_of_each_part_of_mixed_are_spread_over_all_nodes(
+    monkeypatch: pytest.MonkeyPatch, size: int
+) -> None:
+    """Who all ask the same node can't see that it is behind the others."""
+    nodes = tuple(f"n{number}" for number in range(size))
+    clients = 16 * size
+    asked: dict[str, set[str]] = {name: set() for name in TURNS}
+
+    def clock() -> float:
+        return 0.0 if len(crowd.operations) < clients else 1.0  # time is up when each has asked once
+
+    @asynccontextmanager
+    async def way(node: str, patience: float) -> AsyncIterator[OwnPort]:
+        yield cast("OwnPort", DeadPort(clock))
+
+    async def run(words: Words, port: OwnPort) -> Outcome:
+        port.asked += 1
+        return Outcome.FAIL
+
+    made = make("mixed", clients=clients, random=Random(1))
+    monkeypatch.setattr(made, "client", lambda number: SimpleNamespace(run=run))
+    crowd = Crowd(cast("System", SimpleNamespace(nodes=nodes)), made, way, clock)
+    await crowd.work(clients, 1, 1.0)
+    for done in crowd.operations:
+        asked[done.words.split()[0]].add(done.node)
+    assert asked == {name: set(nodes) for name in TURNS}
