@@ -9,9 +9,11 @@ minutes each, the last one is compared with the first; a minute more than ten co
 writing. Beside the rates stands the processor time that all members together took for a put: it shows a cost
 that grows also where the machine is busy with other things. ``--alone`` leaves etcd out.
 
-A shared machine may be twice as fast in one minute as in another. So at the end raftkv's cluster writes for
-one more minute, at the same time as a new one does for its first. That is hard on the old one: with half the
-processor it has to remove the history of a minute in which it had all of it.
+A shared machine may be twice as fast in one minute as in another. So two more figures are told that its speed
+does not go into. One is the members' processor time over the generator's, whose work for a put is always the
+same. For the other raftkv's cluster goes on writing, at the same time as a new one does for its first minute.
+That is done three times, and the last counts: until then the old one has, with half of the processor, to dump
+and remove history that it wrote with all of it.
 
 Exit codes: as for ``compare.py``.
 """
@@ -37,6 +39,9 @@ MEMBERS = 3
 KEYS = 10_000
 MINUTE = 60
 FLAGS = ("--auto-compaction-mode", "periodic", "--auto-compaction-retention", "1m")
+BESIDE_NEW = 3
+"""Minutes beside a new cluster each; a version is kept for up to two."""
+
 LEAST_SHARE = 0.95
 """Of the first minute's rate in the last one."""
 
@@ -49,6 +54,11 @@ class Minute(NamedTuple):
 
     load: Load
     cost: float
+
+    @property
+    def relative_cost(self) -> float:
+        """The members' processor time, in multiples of the generator's."""
+        return self.cost * self.load.rate / 1e6 / self.load.generator
 
 
 Minutes = dict[System, list[Minute]]
@@ -82,12 +92,19 @@ def measure(folder: Path, systems: Sequence[System], minutes: int, connections: 
                     file=sys.stderr,
                     flush=True,
                 )
-        new = stack.enter_context(running("raftkv", folder / "new", MEMBERS, FLAGS))
+        for seed in range(minutes + 1, minutes + 1 + BESIDE_NEW):
+            pair = beside_new(clusters["raftkv"], folder / f"new-{seed}", connections, seed)
+            print(f"old {pair.old.load.rate:,.0f}/s, new {pair.new.load.rate:,.0f}/s", file=sys.stderr)
+        return found, pair
+
+
+def beside_new(old: Cluster, folder: Path, connections: int, seed: int) -> Pair:
+    """Write for a minute, and at the same time to a cluster that is made for that."""
+    with running("raftkv", folder, MEMBERS, FLAGS) as new, ThreadPoolExecutor(1) as thread:
         load_keys(new.leader().url, 0, KEYS)
-        with ThreadPoolExecutor(1) as thread:
-            old = thread.submit(one_minute, clusters["raftkv"], connections, minutes + 1)
-            young = one_minute(new, connections, minutes + 1)
-            return found, Pair(old.result(), young)
+        other = thread.submit(one_minute, old, connections, seed)
+        young = one_minute(new, connections, seed)
+        return Pair(other.result(), young)
 
 
 def one_minute(cluster: Cluster, connections: int, seed: int) -> Minute:
@@ -106,6 +123,7 @@ def figures(found: Minutes, pair: Pair) -> dict[str, Any]:
     return {
         "rates": {system: [minute.load.rate for minute in done] for system, done in found.items()},
         "microseconds": {system: [minute.cost for minute in done] for system, done in found.items()},
+        "relative_cost": {system: [one.relative_cost for one in done] for system, done in found.items()},
         "last_to_first": share,
         "old_to_new": {
             "rate": pair.old.load.rate / pair.new.load.rate,
@@ -121,11 +139,14 @@ def figures(found: Minutes, pair: Pair) -> dict[str, Any]:
 
 def report(measured: Minutes, found: dict[str, Any]) -> str:
     """Return a table of the minutes and what the goals are about."""
-    headings = ("/s", "µs", "longest, ms")
+    headings = ("/s", "µs", "µs over wrk's", "longest, ms")
     columns = ["minute", *(f"{system} {heading}" for system in measured for heading in headings)]
     lines = [f"| {' | '.join(columns)} |", f"|{' ---: |' * len(columns)}"]
     for number, minutes in enumerate(zip(*measured.values(), strict=True), 1):
-        cells = [f"{one.load.rate:,.0f} | {one.cost:.0f} | {one.load.worst:.0f}" for one in minutes]
+        cells = [
+            f"{one.load.rate:,.0f} | {one.cost:.0f} | {one.relative_cost:.2f} | {one.load.worst:.0f}"
+            for one in minutes
+        ]
         lines.append(f"| {number} | {' | '.join(cells)} |")
     shares = ", ".join(f"{share:.3f} x for {system}" for system, share in found["last_to_first"].items())
     longest = ", ".join(f"{ms:.0f} ms of {system}" for system, ms in found["longest_ms"].items())
