@@ -23,6 +23,7 @@ from raftkv.checkers.registry import WITH_INITIAL, Given
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import tell
 from raftkv.errors import ConfigError
+from raftkv.node.collector import set_aside
 
 _WRITES = ("write", "put", "append")
 
@@ -50,7 +51,8 @@ def _initial(text: str, model: str) -> Any:
 def _check_file(file: str, model_name: str, given: Given, *, as_json: bool) -> Exit:
     start = time.process_time()
     try:
-        examined = examine_file(Path(file), model_name, given)
+        with set_aside():  # a history makes no cycles; to look for them took a quarter of the time
+            examined = examine_file(Path(file), model_name, given)
     except (HistoryError, OSError) as error:
         reason = str(error) if isinstance(error, HistoryError) else f"{file}: {error.strerror or error}"
         if as_json:

@@ -1,4 +1,4 @@
-"""Keeps Python's garbage collector away while a large state machine is loaded.
+"""Keeps Python's garbage collector away while something large is loaded: a state machine, a history.
 
 A million loaded keys are a million tuples, and none of them can be part of a cycle. A full collection would
 look at all of them, again and again while they become more, and hold the member up each time.
