@@ -13,7 +13,7 @@ from typing import Final
 from raftkv.mvcc.key_index import after
 from raftkv.mvcc.parts import pack_block
 from raftkv.mvcc.version_table import Entry, VersionTable, newest_of, seen_at, superseded
-from raftkv.mvcc.versions import KEY, MOD, SUB, VALUE, Version, position_of, revision_of
+from raftkv.mvcc.versions import KEY, MOD, SUB, VALUE, Version, content_bytes, position_of, revision_of
 
 HEADER: Final = 0
 VERSIONS: Final = 1
@@ -78,7 +78,13 @@ class StoreDump:
         found: list[Version] = []
         room = _BLOCK_BYTES
         for entry in entries:
-            for version in self._left_of(entry):
+            left = self._left_of(entry)
+            size = content_bytes(left)
+            if size < room and len(found) + len(left) < _AT_ONCE:
+                found += left
+                room -= size
+                continue
+            for version in left:  # the block ends with one of these
                 found.append(version)
                 room -= len(version[KEY]) + len(version[VALUE])
                 if room <= 0 or len(found) == _AT_ONCE:

@@ -15,6 +15,7 @@ from raftkv.mvcc.versions import (
     VERSION_OVERHEAD,
     ChangeLog,
     Version,
+    content_bytes,
     position_of,
     revision_of,
 )
@@ -213,7 +214,7 @@ class VersionTable:
         count = min(superseded(versions, revision), most)
         if count == 0:
             return 0
-        self._forget(key, versions[:count])
+        self._forget(versions[:count])
         self.counts.compacted += count
         if count == len(versions):
             self.entries.remove(key)
@@ -224,10 +225,9 @@ class VersionTable:
             del versions[:count]
         return count
 
-    def _forget(self, key: bytes, versions: list[Version]) -> None:
-        values = sum(len(version[VALUE]) for version in versions)
+    def _forget(self, versions: list[Version]) -> None:
         self._peak_bytes = self.size_bytes
-        self.size_in_use_bytes -= values + len(versions) * (len(key) + VERSION_OVERHEAD)
+        self.size_in_use_bytes -= content_bytes(versions) + len(versions) * VERSION_OVERHEAD
 
 
 def superseded(versions: list[Version], revision: int) -> int:

@@ -6,6 +6,7 @@ only numbers and bytes, and a store of a million keys must not cost a pause with
 """
 
 from bisect import bisect_left
+from collections.abc import Sequence
 from operator import itemgetter
 from typing import Final, TypeAlias
 
@@ -36,6 +37,16 @@ def position_of(version: Version) -> tuple[int, int]:
 
 VERSION_OVERHEAD = 64
 """Bytes counted for a version beside its key and value in size estimates: about a page entry's share."""
+
+
+def content_bytes(versions: Sequence[Version]) -> int:
+    """Return the bytes that versions of one key have in their keys and values together."""
+    if len(versions) > 1:
+        # They were made far apart, so each is a wait for memory. In the short loop of ``zip`` the processor
+        # waits for several at a time, and who goes through them next finds them in its cache.
+        *_, keys, values = zip(*versions, strict=True)
+        return len(keys) * len(keys[0]) + sum(map(len, values))
+    return len(versions[0][KEY]) + len(versions[0][VALUE]) if versions else 0
 
 
 def deletion(revision: int, sub_revision: int, key: bytes) -> Version:

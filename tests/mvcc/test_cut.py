@@ -231,6 +231,21 @@ def test_a_slice_is_bounded_in_keys_versions_and_bytes() -> None:
     assert len([block for block in blocks if block.part == "store"]) >= 1 + 1206 // 500 + 1200 // 500 + 3
 
 
+@pytest.mark.parametrize("history", [1, 2, 7, 30])
+@pytest.mark.parametrize(("most", "most_bytes"), [(14, 10_000), (500, 140), (500, 141)])
+def test_a_block_ends_with_the_version_that_fills_it(history: int, most: int, most_bytes: int) -> None:
+    """Whether that is the last one of its key or not."""
+    run = Recorded()
+    for number in range(40 * history):
+        run.apply(PutRequest(b"key %02d" % (number % 40), b"four"))
+    full = min(most, -(-most_bytes // 10))
+    with small_slices(most, most_bytes):
+        dump = run.machine.store.dump()
+        sizes = [len(versions) for versions in dump.versions()]
+    assert sum(sizes) == 40 * history
+    assert max(sizes) == sizes[0] == full
+
+
 def test_a_long_history_of_one_key_is_cut_into_blocks_and_joined_again() -> None:
     run = Recorded()
     for number in range(1300):
