@@ -125,21 +125,21 @@ class StoreLoader:
         self._run = versions[end:]
         whole, whole_keys = versions[start:end], keys[start:end]
         if 0 in numbers or len(set(whole_keys)) < len(whole_keys):
-            for _, run in groupby(whole, key=itemgetter(KEY)):
-                self._add_run(list(run))
+            self._add_runs([list(run) for _, run in groupby(whole, key=itemgetter(KEY))])
         else:
             self._table.load(whole_keys, whole)
 
     def _close_run(self) -> None:
         if self._run:
-            self._add_run(self._run)
+            self._add_runs([self._run])
 
-    def _add_run(self, run: list[Version]) -> None:
-        entry: Entry = run if len(run) > 1 else run[0]
-        key, deleted = run[0][KEY], not run[-1][VERSION]
-        if deleted and len(run) == 1:
+    def _add_runs(self, runs: list[list[Version]]) -> None:
+        """Add keys, each given by all its versions."""
+        deleted = [run for run in runs if not run[-1][VERSION]]
+        if any(len(run) == 1 for run in deleted):
             raise nonsense("a key that never was is deleted")
-        self._table.load([key], [entry], [key] if deleted else ())
+        entries: list[Entry] = [run if len(run) > 1 else run[0] for run in runs]
+        self._table.load([run[0][KEY] for run in runs], entries, [run[0][KEY] for run in deleted])
 
     def finish_step(self) -> bool:
         """Put some more changes into the change log; return True while there are more.
