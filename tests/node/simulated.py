@@ -1,11 +1,32 @@
 """The loopback cluster over simulated disks: the log and the snapshots of a member on one disk."""
 
+import asyncio
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from functools import wraps
 from pathlib import Path
+from typing import Any
 
 from raftkv.sim.disk import DiskCrashed, SimDisk
+from raftkv.sim.loop import SimLoop
 from raftkv.storage.disk import Disk
 from tests.node.loopback import LoopbackCluster
+
+
+def on_virtual_time(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
+    """Make a test run in a loop whose clock jumps to the next timer."""
+
+    @wraps(test)
+    def run(*args: Any, **kwargs: Any) -> None:
+        loop = SimLoop()
+        asyncio.set_event_loop(loop)
+        try:
+            loop.run_until_complete(test(*args, **kwargs))
+        finally:
+            asyncio.set_event_loop(None)
+            loop.close()
+
+    return run
 
 
 class SimulatedCluster(LoopbackCluster):

@@ -1,9 +1,6 @@
 """Leases in a cluster on virtual time: they end by the leader's clock, for all members alike."""
 
 import asyncio
-from collections.abc import Callable, Coroutine
-from functools import wraps
-from typing import Any
 
 import pytest
 
@@ -16,25 +13,10 @@ from raftkv.raft import EntryKind
 from raftkv.raft.messages import ForwardProposals
 from raftkv.schema.kv import PutRequest, RangeRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
-from raftkv.sim.loop import SimLoop
-from tests.node.simulated import SimulatedCluster
+from tests.node.simulated import SimulatedCluster, on_virtual_time
 
 GRACE = 0.1
 """The election time-out of these clusters, in seconds."""
-
-
-def on_virtual_time(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
-    @wraps(test)
-    def run(*args: Any, **kwargs: Any) -> None:
-        loop = SimLoop()
-        asyncio.set_event_loop(loop)
-        try:
-            loop.run_until_complete(test(*args, **kwargs))
-        finally:
-            asyncio.set_event_loop(None)
-            loop.close()
-
-    return run
 
 
 async def grant(node: Node, lease: int, seconds: int, *keys: bytes) -> None:
