@@ -5,6 +5,7 @@ from typing import Final
 
 from raftkv.mvcc.loading import MachineLoader
 from raftkv.mvcc.machine import Machine
+from raftkv.node import collector
 from raftkv.node.steps import Steps
 
 COMPACT_SLICE: Final = 500
@@ -12,6 +13,9 @@ COMPACT_SLICE: Final = 500
 
 COMPACT_PAUSE: Final = 0.01
 """Seconds between two slices, as etcd; also the wait for a scan that still needs what goes."""
+
+COLLECT_EVERY: Final = 50
+"""Slices between two looks of the garbage collector, about a second under load."""
 
 
 class Removal:
@@ -44,10 +48,13 @@ class Removal:
         while True:
             await self._due.wait()
             self._due.clear()
-            more = True
+            more, slices = True, 0
             while more:
                 with self._steps.timed("compaction"):
                     more = self._remove_some()
+                    slices += 1
+                    if slices % COLLECT_EVERY == 0:
+                        collector.look_at_young()
                 await asyncio.sleep(COMPACT_PAUSE)
 
     def _remove_some(self) -> bool:
