@@ -29,7 +29,8 @@ TAIL_BYTES = 64 << 20
 """What stays for followers that are a little behind; as etcd's 5,000, with a bound on bytes beside it."""
 
 INSTALLING_TAIL_BYTES = 128 << 20
-"""What stays for followers that install an older snapshot, so that they need not install another one."""
+"""What stays for followers that install an older snapshot, so that they need not install another one. After a
+large snapshot it is more: the log at which the next is overdue, and a quarter of that."""
 
 
 class _Mark(NamedTuple):
@@ -64,10 +65,18 @@ class LogTail:
     @property
     def due(self) -> bool:
         """Whether the log since the last snapshot is long enough for another one."""
-        if self._last.total - self._snapshot.total > max(MIN_SNAPSHOT_BYTES, self._newest_size // 2):
+        return self._is_long(1)
+
+    @property
+    def overdue(self) -> bool:
+        """Whether it is twice as long, ``MAX_PATIENCE`` aside; as ``due`` while snapshots are small."""
+        return self._is_long(2)
+
+    def _is_long(self, times: int) -> bool:
+        if self._last.total - self._snapshot.total > max(MIN_SNAPSHOT_BYTES, times * self._newest_size // 2):
             return True
         # A snapshot costs what is stored, not what is new: the larger the last one, the more has to be new.
-        patience = min(max(1, self._newest_size // MIN_SNAPSHOT_BYTES), MAX_PATIENCE)
+        patience = min(max(1, times * (self._newest_size // MIN_SNAPSHOT_BYTES)), MAX_PATIENCE)
         return self._last.index - self._snapshot.index > patience * self._limit
 
     def set_mark(self) -> None:
@@ -88,10 +97,11 @@ class LogTail:
             for mark in self._marks
             if 0 <= end.index - mark.index <= entries and end.total - mark.total <= TAIL_BYTES
         ]
+        most = max(INSTALLING_TAIL_BYTES, self._newest_size * 5 // 4)
         needed = [
             mark.index + 1
             for index in installing
-            if (mark := self._mark_at(index)) and 0 <= end.total - mark.total <= INSTALLING_TAIL_BYTES
+            if (mark := self._mark_at(index)) and 0 <= end.total - mark.total <= most
         ]
         return min(near + needed)
 

@@ -31,6 +31,13 @@ RETRY_SECONDS: Final = 30.0
 PAUSE: Final = 4.0
 """Times a slice of a dump the loop is left to others before the next; under load it takes longer."""
 
+REST: Final = 5.0
+"""Times what a snapshot took go by before the next, unless that is overdue or asked for (decision 029)."""
+
+CUT_ENTRIES: Final = 10_000
+CUT_PAUSE: Final = 0.01
+"""So many entries of the log are freed in one step, which takes some 2 ms; seconds between two steps."""
+
 INSTALLING: Final = "snapshot"
 """The state of a peer to whom a snapshot was offered (``PeerStatus.state``)."""
 
@@ -85,6 +92,7 @@ class Snapshotter:
         self._asked: list[asyncio.Future[None]] = []
         self._read: list[SnapshotDraft] = []
         self._not_before = 0.0
+        self._rest: asyncio.TimerHandle | None = None
         self._clean_up_due = True
         self._suspicious = False
         store.suspicion = self._suspect
@@ -95,13 +103,14 @@ class Snapshotter:
     def applied(self, entries: Sequence[Entry]) -> None:
         """Count applied entries; a snapshot may be due."""
         self._tail.applied(entries)
-        if self._tail.due:
+        if self._is_time():
             self._due.set()
 
     def replaced(self, ref: SnapshotRef) -> None:
         """Note that a leader's snapshot took the place of everything; what is being made is of no use."""
         self._store.replace(ref)
         self._tail = LogTail(self._limit, ref.snapshot.index, ref.size)
+        self._end_rest()
 
     def confirm(self) -> None:
         """Note that this is durable; what was replaced can go."""
@@ -145,6 +154,7 @@ class Snapshotter:
     def stop(self) -> None:
         """Tell whoever waits that the member stops."""
         self._stopped = True
+        self._end_rest()
         self._answer(len(self._asked), NodeStopped("the member is stopping"))
 
     # ---------------------------------------------------------------- the task
@@ -160,9 +170,24 @@ class Snapshotter:
             if self._suspicious:
                 self._suspicious = False
                 await self._check()
-            rested = asyncio.get_running_loop().time() >= self._not_before
-            if self._asked or (self._tail.due and rested):
+            may_try = asyncio.get_running_loop().time() >= self._not_before
+            if self._asked or (self._is_time() and may_try):
                 await self._try()
+
+    def _is_time(self) -> bool:
+        return self._tail.due if self._rest is None else self._tail.overdue
+
+    def _begin_rest(self, seconds: float) -> None:
+        if self._rest is not None:
+            self._rest.cancel()
+        self._rest = asyncio.get_running_loop().call_later(seconds, self._end_rest)
+
+    def _end_rest(self) -> None:
+        if self._rest is not None:
+            self._rest.cancel()
+            self._rest = None
+        if self._tail.due:
+            self._due.set()
 
     def _suspect(self) -> None:
         self._suspicious = True
@@ -203,32 +228,39 @@ class Snapshotter:
         newest, replacements = self._store.newest, self._store.replacements
         if self._applied().index == (newest.snapshot.index if newest is not None else 0):
             return
+        begin = asyncio.get_running_loop().time()
         dump = await self._dump()
         if self._store.replacements != replacements:
             await self._store.discard(dump.draft)
             return
         ref = await self._store.publish(dump.draft)
+        self._begin_rest(REST * (asyncio.get_running_loop().time() - begin))
         if self._store.replacements != replacements:
             self._store.give_up(ref)
         else:
             # Nothing may come between this look and the mark's place in the queue of what goes to the log.
             await self._writer.mark(self._store.kept_with(ref))
             if self._store.replacements == replacements:
-                self._count(ref, dump.keys)
+                await self._count(ref, dump.keys)
             else:
                 self._store.overtaken(ref)
         await self._clean_up()
 
-    def _count(self, ref: SnapshotRef, keys: int) -> None:
+    async def _count(self, ref: SnapshotRef, keys: int) -> None:
         """Give up what a snapshot stands for that the log names."""
         self._store.add(ref)
         snapshot = ref.snapshot
         # A follower that was offered an older snapshot may be dead: only one that fetches holds the log back.
         first_index = self._tail.first_index(snapshot.index, self._store.being_served())
-        self._core.compacted(snapshot, first_index)
         self._tail.published(snapshot.index, ref.size, first_index)
+        steps = range(self._core.status().log.first_index + CUT_ENTRIES, first_index, CUT_ENTRIES)
+        first_step, *later = *steps, first_index
+        self._core.compacted(snapshot, first_step)
         self._wake()
         self._emit(SnapshotTaken(snapshot.index, keys, ref.size, first_index))
+        for step in later:
+            await asyncio.sleep(CUT_PAUSE)
+            self._core.compacted(snapshot, step)  # where a leader's snapshot came meanwhile, that stays
 
     async def _clean_up(self) -> None:
         """Remove files that don't count, and segments of the log before the oldest that does."""

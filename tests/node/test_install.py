@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftkv.errors import PeerUnavailable, RequestTimedOut, StorageError
-from raftkv.node import installer, snapshot_store
+from raftkv.node import installer, log_tail, snapshot_store, snapshotter
 from raftkv.node.transport import SnapshotChunk
 from raftkv.raft import ChangeKind, Write
 from raftkv.raft.codec import decode_message
@@ -19,7 +19,7 @@ from raftkv.storage.wal import Wal
 from raftkv.trace import SnapshotDamaged as DamageFound
 from raftkv.trace import SnapshotFailed, SnapshotInstalled
 from tests.node.loopback import LoopbackCluster, Network, info
-from tests.node.simulated import SimulatedCluster
+from tests.node.simulated import SimulatedCluster, on_virtual_time
 from tests.node.test_snapshots import flip, names, put_many, snapshot_names, values
 
 CHUNK = 4096
@@ -618,3 +618,35 @@ async def test_a_snapshot_that_is_overtaken_while_the_log_takes_note_of_it_stays
         while len(snapshot_names(cluster, follower)) > 1:
             await asyncio.sleep(0.001)
         await assert_equal(cluster)
+
+
+@on_virtual_time
+async def test_a_leaders_snapshot_stays_that_comes_while_the_log_is_given_up_in_slices(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(snapshotter, "CUT_ENTRIES", 30)
+    monkeypatch.setattr(snapshotter, "CUT_PAUSE", 10.0)
+    monkeypatch.setattr(log_tail, "TAIL_ENTRIES", 0)
+    async with SimulatedCluster() as cluster:
+        leader = await cluster.leader()
+        follower = next(m for m in cluster.ids if m != leader)
+        await put_many(cluster.node(leader), 100)
+        await cluster.converged()
+        taking = asyncio.create_task(cluster.node(follower).snapshot_now())
+        await asyncio.sleep(1.0)
+        cluster.network.isolate(follower)
+        monkeypatch.setattr(snapshotter, "CUT_ENTRIES", 1000)
+        await put_many(cluster.node(leader), 100, prefix=b"later")
+        await cluster.node(leader).snapshot_now()
+        cluster.network.heal()
+        await cluster.converged()
+        assert len(installed(cluster, follower)) == 1
+        assert not taking.done()
+        await taking
+        newest = cluster.node(leader).status().snapshot
+        assert newest is not None
+        assert cluster.node(follower).status().snapshot == newest
+        assert cluster.node(follower).status().log.first_index == newest.index + 1
+        await cluster.stop(follower)
+        await (await cluster.start(follower)).read_barrier()
+        assert values(cluster.node(follower)) == values(cluster.node(leader))

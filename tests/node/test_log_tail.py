@@ -67,6 +67,28 @@ def test_a_large_snapshot_waits_for_more_entries_but_not_for_ever(monkeypatch: p
         assert tail.due
 
 
+@pytest.mark.parametrize(
+    ("newest_size", "limit", "entry_bytes", "counts"),
+    [
+        (9_999, 10, ENTRY_BYTES, (11, 11)),
+        (9_999, 1000, 1000, (11, 11)),
+        (19_999, 10, ENTRY_BYTES, (11, 21)),
+        (20_000, 10, ENTRY_BYTES, (21, 41)),
+        (100_000, 1000, 1000, (51, 101)),
+        (10_000_000, 10, ENTRY_BYTES, (81, 81)),
+    ],
+)
+def test_a_large_snapshot_is_overdue_after_twice_the_log(
+    monkeypatch: pytest.MonkeyPatch, newest_size: int, limit: int, entry_bytes: int, counts: tuple[int, int]
+) -> None:
+    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+    tail = LogTail(limit, 0, newest_size)
+    due, overdue = counts
+    for index in range(1, overdue + 1):
+        tail.applied(entries(index, 1, entry_bytes - ENTRY_BYTES))
+        assert (tail.due, tail.overdue) == (index >= due, index >= overdue)
+
+
 def test_what_came_while_a_snapshot_was_made_counts_for_the_next() -> None:
     tail = grown(200, limit=100)
     tail.applied(entries(201, 60))
@@ -110,6 +132,17 @@ def test_too_much_log_is_not_kept_for_it(monkeypatch: pytest.MonkeyPatch) -> Non
     tail = grown(2000, limit=50, size=1000 - ENTRY_BYTES)
     assert tail.first_index(2000, [500]) > 1950
     assert 1800 < tail.first_index(2000, [500, 1920]) <= 1921
+
+
+def test_the_log_at_which_a_snapshot_is_overdue_is_not_too_much(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+    monkeypatch.setattr(log_tail, "INSTALLING_TAIL_BYTES", 20_000)
+    monkeypatch.setattr(log_tail, "TAIL_ENTRIES", 0)
+    tail = LogTail(1000, 500, newest_size=100_000)
+    tail.applied(entries(501, 110, 1000 - ENTRY_BYTES))
+    assert tail.overdue
+    tail.set_mark()
+    assert (tail.first_index(610, []), tail.first_index(610, [500])) == (611, 501)
 
 
 def test_what_was_given_up_is_never_promised_again() -> None:

@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 
 from raftkv.errors import NodeStopped, NoSpace, SnapshotDamaged, StorageError
-from raftkv.node import log_tail, snapshot_store
+from raftkv.node import log_tail, snapshot_store, snapshotter
 from raftkv.node.node import Node
 from raftkv.schema.kv import CompactionRequest, PutRequest, RangeRequest
 from raftkv.trace import SnapshotDamaged as DamageFound
 from raftkv.trace import SnapshotFailed, SnapshotTaken
 from tests.node.loopback import LoopbackCluster
-from tests.node.simulated import SimulatedCluster
+from tests.node.simulated import SimulatedCluster, on_virtual_time
 
 
 async def put_many(node: Node, count: int, prefix: bytes = b"k", size: int = 10) -> None:
@@ -61,6 +61,65 @@ async def test_a_snapshot_is_taken_after_so_many_entries_and_the_log_is_cut(tmp_
         assert index - 100 - log_tail.MARK_ENTRIES <= status.log.first_index <= index + 1
         assert [e.snapshot_index for e in cluster.running[1].events if isinstance(e, SnapshotTaken)]
         assert f"{index:016x}-{2:016x}.snap" in names(cluster, 1)
+
+
+SLOW_SECONDS = 1.0
+
+
+async def after_a_slow_snapshot(cluster: SimulatedCluster, log_share: float) -> int:
+    """Take a snapshot in ``SLOW_SECONDS``, write that share of its size, and return its index."""
+    node, disk = cluster.node(1), cluster.disks[1]
+    await put_many(node, 100, size=1000)
+    await node.snapshot_now()
+    await put_many(node, 1)
+    disk.delay = lambda action: SLOW_SECONDS if action == "rename" else 0.0
+    await node.snapshot_now()
+    disk.delay = lambda action: 0.0
+    index = await until_snapshot(node)
+    await put_many(node, round(100 * log_share), size=1000 - log_tail.ENTRY_BYTES)
+    return index
+
+
+@on_virtual_time
+async def test_a_snapshot_that_is_due_comes_when_the_rest_is_over(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Also when nothing is written any more: the next start has no more to apply than without a rest."""
+    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+    async with SimulatedCluster(size=1) as cluster:
+        index = await after_a_slow_snapshot(cluster, 0.7)
+        await asyncio.sleep((snapshotter.REST - 1) * SLOW_SECONDS)
+        assert await until_snapshot(cluster.node(1)) == index
+        await asyncio.sleep(2 * SLOW_SECONDS)
+        assert await until_snapshot(cluster.node(1)) == cluster.node(1).status().applied_index
+
+
+@pytest.mark.parametrize("asked", [False, True])
+@on_virtual_time
+async def test_a_snapshot_that_is_overdue_or_asked_for_does_not_wait_for_that(
+    monkeypatch: pytest.MonkeyPatch, asked: bool
+) -> None:
+    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+    async with SimulatedCluster(size=1) as cluster:
+        index = await after_a_slow_snapshot(cluster, 0.1 if asked else 1.3)
+        async with asyncio.timeout(SLOW_SECONDS):
+            if asked:
+                await cluster.node(1).snapshot_now()
+            assert await until_snapshot(cluster.node(1), index + 1) > index
+
+
+@on_virtual_time
+async def test_a_long_log_is_given_up_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(snapshotter, "CUT_ENTRIES", 30)
+    monkeypatch.setattr(log_tail, "TAIL_ENTRIES", 0)
+    async with SimulatedCluster(size=1) as cluster:
+        node = cluster.node(1)
+        await put_many(node, 100)
+        taking = asyncio.create_task(node.snapshot_now())
+        firsts = {node.status().log.first_index}
+        while not taking.done():
+            await asyncio.sleep(snapshotter.CUT_PAUSE / 4)
+            firsts.add(node.status().log.first_index)
+        await taking
+        assert sorted(firsts) == [1, 31, 61, 91, node.status().applied_index + 1]
 
 
 async def test_a_member_starts_from_its_snapshot_and_the_log_after_it(tmp_path: Path) -> None:

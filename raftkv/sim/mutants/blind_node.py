@@ -92,8 +92,8 @@ def b14_log_released_too_far(patch: Patch) -> None:
     """Give up the log to the newest snapshot's end and some entries more."""
     count = Snapshotter._count
 
-    def too_far(self: Snapshotter, ref: Any, keys: int) -> None:
-        count(self, ref, keys)
+    async def too_far(self: Snapshotter, ref: Any, keys: int) -> None:
+        await count(self, ref, keys)
         for segment in self._wal._segments:
             segment.last_index = max(0, segment.last_index - 40)
 
