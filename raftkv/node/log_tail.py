@@ -21,7 +21,7 @@ MIN_SNAPSHOT_BYTES = 64 << 20
 """A log of this size is not worth a snapshot yet, if its entries are few."""
 
 MAX_PATIENCE = 8
-"""So many times the limit of entries at most are waited for, however large the last snapshot was: they are
+"""After so many times the limit of entries a snapshot is due, however large the last one was: they are
 read and applied again at the next start."""
 
 TAIL_ENTRIES = 5_000
@@ -69,14 +69,14 @@ class LogTail:
 
     @property
     def overdue(self) -> bool:
-        """Whether it is twice as long, ``MAX_PATIENCE`` aside; as ``due`` while snapshots are small."""
+        """Whether it is twice as long as that; the same as ``due`` while snapshots are small."""
         return self._is_long(2)
 
     def _is_long(self, times: int) -> bool:
         if self._last.total - self._snapshot.total > max(MIN_SNAPSHOT_BYTES, times * self._newest_size // 2):
             return True
         # A snapshot costs what is stored, not what is new: the larger the last one, the more has to be new.
-        patience = min(max(1, times * (self._newest_size // MIN_SNAPSHOT_BYTES)), MAX_PATIENCE)
+        patience = max(1, times * min(self._newest_size // MIN_SNAPSHOT_BYTES, MAX_PATIENCE))
         return self._last.index - self._snapshot.index > patience * self._limit
 
     def set_mark(self) -> None:

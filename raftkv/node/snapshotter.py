@@ -34,6 +34,9 @@ PAUSE: Final = 4.0
 REST: Final = 5.0
 """Times what a snapshot took go by before the next, unless that is overdue or asked for (decision 029)."""
 
+FILLING: Final = 1.25
+"""A store that has come to so many times the keys of its snapshot is being filled, and does not rest."""
+
 CUT_ENTRIES: Final = 10_000
 CUT_PAUSE: Final = 0.01
 """So many entries of the log are freed in one step, which takes some 2 ms; seconds between two steps."""
@@ -54,6 +57,13 @@ class _Dump(NamedTuple):
 
     draft: SnapshotDraft
     keys: int
+
+
+class _Rest(NamedTuple):
+    """The time after a snapshot of so many ``keys``, until ``timer`` ends it."""
+
+    keys: int
+    timer: asyncio.TimerHandle
 
 
 class Snapshotter:
@@ -92,7 +102,7 @@ class Snapshotter:
         self._asked: list[asyncio.Future[None]] = []
         self._read: list[SnapshotDraft] = []
         self._not_before = 0.0
-        self._rest: asyncio.TimerHandle | None = None
+        self._rest: _Rest | None = None
         self._clean_up_due = True
         self._suspicious = False
         store.suspicion = self._suspect
@@ -175,16 +185,18 @@ class Snapshotter:
                 await self._try()
 
     def _is_time(self) -> bool:
-        return self._tail.due if self._rest is None else self._tail.overdue
+        if self._rest is None or self._machine.store.live_keys > FILLING * self._rest.keys:
+            return self._tail.due
+        return self._tail.overdue
 
-    def _begin_rest(self, seconds: float) -> None:
+    def _begin_rest(self, keys: int, seconds: float) -> None:
         if self._rest is not None:
-            self._rest.cancel()
-        self._rest = asyncio.get_running_loop().call_later(seconds, self._end_rest)
+            self._rest.timer.cancel()
+        self._rest = _Rest(keys, asyncio.get_running_loop().call_later(seconds, self._end_rest))
 
     def _end_rest(self) -> None:
         if self._rest is not None:
-            self._rest.cancel()
+            self._rest.timer.cancel()
             self._rest = None
         if self._tail.due:
             self._due.set()
@@ -234,7 +246,7 @@ class Snapshotter:
             await self._store.discard(dump.draft)
             return
         ref = await self._store.publish(dump.draft)
-        self._begin_rest(REST * (asyncio.get_running_loop().time() - begin))
+        self._begin_rest(dump.keys, REST * (asyncio.get_running_loop().time() - begin))
         if self._store.replacements != replacements:
             self._store.give_up(ref)
         else:

@@ -75,7 +75,7 @@ def test_a_large_snapshot_waits_for_more_entries_but_not_for_ever(monkeypatch: p
         (19_999, 10, ENTRY_BYTES, (11, 21)),
         (20_000, 10, ENTRY_BYTES, (21, 41)),
         (100_000, 1000, 1000, (51, 101)),
-        (10_000_000, 10, ENTRY_BYTES, (81, 81)),
+        (10_000_000, 10, ENTRY_BYTES, (81, 161)),
     ],
 )
 def test_a_large_snapshot_is_overdue_after_twice_the_log(

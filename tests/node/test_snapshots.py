@@ -66,7 +66,7 @@ async def test_a_snapshot_is_taken_after_so_many_entries_and_the_log_is_cut(tmp_
 SLOW_SECONDS = 1.0
 
 
-async def after_a_slow_snapshot(cluster: SimulatedCluster, log_share: float) -> int:
+async def after_a_slow_snapshot(cluster: SimulatedCluster, log_share: float, prefix: bytes = b"k") -> int:
     """Take a snapshot in ``SLOW_SECONDS``, write that share of its size, and return its index."""
     node, disk = cluster.node(1), cluster.disks[1]
     await put_many(node, 100, size=1000)
@@ -76,7 +76,7 @@ async def after_a_slow_snapshot(cluster: SimulatedCluster, log_share: float) -> 
     await node.snapshot_now()
     disk.delay = lambda action: 0.0
     index = await until_snapshot(node)
-    await put_many(node, round(100 * log_share), size=1000 - log_tail.ENTRY_BYTES)
+    await put_many(node, round(100 * log_share), prefix, size=1000 - log_tail.ENTRY_BYTES)
     return index
 
 
@@ -92,16 +92,16 @@ async def test_a_snapshot_that_is_due_comes_when_the_rest_is_over(monkeypatch: p
         assert await until_snapshot(cluster.node(1)) == cluster.node(1).status().applied_index
 
 
-@pytest.mark.parametrize("asked", [False, True])
+@pytest.mark.parametrize("why", ["overdue", "asked for", "being filled"])
 @on_virtual_time
-async def test_a_snapshot_that_is_overdue_or_asked_for_does_not_wait_for_that(
-    monkeypatch: pytest.MonkeyPatch, asked: bool
-) -> None:
+async def test_what_does_not_wait_for_the_end_of_a_rest(monkeypatch: pytest.MonkeyPatch, why: str) -> None:
     monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
     async with SimulatedCluster(size=1) as cluster:
-        index = await after_a_slow_snapshot(cluster, 0.1 if asked else 1.3)
+        index = await after_a_slow_snapshot(cluster, 0.7, b"new" if why == "being filled" else b"k")
         async with asyncio.timeout(SLOW_SECONDS):
-            if asked:
+            if why == "overdue":
+                await put_many(cluster.node(1), 50, size=1000)
+            elif why == "asked for":
                 await cluster.node(1).snapshot_now()
             assert await until_snapshot(cluster.node(1), index + 1) > index
 
