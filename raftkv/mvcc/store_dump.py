@@ -13,7 +13,17 @@ from typing import Final
 from raftkv.mvcc.key_index import after
 from raftkv.mvcc.parts import pack_block
 from raftkv.mvcc.version_table import Entry, VersionTable, newest_of, seen_at, superseded
-from raftkv.mvcc.versions import KEY, MOD, SUB, VALUE, Version, content_bytes, position_of, revision_of
+from raftkv.mvcc.versions import (
+    KEY,
+    MOD,
+    SUB,
+    VALUE,
+    VERSION,
+    Version,
+    content_bytes,
+    position_of,
+    revision_of,
+)
 
 HEADER: Final = 0
 VERSIONS: Final = 1
@@ -95,6 +105,8 @@ class StoreDump:
 
     def _left_of(self, entry: Entry) -> list[Version]:
         """Return the next versions of a key that belong into the dump and were not written yet."""
+        if not isinstance(entry, list) and entry[VERSION] and entry[KEY] != self._key:
+            return [entry] if entry[MOD] <= self._revision else []  # most keys of a large store
         versions = entry if isinstance(entry, list) else [entry]
         first = superseded(versions, self._compact_revision)
         if versions[0][KEY] == self._key:
