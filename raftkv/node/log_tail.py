@@ -72,6 +72,16 @@ class LogTail:
         """Whether it is twice as long as that; the same as ``due`` while snapshots are small."""
         return self._is_long(2)
 
+    @property
+    def is_large(self) -> bool:
+        """Whether the last snapshot is so large that it matters when the next is taken."""
+        return self._newest_size >= MIN_SNAPSHOT_BYTES
+
+    @property
+    def worthwhile(self) -> bool:
+        """Whether the last snapshot is large, and the log adds half to the time that a start takes."""
+        return self.is_large and self._last.total - self._snapshot.total > self._newest_size // 8
+
     def _is_long(self, times: int) -> bool:
         if self._last.total - self._snapshot.total > max(MIN_SNAPSHOT_BYTES, times * self._newest_size // 2):
             return True

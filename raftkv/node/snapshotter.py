@@ -7,7 +7,7 @@ never less.
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Final, NamedTuple
 
 from raftkv.errors import NodeStopped, NoSpace, RaftKvError
@@ -36,6 +36,9 @@ REST: Final = 5.0
 
 FILLING: Final = 1.25
 """A store that has come to so many times the keys of its snapshot is being filled, and does not rest."""
+
+QUIET_SECONDS: Final = 5.0
+"""When nothing was applied for so long, a snapshot that is worthwhile is in nobody's way."""
 
 CUT_ENTRIES: Final = 10_000
 CUT_PAUSE: Final = 0.01
@@ -172,8 +175,7 @@ class Snapshotter:
     async def run(self) -> None:
         """Take snapshots until cancelled. Raises StorageError when the disk fails."""
         while True:
-            await self._due.wait()
-            self._due.clear()
+            is_quiet = await self._wait()
             if self._clean_up_due:
                 self._clean_up_due = False
                 await self._clean_up()
@@ -181,8 +183,18 @@ class Snapshotter:
                 self._suspicious = False
                 await self._check()
             may_try = asyncio.get_running_loop().time() >= self._not_before
-            if self._asked or (self._is_time() and may_try):
+            if self._asked or (may_try and (self._is_time() or (is_quiet and self._tail.worthwhile))):
                 await self._try()
+
+    async def _wait(self) -> bool:
+        """Wait until there may be something to do; return whether that is because it has been quiet."""
+        index = self._applied().index
+        with suppress(TimeoutError):
+            async with asyncio.timeout(QUIET_SECONDS if self._tail.is_large else None):
+                await self._due.wait()
+        is_quiet = not self._due.is_set() and self._applied().index == index
+        self._due.clear()
+        return is_quiet
 
     def _is_time(self) -> bool:
         if self._rest is None or self._machine.store.live_keys > FILLING * self._rest.keys:

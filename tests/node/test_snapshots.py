@@ -84,6 +84,7 @@ async def after_a_slow_snapshot(cluster: SimulatedCluster, log_share: float, pre
 async def test_a_snapshot_that_is_due_comes_when_the_rest_is_over(monkeypatch: pytest.MonkeyPatch) -> None:
     """Also when nothing is written any more: the next start has no more to apply than without a rest."""
     monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+    monkeypatch.setattr(snapshotter, "QUIET_SECONDS", 3600.0)
     async with SimulatedCluster(size=1) as cluster:
         index = await after_a_slow_snapshot(cluster, 0.7)
         await asyncio.sleep((snapshotter.REST - 1) * SLOW_SECONDS)
@@ -104,6 +105,24 @@ async def test_what_does_not_wait_for_the_end_of_a_rest(monkeypatch: pytest.Monk
             elif why == "asked for":
                 await cluster.node(1).snapshot_now()
             assert await until_snapshot(cluster.node(1), index + 1) > index
+
+
+@pytest.mark.parametrize(
+    ("large", "log_share", "taken"), [(10_000, 0.2, True), (10_000, 0.05, False), (1_000_000, 0.2, False)]
+)
+@on_virtual_time
+async def test_a_large_store_takes_a_snapshot_early_when_writes_have_stopped(
+    monkeypatch: pytest.MonkeyPatch, large: int, log_share: float, taken: bool
+) -> None:
+    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", large)
+    async with SimulatedCluster(size=1) as cluster:
+        index, node = await after_a_slow_snapshot(cluster, log_share), cluster.node(1)
+        for _ in range(6):
+            await asyncio.sleep(0.8 * snapshotter.QUIET_SECONDS)
+            await put_many(node, 1)
+        assert await until_snapshot(node) == index
+        await asyncio.sleep(2.5 * snapshotter.QUIET_SECONDS)
+        assert await until_snapshot(node) == (node.status().applied_index if taken else index)
 
 
 @on_virtual_time
