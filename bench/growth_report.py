@@ -80,6 +80,7 @@ def restart(part: dict[str, Any]) -> Iterator[str]:
     for what, field in (
         ("load of all keys, s", "load_seconds"),
         ("restart to serving, s", "restart_seconds"),
+        ("the same right after the load, s", "at_once_seconds"),
         ("memory empty, MB", "empty_mb"),
         ("memory after the load, MB", "loaded_mb"),
         ("of it not mapped from files, MB", "loaded_anonymous_mb"),

@@ -146,9 +146,9 @@ class SnapshotWatch:
         now = time.monotonic()
         self.windows += [Window(begin, now) for begin in self._begun.values()]
 
-    def wait_quiet(self) -> None:
-        """Return when no member has written a snapshot for two seconds."""
-        while time.monotonic() - self._quiet_since < QUIET_SECONDS:
+    def wait_quiet(self, seconds: float = QUIET_SECONDS) -> None:
+        """Return when no member has written a snapshot for so long."""
+        while time.monotonic() - self._quiet_since < seconds:
             time.sleep(0.1)
 
     def _run(self) -> None:
