@@ -83,6 +83,11 @@ class Installer:
         self._wake = asyncio.Event()
         self._failures = 0
 
+    @property
+    def is_following(self) -> bool:
+        """Whether a snapshot that was offered is being fetched or loaded."""
+        return self._offer is not None
+
     def offer(self, message: InstallSnapshot) -> None:
         """Take an offer of a leader, unless one of the same leader and term is being followed."""
         current = self._offer

@@ -208,6 +208,7 @@ class Node:
             wal=self.wal,
             writer=self._writer,
             applied=lambda: self._applied,
+            installing=lambda: self._installer.is_following,
             wake=self._wake.ring,
             steps=self.steps,
             emit=self._emit,

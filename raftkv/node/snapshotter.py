@@ -35,7 +35,8 @@ REST: Final = 5.0
 """Times what a snapshot took go by before the next, unless that is overdue or asked for (decision 029)."""
 
 FILLING: Final = 1.25
-"""A store that has come to so many times the keys of its snapshot is being filled, and does not rest."""
+FEW_KEYS: Final = 10_000
+"""A store with so many times the keys of its snapshot, and more than a few, is being filled: no rest."""
 
 QUIET_SECONDS: Final = 5.0
 """When nothing was applied for so long, a snapshot that is worthwhile is in nobody's way."""
@@ -83,11 +84,15 @@ class Snapshotter:
         wal: Wal,
         writer: Writer,
         applied: Callable[[], Snapshot],
+        installing: Callable[[], bool],
         wake: Callable[[], None],
         steps: Steps,
         emit: Emit,
     ) -> None:
-        """Begin; ``applied()`` is what a snapshot made now stands for, ``wake()`` makes the pump go on."""
+        """Begin; ``applied()`` is what a snapshot made now stands for, ``wake()`` makes the pump go on.
+
+        ``installing()`` says whether a leader's snapshot is on its way here.
+        """
         self._cluster_id = cluster_id
         self._limit = limit
         self._core = core
@@ -96,6 +101,7 @@ class Snapshotter:
         self._wal = wal
         self._writer = writer
         self._applied = applied
+        self._installing = installing
         self._wake = wake
         self._steps = steps
         self._emit = emit
@@ -105,6 +111,8 @@ class Snapshotter:
         self._asked: list[asyncio.Future[None]] = []
         self._read: list[SnapshotDraft] = []
         self._not_before = 0.0
+        self._lacked_room = False
+        self._replacement_owed = False
         self._rest: _Rest | None = None
         self._clean_up_due = True
         self._suspicious = False
@@ -183,7 +191,8 @@ class Snapshotter:
                 self._suspicious = False
                 await self._check()
             may_try = asyncio.get_running_loop().time() >= self._not_before
-            if self._asked or (may_try and (self._is_time() or (is_quiet and self._tail.worthwhile))):
+            is_wanted = self._replacement_owed or self._is_time() or (is_quiet and self._is_worthwhile())
+            if self._asked or (is_wanted and may_try):
                 await self._try()
 
     async def _wait(self) -> bool:
@@ -197,9 +206,13 @@ class Snapshotter:
         return is_quiet
 
     def _is_time(self) -> bool:
-        if self._rest is None or self._machine.store.live_keys > FILLING * self._rest.keys:
+        if self._rest is None or self._machine.store.live_keys > FILLING * max(self._rest.keys, FEW_KEYS):
             return self._tail.due
         return self._tail.overdue
+
+    def _is_worthwhile(self) -> bool:
+        """Whether to take one that is not needed: not of what is being replaced, nor to fill a disk."""
+        return self._tail.worthwhile and not self._installing() and not self._lacked_room
 
     def _begin_rest(self, keys: int, seconds: float) -> None:
         if self._rest is not None:
@@ -222,6 +235,7 @@ class Snapshotter:
         error = await self._store.check_suspect()
         if error is not None:
             self._emit(DamageFound(error.path, error.reason, -1))
+            self._replacement_owed = True
             await self._try()
 
     async def _try(self) -> None:
@@ -235,8 +249,10 @@ class Snapshotter:
             loop = asyncio.get_running_loop()
             self._not_before = loop.time() + RETRY_SECONDS
             loop.call_later(RETRY_SECONDS, self._due.set)
+            self._lacked_room = True
             self._answer(asked, error)
         else:
+            self._lacked_room = self._replacement_owed = False
             self._answer(asked, None)
 
     def _answer(self, count: int, error: RaftKvError | None) -> None:
@@ -258,10 +274,10 @@ class Snapshotter:
             await self._store.discard(dump.draft)
             return
         ref = await self._store.publish(dump.draft)
-        self._begin_rest(dump.keys, REST * (asyncio.get_running_loop().time() - begin))
         if self._store.replacements != replacements:
             self._store.give_up(ref)
         else:
+            self._begin_rest(dump.keys, REST * (asyncio.get_running_loop().time() - begin))
             # Nothing may come between this look and the mark's place in the queue of what goes to the log.
             await self._writer.mark(self._store.kept_with(ref))
             if self._store.replacements == replacements:

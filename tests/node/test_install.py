@@ -17,7 +17,7 @@ from raftkv.storage.snapshot_format import SnapshotRef
 from raftkv.storage.snapshots import snapshot_name
 from raftkv.storage.wal import Wal
 from raftkv.trace import SnapshotDamaged as DamageFound
-from raftkv.trace import SnapshotFailed, SnapshotInstalled
+from raftkv.trace import SnapshotFailed, SnapshotInstalled, SnapshotTaken
 from tests.node.loopback import LoopbackCluster, Network, info
 from tests.node.simulated import SimulatedCluster, on_virtual_time
 from tests.node.test_snapshots import flip, names, put_many, snapshot_names, values
@@ -650,3 +650,31 @@ async def test_a_leaders_snapshot_stays_that_comes_while_the_log_is_given_up_in_
         await cluster.stop(follower)
         await (await cluster.start(follower)).read_barrier()
         assert values(cluster.node(follower)) == values(cluster.node(leader))
+
+
+@on_virtual_time
+async def test_a_member_that_fetches_a_snapshot_takes_no_early_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It applies nothing meanwhile, as when writes have stopped; but what it holds is about to go."""
+
+    def fail(_: SnapshotChunk) -> SnapshotChunk:
+        raise PeerUnavailable("not yet")
+
+    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+    monkeypatch.setattr(log_tail, "TAIL_ENTRIES", 0)
+    async with SimulatedCluster() as cluster:
+        leader = await cluster.leader()
+        follower = next(m for m in cluster.ids if m != leader)
+        await put_many(cluster.node(leader), 100, size=1000)
+        await cluster.converged()
+        await cluster.node(follower).snapshot_now()
+        await put_many(cluster.node(leader), 20, size=1000)
+        await cluster.converged()
+        cluster.network.isolate(follower)
+        await put_many(cluster.node(leader), 10)
+        await cluster.node(leader).snapshot_now()
+        cluster.network.on_chunk = fail
+        cluster.network.heal()
+        cluster.running[follower].events.clear()
+        await asyncio.sleep(3 * snapshotter.QUIET_SECONDS)
+        assert cluster.network.fetched
+        assert not [e for e in cluster.running[follower].events if isinstance(e, SnapshotTaken)]

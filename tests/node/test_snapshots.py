@@ -80,13 +80,16 @@ async def after_a_slow_snapshot(cluster: SimulatedCluster, log_share: float, pre
     return index
 
 
+@pytest.mark.parametrize("prefix", [b"k", b"a few new keys"])
 @on_virtual_time
-async def test_a_snapshot_that_is_due_comes_when_the_rest_is_over(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_snapshot_that_is_due_comes_when_the_rest_is_over(
+    monkeypatch: pytest.MonkeyPatch, prefix: bytes
+) -> None:
     """Also when nothing is written any more: the next start has no more to apply than without a rest."""
     monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
     monkeypatch.setattr(snapshotter, "QUIET_SECONDS", 3600.0)
     async with SimulatedCluster(size=1) as cluster:
-        index = await after_a_slow_snapshot(cluster, 0.7)
+        index = await after_a_slow_snapshot(cluster, 0.7, prefix)
         await asyncio.sleep((snapshotter.REST - 1) * SLOW_SECONDS)
         assert await until_snapshot(cluster.node(1)) == index
         await asyncio.sleep(2 * SLOW_SECONDS)
@@ -97,6 +100,7 @@ async def test_a_snapshot_that_is_due_comes_when_the_rest_is_over(monkeypatch: p
 @on_virtual_time
 async def test_what_does_not_wait_for_the_end_of_a_rest(monkeypatch: pytest.MonkeyPatch, why: str) -> None:
     monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+    monkeypatch.setattr(snapshotter, "FEW_KEYS", 10)
     async with SimulatedCluster(size=1) as cluster:
         index = await after_a_slow_snapshot(cluster, 0.7, b"new" if why == "being filled" else b"k")
         async with asyncio.timeout(SLOW_SECONDS):
@@ -123,6 +127,38 @@ async def test_a_large_store_takes_a_snapshot_early_when_writes_have_stopped(
         assert await until_snapshot(node) == index
         await asyncio.sleep(2.5 * snapshotter.QUIET_SECONDS)
         assert await until_snapshot(node) == (node.status().applied_index if taken else index)
+
+
+@on_virtual_time
+async def test_an_early_snapshot_does_not_fill_a_disk_again_and_again(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+    async with SimulatedCluster(size=1) as cluster:
+        await after_a_slow_snapshot(cluster, 0.2)
+        cluster.disks[1].capacity = cluster.used(1) + 1000
+        await asyncio.sleep(3 * snapshotter.RETRY_SECONDS)
+        assert len([e for e in cluster.running[1].events if isinstance(e, SnapshotFailed)]) == 1
+
+
+@on_virtual_time
+async def test_a_damaged_snapshot_is_replaced_when_there_is_room_again() -> None:
+    """Although nothing is written: a follower may be waiting for it."""
+    async with SimulatedCluster(size=1) as cluster:
+        node, disk = cluster.node(1), cluster.disks[1]
+        await put_many(node, 20)
+        await node.snapshot_now()
+        damaged = node._store.kept[-1]
+        next(inode for path, inode in disk.names.items() if path.endswith(".snap")).live[200] ^= 1
+        disk.capacity = cluster.used(1)
+        for _ in range(2):
+            await node.serve_snapshot(damaged.snapshot.index, damaged.snapshot.term, 0)
+        await asyncio.sleep(1.0)
+        assert isinstance(cluster.running[1].events[-1], SnapshotFailed)
+        assert not node._store.kept
+        disk.capacity = None
+        await asyncio.sleep(snapshotter.RETRY_SECONDS)
+        assert await node.serve_snapshot(damaged.snapshot.index, damaged.snapshot.term, 0) is not None
 
 
 @on_virtual_time
