@@ -35,8 +35,8 @@ def goals(result: dict[str, Any]) -> list[dict[str, Any]]:
 def _goals(result: dict[str, Any]) -> Iterator[Goal]:
     if "restart" in result:
         ours, theirs = result["restart"]["raftkv"], result["restart"]["etcd"]
-        ratio = ours["restart_seconds"] / theirs["restart_seconds"]
-        yield Goal("restart to serving, as a multiple of etcd's", ratio, 1.0)
+        for name, field in (("to serving", "restart_seconds"), ("right after the load", "at_once_seconds")):
+            yield Goal(f"restart {name}, as a multiple of etcd's", ours[field] / theirs[field], 1.0)
         for name, field in (("the load", "loaded_mb"), ("a restart", "restarted_mb")):
             ratio = ours[field] / theirs[field]
             yield Goal(f"memory after {name}, as a multiple of etcd's", ratio, 1.0)
