@@ -270,7 +270,7 @@ def decode_batch(data: bytes, offset: int, marker: bytes) -> Batch:
     batch = decode_batch_header(data, offset, marker)
     if batch.end > len(data):
         raise BadFrame("a batch runs beyond its segment")
-    if crc32(data[batch.start : batch.end]) != batch.records_checksum:
+    if crc32(memoryview(data)[batch.start : batch.end]) != batch.records_checksum:
         raise BadFrame("the checksum of a batch's records is wrong")
     return batch
 

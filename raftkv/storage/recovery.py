@@ -21,6 +21,7 @@ Reading changes nothing on the disk; ``repair`` does, before anything else is wr
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
+from io import BytesIO
 from typing import NamedTuple
 
 from raftkv.errors import FormatTooNew, StorageCorrupt, StorageError
@@ -109,9 +110,9 @@ class RecoveredLog:
 class _Image:
     """A segment's content. ``data`` leaves out the zeros at its end; ``used_end`` is where they begin."""
 
-    def __init__(self, chunks: list[bytes], size: int) -> None:
-        self.data = b"".join(chunks)
-        self.used_end = len(self.data) - len(chunks[-1]) + len(chunks[-1].rstrip(b"\0")) if chunks else 0
+    def __init__(self, data: bytes, used_end: int, size: int) -> None:
+        self.data = data
+        self.used_end = used_end
         self._size = size
 
     def batch_at(self, offset: int, marker: bytes) -> Batch:
@@ -181,14 +182,16 @@ async def repair(disk: Disk, directory: str, log: RecoveredLog) -> TornTailCut |
 
 
 async def _read_image(segment: Segment) -> _Image:
-    chunks: list[bytes] = []
-    used = 0
+    # Not a list of chunks to be joined: memory that is touched for the first time costs more than reading.
+    content = BytesIO()
+    last, last_offset = b"", 0
     for offset in range(0, segment.size, CHUNK_BYTES):
         chunk = await segment.file.read(offset, CHUNK_BYTES)
-        chunks.append(chunk)
-        if chunk != ZEROS[: len(chunk)]:
-            used = len(chunks)
-    return _Image(chunks[:used], segment.size)
+        if not ZEROS.startswith(chunk):
+            content.seek(offset)  # what is skipped is filled with zeros
+            content.write(chunk)
+            last, last_offset = chunk, offset
+    return _Image(content.getvalue(), last_offset + len(last.rstrip(b"\0")), segment.size)
 
 
 async def _take_segment(log: RecoveredLog, segment: Segment, image: _Image) -> None:

@@ -148,6 +148,17 @@ async def test_entries_that_end_in_megabytes_of_zeros_are_found_again(disk: Disk
     assert recovered.torn is None
 
 
+async def test_what_follows_megabytes_of_zeros_is_found_in_its_place(disk: Disk) -> None:
+    wal = await create(disk, 8 << 20)
+    zeros = Entry(1, 2, 0, bytes(5 << 20))
+    await wal.save([append(2)._replace(entries=(zeros,))])
+    await wal.save([append(3)])
+    await wal.close()
+    recovered = await reopen(disk, 8 << 20)
+    assert recovered.entries == [*FIRST_ENTRIES, zeros, entry(3)]
+    assert recovered.torn is None
+
+
 async def test_another_segment_size_can_be_chosen_at_every_start(disk: Disk) -> None:
     wal = await create(disk)
     await wal.close()
