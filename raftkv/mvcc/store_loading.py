@@ -15,7 +15,7 @@ from raftkv.mvcc.compaction import NEVER
 from raftkv.mvcc.parts import nonsense, unpack_block
 from raftkv.mvcc.store_dump import CHANGES, HEADER, VERSIONS
 from raftkv.mvcc.version_table import Entry, VersionTable
-from raftkv.mvcc.versions import KEY, LEASE, MOD, VERSION, Version
+from raftkv.mvcc.versions import KEY, LEASE, MOD, SUB, VERSION, Version
 
 _COLUMN_TYPES = [{int}, {int}, {int}, {int}, {int}, {bytes}, {bytes}]
 
@@ -26,6 +26,10 @@ _SORTED_AT_ONCE = 4096
 """A step of the end sorts buckets until it has sorted this many changes."""
 
 _NO_KEY = (b"", 0, 0)
+
+
+def _ascends(values: Sequence[Any]) -> bool:
+    return all(map(lt, values, islice(values, 1, None)))
 
 
 class StoreLoader:
@@ -63,15 +67,16 @@ class StoreLoader:
         if not versions:
             return
         mods, subs, _, numbers, leases, keys, values = self._columns(versions)
-        order = list(zip(keys, mods, subs, strict=True))
-        if not self._last < order[0] or not all(map(lt, order, islice(order, 1, None))):
+        is_one_each = _ascends(keys)
+        is_in_order = is_one_each or _ascends(list(zip(keys, mods, subs, strict=True)))
+        if not is_in_order or not self._last < (keys[0], mods[0], subs[0]):
             raise nonsense("the versions are not in order")
-        self._last = order[-1]
+        self._last = keys[-1], mods[-1], subs[-1]
         self._table.count_bytes(len(versions), sum(map(len, keys)) + sum(map(len, values)))
         if any(leases) or self._attached[1]:
             self._attach(versions)
         self._note_changes(versions, max(mods))
-        self._add_entries(versions, keys, numbers)
+        self._add_entries(versions, keys, is_plain=is_one_each and all(numbers))
 
     def _attach(self, versions: list[Version]) -> None:
         """Attach keys to the leases that their newest versions name, going through all versions in order."""
@@ -114,8 +119,11 @@ class StoreLoader:
             if version[MOD] >= oldest:
                 changes[version[MOD] >> _BUCKET_BITS].append(version)
 
-    def _add_entries(self, versions: list[Version], keys: Sequence[bytes], numbers: Sequence[int]) -> None:
-        """Add all keys but the last, which stays open: its versions may go on in the next block."""
+    def _add_entries(self, versions: list[Version], keys: Sequence[bytes], *, is_plain: bool) -> None:
+        """Add all keys but the last, which stays open: its versions may go on in the next block.
+
+        ``is_plain``: each key has one version here, and none is a deletion.
+        """
         start = bisect_right(keys, self._run[0][KEY]) if self._run else 0
         self._run += versions[:start]
         if start == len(keys):
@@ -123,11 +131,10 @@ class StoreLoader:
         self._close_run()
         end = bisect_left(keys, keys[-1], start)
         self._run = versions[end:]
-        whole, whole_keys = versions[start:end], keys[start:end]
-        if 0 in numbers or len(set(whole_keys)) < len(whole_keys):
-            self._add_runs([list(run) for _, run in groupby(whole, key=itemgetter(KEY))])
+        if is_plain:
+            self._table.load(keys[start:end], versions[start:end])
         else:
-            self._table.load(whole_keys, whole)
+            self._add_runs([list(run) for _, run in groupby(versions[start:end], key=itemgetter(KEY))])
 
     def _close_run(self) -> None:
         if self._run:
@@ -154,7 +161,9 @@ class StoreLoader:
         room = _SORTED_AT_ONCE
         while self._unsorted and room > 0:
             changes = self._changes.pop(self._unsorted.pop())
-            changes.sort()
+            # Twice by a number takes half the time of once by the tuples.
+            changes.sort(key=itemgetter(SUB))
+            changes.sort(key=itemgetter(MOD))
             self._table.changes.extend(changes)
             room -= len(changes)
         return bool(self._unsorted)

@@ -168,6 +168,12 @@ def test_keys_go_on_in_order_from_block_to_block() -> None:
         load([first, second, third, Block("store", 1, pack_block(VERSIONS, (A, C))), *rest])
 
 
+def test_changes_are_in_their_order_whatever_that_of_their_keys() -> None:
+    versions = [(3, 1, 3, 1, 0, b"a", b""), (3, 0, 3, 1, 0, b"b", b""), (2, 2, 2, 1, 0, b"c", b"")]
+    machine = load(blocks(header=(HEADER, 5, 1, 3), versions=versions))
+    assert machine.store.table.changes.read((0, 0), 5, 10) == versions[::-1]
+
+
 def test_a_member_has_each_boot_once_and_four_at_most() -> None:
     sessions = [Block("sessions", 1, pack_block(7, boot, 3, RING)) for boot in range(5)]
     load([*blocks(), *sessions[:4]])
