@@ -97,7 +97,7 @@ class Machine(Content):
         theirs: who leads in a later term counts from another moment on.
 
         With ``is_awaited`` the response to a txn that reads ranges is an ``OpenTxn``, or has nothing of them
-        where it is not awaited; without it they are read at once.
+        and of its puts where it is not awaited; without it they are read at once.
 
         Raises FormatTooNew or PeerProtocolError, before anything is changed, when the command can't be
         understood: the node stops then, it never skips an entry. A client's error is a result.

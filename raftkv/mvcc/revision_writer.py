@@ -10,7 +10,7 @@ from raftkv import errors
 from raftkv.mvcc.bounds import bounds
 from raftkv.mvcc.scan import RangeScan, is_lookup, look_up
 from raftkv.mvcc.version_table import LATEST, Entry, VersionTable, newest_of, seen_at
-from raftkv.mvcc.versions import CREATE, KEY, LEASE, VALUE, VERSION, deletion, to_key_value
+from raftkv.mvcc.versions import CREATE, KEY, LEASE, VALUE, VERSION, Version, deletion, to_key_value
 from raftkv.schema.kv import (
     DeleteRangeRequest,
     DeleteRangeResponse,
@@ -20,6 +20,9 @@ from raftkv.schema.kv import (
     ResponseHeader,
     ResponseOp,
 )
+
+_UNHEARD = ResponseOp()
+"""Stands for an answer on all members but the one that was asked, and when a log is applied after a start."""
 
 
 def check_lease(lease: int, leases: Container[int]) -> None:
@@ -50,7 +53,23 @@ class RevisionWriter:
         return self._base + 1 if self._changes else self._base
 
     def put(self, request: PutRequest) -> PutResponse:
-        """Write one key; raises LeaseNotFound, KeyNotFound (``ignore_*`` on a missing key)."""
+        """Write one key and answer; raises what ``write`` raises."""
+        before = self.write(request)
+        prev_kv = to_key_value(before) if request.prev_kv and before is not None else None
+        return PutResponse(ResponseHeader(revision=self._base + 1), prev_kv)
+
+    def put_in_txn(self, request: PutRequest) -> ResponseOp:
+        """Write one key; the answer is empty if nobody waits for it. Raises what ``write`` raises."""
+        if self._is_awaited:
+            return ResponseOp(response_put=self.put(request))
+        self.write(request)
+        return _UNHEARD
+
+    def write(self, request: PutRequest) -> Version | None:
+        """Write one key; return the version that it had, if it was there.
+
+        Raises LeaseNotFound, KeyNotFound (``ignore_*`` on a missing key).
+        """
         check_lease(request.lease, self._leases)
         key = request.key
         entry = self._table.entries.get(key)
@@ -62,14 +81,17 @@ class RevisionWriter:
             value = before[VALUE] if request.ignore_value else value
             lease = before[LEASE] if request.ignore_lease else lease
         revision = self._base + 1
-        create_revision, number = (revision, 1) if before is None else (before[CREATE], before[VERSION] + 1)
+        if before is None:
+            create_revision, number = revision, 1
+        else:
+            # All versions share the key's bytes: less memory, and dumps and compactions find it in the cache.
+            create_revision, number, key = before[CREATE], before[VERSION] + 1, before[KEY]
         self._table.append(entry, (revision, self._changes, create_revision, number, lease, key, value))
         self._changes += 1
         counts = self._table.counts
         counts.puts += 1
         counts.put_bytes += len(key) + len(value)
-        prev_kv = to_key_value(before) if request.prev_kv and before is not None else None
-        return PutResponse(ResponseHeader(revision=revision), prev_kv)
+        return before
 
     def delete_range(self, request: DeleteRangeRequest) -> DeleteRangeResponse:
         """Delete the live keys of a range, in key order, at once: about 2 microseconds a key."""

@@ -125,7 +125,7 @@ class Store:
     def open_txn(self, request: TxnRequest, *, is_awaited: bool = True) -> TxnResponse | OpenTxn:
         """Run a txn in one revision; if it reads ranges, that is to be done later, but as they are now.
 
-        A response that is not awaited lacks them.
+        A response that is not awaited lacks them, and those of its puts.
         Raises KeyNotFound, LeaseNotFound, FutureRevision, Compacted.
         """
         plan = TxnPlan(self.table, request)

@@ -114,7 +114,7 @@ def _run_operation(op: RequestOp, writer: RevisionWriter, nested: Iterator[TxnPl
     if op.request_range is not None:
         return writer.open_range(op.request_range)
     if op.request_put is not None:
-        return ResponseOp(response_put=writer.put(op.request_put))
+        return writer.put_in_txn(op.request_put)
     if op.request_delete_range is not None:
         return ResponseOp(response_delete_range=writer.delete_range(op.request_delete_range))
     return ResponseOp(response_txn=next(nested).run(writer, outermost=False))

@@ -4,7 +4,7 @@ import pytest
 
 from raftkv.mvcc.open_txn import LEAST_KEYS, OpenTxn
 from raftkv.mvcc.store import Store
-from raftkv.schema.kv import CompactionRequest, PutRequest, RequestOp, TxnRequest
+from raftkv.schema.kv import CompactionRequest, PutRequest, RequestOp, ResponseOp, TxnRequest
 from tests.mvcc.requests import EVERYTHING, delete, nested, put, read, store_with
 
 
@@ -48,6 +48,16 @@ def test_nothing_is_kept_for_a_txn_that_nobody_waits_for() -> None:
     response = store.open_txn(TxnRequest(success=[put(b"b"), read(**EVERYTHING)]), is_awaited=False)
     assert not isinstance(response, OpenTxn)
     assert (store.readers, store.revision, store.counts.ranges) == (0, 3, 1)
+    assert response.responses == [ResponseOp(), ResponseOp()]
+
+
+def test_a_txn_does_the_same_whether_or_not_somebody_waits() -> None:
+    request = TxnRequest(success=[put(b"z"), delete(b"a"), put(b"b", b"2"), read(b"b"), put(b"c")])
+    asked, other = store_with(b"a", b"b"), store_with(b"a", b"b")
+    asked.txn(request)
+    other.open_txn(request, is_awaited=False)
+    assert list(other.content()) == list(asked.content())
+    assert (other.counts.puts, other.size_bytes) == (asked.counts.puts, asked.size_bytes)
 
 
 @pytest.mark.parametrize(

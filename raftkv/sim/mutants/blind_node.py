@@ -155,18 +155,18 @@ def b19_skipped_numbers_applied(patch: Patch) -> None:
 
 def b20_version_of_the_deleted(patch: Patch) -> None:
     """Count a put on a deleted key as a change of nothing when its value is the same."""
-    put = RevisionWriter.put
+    write = RevisionWriter.write
 
     def unchanged(self: RevisionWriter, request: PutRequest) -> Any:
         entry = self._table.entries.get(request.key)
         newest = newest_of(entry) if entry is not None else None
         changes = self._changes
-        response = put(self, request)
+        before = write(self, request)
         if newest is not None and not newest[VERSION] and newest[MOD] == self._base:
             self._changes = changes
-        return response
+        return before
 
-    patch.set(RevisionWriter, "put", unchanged)
+    patch.set(RevisionWriter, "write", unchanged)
 
 
 MUTANTS = (
