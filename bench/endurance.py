@@ -1,6 +1,7 @@
 """How a cluster writes for ten minutes and more: the cost of a put at the end, and the longest wait of one.
 
-    .venv/bin/python bench/endurance.py [--minutes M] [--connections C] [--alone] [--json FILE] [--folder DIR]
+    .venv/bin/python bench/endurance.py [--rounds R] [--minutes M] [--connections C] [--alone]
+                                        [--json FILE] [--folder DIR]
 
 Three members of raftkv and three of etcd, the same keys written over and over as fast as they are answered, a
 minute the one and a minute the other, so that both see the same changes of the machine's own speed. Both keep
@@ -9,11 +10,13 @@ minutes each, the last one is compared with the first; a minute more than ten co
 writing. Beside the rates stands the processor time that all members together took for a put: it shows a cost
 that grows also where the machine is busy with other things. ``--alone`` leaves etcd out.
 
-A shared machine may be twice as fast in one minute as in another. So two more figures are told that its speed
-does not go into. One is the members' processor time over the generator's, whose work for a put is always the
-same. For the other raftkv's cluster goes on writing, at the same time as a new one does for its first minute.
-That is done three times, and the last counts: until then the old one has, with half of the processor, to dump
-and remove history that it wrote with all of it.
+A shared machine may be twice as fast in one minute as in another. So all of it can be done in several rounds,
+each with new clusters: the median of their shares counts then, and the longest request of any. And two more
+figures are told that the machine's speed does not go into. One is the members' processor time over the
+generator's, whose work for a put is always the same. For the other raftkv's cluster goes on writing after the
+last round, at the same time as a new one does for its first minute. That is done three times, and the last
+counts: until then the old one has, with half of the processor, to dump and remove history that it wrote with
+all of it.
 
 Exit codes: as for ``compare.py``.
 """
@@ -27,6 +30,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
+from statistics import median
 from typing import Any, NamedTuple
 
 import generator
@@ -71,31 +75,41 @@ class Pair(NamedTuple):
     new: Minute
 
 
-def measure(folder: Path, systems: Sequence[System], minutes: int, connections: int) -> tuple[Minutes, Pair]:
-    """Return what each system did in each of its minutes, and raftkv after them beside a new cluster."""
-    found: Minutes = {system: [] for system in systems}
+def measure(folder: Path, options: argparse.Namespace) -> tuple[list[Minutes], Pair]:
+    """Return the minutes of each round, and raftkv after the last one beside a new cluster."""
+    systems = SYSTEMS[1:] if options.alone else SYSTEMS
+    rounds: list[Minutes] = []
     with ExitStack() as stack:
-        clusters: dict[System, Cluster] = {
-            system: stack.enter_context(running(system, folder / system, MEMBERS, FLAGS))
-            for system in systems
-        }
-        for cluster in clusters.values():
-            load_keys(cluster.leader().url, 0, KEYS)
-        for minute in range(minutes):
-            for system in systems if minute % 2 else reversed(systems):
-                done = one_minute(clusters[system], connections, seed=minute + 1)
-                found[system].append(done)
-                memory = max(member.memory().resident for member in clusters[system].members)
-                print(
-                    f"{minute + 1}/{minutes} {system}: {done.load.rate:,.0f}/s, {done.cost:.0f} µs a put, "
-                    f"p99 {done.load.p99:.0f} ms, longest {done.load.worst:.0f} ms, {memory:,.0f} MB",
-                    file=sys.stderr,
-                    flush=True,
-                )
-        for seed in range(minutes + 1, minutes + 1 + BESIDE_NEW):
-            pair = beside_new(clusters["raftkv"], folder / f"new-{seed}", connections, seed)
+        for _ in range(options.rounds):
+            stack.close()  # the clusters of the round before
+            clusters: dict[System, Cluster] = {
+                system: stack.enter_context(running(system, folder / system, MEMBERS, FLAGS))
+                for system in systems
+            }
+            rounds.append(one_round(clusters, options.minutes, options.connections))
+        for seed in range(options.minutes + 1, options.minutes + 1 + BESIDE_NEW):
+            pair = beside_new(clusters["raftkv"], folder / f"new-{seed}", options.connections, seed)
             print(f"old {pair.old.load.rate:,.0f}/s, new {pair.new.load.rate:,.0f}/s", file=sys.stderr)
-        return found, pair
+    return rounds, pair
+
+
+def one_round(clusters: dict[System, Cluster], minutes: int, connections: int) -> Minutes:
+    """Return what each of the new clusters did in each of its minutes."""
+    found: Minutes = {system: [] for system in clusters}
+    for cluster in clusters.values():
+        load_keys(cluster.leader().url, 0, KEYS)
+    for minute in range(minutes):
+        for system in clusters if minute % 2 else reversed(clusters):
+            done = one_minute(clusters[system], connections, seed=minute + 1)
+            found[system].append(done)
+            memory = max(member.memory().resident for member in clusters[system].members)
+            print(
+                f"{minute + 1}/{minutes} {system}: {done.load.rate:,.0f}/s, {done.cost:.0f} µs a put, "
+                f"p99 {done.load.p99:.0f} ms, longest {done.load.worst:.0f} ms, {memory:,.0f} MB",
+                file=sys.stderr,
+                flush=True,
+            )
+    return found
 
 
 def beside_new(old: Cluster, folder: Path, connections: int, seed: int) -> Pair:
@@ -116,14 +130,24 @@ def one_minute(cluster: Cluster, connections: int, seed: int) -> Minute:
     return Minute(load, used / (load.rate * MINUTE) * 1e6)
 
 
-def figures(found: Minutes, pair: Pair) -> dict[str, Any]:
-    """Return what counts: shares of the first minute's rate, and the longest requests in milliseconds."""
-    share = {system: done[-1].load.rate / done[0].load.rate for system, done in found.items()}
-    longest = {system: max(minute.load.worst for minute in done) for system, done in found.items()}
+def figures_of_round(found: Minutes) -> dict[str, Any]:
+    """Return the minutes in numbers, the last one's share of the first's rate, and the longest request."""
     return {
         "rates": {system: [minute.load.rate for minute in done] for system, done in found.items()},
         "microseconds": {system: [minute.cost for minute in done] for system, done in found.items()},
         "relative_cost": {system: [one.relative_cost for one in done] for system, done in found.items()},
+        "last_to_first": {system: done[-1].load.rate / done[0].load.rate for system, done in found.items()},
+        "longest_ms": {system: max(minute.load.worst for minute in done) for system, done in found.items()},
+    }
+
+
+def figures(measured: Sequence[Minutes], pair: Pair) -> dict[str, Any]:
+    """Return what counts: the median of the rounds' shares, and the longest request of any, in ms."""
+    rounds = [figures_of_round(found) for found in measured]
+    share = {system: median(one["last_to_first"][system] for one in rounds) for system in measured[0]}
+    longest = {system: max(one["longest_ms"][system] for one in rounds) for system in measured[0]}
+    return {
+        "rounds": rounds,
         "last_to_first": share,
         "old_to_new": {
             "rate": pair.old.load.rate / pair.new.load.rate,
@@ -137,8 +161,8 @@ def figures(found: Minutes, pair: Pair) -> dict[str, Any]:
     }
 
 
-def report(measured: Minutes, found: dict[str, Any]) -> str:
-    """Return a table of the minutes and what the goals are about."""
+def table(measured: Minutes) -> str:
+    """Return a table of one round's minutes."""
     headings = ("/s", "µs", "µs over wrk's", "longest, ms")
     columns = ["minute", *(f"{system} {heading}" for system in measured for heading in headings)]
     lines = [f"| {' | '.join(columns)} |", f"|{' ---: |' * len(columns)}"]
@@ -148,14 +172,20 @@ def report(measured: Minutes, found: dict[str, Any]) -> str:
             for one in minutes
         ]
         lines.append(f"| {number} | {' | '.join(cells)} |")
+    return "\n".join(lines) + "\n"
+
+
+def report(measured: Sequence[Minutes], found: dict[str, Any]) -> str:
+    """Return a table for each round, and what the goals are about."""
+    each = ", ".join(f"{one['last_to_first']['raftkv']:.3f}" for one in found["rounds"])
     shares = ", ".join(f"{share:.3f} x for {system}" for system, share in found["last_to_first"].items())
     longest = ", ".join(f"{ms:.0f} ms of {system}" for system, ms in found["longest_ms"].items())
     verdict = {name: "met" if is_met else "MISSED" for name, is_met in found["met"].items()}
     return "\n".join(
         [
-            *lines,
-            "",
+            *map(table, measured),
             f"- the last minute to the first: {shares}; goal at least {LEAST_SHARE}: {verdict['rate']}",
+            f"- that of raftkv round by round: {each}",
             f"- at the same time as a new cluster: {found['old_to_new']['rate']:.3f} x its puts, "
             f"with {found['old_to_new']['cost']:.3f} x its processor time for each",
             f"- the longest request: {longest}; goal at most {LONGEST_MS:.0f} ms or {LONGEST_RATIO} x "
@@ -167,6 +197,7 @@ def report(measured: Minutes, found: dict[str, Any]) -> str:
 def main(argv: Sequence[str] | None = None) -> int:
     summary = (__doc__ or "").partition("\n")[0]
     parser = argparse.ArgumentParser(description=summary, allow_abbrev=False)
+    parser.add_argument("--rounds", type=int, default=1, metavar="R", help="whose median counts (default: 1)")
     parser.add_argument("--minutes", type=int, default=11, metavar="M", help="of each system (default: 11)")
     parser.add_argument("--connections", type=int, default=64, metavar="C", help="default: 64")
     parser.add_argument("--alone", action="store_true", help="without etcd")
@@ -175,12 +206,13 @@ def main(argv: Sequence[str] | None = None) -> int:
     arguments = parser.parse_args(argv)
     if arguments.minutes < 2:
         parser.error("--minutes has to be at least 2")
+    if arguments.rounds < 1:
+        parser.error("--rounds has to be at least 1")
     if shutil.which("wrk") is None:
         parser.error(generator.MISSING)
     try:
         with tempfile.TemporaryDirectory(prefix=".raftkv-bench-", dir=arguments.folder) as folder:
-            systems = SYSTEMS[1:] if arguments.alone else SYSTEMS
-            measured, pair = measure(Path(folder), systems, arguments.minutes, arguments.connections)
+            measured, pair = measure(Path(folder), arguments)
     except (BenchError, OSError) as error:
         print(f"endurance.py: {error}", file=sys.stderr)
         return 1
