@@ -23,26 +23,33 @@ class PeerRequests:
         self._tried = 0
         self._session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(limit=0),
-            timeout=aiohttp.ClientTimeout(total=None),
             cookie_jar=aiohttp.DummyCookieJar(),
             auto_decompress=False,
         )
 
     @asynccontextmanager
     async def answered(
-        self, peer: int, urls: Sequence[str], path: str, seconds: float, data: bytes | None = None
+        self,
+        peer: int,
+        urls: Sequence[str],
+        path: str,
+        seconds: float,
+        data: bytes | None = None,
+        *,
+        silence: float | None = None,
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Send a request (POST when there is ``data``, else GET); yield its answer of status 200 or 404.
 
-        The body is read inside the context, within the same ``seconds``. Raises PeerUnavailable, after
-        which the next URL is next; whether the peer heard the request is not known then.
+        The body is read inside the context, within the same ``seconds``; with ``silence`` it is given up
+        earlier when nothing has come for so many. Raises PeerUnavailable, after which the next URL is next;
+        whether the peer heard the request is not known then.
         """
         url = urls[self._tried % len(urls)]
         method = "GET" if data is None else "POST"
         headers = self._local.hello(peer).headers()
         try:
             async with (
-                asyncio.timeout(seconds),
+                asyncio.timeout(seconds) as whole,
                 self._session.request(
                     method,
                     url + path,
@@ -50,6 +57,7 @@ class PeerRequests:
                     data=data,
                     allow_redirects=False,
                     ssl=self._local.calling,
+                    timeout=aiohttp.ClientTimeout(connect=silence, sock_read=silence),
                 ) as response,
             ):
                 await self._check(peer, url, response)
@@ -59,7 +67,8 @@ class PeerRequests:
             raise
         except TimeoutError:
             self._tried += 1
-            raise PeerUnavailable(f"{url}: no answer within {seconds} s") from None
+            waited = seconds if silence is None or whole.expired() else silence
+            raise PeerUnavailable(f"{url}: no answer within {waited} s") from None
         except (aiohttp.ClientError, asyncio.IncompleteReadError, OSError) as error:
             self._tried += 1
             raise PeerUnavailable(f"{url}: {printable(str(error) or type(error).__name__, 200)}") from error

@@ -29,6 +29,9 @@ CRC_HEADER: Final = "Raftkv-Chunk-Crc32"
 MAX_CHUNK_BYTES: Final = 1024 * 1024
 """Longest chunk that is taken; a longer answer is none."""
 
+PATIENCE: Final = 12
+"""A chunk that keeps coming may take so many times the longest silence: over a slow link each one does."""
+
 MAX_FETCHES: Final = 16
 """Chunks being read at a time; bounds what strangers can make the disk do."""
 
@@ -104,8 +107,8 @@ class SnapshotServer:
 async def fetch(
     requests: PeerRequests, peer: int, urls: Sequence[str], wanted: Wanted, seconds: float
 ) -> SnapshotChunk:
-    """Bring a chunk; raises PeerUnavailable, SnapshotGone."""
-    async with requests.answered(peer, urls, wanted.path(), seconds) as response:
+    """Bring a chunk, unless nothing comes for ``seconds``; raises PeerUnavailable, SnapshotGone."""
+    async with requests.answered(peer, urls, wanted.path(), PATIENCE * seconds, silence=seconds) as response:
         source = f"member {peer:x}"
         if response.status == 404:
             raise SnapshotGone(f"{source} has no snapshot {wanted.index:x}-{wanted.term:x}")

@@ -25,7 +25,7 @@ KEPT: Final = 3
 """How many snapshots count: when the newest is damaged, an older one and the log after it will do."""
 
 CHUNK_BYTES: Final = 256 * 1024
-"""One is on its way at a time, so the rate below is reached while there and back takes under 30 ms."""
+"""One is on its way at a time, so the rate below is reached while one takes under 30 ms in all."""
 
 SERVE_BYTES_PER_SECOND: Final = 8 * 1024 * 1024
 """For all followers together, so that those who write notice little of it."""

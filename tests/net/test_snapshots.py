@@ -3,6 +3,8 @@
 import asyncio
 import random
 import zlib
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, closing
 from hashlib import sha256
 
 import pytest
@@ -158,6 +160,59 @@ async def test_a_peer_that_does_not_answer_is_given_up() -> None:
         one.transport.set_peers({3: [peer.url]})
         with pytest.raises(PeerUnavailable, match="no answer within"):
             await one.transport.fetch_snapshot(3, 20, 3, 0)
+
+
+@asynccontextmanager
+async def slow_peer(pieces: Sequence[bytes], pause: float) -> AsyncIterator[str]:
+    """Yield the URL of a peer that answers piece by piece, and then keeps the connection open."""
+    answering: list[asyncio.Task[None]] = []
+
+    async def trickle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with closing(writer):
+            await reader.readuntil(b"\r\n\r\n")
+            for piece in pieces:
+                writer.write(piece)
+                await writer.drain()
+                await asyncio.sleep(pause)
+            await reader.read()
+
+    def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        answering.append(asyncio.create_task(trickle(reader, writer)))
+
+    async with await asyncio.start_server(accept, "127.0.0.1", 0) as server:
+        yield f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        await asyncio.gather(*answering, return_exceptions=True)
+
+
+async def fetch_slowly(pieces: Sequence[bytes], pause: float, silence: float) -> SnapshotChunk | str:
+    """Return the chunk that comes of these pieces, or why none did."""
+    one = Member(1, timing=PATIENT)
+    async with slow_peer(pieces, pause) as url, running(one):
+        one.transport.set_peers({3: [NOWHERE]})
+        requests, _ = one.transport._way_to(3)
+        try:
+            return await fetch(requests, 3, [url], Wanted(20, 3, 0), silence)
+        except PeerUnavailable as error:
+            return str(error)
+
+
+async def test_a_chunk_may_take_longer_than_a_silence_while_it_keeps_coming() -> None:
+    head = answer(FILE[:125]).removesuffix(FILE[:125])
+    chunk = await fetch_slowly([head, *(FILE[at : at + 1] for at in range(125))], pause=0.02, silence=2.0)
+    assert chunk == SnapshotChunk(len(FILE), sha256(FILE).digest(), 0, FILE[:125])
+
+
+async def test_a_chunk_that_stops_coming_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftkv.net.snapshots.PATIENCE", 600)
+    why = await fetch_slowly([answer(FILE[:40])[:-1]], pause=0.0, silence=0.1)
+    assert str(why).endswith("no answer within 0.1 s")
+
+
+async def test_a_chunk_that_keeps_coming_for_too_long_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftkv.net.snapshots.PATIENCE", 1 / 512)
+    head = answer(FILE[:1000]).removesuffix(FILE[:1000])
+    why = await fetch_slowly([head, *(FILE[at : at + 1] for at in range(1000))], pause=0.02, silence=64.0)
+    assert str(why).endswith("no answer within 0.125 s")
 
 
 def get(name: str, hello: Hello = HELLO) -> bytes:
