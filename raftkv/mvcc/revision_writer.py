@@ -84,7 +84,7 @@ class RevisionWriter:
         if before is None:
             create_revision, number = revision, 1
         else:
-            # All versions share the key's bytes: less memory, and dumps and compactions find it in the cache.
+            # The key's bytes are shared: less memory, and dumps and compactions find them in the cache.
             create_revision, number, key = before[CREATE], before[VERSION] + 1, before[KEY]
         self._table.append(entry, (revision, self._changes, create_revision, number, lease, key, value))
         self._changes += 1

@@ -20,6 +20,14 @@ def test_an_empty_store_is_at_revision_1_and_the_first_write_makes_2() -> None:
     assert store.revision == 2
 
 
+def test_a_new_version_takes_no_memory_for_its_key() -> None:
+    first, second = b"key", bytes(bytearray(b"key"))
+    assert first is not second
+    newest = current(store_with(first, second), b"key")
+    assert newest is not None
+    assert newest.key is first
+
+
 def test_every_put_counts_even_of_the_same_value() -> None:
     store = store_with(b"a", b"a")
     assert current(store, b"a") == KeyValue(b"a", create_revision=2, mod_revision=3, version=2, value=b"a")
