@@ -17,7 +17,6 @@ import argparse
 import os
 import re
 import shutil
-import signal
 import subprocess
 import sys
 from collections import Counter
@@ -31,8 +30,8 @@ import generator
 from compare import KEYS, LEASE, NAMES
 from floor import empty_answer
 from loads import load_keys
-from put import CONNECTIONS, VALUE_BYTES, fresh_cluster, fsync_loop, interrupt, temporary_folder, urls
-from systems import BenchError
+from put import CONNECTIONS, VALUE_BYTES, fresh_cluster, fsync_loop, temporary_folder, urls
+from systems import BenchError, unwind_on_signals
 
 from raftkv.client import SyncClient
 from raftkv.errors import RaftKvError
@@ -204,8 +203,6 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> int:
     arguments = parse_arguments()
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, interrupt)
     try:
         with temporary_folder(arguments.folder) as folder:
             sync = fsync_loop(folder).p50 * 1000
@@ -223,4 +220,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    unwind_on_signals()
     raise SystemExit(main())

@@ -33,7 +33,7 @@ import generator
 from generator import Load
 from loads import load_keys
 from put import fsync_loop
-from systems import ROOT, BenchError, Cluster, System, running
+from systems import ROOT, BenchError, Cluster, System, running, unwind_on_signals
 
 SYSTEMS: tuple[System, ...] = ("etcd", "raftkv")
 MEMBERS = 3
@@ -291,4 +291,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    unwind_on_signals()
     raise SystemExit(main())

@@ -36,7 +36,7 @@ from typing import Any, NamedTuple
 import generator
 from generator import Load
 from loads import load_keys
-from systems import BenchError, Cluster, System, running
+from systems import BenchError, Cluster, System, running, unwind_on_signals
 
 SYSTEMS: tuple[System, ...] = ("etcd", "raftkv")
 MEMBERS = 3
@@ -80,7 +80,8 @@ def measure(folder: Path, options: argparse.Namespace) -> tuple[list[Minutes], P
     systems = SYSTEMS[1:] if options.alone else SYSTEMS
     rounds: list[Minutes] = []
     with ExitStack() as stack:
-        for _ in range(options.rounds):
+        for number in range(1, options.rounds + 1):
+            print(f"round {number} of {options.rounds}", file=sys.stderr, flush=True)
             stack.close()  # the clusters of the round before
             clusters: dict[System, Cluster] = {
                 system: stack.enter_context(running(system, folder / system, MEMBERS, FLAGS))
@@ -156,7 +157,10 @@ def figures(measured: Sequence[Minutes], pair: Pair) -> dict[str, Any]:
         "longest_ms": longest,
         "met": {
             "rate": share["raftkv"] >= LEAST_SHARE,
-            "longest": longest["raftkv"] <= max(LONGEST_MS, LONGEST_RATIO * longest.get("etcd", 0.0)),
+            "longest": all(
+                ms["raftkv"] <= max(LONGEST_MS, LONGEST_RATIO * ms.get("etcd", 0.0))
+                for ms in (one["longest_ms"] for one in rounds)
+            ),
         },
     }
 
@@ -189,7 +193,7 @@ def report(measured: Sequence[Minutes], found: dict[str, Any]) -> str:
             f"- at the same time as a new cluster: {found['old_to_new']['rate']:.3f} x its puts, "
             f"with {found['old_to_new']['cost']:.3f} x its processor time for each",
             f"- the longest request: {longest}; goal at most {LONGEST_MS:.0f} ms or {LONGEST_RATIO} x "
-            f"etcd's: {verdict['longest']}",
+            f"etcd's of the same round: {verdict['longest']}",
         ]
     )
 
@@ -227,4 +231,5 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
+    unwind_on_signals()
     raise SystemExit(main())

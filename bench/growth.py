@@ -22,7 +22,6 @@ import argparse
 import json
 import os
 import shutil
-import signal
 import sys
 import tempfile
 import time
@@ -36,7 +35,7 @@ from typing import Any
 import generator
 from growth_report import goals, markdown
 from loads import Samples, SnapshotWatch, background_load, load_keys, steady_puts
-from systems import BenchError, Cluster, Member, System, running
+from systems import BenchError, Cluster, Member, System, running, unwind_on_signals
 
 SYSTEMS: tuple[System, ...] = ("raftkv", "etcd")
 MEMBERS = 3
@@ -370,17 +369,8 @@ def parse_arguments() -> argparse.Namespace:
     return options
 
 
-def interrupt(number: int, frame: object) -> None:
-    """Unwind, so that the members end with the run; a second signal does not disturb that."""
-    for ignored in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(ignored, signal.SIG_IGN)
-    raise KeyboardInterrupt
-
-
 def main() -> int:
     options = parse_arguments()
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, interrupt)
     try:
         with temporary_folder(options.folder) as folder:
             result = measure(folder, options)
@@ -399,4 +389,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    unwind_on_signals()
     raise SystemExit(main())

@@ -24,7 +24,7 @@ from urllib.parse import urlsplit
 import uvloop
 from loads import background_load, load_keys
 from steady import Connection, request
-from systems import BenchError, Member, running
+from systems import BenchError, Member, running, unwind_on_signals
 
 CONNECTIONS = 64
 LONG_TTL = 3600
@@ -165,4 +165,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    unwind_on_signals()
     raise SystemExit(main())

@@ -20,7 +20,7 @@ from typing import Any
 
 import prometheus_client as library
 from prometheus_client.parser import text_string_to_metric_families
-from systems import running
+from systems import running, unwind_on_signals
 
 from raftkv.api import exposition
 from raftkv.node.tally import Histogram, Tally
@@ -131,4 +131,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    unwind_on_signals()
     sys.exit(main())

@@ -38,7 +38,7 @@ from typing import NamedTuple
 import generator
 from loads import load_keys
 from put import fsync_loop
-from systems import BenchError, Cluster, System, running
+from systems import BenchError, Cluster, System, running, unwind_on_signals
 
 from raftkv.local import free_ports
 
@@ -291,4 +291,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    unwind_on_signals()
     raise SystemExit(main())

@@ -18,7 +18,6 @@ import fcntl
 import json
 import os
 import shutil
-import signal
 import statistics
 import subprocess
 import sys
@@ -30,7 +29,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from generator import MISSING, running_wrk, wrk_result
-from systems import BenchError, cpu_seconds
+from systems import BenchError, cpu_seconds, unwind_on_signals
 
 from raftkv.client import SyncClient
 from raftkv.errors import RaftKvError
@@ -339,17 +338,8 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
-def interrupt(number: int, frame: object) -> None:
-    """Unwind, so that the cluster ends with the run; a second signal does not disturb that."""
-    for ignored in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(ignored, signal.SIG_IGN)
-    raise KeyboardInterrupt
-
-
 def main() -> int:
     arguments = parse_arguments()
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, interrupt)
     try:
         with temporary_folder(arguments.folder) as folder:
             result = measure_idle(folder) if arguments.idle else measure_puts(folder, arguments.seconds)
@@ -371,4 +361,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    unwind_on_signals()
     raise SystemExit(main())

@@ -23,7 +23,7 @@ from pathlib import Path
 from statistics import median, quantiles
 from typing import NamedTuple
 
-from systems import BenchError, Cluster, Member, System, running
+from systems import BenchError, Cluster, Member, System, running, unwind_on_signals
 
 from raftkv.schema import protobuf
 from raftkv.schema.kv import PutRequest, RangeRequest
@@ -174,4 +174,5 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
+    unwind_on_signals()
     raise SystemExit(main())

@@ -7,6 +7,7 @@ said here of a member is read from outside: its pid, /proc, and its client port.
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -226,6 +227,25 @@ def cpu_seconds(pid: int) -> float:
     """Return the processor time that a process has used, in its own code and in the system's."""
     fields = Path(f"/proc/{pid}/stat").read_text(encoding="ascii").rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def ticks() -> tuple[int, int]:
+    """Return the ticks in which this machine waited for its host's processors (*steal*), and all ticks."""
+    counts = [int(word) for word in Path("/proc/stat").read_text(encoding="ascii").split()[1:9]]
+    return counts[-1], sum(counts)
+
+
+def unwind_on_signals() -> None:
+    """Let a signal raise KeyboardInterrupt, so that members end with the run; a second one is ignored."""
+    ending = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+    def interrupt(number: int, frame: object) -> None:
+        for ignored in ending:
+            signal.signal(ignored, signal.SIG_IGN)
+        raise KeyboardInterrupt
+
+    for number in ending:
+        signal.signal(number, interrupt)
 
 
 @contextmanager

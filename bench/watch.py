@@ -27,7 +27,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from loads import background_load, load_keys
-from systems import BenchError, Member, System, running
+from systems import BenchError, Member, System, running, unwind_on_signals
 
 WATCHERS = Path(__file__).with_name("watchers.py")
 KEYS = 1000
@@ -193,4 +193,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    unwind_on_signals()
     raise SystemExit(main())
