@@ -36,7 +36,7 @@ from typing import Any, NamedTuple
 import generator
 from generator import Load
 from loads import load_keys
-from systems import BenchError, Cluster, System, running, unwind_on_signals
+from systems import BenchError, Cluster, System, running, ticks, unwind_on_signals
 
 SYSTEMS: tuple[System, ...] = ("etcd", "raftkv")
 MEMBERS = 3
@@ -54,10 +54,14 @@ LONGEST_MS, LONGEST_RATIO = 250.0, 1.2
 
 
 class Minute(NamedTuple):
-    """What the generator saw, and the microseconds of processor time that the members took for a put."""
+    """What the generator saw, and the microseconds of processor time that the members took for a put.
+
+    ``stolen``: the share of the minute in which the host gave this machine's processors to others.
+    """
 
     load: Load
     cost: float
+    stolen: float
 
     @property
     def relative_cost(self) -> float:
@@ -106,7 +110,8 @@ def one_round(clusters: dict[System, Cluster], minutes: int, connections: int) -
             memory = max(member.memory().resident for member in clusters[system].members)
             print(
                 f"{minute + 1}/{minutes} {system}: {done.load.rate:,.0f}/s, {done.cost:.0f} µs a put, "
-                f"p99 {done.load.p99:.0f} ms, longest {done.load.worst:.0f} ms, {memory:,.0f} MB",
+                f"p99 {done.load.p99:.0f} ms, longest {done.load.worst:.0f} ms, {memory:,.0f} MB, "
+                f"{done.stolen:.0%} stolen",
                 file=sys.stderr,
                 flush=True,
             )
@@ -126,9 +131,11 @@ def one_minute(cluster: Cluster, connections: int, seed: int) -> Minute:
     """Write for a minute."""
     url = cluster.leader().url
     before = sum(member.cpu_seconds() for member in cluster.members)
+    began = ticks()
     load = generator.load([url], "put", connections, MINUTE, value=256, keys=KEYS, seed=seed)
+    stolen, passed = (now - then for now, then in zip(ticks(), began, strict=True))
     used = sum(member.cpu_seconds() for member in cluster.members) - before
-    return Minute(load, used / (load.rate * MINUTE) * 1e6)
+    return Minute(load, used / (load.rate * MINUTE) * 1e6, stolen / passed)
 
 
 def figures_of_round(found: Minutes) -> dict[str, Any]:
@@ -137,6 +144,7 @@ def figures_of_round(found: Minutes) -> dict[str, Any]:
         "rates": {system: [minute.load.rate for minute in done] for system, done in found.items()},
         "microseconds": {system: [minute.cost for minute in done] for system, done in found.items()},
         "relative_cost": {system: [one.relative_cost for one in done] for system, done in found.items()},
+        "stolen": {system: [minute.stolen for minute in done] for system, done in found.items()},
         "last_to_first": {system: done[-1].load.rate / done[0].load.rate for system, done in found.items()},
         "longest_ms": {system: max(minute.load.worst for minute in done) for system, done in found.items()},
     }
@@ -167,12 +175,13 @@ def figures(measured: Sequence[Minutes], pair: Pair) -> dict[str, Any]:
 
 def table(measured: Minutes) -> str:
     """Return a table of one round's minutes."""
-    headings = ("/s", "µs", "µs over wrk's", "longest, ms")
+    headings = ("/s", "µs", "µs over wrk's", "longest, ms", "stolen")
     columns = ["minute", *(f"{system} {heading}" for system in measured for heading in headings)]
     lines = [f"| {' | '.join(columns)} |", f"|{' ---: |' * len(columns)}"]
     for number, minutes in enumerate(zip(*measured.values(), strict=True), 1):
         cells = [
-            f"{one.load.rate:,.0f} | {one.cost:.0f} | {one.relative_cost:.2f} | {one.load.worst:.0f}"
+            f"{one.load.rate:,.0f} | {one.cost:.0f} | {one.relative_cost:.2f} | {one.load.worst:.0f} "
+            f"| {one.stolen:.0%}"
             for one in minutes
         ]
         lines.append(f"| {number} | {' | '.join(cells)} |")
