@@ -161,7 +161,7 @@ class StoreLoader:
         room = _SORTED_AT_ONCE
         while self._unsorted and room > 0:
             changes = self._changes.pop(self._unsorted.pop())
-            # Twice by a number takes half the time of once by the tuples.
+            # Numbers are compared much faster than tuples, and the second sort is stable.
             changes.sort(key=itemgetter(SUB))
             changes.sort(key=itemgetter(MOD))
             self._table.changes.extend(changes)
