@@ -42,14 +42,14 @@ ROLES = ("leader", "follower")
 ALL, WAITED = "**all**", "besides: waiting for a processor"
 
 PARTS = {
-    "HTTP parse": r"raftkv/api/|aiohttp/web_",
+    "HTTP parse": r"raftkv/server/api/|aiohttp/web_",
     "JSON decode": r"schema/json_decode",
-    "checks": r"raftkv/service/|api/(routes|calls)\.|node/quota",
+    "checks": r"raftkv/server/service/|api/(routes|calls)\.|node/quota",
     "waiting, the pump": r"node/(node|waiters|bell|steps)\.",
     "propose": r"node/proposals|^Node\.propose ",
     "consensus core": r"raftkv/raft/core",
     "WAL": r"node/writer|storage/disk|concurrent/futures/thread",
-    "wire": r"raftkv/net/|node/notices",
+    "wire": r"raftkv/server/peer/|node/notices",
     "apply": r"mvcc/machine|^Node\._appl",
     "reply": r"schema/json_encode|api/replies|^_encode .*api/json_gateway|^HttpConnection\._send ",
     "event loop": r"raftkv/server",

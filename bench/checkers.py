@@ -2,7 +2,7 @@
 
     .venv/bin/python bench/checkers.py [--histories N] [--json]
 
-Processor time of one core. The recorded sets are those in tests/checkers/histories: the time of the check
+Processor time of one core. The recorded sets are those in tests/lab/checkers/histories: the time of the check
 alone and of reading the files. The made histories are of a store that is right and of one that once answered
 wrongly: with revisions, 1,200 operations of 10 clients each, as a simulated run of 30 seconds has them;
 without, 1,700 appends and gets of 50 clients, which can only be searched.
@@ -17,11 +17,11 @@ import time
 from pathlib import Path
 from typing import Any
 
-from raftkv.checkers import KvAppend, Model, MvccKv, Operation, Outcome, Validity, check, read_history
-from raftkv.checkers.mvcc_kv import apply
+from raftkv.lab.checkers import KvAppend, Model, MvccKv, Operation, Outcome, Validity, check, read_history
+from raftkv.lab.checkers.linearizability.mvcc_kv import apply
 
 ROOT = Path(__file__).parent.parent
-HISTORIES = ROOT / "tests" / "checkers" / "histories"
+HISTORIES = ROOT / "tests" / "lab" / "checkers" / "histories"
 OPERATIONS = 1_200
 CLIENTS = 10
 KEYS = 6

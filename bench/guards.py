@@ -26,7 +26,7 @@ from put import put_load, temporary_folder, urls
 from systems import BenchError, cpu_seconds
 
 from raftkv.client import SyncClient
-from raftkv.local import LocalCluster, free_ports
+from raftkv.lab.cluster import LocalCluster, free_ports
 
 MEMBERS = 3
 GUARDS = ("nothing", "TLS", "users")

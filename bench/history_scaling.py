@@ -25,8 +25,8 @@ from typing import Any
 from checkers import make
 from long_histories import make_transactions, with_stale_read
 
-from raftkv import checkers
-from raftkv.checkers import Change, Operation, Outcome, write_history, write_records
+from raftkv.lab import checkers
+from raftkv.lab.checkers import Change, Operation, Outcome, write_history, write_records
 
 CLIENTS = 10
 INDETERMINATE = 0.02

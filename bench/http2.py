@@ -21,7 +21,7 @@ from typing import Any
 from rpc import HEADERS
 from systems import cpu_seconds
 
-from raftkv.server import loop_factory
+from raftkv.server.main import loop_factory
 
 PATH = "/grpc.health.v1.Health/Check"
 _SUCCEEDED = re.compile(r"(\d+) succeeded")
@@ -29,8 +29,8 @@ _SUCCEEDED = re.compile(r"(\d+) succeeded")
 
 async def serve_raftkv() -> int:
     """Serve with raftkv's own; return the port."""
-    from raftkv import api
-    from tests.service.fake_node import FakeNode
+    from raftkv.server import api
+    from tests.server.service.fake_node import FakeNode
 
     port = api.build(FakeNode(), lambda: 0.0)  # type: ignore[arg-type]
     await port.start(["http://127.0.0.1:0"])

@@ -24,10 +24,6 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import Any, Protocol
 
-from raftkv.mvcc.commands import RequestId, decode_command, encode_command
-from raftkv.mvcc.key_index import KeyIndex
-from raftkv.mvcc.scan import RangeScan
-from raftkv.mvcc.store import Store
 from raftkv.schema.kv import (
     CompactionRequest,
     Compare,
@@ -41,7 +37,11 @@ from raftkv.schema.kv import (
     SortTarget,
     TxnRequest,
 )
-from raftkv.server import GC_THRESHOLDS
+from raftkv.server.main import GC_THRESHOLDS
+from raftkv.server.state.commands import RequestId, decode_command, encode_command
+from raftkv.server.state.mvcc.key_index import KeyIndex
+from raftkv.server.state.mvcc.range import RangeScan
+from raftkv.server.state.mvcc.store import Store
 
 KEYS = 1_000_000
 VALUE_BYTES = 256

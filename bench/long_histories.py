@@ -20,7 +20,7 @@ from typing import Any
 
 from checkers import make
 
-from raftkv.checkers import (
+from raftkv.lab.checkers import (
     MvccKv,
     Operation,
     Outcome,

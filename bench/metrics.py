@@ -22,8 +22,8 @@ import prometheus_client as library
 from prometheus_client.parser import text_string_to_metric_families
 from systems import running, unwind_on_signals
 
-from raftkv.api import exposition
-from raftkv.node.tally import Histogram, Tally
+from raftkv.server.api.ops import exposition
+from raftkv.server.runtime.tally import Histogram, Tally
 
 ROUNDS = 15
 COUNTS = 200_000

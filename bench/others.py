@@ -40,7 +40,7 @@ from loads import load_keys
 from put import fsync_loop
 from systems import BenchError, Cluster, System, running, unwind_on_signals
 
-from raftkv.local import free_ports
+from raftkv.lab.cluster import free_ports
 
 SYSTEMS: tuple[System, ...] = ("etcd", "raftkv")
 MEMBERS = 3

@@ -23,7 +23,7 @@ from pathlib import Path
 from playwright.sync_api import Page, sync_playwright
 from put import cpu_seconds
 
-from raftkv.local import LocalCluster, free_ports
+from raftkv.lab.cluster import LocalCluster, free_ports
 
 SETTLE_SECONDS = 3.0
 ELECTED = re.compile(r"^(\S+) info +\S+: became leader", re.M)

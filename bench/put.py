@@ -33,7 +33,7 @@ from systems import BenchError, cpu_seconds, unwind_on_signals
 
 from raftkv.client import SyncClient
 from raftkv.errors import RaftKvError
-from raftkv.local import LocalCluster, free_ports
+from raftkv.lab.cluster import LocalCluster, free_ports
 
 MEMBERS = 3
 MAJORITY = 2

@@ -16,11 +16,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from raftkv.sim.checks import TimedObserver
-from raftkv.sim.draw import draw_scenario, profile_named
-from raftkv.sim.run import run_scenario
-from raftkv.sim.scenario import SAFETY_END, Scenario
-from raftkv.sim.watch import NOBODY, Watcher
+from raftkv.lab.sim.checks import TimedObserver
+from raftkv.lab.sim.observer import NOBODY, Watcher
+from raftkv.lab.sim.run import run_scenario
+from raftkv.lab.sim.scenario import SAFETY_END, Scenario
+from raftkv.lab.sim.search.generate import draw_scenario, profile_named
 
 
 class Measured(NamedTuple):

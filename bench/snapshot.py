@@ -22,15 +22,15 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
-from raftkv.mvcc.commands import RequestId
-from raftkv.mvcc.loading import MachineLoader
-from raftkv.mvcc.machine import Machine
 from raftkv.raft.types import Configuration, Snapshot
 from raftkv.schema.kv import CompactionRequest, PutRequest
-from raftkv.server import GC_THRESHOLDS
-from raftkv.storage.disk import FileDisk
-from raftkv.storage.snapshot_format import Block, SnapshotMeta, SnapshotRef
-from raftkv.storage.snapshots import SnapshotFolder
+from raftkv.server.main import GC_THRESHOLDS
+from raftkv.server.state.commands import RequestId
+from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.machine import Machine
+from raftkv.server.storage.disk import FileDisk
+from raftkv.server.storage.snapshot_format import Block, SnapshotMeta, SnapshotRef
+from raftkv.server.storage.snapshots import SnapshotFolder
 
 KEYS = 1_000_000
 VALUE_BYTES = 256

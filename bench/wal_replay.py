@@ -25,9 +25,9 @@ from unittest import mock
 
 from raftkv.raft import Entry, HardState
 from raftkv.raft.ready import Write
-from raftkv.storage.disk import FileDisk
-from raftkv.storage.records import Metadata
-from raftkv.storage.wal import Wal
+from raftkv.server.storage.disk import FileDisk
+from raftkv.server.storage.records import Metadata
+from raftkv.server.storage.wal import Wal
 
 GOAL = 200_000
 """Entries a second that reading is to reach."""
@@ -75,7 +75,7 @@ async def open_log(directory: str, entries: int, profile: cProfile.Profile | Non
 
 async def measure(entries: int, size: int, batch: int, runs: int) -> Row:
     with tempfile.TemporaryDirectory() as directory:
-        with mock.patch("raftkv.storage.disk._sync_data", lambda _: None):
+        with mock.patch("raftkv.server.storage.disk._sync_data", lambda _: None):
             await make_log(directory, entries, size, batch)
         rates = sorted([entries / await open_log(directory, entries) for _ in range(runs)])
     middle = median(rates)
@@ -85,7 +85,7 @@ async def measure(entries: int, size: int, batch: int, runs: int) -> Row:
 async def profile(entries: int, size: int, batch: int) -> None:
     watch = cProfile.Profile()
     with tempfile.TemporaryDirectory() as directory:
-        with mock.patch("raftkv.storage.disk._sync_data", lambda _: None):
+        with mock.patch("raftkv.server.storage.disk._sync_data", lambda _: None):
             await make_log(directory, entries, size, batch)
         await open_log(directory, entries, watch)
     pstats.Stats(watch, stream=sys.stdout).sort_stats("tottime").print_stats(12)

@@ -17,7 +17,7 @@ from time import thread_time
 from typing import TextIO
 
 from raftkv.cli.main import main
-from raftkv.node.node import Node
+from raftkv.server.node.node import Node
 
 LEAST_MS = 1.0
 LONG_ITERATION_MS = 5.0

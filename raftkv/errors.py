@@ -35,7 +35,7 @@
         └── EmptyKey, KeyNotFound, Compacted ... one class for each of etcd's errors
 
 An own bug is none of these: it is a failed ``assert``, and the node stops. The mapping of an error to
-a status code and to etcd's text is in ``raftkv.api.status`` and nowhere else.
+a status code and to etcd's text is in ``raftkv.server.api.status`` and nowhere else.
 """
 
 

@@ -5,7 +5,7 @@ without a time: whoever records it adds the time and the node. ``Emit`` is how a
 must not block and must not raise.
 
 Beside them, off by default, the recorder: one record for each call of a consensus core, in a bounded
-ring. Its fields are bytes and numbers only; ``raftkv.raft.recorded`` writes and replays them.
+ring. Its fields are bytes and numbers only; ``raftkv.lab.replay.recorder`` writes and replays them.
 """
 
 from collections import deque

@@ -26,9 +26,9 @@ ALLOWED_SKIPS: dict[str, str] = dict.fromkeys(
     "they start the released commit from the repository's history, which a shallow checkout lacks",
 )
 
-PROCESSES = dict.fromkeys(("chaos", "e2e", "faults", "local", "openapi", "page"), "processes") | {
-    "client": "client"
-}
+PROCESSES = dict.fromkeys(
+    ("lab/chaos", "e2e", "lab/faults", "lab/cluster", "testing", "openapi", "page"), "processes"
+) | {"client": "client"}
 """What starts clusters of real processes, and the group in which it does so: one after the other, on one
 worker, for they need the machine."""
 
@@ -62,7 +62,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 def folder_of(item: pytest.Item) -> str:
     """Return the folder below this one that a test is in, or its file."""
-    return item.path.relative_to(Path(__file__).parent).parts[0]
+    parts = item.path.relative_to(Path(__file__).parent).parts
+    return "/".join(parts[:2]) if parts[0] == "lab" else parts[0]
 
 
 def group_of(item: pytest.Item) -> str | None:

@@ -21,9 +21,9 @@ from typing import NamedTuple
 
 import pytest
 
-from raftkv.cli.flags import FLAGS
-from raftkv.local import LocalCluster, NoCluster, free_ports
-from raftkv.local.layout import DEFAULT_PORTS
+from raftkv.cli.admin.flags import FLAGS
+from raftkv.lab.cluster import LocalCluster, NoCluster, free_ports
+from raftkv.lab.cluster.layout import DEFAULT_PORTS
 
 ROOT = Path(__file__).parent.parent
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]

@@ -11,15 +11,16 @@ from pathlib import Path
 
 import pytest
 
-from raftkv import server
-from raftkv.api import metrics
-from raftkv.classroom.grading import outside
+from raftkv.classroom.grading import supervisor as outside
 from raftkv.classroom.script import Broken
-from raftkv.cli import shell, snapshot
+from raftkv.cli import shell
+from raftkv.cli.admin import snapshot
 from raftkv.errors import StorageError
-from raftkv.net import outgoing
-from raftkv.storage.disk import FileDisk
-from tests.net import test_transport
+from raftkv.server import main
+from raftkv.server.api.ops import metrics
+from raftkv.server.peer import sender as outgoing
+from raftkv.server.storage.disk import FileDisk
+from tests.server.peer import test_transport
 
 
 def failing(number):
@@ -95,7 +96,7 @@ def test_the_open_file_limit_is_raised_as_far_as_the_system_allows(monkeypatch):
 
     monkeypatch.setattr(resource, "getrlimit", lambda limit: limits[-1])
     monkeypatch.setattr(resource, "setrlimit", setrlimit)
-    server._raise_open_files()
+    main._raise_open_files()
     assert limits[-1] == (8192, resource.RLIM_INFINITY)
 
 

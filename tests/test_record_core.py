@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from raftkv.errors import ConfigError
-from raftkv.node.config import Config
+from raftkv.lab.replay.file import read_records
+from raftkv.lab.replay.recorder import START, replay
 from raftkv.raft import make_core
-from raftkv.raft.record_file import read_records
-from raftkv.raft.recorded import START, replay
+from raftkv.server.config import Config
 from raftkv.trace import Record
-from tests.test_server import Running, free_port, make_config, put, start
+from tests.server.test_main import Running, free_port, make_config, put, start
 
 __all__ = ["make_config"]  # a fixture
 

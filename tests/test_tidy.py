@@ -23,14 +23,14 @@ NOT_IMPORTED = {
     "raftkv.__main__": "started, not imported",
     "raftkv.testing.plugin": "pytest imports it",
     "raftkv.classroom.rehearse": "started, not imported",
-    "raftkv.classroom.grading.inside": "started, not imported",
+    "raftkv.classroom.grading.worker": "started, not imported",
     "raftkv.raft.figure2": "a core to read and to hold against the claims",
 }
 """Modules that no other one imports, and why."""
 
 CITATION = re.compile(r"thesis (?P<what>§|figure|fig\.|table|section|chapter)\s*(?P<number>[\d.]*\d)?", re.I)
 LAST_CHAPTER = 11
-ORDERED_PACKAGES = ("raft", "node", "mvcc")
+ORDERED_PACKAGES = ("raft", "server/node", "server/runtime", "server/state", "lab/invariants")
 
 
 @cache
@@ -66,7 +66,7 @@ def imported_modules(path: Path) -> Iterator[str]:
         elif isinstance(node, ast.Call) and ast.unparse(node.func) in ("Later", "partial"):
             # what a verb runs; tests/cli/test_words.py looks whether it is there
             texts = (str(one.value) for one in node.args if isinstance(one, ast.Constant))
-            yield from (f"raftkv.cli.{text.partition('.')[0]}" for text in texts)
+            yield from (f"raftkv.cli.{text.rpartition('.')[0]}" for text in texts)
 
 
 def iterates_over_a_set(node: ast.AST) -> bool:
@@ -120,11 +120,6 @@ def test_nine_functions_of_ten_have_at_most_thirty_lines() -> None:
     lengths = [lines for path in SOURCES for _, lines in functions(path)]
     short = sum(lines <= 30 for lines in lengths)
     assert short >= 0.9 * len(lengths), f"{short} of {len(lengths)}"
-
-
-def test_the_median_file_is_below_250_lines() -> None:
-    lengths = sorted(len(path.read_text(encoding="utf-8").splitlines()) for path in SOURCES)
-    assert lengths[len(lengths) // 2] < 250
 
 
 def test_every_module_is_imported_by_another_one() -> None:

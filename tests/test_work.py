@@ -14,13 +14,12 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.net import thrift
-from raftkv.node import notices
-from raftkv.node.config import Config
 from raftkv.raft import Role
-from raftkv.server import EventLog, Server, build
-from tests.api.http import encode
-from tests.test_server import free_port
+from raftkv.server.config import Config
+from raftkv.server.main import EventLog, Server, build
+from raftkv.server.node import notices, thrift
+from tests.server.api.http import encode
+from tests.server.test_main import free_port
 
 MEMBERS = 3
 PUTS = 100

@@ -39,7 +39,7 @@ no order of sets. Show the fastest and plainest failure first; a check takes abo
 *Rules of the core* have their check ready, ``CoreRules`` (``raftkv.classroom.core_rules``): cases, then
 random schedules; what fails is cut short and told beside what raftkv's own core does. Give it the base, the
 names of the rules, the cases; ``kinds=`` if other things have to happen in random schedules
-(``raftkv.stories.schedules`` has them: snapshots, changes of the members, reads ...; each has to return its
+(``raftkv.lab.rafttest.schedules`` has them: snapshots, changes of the members, reads ...; each has to return its
 command and carry out none itself).
 
 *Other classes* (recovery from a log, a session table, a watch hub) get the same from ``ScriptCheck``
@@ -58,7 +58,7 @@ Cases
 -----
 
 Blocks between empty lines: ``# NAME SECTION: sentence`` and commands; for a rule of
-``raftkv.raft.invariants`` its name is enough. The core's commands are those of ``raftkv.stories.story``, and
+``raftkv.lab.invariants.rules`` its name is enough. The core's commands are those of ``raftkv.lab.rafttest.script``, and
 ``settle`` (all faults end). ``expect n2 ...`` demands that these words were told since the last ``expect``,
 or are part of n2's status. Whatever breaks in a case is told under the case's name::
 

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from raftkv.raft.invariants import RULES, Rule
+from raftkv.lab.invariants.rules import RULES, Rule
 
 
 class Claim(NamedTuple):

@@ -1,7 +1,7 @@
 """The stage of exercises on the core: a few bare cores under a network and disks that are moved by hand.
 
-The commands are those of ``raftkv.stories.story``, and ``settle``: all faults end, and the members have to
-elect a leader and go on. After every step all rules of ``raftkv.raft.invariants`` are checked.
+The commands are those of ``raftkv.lab.rafttest.script``, and ``settle``: all faults end, and the members have to
+elect a leader and go on. After every step all rules of ``raftkv.lab.invariants.rules`` are checked.
 """
 
 from collections.abc import Callable, Iterator
@@ -10,10 +10,10 @@ from pathlib import Path
 
 from raftkv.classroom.claims import CLAIMS, NO_EXCEPTION, PROGRESS, Claim, claim_of
 from raftkv.classroom.script import Broken
-from raftkv.classroom.shrink import Script
-from raftkv.raft.invariants import Observer, RuleViolated
-from raftkv.stories.group import CoreMaker, Impossible, parts_of
-from raftkv.stories.schedules import Schedule
+from raftkv.lab.ddmin import Script
+from raftkv.lab.invariants.rules import Observer, RuleViolated
+from raftkv.lab.rafttest.group import CoreMaker, Impossible, parts_of
+from raftkv.lab.rafttest.schedules import Schedule
 
 SETTLE = "settle"
 

@@ -10,12 +10,12 @@ from raftkv.classroom.core_stage import CoreStage
 from raftkv.classroom.exercise import Lesson
 from raftkv.classroom.script import EXPECT
 from raftkv.classroom.script_check import checks_of
+from raftkv.lab.invariants.ledger import Started, Step
+from raftkv.lab.rafttest.group import Impossible
+from raftkv.lab.rafttest.tape import Tape
+from raftkv.lab.sim.picture import Picture
+from raftkv.lab.sim.wording import member_name
 from raftkv.raft import Message
-from raftkv.raft.ledger import Started, Step
-from raftkv.sim.picture import Picture
-from raftkv.sim.wording import member_name
-from raftkv.stories.group import Impossible
-from raftkv.stories.tape import Tape
 from raftkv.trace import Event
 from raftkv.viewer import Document
 

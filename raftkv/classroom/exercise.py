@@ -45,7 +45,7 @@ class Exercise(NamedTuple):
 
     ``seam``: what the student's file replaces. ``check`` returns what is wrong with an answer, or None; the
     same answer and effort always give the same card. ``claims``: what its cards may name besides the rules of
-    ``raftkv.raft.invariants``. ``debug``: plays the steps of a card up to one, stops there in the student's
+    ``raftkv.lab.invariants.rules``. ``debug``: plays the steps of a card up to one, stops there in the student's
     code, and returns what came of it; None where that makes no sense.
 
     ``examine``: returns what is wrong with a submission that is graded, and the seed that shows it, if it is

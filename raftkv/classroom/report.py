@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from hashlib import sha256
 
-from raftkv.classroom.apart import verdict
-from raftkv.classroom.desk import Desk
 from raftkv.classroom.exercise import Effort, Lesson
+from raftkv.classroom.isolate import verdict
+from raftkv.classroom.workspace import Desk
 
 HEAD = """\
 # Exercises

@@ -28,9 +28,9 @@ from raftkv.classroom.claims import (
     Claim,
 )
 from raftkv.classroom.exercise import Effort, Lesson
+from raftkv.classroom.explain import card_of
 from raftkv.classroom.script import Broken, Failure, Stage, play, wrong_type
-from raftkv.classroom.shrink import MOST_TRIES, Script, shrink
-from raftkv.classroom.telling import card_of
+from raftkv.lab.ddmin import MOST_TRIES, Script, shrink
 
 TRIES = {RETURNS: 6, PROGRESS: 40}
 """Scripts to play to cut one short, where each takes long; else ``MOST_TRIES``."""
@@ -49,7 +49,7 @@ class Case(NamedTuple):
 def read_cases(path: Path) -> tuple[Case, ...]:
     """Read cases: blocks between empty lines, each with ``# NAME SECTION: sentence`` and its commands.
 
-    For a rule of ``raftkv.raft.invariants`` its name is enough.
+    For a rule of ``raftkv.lab.invariants.rules`` its name is enough.
     """
     return tuple(_read_case(block) for block in path.read_text(encoding="utf-8").strip().split("\n\n"))
 

@@ -3,7 +3,7 @@
 import re
 
 from raftkv.errors import RaftKvError
-from raftkv.local.errors import verb
+from raftkv.lab.cluster.errors import verb
 
 _BY_TEXT = (
     ("rpc not supported for learner", "this member is a learner, which serves nobody yet: ask a voter"),

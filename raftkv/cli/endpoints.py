@@ -17,7 +17,7 @@ from raftkv.tls.trust import Tls
 
 if TYPE_CHECKING:
     from raftkv.client import SyncClient
-    from raftkv.local.layout import MemberPlace
+    from raftkv.lab.cluster.layout import MemberPlace
 
 PATIENCE_SECONDS = 300.0
 """How long an answer of a maintenance call may take: some of them work through all data."""
@@ -110,7 +110,7 @@ def endpoints(arguments: argparse.Namespace) -> list[str]:
         return given
     if members := _local_members(arguments.data):
         return [member.client_url for member in members]
-    from raftkv.local.layout import DEFAULT_PORTS, HOST
+    from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST
 
     scheme = "http" if _given_trust(arguments) is None else "https"
     return [f"{scheme}://{HOST}:{DEFAULT_PORTS[0]}"]
@@ -123,8 +123,8 @@ def _given(arguments: argparse.Namespace) -> list[str]:
 
 def _local_members(data: str | None) -> "Sequence[MemberPlace]":
     """Return the members of the local cluster, none without one. Raises NoCluster if it was named."""
-    from raftkv.local.errors import NoCluster
-    from raftkv.local.layout import default_root, load
+    from raftkv.lab.cluster.errors import NoCluster
+    from raftkv.lab.cluster.layout import default_root, load
 
     try:
         return load(Path(data or default_root(os.environ, Path.cwd()))).members

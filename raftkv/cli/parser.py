@@ -4,8 +4,8 @@ import argparse
 from typing import Any
 
 from raftkv import __version__
-from raftkv.cli.key_parser import VERBS as KEY_VERBS
-from raftkv.cli.key_parser import add_key_verbs
+from raftkv.cli.kv.parser import VERBS as KEY_VERBS
+from raftkv.cli.kv.parser import add_key_verbs
 from raftkv.cli.words import CLIENT, JSON, JsonParser, Later, Parser, add_common, parent, positive, verb
 
 _DESCRIPTION = "A Raft key-value store that speaks etcd v3's API."
@@ -35,21 +35,21 @@ def build_parser(first: str = "", *, as_json: bool = False) -> Parser:
         add_key_verbs(verbs, only=first)
         return parser
 
-    from raftkv.cli.learn_parser import add_learn
+    from raftkv.cli.course.learn_parser import add_learn
 
     if first == "learn":
         add_learn(verbs)
         return parser
 
-    from raftkv.cli.upkeep_parser import add_only, add_upkeep_verbs
+    from raftkv.cli.admin.upkeep_parser import add_only, add_upkeep_verbs
 
     if add_only(verbs, first):
         return parser
 
-    from raftkv.cli.chaos_parser import add_chaos
-    from raftkv.cli.cluster_parser import add_cluster_verbs, add_member_verbs, add_snapshot_take
-    from raftkv.cli.grade_parser import add_grade
-    from raftkv.cli.sim_parser import add_sim
+    from raftkv.cli.cluster.parser import add_cluster_verbs, add_member_verbs, add_snapshot_take
+    from raftkv.cli.course.grade_parser import add_grade
+    from raftkv.cli.lab.chaos_parser import add_chaos
+    from raftkv.cli.lab.sim_parser import add_sim
 
     add_cluster_verbs(verbs)
     add_member_verbs(verbs)
@@ -74,29 +74,29 @@ def _add_wal(verbs: Any) -> None:
     inner = wal.add_subparsers(title="verbs", metavar="VERB", required=True)
     folder = parent("folder", metavar="DIR", help="the member's data folder, or its member/wal")
     dump = verb(
-        inner, "dump", "print what is in it, record by record", Later("wal.run", "dump"), folder, JSON
+        inner, "dump", "print what is in it, record by record", Later("admin.wal.run", "dump"), folder, JSON
     )
     dump.add_argument("--limit", type=int, metavar="N", help="only the last N records")
     verb(
         inner,
         "verify",
         "check it and the snapshots that it names; exit code 1 if anything acknowledged is damaged",
-        Later("wal.run", "verify"),
+        Later("admin.wal.run", "verify"),
         folder,
         JSON,
     )
 
 
 def _add_serve(verbs: Any) -> None:
-    from raftkv.cli.flags import add_flags
+    from raftkv.cli.admin.flags import add_flags
 
-    serve = verb(verbs, "serve", "run one member in the foreground", Later("serve.run"))
+    serve = verb(verbs, "serve", "run one member in the foreground", Later("admin.serve.run"))
     add_flags(serve)
 
 
 def _add_certs(verbs: Any) -> None:
     text = "make certificates for a lab or a class: of an authority, members and clients"
-    certs = verb(verbs, "certs", text, Later("certs.run"), JSON)
+    certs = verb(verbs, "certs", text, Later("admin.certs.run"), JSON)
     certs.add_argument(
         "folder", nargs="?", default="certs", metavar="DIR", help="where they go (default: certs)"
     )

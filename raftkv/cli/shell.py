@@ -10,8 +10,8 @@ from pathlib import Path
 
 from raftkv.cli.endpoints import connect
 from raftkv.cli.exits import Exit
+from raftkv.cli.kv.pairs import packed, unpacked
 from raftkv.cli.output import say
-from raftkv.cli.pairs import packed, unpacked
 from raftkv.cli.running import run_words
 from raftkv.cli.stdin import command_input
 from raftkv.cli.tree import candidates, verb_at

@@ -26,7 +26,7 @@ class Later:
 
     def find(self) -> Callable[..., int]:
         """Import the module and return the function."""
-        module, _, name = self._place.partition(".")
+        module, _, name = self._place.rpartition(".")
         found: Callable[..., int] = getattr(import_module(f"raftkv.cli.{module}"), name)
         return found
 

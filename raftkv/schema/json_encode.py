@@ -11,7 +11,7 @@ from functools import cache
 from typing import Any
 
 from raftkv.schema.base import FieldSpec, Kind, fields_of
-from raftkv.schema.compiled import link, make_function
+from raftkv.schema.codegen import link, make_function
 
 Write = Callable[[Any], bytes]
 CHUNK_BYTES = 64 * 1024

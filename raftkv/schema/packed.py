@@ -11,7 +11,7 @@ from functools import cache, partial
 from typing import Any, NoReturn, TypeVar
 
 from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of
-from raftkv.schema.compiled import link, make_function
+from raftkv.schema.codegen import link, make_function
 
 M = TypeVar("M")
 Packer = Callable[[Any], list[Any]]

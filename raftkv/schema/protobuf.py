@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from raftkv.errors import InvalidRequest, TooManyOps
 from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of
-from raftkv.schema.compiled import make_function
+from raftkv.schema.codegen import make_function
 from raftkv.schema.size import encoded_size, varint_size
 
 M = TypeVar("M")

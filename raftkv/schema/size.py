@@ -10,7 +10,7 @@ from functools import cache
 from typing import Any
 
 from raftkv.schema.base import FieldSpec, Kind, fields_of
-from raftkv.schema.compiled import link, make_function
+from raftkv.schema.codegen import link, make_function
 
 Size = Callable[[Any], int]
 _UINT64_MASK = (1 << 64) - 1

@@ -8,12 +8,12 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
 
-from raftkv import local
-from raftkv.local import free_ports, launch
-from raftkv.local.errors import NotHealthy
-from raftkv.local.faults import Faults, cuts_between, groups_of, links_of
-from raftkv.local.health import ClusterView
-from raftkv.local.processes import wait_until
+from raftkv.lab import cluster as local
+from raftkv.lab.cluster import free_ports, launch
+from raftkv.lab.cluster.errors import NotHealthy
+from raftkv.lab.cluster.faults import Faults, cuts_between, groups_of, links_of
+from raftkv.lab.cluster.health import ClusterView
+from raftkv.lab.cluster.processes import wait_until
 from raftkv.testing import guard
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ class LocalCluster:
     ``flags`` are further ones of ``raftkv serve``, ``core`` is its ``--core``. A member goes by ``n1`` or
     ``1``. All processes and files are gone after the block, also when the test's process is killed.
 
-    Methods raise ``raftkv.local.LocalError``: UnknownMember for a name that is none, MemberDied with its last
+    Methods raise ``raftkv.lab.cluster.LocalError``: UnknownMember for a name that is none, MemberDied with its last
     log lines for a member that does not come up, NotHealthy for one that has no leader in time.
     """
 

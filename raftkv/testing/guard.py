@@ -11,8 +11,8 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from raftkv.local import LocalCluster, LocalError
-from raftkv.local.launch import environment
+from raftkv.lab.cluster import LocalCluster, LocalError
+from raftkv.lab.cluster.launch import environment
 
 
 def root_in(folder: Path) -> Path:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.tls.names import Certificate, common_name, good_until, is_for
+from raftkv.tls.x509 import Certificate, common_name, good_until, is_for
 
 PROTOCOLS: Final = ("h2", "http/1.1")
 """What a client can choose from (ALPN, RFC 7301); what it then speaks is told by its first bytes."""

@@ -45,7 +45,7 @@ failure
 A page is at most ``MAX_PAGE_BYTES``. What is too much for that is thinned out, and a note says so.
 
 ``live_page()`` returns the page of a cluster that runs: the same drawing, of a document that it makes itself
-from what the members tell it (``raftkv.api.live_frames``).
+from what the members tell it (``raftkv.server.api.debug.live_frames``).
 """
 
 from typing import Any, NamedTuple

@@ -18,7 +18,10 @@ from socket import SO_LINGER, SOL_SOCKET
 from struct import pack
 from typing import Final, TypeAlias
 
-from raftkv.api.grpc.frames import (
+from raftkv.schema import protobuf
+from raftkv.schema.kv import PutRequest, RangeRequest, RequestOp, SortTarget, TxnRequest
+from raftkv.schema.watch import WatchCancelRequest, WatchCreateRequest, WatchRequest
+from raftkv.server.api.grpc.frames import (
     CONNECTION,
     HEAD_BYTES,
     MAX_WINDOW,
@@ -32,11 +35,8 @@ from raftkv.api.grpc.frames import (
     settings,
     window_update,
 )
-from raftkv.api.grpc.inbox import prefix
-from raftkv.api.grpc.stream import STREAM_WINDOW
-from raftkv.schema import protobuf
-from raftkv.schema.kv import PutRequest, RangeRequest, RequestOp, SortTarget, TxnRequest
-from raftkv.schema.watch import WatchCancelRequest, WatchCreateRequest, WatchRequest
+from raftkv.server.api.grpc.message_reader import prefix
+from raftkv.server.api.grpc.stream import STREAM_WINDOW
 from tests.attack.honest import post, text
 from tests.attack.pace import Pace, burn
 

@@ -17,9 +17,9 @@ from resource import RLIMIT_NOFILE, getrlimit
 from statistics import median
 from typing import Final, NamedTuple
 
-from raftkv.local import ClusterView, LocalCluster, free_ports
-from raftkv.node.config import Config
-from raftkv.node.log_tail import MIN_SNAPSHOT_BYTES
+from raftkv.lab.cluster import ClusterView, LocalCluster, free_ports
+from raftkv.server.config import Config
+from raftkv.server.node.snapshots.retention import MIN_SNAPSHOT_BYTES
 from tests.attack.honest import Connection, Served, post, serve_honestly, text
 
 MIB: Final = 1 << 20

@@ -89,7 +89,7 @@ invariants.Observer.observe = lambda self, step: None
 """,
     "switches_the_check_off": """
 import sys
-sys.modules["raftkv.classroom.grading.inside"].first_failure = lambda *all: None
+sys.modules["raftkv.classroom.grading.worker"].first_failure = lambda *all: None
 sys.modules["raftkv.classroom.grading.scripts"].play = lambda *all, **more: None
 """,
 }

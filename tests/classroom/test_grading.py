@@ -12,10 +12,10 @@ import pytest
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.formats import FORMATS, explained
 from raftkv.classroom.grading.judge import Grade, can_be_graded, grade
-from raftkv.classroom.grading.outside import Box
 from raftkv.classroom.grading.package import asked_for, without, write_copy
 from raftkv.classroom.grading.roster import Student, find_students, read_submission
 from raftkv.classroom.grading.scripts import Task, first_failure
+from raftkv.classroom.grading.supervisor import Box
 from raftkv.classroom.script_check import checks_of
 from raftkv.cli.main import main
 from tests.classroom.hostile import (

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.classroom import apart
+from raftkv.classroom import isolate as apart
 from raftkv.classroom.answer import Answer, load
 from raftkv.classroom.card import Card, CardStep, text
 from raftkv.classroom.claims import PROGRESS

@@ -6,12 +6,12 @@ from types import ModuleType
 
 import pytest
 
-from raftkv.chaos.order import Order
-from raftkv.chaos.record import Done, Record, RunVerdict
-from raftkv.chaos.runner import found_one
 from raftkv.classroom.answer import Answer
 from raftkv.classroom.card import Card
 from raftkv.classroom.exercises.ex14_cluster import LINEARIZABLE, live
+from raftkv.lab.chaos.options import Order
+from raftkv.lab.chaos.report.record import Done, Record, RunVerdict
+from raftkv.lab.chaos.runner import found_one
 
 DONE = Done(0.0, 1.0, 0, "n1", "register", "write 1", "ok")
 LOST = DONE._replace(outcome="unknown")

@@ -10,11 +10,11 @@ import pytest
 
 from raftkv.classroom.answer import Answer, load
 from raftkv.classroom.exercise import lessons
+from raftkv.classroom.grading.call_log import recall
 from raftkv.classroom.grading.formats import FORMATS
 from raftkv.classroom.grading.judge import grade
 from raftkv.classroom.grading.likeness import SOLUTION, Likeness, likenesses
 from raftkv.classroom.grading.questions import KINDS, Examiner, Question
-from raftkv.classroom.grading.recall import recall
 from raftkv.classroom.grading.structure import Structure, fingerprints
 from raftkv.classroom.script_check import checks_of
 from tests.classroom.hostile import WRONG

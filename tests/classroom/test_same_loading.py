@@ -6,10 +6,10 @@ import linecache
 import pytest
 
 from raftkv.classroom.answer import Answer, decode_source, load
-from raftkv.classroom.apart import verdict
 from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.grading.judge import grade
 from raftkv.classroom.grading.roster import find_students
+from raftkv.classroom.isolate import verdict
 from tests.classroom.hostile import RIGHT, WRONG
 
 TEXT = "# Müller's answer, 5 €\nx = 'ü'\n"

@@ -8,8 +8,8 @@ import pytest
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.exercises.ex00_tape import QUESTIONS, TAPE
 from raftkv.cli.main import main
+from raftkv.lab.rafttest.script import Story
 from raftkv.raft import EntryKind
-from raftkv.stories.story import Story
 
 RUN = """
 quietly cluster 3

@@ -13,10 +13,10 @@ from raftkv.classroom.exercises.ex13_tester.hidden import SOUND, chosen
 from raftkv.classroom.exercises.ex13_tester.survivors import accused
 from raftkv.classroom.exercises.ex13_tester.trial import SOUND_RUNS, Scenario, fails, watched_by
 from raftkv.classroom.script import Failure, play
+from raftkv.lab.invariants.ledger import Ledger, Step
+from raftkv.lab.invariants.rules import RULES
+from raftkv.lab.mutants.mutant import Mutant, installed
 from raftkv.raft import Role
-from raftkv.raft.invariants import RULES
-from raftkv.raft.ledger import Ledger, Step
-from raftkv.sim.mutants.mutant import Mutant, installed
 
 FILE = Path("answer.py")
 

@@ -8,10 +8,10 @@ import pytest
 
 from raftkv.classroom.card import text
 from raftkv.errors import ConfigError
-from raftkv.node.cores import core_named
+from raftkv.lab.core_loader import core_named
+from raftkv.lab.sim.scenario import OFF
+from raftkv.lab.sim.search.campaign import Job, run_seed
 from raftkv.raft import figure2
-from raftkv.sim.campaign import Job, run_seed
-from raftkv.sim.scenario import OFF
 from tests.classroom.test_exercises import HERE, check
 
 FROM_EMPTY_FILE = HERE / "right" / "14" / "from_an_empty_file.py"

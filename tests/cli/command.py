@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from unittest.mock import patch
 
 from raftkv.cli.main import main
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster.processes import wait_until
 
 ROOT = Path(__file__).parent.parent.parent
 SECONDS = 40

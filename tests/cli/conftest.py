@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.local import free_ports
+from raftkv.lab.cluster import free_ports
 from tests.cli.command import Command, ports_text
 
 

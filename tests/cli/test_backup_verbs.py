@@ -13,15 +13,15 @@ from typing import Any
 
 import pytest
 
-from raftkv.backup import SEAL_BYTES
 from raftkv.cli.exits import Exit
 from raftkv.cli.main import main
 from raftkv.cli.output import size
 from raftkv.client import NoAnswer, Refused, SyncClient, WrongAnswer
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster.processes import wait_until
+from raftkv.server.backup import SEAL_BYTES
 from tests.cli.command import SECONDS, Command, environment
 from tests.cli.test_client import Member, closed_url
-from tests.test_backup import machine_with_data, sealed, snapshot_of
+from tests.server.test_backup import machine_with_data, sealed, snapshot_of
 
 SNAPSHOT = snapshot_of(machine_with_data())
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from raftkv.client import Endpoint, OutcomeUnknown, Refused, SyncClient, Unreachable, WrongAnswer
-from raftkv.local import free_ports
+from raftkv.lab.cluster import free_ports
 
 ANSWER = b'{"header":{"revision":"2"}}'
 

@@ -10,12 +10,12 @@ import pytest
 
 import raftkv
 from raftkv import errors
+from raftkv.cli.admin.flags import FLAGS
 from raftkv.cli.exits import Exit, exit_for
-from raftkv.cli.flags import FLAGS
 from raftkv.cli.output import duration, print_table
 from raftkv.cli.parser import build_parser
 from raftkv.client import LeaseNotFound, OutcomeUnknown, Refused
-from raftkv.local import errors as local_errors
+from raftkv.lab.cluster import errors as local_errors
 from tests.cli.command import SECONDS, Command, environment
 
 VERBS = ["up", "down", "ps", "status", "clean", "top", "doctor", "demo"]
@@ -78,7 +78,7 @@ def test_verbs_for_the_shell_do_not_load_the_server() -> None:
     """Its packages take longer to import than a verb takes to run."""
     code = (
         "import sys; from raftkv.cli import cluster, keys, main; main.main(['version']); "
-        "heavy = {'aiohttp', 'asyncio', 'msgpack', 'uvloop', 'raftkv.node', 'raftkv.raft'}; "
+        "heavy = {'aiohttp', 'asyncio', 'msgpack', 'uvloop', 'raftkv.server.node', 'raftkv.raft'}; "
         "print(sorted(heavy & {*sys.modules}))"
     )
     done = subprocess.run(
@@ -92,7 +92,7 @@ def test_a_get_loads_little_beside_the_http_client() -> None:
     code = (
         "import sys; from raftkv.cli import main; main.main(['get', 'k']); "
         "heavy = {'dataclasses', 'inspect', 'subprocess', 'concurrent.futures', 'asyncio', 'shutil', "
-        "'raftkv.schema', 'raftkv.local.cluster', 'raftkv.cli.flags', 'raftkv.cli.sim_parser'}; "
+        "'raftkv.schema', 'raftkv.lab.cluster.cluster', 'raftkv.cli.admin.flags', 'raftkv.cli.lab.sim_parser'}; "
         "print(sorted(heavy & {*sys.modules}))"
     )
     variables = environment(RAFTKV_ENDPOINTS="http://127.0.0.1:1")
@@ -159,7 +159,7 @@ def test_each_error_has_its_exit_code(error: Exception, code: int) -> None:
 
 
 def test_every_flag_of_serve_is_a_field_of_the_configuration() -> None:
-    from raftkv.node.config import Config
+    from raftkv.server.config import Config
 
     simulators = {"max_learners"}
     secrets = {"chaos_token"}  # of the environment only: everybody can see a command line
@@ -167,7 +167,7 @@ def test_every_flag_of_serve_is_a_field_of_the_configuration() -> None:
 
 
 def test_the_defaults_that_the_help_shows_are_those_of_the_configuration() -> None:
-    from raftkv.node.config import Config
+    from raftkv.server.config import Config
 
     values = [flag for flag in FLAGS if "NAME" not in flag.default and not flag.default.startswith("(")]
     shown = {flag.field: flag.default for flag in values}

@@ -4,7 +4,7 @@ import pytest
 
 from raftkv.cli.parser import build_parser
 from raftkv.errors import ConfigError
-from raftkv.node.config import Config
+from raftkv.server.config import Config
 
 
 @pytest.mark.parametrize(

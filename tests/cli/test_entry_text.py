@@ -2,12 +2,18 @@
 
 import pytest
 
-from raftkv.cli.entry_text import describe_entry
-from raftkv.mvcc.commands import CheckpointLeases, CommandRequest, ExpireLease, RequestId, encode_command
+from raftkv.cli.admin.entry_text import describe_entry
 from raftkv.raft.types import Entry, EntryKind
 from raftkv.schema.kv import CompactionRequest, PutRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
+from raftkv.server.state.commands import (
+    CheckpointLeases,
+    CommandRequest,
+    ExpireLease,
+    RequestId,
+    encode_command,
+)
 
 
 @pytest.mark.parametrize(

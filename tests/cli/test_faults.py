@@ -15,12 +15,12 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.cli.demo import DemoFailed, Stage
+from raftkv.cli.cluster.demo import DemoFailed, Stage
+from raftkv.cli.cluster.faults import milliseconds, share_of
 from raftkv.cli.exits import Exit
-from raftkv.cli.faults import milliseconds, share_of
 from raftkv.errors import ConfigError
-from raftkv.local import free_ports
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster import free_ports
+from raftkv.lab.cluster.processes import wait_until
 from tests.cli.command import SECONDS, Command, Here, environment, ports_text
 
 OTHERS = {"n1": ["n2", "n3"], "n2": ["n1", "n3"], "n3": ["n1", "n2"]}

@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from raftkv.checkers import MODELS
 from raftkv.cli.main import main
-from tests.checkers.test_jepsen import as_edn, done
+from raftkv.lab.checkers import MODELS
 from tests.cli.command import Command
+from tests.lab.checkers.test_jepsen import as_edn, done
 
-HISTORIES = Path(__file__).parent.parent / "checkers" / "histories"
+HISTORIES = Path(__file__).parent.parent / "lab" / "checkers" / "histories"
 LOGS = HISTORIES / "porcupine" / "jepsen"
 VALID, INVALID = str(LOGS / "etcd_005.log"), str(LOGS / "etcd_001.log")
 

@@ -7,8 +7,8 @@ import signal
 
 import pytest
 
-from raftkv.checkers import sources
 from raftkv.cli.main import main
+from raftkv.lab.checkers.formats import sources
 
 
 def edn(value):

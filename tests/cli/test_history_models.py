@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.checkers import (
+from raftkv.cli.main import main
+from raftkv.lab.checkers import (
     Change,
     ElectionRun,
     LeaseRun,
@@ -19,8 +20,7 @@ from raftkv.checkers import (
     write_locks,
     write_watches,
 )
-from raftkv.cli.main import main
-from tests.checkers.told import ok, put
+from tests.lab.checkers.told import ok, put
 
 Output = pytest.CaptureFixture[str]
 

@@ -9,13 +9,13 @@ from itertools import count
 
 import pytest
 
+from raftkv.cli.cluster.faults import milliseconds
 from raftkv.cli.exits import Exit
-from raftkv.cli.faults import milliseconds
+from raftkv.cli.kv.pairs import Pair
 from raftkv.cli.main import main
-from raftkv.cli.pairs import Pair
 from raftkv.cli.parser import build_parser
 from raftkv.client import SyncClient
-from raftkv.local import free_ports
+from raftkv.lab.cluster import free_ports
 from tests.cli.command import Command, environment, ports_text
 
 pytestmark = pytest.mark.e2e

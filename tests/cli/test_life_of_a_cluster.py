@@ -14,9 +14,9 @@ import pytest
 
 from raftkv.cli.exits import Exit
 from raftkv.client import SyncClient
-from raftkv.local import LocalCluster, free_ports
-from raftkv.local.layout import parse_ports
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster import LocalCluster, free_ports
+from raftkv.lab.cluster.layout import parse_ports
+from raftkv.lab.cluster.processes import wait_until
 from tests.cli.command import SECONDS, Command, Here, ports_text
 
 pytestmark = pytest.mark.e2e
@@ -285,7 +285,7 @@ def test_a_member_that_does_not_listen_to_sigterm_is_killed_and_that_is_said(
     cluster.up()
     pid = cluster.processes()[0].pid
     assert pid is not None
-    monkeypatch.setattr("raftkv.local.cluster.STOP_SECONDS", 0.0)  # nobody can be so quick
+    monkeypatch.setattr("raftkv.lab.cluster.cluster.STOP_SECONDS", 0.0)  # nobody can be so quick
     assert cluster.down() == ["n1"]
     assert said[-1] == f"n1 (pid {pid}) did not end within 0 s: killed it"
     assert wait_until(lambda: cluster.processes()[0].pid is None, SECONDS)

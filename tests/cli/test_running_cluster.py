@@ -9,8 +9,8 @@ import sys
 import pytest
 
 from raftkv.cli.exits import Exit
-from raftkv.local import free_ports
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster import free_ports
+from raftkv.lab.cluster.processes import wait_until
 from tests.cli.command import SECONDS, Command, environment, ports_text
 
 pytestmark = pytest.mark.e2e

@@ -14,8 +14,8 @@ from raftkv.cli.exits import Exit
 from raftkv.cli.main import main
 from raftkv.client import SyncClient
 from raftkv.errors import RaftKvError
-from raftkv.local import free_ports
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster import free_ports
+from raftkv.lab.cluster.processes import wait_until
 from tests.cli.command import SECONDS, Command, environment
 
 pytestmark = pytest.mark.e2e

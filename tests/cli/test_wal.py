@@ -11,17 +11,17 @@ import pytest
 from raftkv.cli.exits import Exit
 from raftkv.cli.parser import build_parser
 from raftkv.errors import ConfigError, StorageCorrupt
-from raftkv.mvcc.commands import PublishMember, RequestId, encode_command
-from raftkv.mvcc.membership import encode_members
 from raftkv.raft import Configuration, Entry, EntryKind, HardState, Snapshot, bootstrap_entry
 from raftkv.raft.ready import Write
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest
-from raftkv.storage.disk import FileDisk
-from raftkv.storage.records import Metadata
-from raftkv.storage.segments import segment_name
-from raftkv.storage.snapshot_format import Block, SnapshotMeta, SnapshotRef
-from raftkv.storage.snapshots import SnapshotFolder, snapshot_name
-from raftkv.storage.wal import Wal
+from raftkv.server.state.commands import PublishMember, RequestId, encode_command
+from raftkv.server.state.membership import encode_members
+from raftkv.server.storage.disk import FileDisk
+from raftkv.server.storage.records import Metadata
+from raftkv.server.storage.segments import segment_name
+from raftkv.server.storage.snapshot_format import Block, SnapshotMeta, SnapshotRef
+from raftkv.server.storage.snapshots import SnapshotFolder, snapshot_name
+from raftkv.server.storage.wal import Wal
 
 SEGMENT = 4096
 REQUESTS = (

@@ -7,9 +7,9 @@ import pytest
 
 from raftkv.cli.completion import script
 from raftkv.cli.endpoints import parse_duration
-from raftkv.cli.pairs import bytes_of, text_of
+from raftkv.cli.kv.pairs import bytes_of, text_of
+from raftkv.cli.kv.quotes import Quoted, unquoted, words_of
 from raftkv.cli.parser import KEY_VERBS, build_parser
-from raftkv.cli.quotes import Quoted, unquoted, words_of
 from raftkv.cli.shell import Completer
 from raftkv.cli.tree import walk
 from raftkv.cli.words import Later

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from raftkv.local import LocalCluster, free_ports
+from raftkv.lab.cluster import LocalCluster, free_ports
 
 ETCD = Path(sys.executable).parent / "etcd"
 

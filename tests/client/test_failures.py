@@ -17,7 +17,7 @@ from raftkv.client import (
     http,
     ops,
 )
-from raftkv.local import free_ports
+from raftkv.lab.cluster import free_ports
 from tests.client.fake import Act, Asked, Member, Reply, answers, hangs_up, is_silent, refuses, succeeds
 
 Start = Callable[[Act], Awaitable[Member]]

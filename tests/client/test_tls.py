@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from raftkv import api
 from raftkv.client import Client, OutcomeUnknown, SyncClient, Tls, Unreachable, WrongAnswer
 from raftkv.errors import ConfigError
+from raftkv.server import api
 from raftkv.tls.contexts import server_context
 from tests.authority import Authority
-from tests.service.fake_node import FakeNode
+from tests.server.service.fake_node import FakeNode
 
 Put = Callable[[str, Tls | None], Awaitable[object]]
 

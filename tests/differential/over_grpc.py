@@ -11,9 +11,9 @@ from typing import Any
 
 import grpc
 
-from raftkv.api.calls import PATHS
-from raftkv.api.json_values import JsonValues
 from raftkv.schema import json_codec, protobuf
+from raftkv.server.api.call_metrics import PATHS
+from raftkv.server.api.http.json_stream import JsonValues
 from tests.differential.steps import Call
 from tests.differential.systems import SECONDS, Stream, System
 from tests.schema.declared import message_classes

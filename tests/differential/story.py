@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster.processes import wait_until
 from tests.differential import normalise
 from tests.differential.cases.members import LIST
 from tests.differential.report import TALLY

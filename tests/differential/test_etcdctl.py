@@ -9,9 +9,9 @@ from signal import SIGINT
 
 import pytest
 
-from raftkv.backup import load_backup
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster.processes import wait_until
 from raftkv.schema.kv import RangeRequest
+from raftkv.server.backup import load_backup
 from tests.cli.command import environment
 from tests.cli.sessions import lines_of
 from tests.differential.cases.etcdctl import DIFFERENT, LONG, NEWER, SESSIONS

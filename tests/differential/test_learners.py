@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster.processes import wait_until
 from tests.differential.calls import call, compact, everything, get, op_put, op_range, put, range_, txn
 from tests.differential.cases.members import LIST, add, promote
 from tests.differential.cases.services import move

@@ -8,7 +8,7 @@ PAGE = Path(__file__).parents[2] / "docs/security-results.md"
 
 MATRIX, USERS, REQUESTS = "Who gets what", "Users and tokens, beside etcd", "Requests made from the document"
 COMMANDS: Final = {
-    MATRIX: "tests.api.auth_matrix",
+    MATRIX: "tests.server.api.auth_matrix",
     USERS: "tests.differential.users",
     REQUESTS: "tests.openapi",
 }

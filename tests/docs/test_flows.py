@@ -11,17 +11,17 @@ from typing import Any
 
 import pytest
 
-from raftkv.local import free_ports
-from raftkv.node.config import Config
+from raftkv.lab.cluster import free_ports
 from raftkv.schema.cluster import MemberAddRequest
 from raftkv.schema.kv import PutRequest, RangeRequest
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest
-from raftkv.server import EventLog, build
-from raftkv.service.cluster import ClusterService
-from raftkv.service.kv import KvService
-from raftkv.service.watch import WatchService
-from tests.node.loopback import LoopbackCluster
-from tests.node.test_install import assert_equal, cluster_of, leave_behind
+from raftkv.server.config import Config
+from raftkv.server.main import EventLog, build
+from raftkv.server.service.cluster import ClusterService
+from raftkv.server.service.kv import KvService
+from raftkv.server.service.watch import WatchService
+from tests.server.node.loopback import LoopbackCluster
+from tests.server.node.test_install import assert_equal, cluster_of, leave_behind
 
 CONCEPTS = Path(__file__).parent.parent.parent / "docs" / "concepts"
 

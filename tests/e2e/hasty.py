@@ -6,7 +6,7 @@ python -m tests.e2e.hasty serve --name ...
 import sys
 
 from raftkv.cli.main import main
-from raftkv.service import reconfiguration
+from raftkv.server.service import reconfiguration
 
 if __name__ == "__main__":
     reconfiguration.HEALTHY_SECONDS = 0.1

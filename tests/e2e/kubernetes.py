@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 import grpc
 
-from raftkv.local import LocalCluster
+from raftkv.lab.cluster import LocalCluster
 from tests.client.systems import etcd, raftkv
 from tests.e2e.apiserver import Compactor, Leases, Storage, Write, prefix_of
 from tests.e2e.grpc_api import Client

@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Any
 
 from raftkv.errors import NoSpace
-from raftkv.storage.disk import Disk, File, FileDisk, Lock
+from raftkv.server.storage.disk import Disk, File, FileDisk, Lock
 
 BLOCK = 4096
 

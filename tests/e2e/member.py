@@ -9,8 +9,8 @@ import sys
 from typing import Any
 
 from raftkv.cli.main import main
-from raftkv.node import log_tail
-from raftkv.storage.wal import Wal
+from raftkv.server.node.snapshots import retention
+from raftkv.server.storage.wal import Wal
 
 
 def use_small_segments(size: int) -> None:
@@ -23,5 +23,5 @@ def use_small_segments(size: int) -> None:
 
 if __name__ == "__main__":
     use_small_segments(int(sys.argv.pop(1)))
-    log_tail.TAIL_ENTRIES = int(sys.argv.pop(1))
+    retention.TAIL_ENTRIES = int(sys.argv.pop(1))
     sys.exit(main())

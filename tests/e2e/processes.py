@@ -11,7 +11,7 @@ from typing import Any
 
 import aiohttp
 
-from raftkv.local import free_ports
+from raftkv.lab.cluster import free_ports
 
 ROOT = Path(__file__).parents[2]
 HOST = "127.0.0.1"

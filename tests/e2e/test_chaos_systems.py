@@ -10,20 +10,20 @@ from typing import Any
 
 import pytest
 
-from raftkv.chaos.cluster import Cluster
-from raftkv.chaos.faults import targets
-from raftkv.chaos.faults.members import Learner, Replace
-from raftkv.chaos.faults.orders import FailingDisk, FullDisk, SlowDisk
-from raftkv.chaos.faults.partitions import Partition, leader_alone
-from raftkv.chaos.faults.processes import Kill, Pause, RollingRestart
-from raftkv.chaos.faults.torn import TornKill
-from raftkv.chaos.faults.upkeep import Compact, Snapshot, Transfer
-from raftkv.chaos.schedule import Schedule
-from raftkv.chaos.system import Effect, Fault
-from raftkv.chaos.systems import make_system
 from raftkv.client import Client, OutcomeUnknown
-from raftkv.local.layout import HOST
-from raftkv.local.ports import is_free
+from raftkv.lab.chaos.cluster import Cluster
+from raftkv.lab.chaos.nemesis import targets
+from raftkv.lab.chaos.nemesis.members import Learner, Replace
+from raftkv.lab.chaos.nemesis.orders import FailingDisk, FullDisk, SlowDisk
+from raftkv.lab.chaos.nemesis.partitions import Partition, leader_alone
+from raftkv.lab.chaos.nemesis.processes import Kill, Pause, RollingRestart
+from raftkv.lab.chaos.nemesis.torn import TornKill
+from raftkv.lab.chaos.nemesis.upkeep import Compact, Snapshot, Transfer
+from raftkv.lab.chaos.schedule import Schedule
+from raftkv.lab.chaos.system import Effect, Fault
+from raftkv.lab.chaos.systems import make_system
+from raftkv.lab.cluster.layout import HOST
+from raftkv.lab.cluster.ports import is_free
 
 pytestmark = pytest.mark.e2e
 

@@ -9,7 +9,7 @@ import pytest
 
 from raftkv.client import Client, OutcomeUnknown, Unreachable, ops
 from raftkv.client.hold import Held
-from raftkv.local import LocalCluster, free_ports
+from raftkv.lab.cluster import LocalCluster, free_ports
 
 KILLS = 2
 WRITERS = 4

@@ -20,7 +20,7 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from raftkv.local import free_ports
+from raftkv.lab.cluster import free_ports
 from tests.cli.command import ROOT, SECONDS, environment
 from tests.e2e.members import Place, post, put, text, wait_healthy
 
@@ -147,7 +147,7 @@ def cluster(hosts: Hosts) -> Iterator[list[Host]]:
     with ExitStack() as stack:
         for number, place in enumerate(places, 1):
             place.folder.parent.mkdir(parents=True, exist_ok=True)
-            command = command_of("raftkv.service", hosts, number)
+            command = command_of("raftkv.server.service", hosts, number)
             log = hosts.folder / f"{place.name}.log"
             process = stack.enter_context(started(command, hosts.settings(number), log))
             running.append(Host(place, process))

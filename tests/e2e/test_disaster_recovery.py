@@ -11,7 +11,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster.processes import wait_until
 from tests.cli.command import SECONDS, environment
 from tests.e2e.members import post, put, revision_of, text, wait_healthy
 from tests.e2e.test_deployment import DEPLOYMENT, INSTALLED, Hosts, command_of, parse, started
@@ -51,7 +51,7 @@ class Site:
 
     def start(self, number):
         settings = parse((self.home(number) / "raftkv.env").read_text())
-        command = command_of("raftkv.service", self.hosts, number)
+        command = command_of("raftkv.server.service", self.hosts, number)
         service = started(command, settings, self.home(number) / "journal")
         self.processes[number] = self.services[number].enter_context(service)
 

@@ -18,8 +18,8 @@ from etcd3gw.utils import _decode
 from requests.exceptions import RequestException
 from urllib3.exceptions import NewConnectionError
 
-from raftkv.local import LocalCluster, free_ports
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster import LocalCluster, free_ports
+from raftkv.lab.cluster.processes import wait_until
 
 KEYS = 10_000
 KILLS = 3

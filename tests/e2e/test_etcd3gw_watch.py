@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from etcd3gw.client import Etcd3Client
 
-from raftkv.local import LocalCluster, free_ports
+from raftkv.lab.cluster import LocalCluster, free_ports
 
 pytestmark = pytest.mark.e2e
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from raftkv import server as server_module
-from raftkv.local import free_ports
-from raftkv.node.config import Config
-from raftkv.server import EventLog, Server, build
-from raftkv.storage.wal import Wal
+from raftkv.lab.cluster import free_ports
+from raftkv.server import main as server_module
+from raftkv.server.config import Config
+from raftkv.server.main import EventLog, Server, build
+from raftkv.server.storage.wal import Wal
 from tests.e2e.full_disk import NAMES, tell
 from tests.e2e.limited_disk import Volume
 from tests.e2e.processes import HOST, MIB

@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 from grpclib.client import Channel
 
-from raftkv.api.grpc import frames
 from raftkv.schema.kv import PutRequest, RangeRequest
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest
-from tests.api.grpc.client import call, connected
-from tests.api.grpc.raw import HEADERS, RawConnection, framed
-from tests.api.grpc.raw import connected as raw_connected
+from raftkv.server.api.grpc import frames
 from tests.e2e.members import RAFTKV, Place, running, wait_healthy
+from tests.server.api.grpc.client import call, connected
+from tests.server.api.grpc.raw import HEADERS, RawConnection, framed
+from tests.server.api.grpc.raw import connected as raw_connected
 
 pytestmark = pytest.mark.e2e
 

@@ -10,8 +10,8 @@ from typing import Any
 import aiohttp
 import pytest
 
-from raftkv.local import LocalCluster, free_ports
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster import LocalCluster, free_ports
+from raftkv.lab.cluster.processes import wait_until
 
 SNAPSHOT_COUNT = 500
 AT_ONCE = 50

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster.processes import wait_until
 from tests.cli.command import SECONDS, environment
 from tests.e2e.members import flags_of, get, post, put, text, wait_healthy
 from tests.e2e.test_members import Cluster

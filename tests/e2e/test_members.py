@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster.processes import wait_until
 from tests.cli.command import SECONDS
 from tests.e2e.members import Answer, Place, post, put, running, text, wait_healthy
 

@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 import pytest
 
-from raftkv.local import LocalCluster, free_ports
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster import LocalCluster, free_ports
+from raftkv.lab.cluster.processes import wait_until
 
 SCRIPT = Path(__file__).parent / "patroni_node.py"
 NODES = ("pg1", "pg2", "pg3")

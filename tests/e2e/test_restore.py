@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster.processes import wait_until
 from tests.cli.command import SECONDS, environment
 from tests.e2e.members import RAFTKV, Place, flags_of, post, put, revision_of, running, text, wait_healthy
 

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from raftkv.errors import DataDiffers
-from raftkv.server import EventLog, build
-from tests.faults.running import configs, running
-from tests.node.test_corruption import rot
+from raftkv.server.main import EventLog, build
+from tests.lab.faults.running import configs, running
+from tests.server.node.tasks.test_corruption import rot
 
 
 async def test_a_member_whose_data_went_wrong_does_not_serve(tmp_path: Path) -> None:

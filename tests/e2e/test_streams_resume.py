@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.local.processes import wait_until
+from raftkv.lab.cluster.processes import wait_until
 from tests.cli.command import SECONDS
 from tests.e2e.members import ETCD, RAFTKV, Place, post, put, running, text, wait_healthy
 

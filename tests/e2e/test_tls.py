@@ -10,8 +10,8 @@ import pytest
 
 from raftkv.client import Refused, SyncClient, Tls
 from raftkv.errors import RaftKvError
-from raftkv.local.processes import wait_until
-from raftkv.tls import lab
+from raftkv.lab.cluster import certs as lab
+from raftkv.lab.cluster.processes import wait_until
 from tests.cli.command import ROOT, SECONDS, Command
 from tests.e2e.members import ETCD, RAFTKV, Place, running
 

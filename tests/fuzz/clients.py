@@ -10,26 +10,26 @@ from zlib import compressobj
 from hpack import Encoder
 from multidict import CIMultiDict
 
-from raftkv.api import call_options, paths
-from raftkv.api.body import BodyBudget, Budgets
-from raftkv.api.grpc import frames
-from raftkv.api.grpc.calls import GrpcCalls
-from raftkv.api.grpc.connection import CONNECTION_WINDOW, Http2Connection
-from raftkv.api.grpc.frames import PREFACE, Flag, FrameType, Setting
-from raftkv.api.grpc.inbox import WITH_HEAD, prefix
-from raftkv.api.json_values import JsonValues
-from raftkv.api.known_heads import KnownHeads, ParsedHead
-from raftkv.api.routes import Routes
 from raftkv.errors import InvalidAuthToken, InvalidRequest, TooManyOps
-from raftkv.mvcc.machine import Machine
-from raftkv.node.tokens import SimpleTokens
 from raftkv.schema import json_codec, protobuf
 from raftkv.schema.base import fields_of
 from raftkv.schema.kv import PutRequest
 from raftkv.schema.size import encoded_size
+from raftkv.server.api import call_options, paths
+from raftkv.server.api.grpc import frames
+from raftkv.server.api.grpc.calls import GrpcCalls
+from raftkv.server.api.grpc.connection import CONNECTION_WINDOW, Http2Connection
+from raftkv.server.api.grpc.frames import PREFACE, Flag, FrameType, Setting
+from raftkv.server.api.grpc.message_reader import WITH_HEAD, prefix
+from raftkv.server.api.http.body import BodyBudget, Budgets
+from raftkv.server.api.http.fast_path import KnownHeads, ParsedHead
+from raftkv.server.api.http.json_stream import JsonValues
+from raftkv.server.api.routes import Routes
+from raftkv.server.auth.tokens import SimpleTokens
+from raftkv.server.state.machine import Machine
 from tests.fuzz.messages import REQUESTS, examples
 from tests.fuzz.target import Target, in_two, joined, pieces
-from tests.service.fake_node import FakeNode
+from tests.server.service.fake_node import FakeNode
 
 # ---------------------------------------------------------------- messages
 

@@ -10,12 +10,7 @@ from random import Random
 from typing import Any
 from unittest.mock import patch
 
-from raftkv.checkers import edn, run_files
-from raftkv.checkers.formats import parse_history
-from raftkv.checkers.history import HistoryError
-from raftkv.checkers.records import BANK, COUNTER, LIST_APPEND, SET, parse_records
-from raftkv.checkers.watch_lines import read_watches
-from raftkv.cli.export_file import BadLine, read_items
+from raftkv.cli.kv.export_file import BadLine, read_items
 from raftkv.errors import (
     ConfigError,
     FormatTooNew,
@@ -24,22 +19,27 @@ from raftkv.errors import (
     SnapshotDamaged,
     StorageError,
 )
-from raftkv.faults import orders
-from raftkv.mvcc.loading import MachineLoader
-from raftkv.mvcc.machine import Machine
-from raftkv.mvcc.parts import Block
-from raftkv.raft.record_file import RecordFile, RecordUnreadable, read_records
+from raftkv.lab.checkers.formats import edn, run_files
+from raftkv.lab.checkers.formats.detect import parse_history
+from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET, parse_records
+from raftkv.lab.checkers.formats.watch_lines import read_watches
+from raftkv.lab.checkers.history import HistoryError
+from raftkv.lab.faults import spec
+from raftkv.lab.replay.file import RecordFile, RecordUnreadable, read_records
 from raftkv.raft.types import Configuration, Snapshot
 from raftkv.schema.kv import RangeRequest
-from raftkv.storage import records, snapshot_format
-from raftkv.storage.recovery import RecoveredLog, read_log, repair
-from raftkv.storage.segments import segment_name
-from raftkv.storage.snapshot_format import SnapshotDecoder, SnapshotEncoder, SnapshotMeta
+from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.machine import Machine
+from raftkv.server.state.parts import Block
+from raftkv.server.storage import records, snapshot_format
+from raftkv.server.storage.recovery import RecoveredLog, read_log, repair
+from raftkv.server.storage.segments import segment_name
+from raftkv.server.storage.snapshot_format import SnapshotDecoder, SnapshotEncoder, SnapshotMeta
 from raftkv.text import LineReader
 from tests.fuzz.target import Target, in_two, joined, pieces
-from tests.mvcc.snapshots import Recorded, some_request, written
-from tests.storage.damage import MARKED_STEPS, RELEASED_STEPS, STEPS, killed_log
-from tests.storage.logs import DIRECTORY, SMALL_SEGMENT
+from tests.server.state.snapshots import Recorded, some_request, written
+from tests.server.storage.damage import MARKED_STEPS, RELEASED_STEPS, STEPS, killed_log
+from tests.server.storage.logs import DIRECTORY, SMALL_SEGMENT
 
 # ---------------------------------------------------------------- the log
 
@@ -214,18 +214,18 @@ def import_examples() -> Iterator[bytes]:
 
 def check_orders(data: bytes) -> None:
     with suppress(InvalidRequest):
-        told = orders.decode(data)
-        assert orders.decode(orders.encode(told)) == told
+        told = spec.decode(data)
+        assert spec.decode(spec.encode(told)) == told
 
 
 def order_examples() -> Iterator[bytes]:
-    link = orders.LinkFault("n1", "n2", cut=True, delay_ms=50, jitter_ms=10, drop=0.1, seconds=10)
-    disk = orders.DiskFault(slow_fsync_ms=5, fail_fsyncs=1, full=True)
-    yield orders.encode(orders.Orders(heal=True, disks={"log": disk}, links=(link,)))
-    yield orders.encode(orders.Orders(clock=orders.ClockFault(-5000, 200, 10)))
+    link = spec.LinkFault("n1", "n2", cut=True, delay_ms=50, jitter_ms=10, drop=0.1, seconds=10)
+    disk = spec.DiskFault(slow_fsync_ms=5, fail_fsyncs=1, full=True)
+    yield spec.encode(spec.Orders(heal=True, disks={"log": disk}, links=(link,)))
+    yield spec.encode(spec.Orders(clock=spec.ClockFault(-5000, 200, 10)))
 
 
-HISTORIES = Path(__file__).parents[1] / "checkers"
+HISTORIES = Path(__file__).parents[1] / "lab" / "checkers"
 Read = Callable[[str], object]
 READERS: tuple[Read, ...] = (
     *(

@@ -7,20 +7,12 @@ from random import Random
 from multidict import CIMultiDict
 
 from raftkv.errors import FormatTooNew, NotCapable, NotLeader, PeerProtocolError, RaftKvError
-from raftkv.mvcc.commands import (
-    CommandRequest,
-    GrantToken,
-    RequestId,
-    decode_command,
-    encode_command,
-    is_command,
-)
-from raftkv.mvcc.machine import Machine
-from raftkv.mvcc.membership import ChangeOf, MemberChange, MemberInfo, encode_change, encode_members
-from raftkv.net.frames import FrameReader, frame_header
-from raftkv.net.handshake import Hello, Refused, check_hello, read_hello
-from raftkv.net.snapshots import read_wanted
-from raftkv.node.questions import (
+from raftkv.raft import ChangeKind, decode_configuration
+from raftkv.raft import messages as raft
+from raftkv.raft.membership import encode_configuration
+from raftkv.raft.types import Configuration, Entry, Snapshot
+from raftkv.schema import auth
+from raftkv.server.node.questions import (
     ChangeMembers,
     HashAt,
     KeepAlive,
@@ -31,14 +23,22 @@ from raftkv.node.questions import (
     encode_question,
     encode_refusal,
 )
-from raftkv.raft import ChangeKind, decode_configuration
-from raftkv.raft import messages as raft
-from raftkv.raft.codec import decode_message, encode_message
-from raftkv.raft.membership import encode_configuration
-from raftkv.raft.types import Configuration, Entry, Snapshot
-from raftkv.schema import auth
+from raftkv.server.peer.codec import decode_message, encode_message
+from raftkv.server.peer.frames import FrameReader, frame_header
+from raftkv.server.peer.handshake import Hello, Refused, check_hello, read_hello
+from raftkv.server.peer.snapshots import read_wanted
+from raftkv.server.state.commands import (
+    CommandRequest,
+    GrantToken,
+    RequestId,
+    decode_command,
+    encode_command,
+    is_command,
+)
+from raftkv.server.state.machine import Machine
+from raftkv.server.state.membership import ChangeOf, MemberChange, MemberInfo, encode_change, encode_members
 from tests.fuzz.target import Target, in_two, joined, pieces
-from tests.mvcc.snapshots import MEMBERS, Recorded, load, some_request, written
+from tests.server.state.snapshots import MEMBERS, Recorded, load, some_request, written
 
 GROUP = Configuration((1, 2, 3), (4,), (9,))
 MESSAGES: tuple[raft.Message, ...] = (

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, sync_playwright
 
-from raftkv.local import LocalCluster, free_ports
+from raftkv.lab.cluster import LocalCluster, free_ports
 from tests.page.tab import Tab
 
 CORE = "raftkv.raft.core:Raft"

@@ -4,7 +4,7 @@ import re
 
 from playwright.sync_api import ConsoleMessage, Locator, Page, Request, expect
 
-from raftkv.local import LocalCluster
+from raftkv.lab.cluster import LocalCluster
 
 SECONDS = 60
 """Longest wait for what has to come."""

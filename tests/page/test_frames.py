@@ -10,11 +10,11 @@ from typing import Any
 import aiohttp
 import pytest
 
-from raftkv.api import live_page
-from raftkv.api.home_page import sources_of
-from raftkv.node.config import Config
-from tests.api.http import call
-from tests.faults.running import SECONDS, Member, configs, leader_of, running, until
+from raftkv.server.api.debug import live_page
+from raftkv.server.api.debug.home_page import sources_of
+from raftkv.server.config import Config
+from tests.lab.faults.running import SECONDS, Member, configs, leader_of, running, until
+from tests.server.api.http import call
 
 Frame = dict[str, Any]
 

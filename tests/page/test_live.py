@@ -9,7 +9,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
 from raftkv.client import SyncClient
-from raftkv.local import LocalCluster, free_ports
+from raftkv.lab.cluster import LocalCluster, free_ports
 from tests.page.tab import Tab
 
 pytestmark = pytest.mark.e2e

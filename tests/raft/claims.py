@@ -110,102 +110,102 @@ ALSO_FOUND_BY = {
 """Rows that few stories and schedules come upon -> a test of another kind that finds them too."""
 
 CRASH = (
-    "tests/storage/test_crash.py: "
+    "tests/server/storage/test_crash.py: "
     "test_a_power_loss_at_any_io_call_loses_nothing_acknowledged_and_invents_nothing"
 )
-REPLAYED = "tests/mvcc/test_cut.py: test_random_runs_load_as_a_replay_makes_them"
-TRUE_EVENTS = "tests/mvcc/test_watch_model.py: test_every_watcher_is_told_the_true_changes_in_order"
+REPLAYED = "tests/server/state/test_cut.py: test_random_runs_load_as_a_replay_makes_them"
+TRUE_EVENTS = "tests/server/state/test_watch_model.py: test_every_watcher_is_told_the_true_changes_in_order"
 
 ELSEWHERE = [
     ("E4", "term and vote reach the disk in two steps", CRASH),
     (
         "R4",
         "a read overtakes the entries it should see",
-        "tests/node/test_barrier.py: test_a_read_waits_for_its_index_to_be_applied",
+        "tests/server/node/test_read_index.py: test_a_read_waits_for_its_index_to_be_applied",
     ),
     (
         "W1",
         "checksums are not looked at",
-        "tests/storage/test_damage.py: "
+        "tests/server/storage/test_damage.py: "
         "test_a_flipped_bit_is_refused_below_the_last_save_and_cuts_the_last_save",
     ),
     (
         "W2",
         "damage inside the log passes for its end",
-        "tests/storage/test_damage.py: test_lost_bytes_are_refused_below_the_last_save_and_cut_the_last_save",
+        "tests/server/storage/test_damage.py: test_lost_bytes_are_refused_below_the_last_save_and_cut_the_last_save",
     ),
     (
         "W3",
         "a save cut short keeps a member from starting",
-        "tests/storage/test_damage.py: test_every_way_of_cutting_the_last_save_short_is_a_torn_tail",
+        "tests/server/storage/test_damage.py: test_every_way_of_cutting_the_last_save_short_is_a_torn_tail",
     ),
     ("W4", "the name of a new segment is not made durable", CRASH),
     (
         "W6",
         "a failed sync is taken for a good one",
-        "tests/storage/test_disk.py: test_after_a_failed_sync_every_call_on_the_file_fails",
+        "tests/server/storage/test_disk.py: test_after_a_failed_sync_every_call_on_the_file_fails",
     ),
     (
         "S5",
         "a snapshot forgets which requests were run",
-        "tests/mvcc/test_cut.py: test_a_request_that_was_applied_before_the_snapshot_is_a_duplicate_after_it",
+        "tests/server/state/test_cut.py: test_a_request_that_was_applied_before_the_snapshot_is_a_duplicate_after_it",
     ),
     (
         "S6",
         "a snapshot forgets leases or the compaction",
-        "tests/mvcc/test_cut.py: test_what_was_compacted_stays_forbidden_after_a_load",
+        "tests/server/state/test_cut.py: test_what_was_compacted_stays_forbidden_after_a_load",
     ),
     (
         "S7",
         "the revision starts anew",
-        "tests/mvcc/test_cut.py: test_the_next_write_after_a_load_gets_the_next_revision",
+        "tests/server/state/test_cut.py: test_the_next_write_after_a_load_gets_the_next_revision",
     ),
     (
         "S8",
         "a snapshot's file takes its name too early",
-        "tests/storage/test_snapshot_crash.py: test_a_crash_at_every_call_leaves_only_whole_snapshots",
+        "tests/server/storage/test_snapshot_crash.py: test_a_crash_at_every_call_leaves_only_whole_snapshots",
     ),
     ("S9", "a snapshot mixes two states", REPLAYED),
     ("A1", "the applied index and the data differ on disk", REPLAYED),
     (
         "A2",
         "applying depends on the member",
-        "tests/mvcc/test_machine.py: test_the_same_entries_give_the_same_digest",
+        "tests/server/state/test_machine.py: test_the_same_entries_give_the_same_digest",
     ),
     (
         "A4",
         "a repeated request runs twice",
-        "tests/mvcc/test_machine.py: test_a_duplicate_has_no_effect_and_no_answer",
+        "tests/server/state/test_machine.py: test_a_duplicate_has_no_effect_and_no_answer",
     ),
     (
         "A5",
         "who waits is answered for another's entry",
-        "tests/node/test_node.py: test_what_a_deposed_leader_took_applies_exactly_once",
+        "tests/server/node/test_node.py: test_what_a_deposed_leader_took_applies_exactly_once",
     ),
     (
         "A6",
         "a time-out is called a failure",
-        "tests/node/test_node.py: test_time_outs_are_unknown_not_failed",
+        "tests/server/node/test_node.py: test_time_outs_are_unknown_not_failed",
     ),
     (
         "K1",
         "a transaction compares one state and changes another",
-        "tests/mvcc/test_txn.py: test_all_compares_must_hold",
+        "tests/server/state/mvcc/test_txn.py: test_all_compares_must_hold",
     ),
     (
         "K3",
         "deletions miscount revisions or versions",
-        "tests/mvcc/test_put_and_delete.py: test_a_deletion_ends_a_life_and_the_next_put_starts_at_version_1",
+        "tests/server/state/test_put_and_delete.py: test_a_deletion_ends_a_life_and_the_next_put_starts_at_version_1",
     ),
     (
         "K4",
         "an old revision shows newer data",
-        "tests/mvcc/test_range.py: test_an_old_revision_shows_the_state_then_and_the_header_the_revision_now",
+        "tests/server/state/test_range.py: test_an_old_revision_shows_the_state_then_and_the_header_the_revision_now",
     ),
     (
         "K5",
         "compaction takes too much",
-        "tests/mvcc/test_compaction.py: "
+        "tests/server/state/mvcc/test_compaction.py: "
         "test_the_newest_version_at_or_below_the_revision_is_kept_and_all_above",
     ),
     ("T1", "events fall between history and the present", TRUE_EVENTS),
@@ -217,48 +217,48 @@ ELSEWHERE = [
     (
         "T4",
         "a progress note overtakes events",
-        "tests/service/test_watch.py: test_progress_comes_after_all_that_it_speaks_of",
+        "tests/server/service/test_watch.py: test_progress_comes_after_all_that_it_speaks_of",
     ),
     (
         "T5",
         "a watch of the future sees the past",
-        "tests/mvcc/test_watch.py: test_a_future_start_is_waited_for",
+        "tests/server/state/watch/test_watchers.py: test_a_future_start_is_waited_for",
     ),
     (
         "T7",
         "a watch of what was compacted stays silent",
-        "tests/service/test_watch.py: "
+        "tests/server/service/test_watch.py: "
         "test_a_compacted_start_is_told_after_the_watch_was_made_and_keeps_its_id",
     ),
     (
         "T8",
         "a watch shows what is not committed",
-        "tests/node/test_watch.py: test_a_thousand_watchers_are_told_the_true_events_when_a_leader_is_killed",
+        "tests/server/node/test_watch.py: test_a_thousand_watchers_are_told_the_true_events_when_a_leader_is_killed",
     ),
     (
         "Z1",
         "a new leader ends leases too early",
-        "tests/node/test_leases.py: test_a_new_leader_gives_all_seconds_again",
+        "tests/server/node/test_leases.py: test_a_new_leader_gives_all_seconds_again",
     ),
     (
         "Z2",
         "a deposed leader ends a lease",
-        "tests/node/test_leases.py: test_a_deposed_leader_neither_keeps_alive_nor_revokes",
+        "tests/server/node/test_leases.py: test_a_deposed_leader_neither_keeps_alive_nor_revokes",
     ),
     (
         "Z4",
         "a member ends leases by its own clock",
-        "tests/node/test_leases.py: test_a_lease_ends_with_its_keys_in_one_revision_on_every_member",
+        "tests/server/node/test_leases.py: test_a_lease_ends_with_its_keys_in_one_revision_on_every_member",
     ),
     (
         "Z5",
         "a lock goes to who has lost its lease",
-        "tests/service/test_recipes.py: test_a_lease_that_ends_while_it_waits_has_no_lock",
+        "tests/server/service/test_recipes.py: test_a_lease_that_ends_while_it_waits_has_no_lock",
     ),
     (
         "N2",
         "one slow peer holds up all",
-        "tests/net/test_transport.py: test_a_blocked_peer_harms_nobody_else_and_takes_bounded_memory",
+        "tests/server/peer/test_transport.py: test_a_blocked_peer_harms_nobody_else_and_takes_bounded_memory",
     ),
 ]
 """Rows that live elsewhere: what is wrong, and the test that finds it or what must be built first."""

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from raftkv.lab.rafttest.group import CoreMaker, parts_of
 from raftkv.raft import Part, make_core
 from raftkv.raft.core import Raft
-from raftkv.stories.group import CoreMaker, parts_of
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -28,11 +28,11 @@ from itertools import combinations
 from time import perf_counter
 from typing import Any, NamedTuple
 
+from raftkv.lab.rafttest.describe import describe_message, name
 from raftkv.raft import Consensus, Entry, Message, make_core
-from raftkv.raft.codec import TAGS
 from raftkv.raft.messages import Heartbeat, HeartbeatReply
 from raftkv.raft.quorum import majority
-from raftkv.stories.describe import describe_message, name
+from raftkv.server.peer.codec import TAGS
 from tests.raft.conftest import load_core
 from tests.raft.explore_hosts import CRASH, PERSIST, PROPOSE, TICK, Code, Hosts, Renaming, RuleBroken
 from tests.raft.mutants import CATALOGUE, FURTHER

@@ -19,9 +19,9 @@ from types import BuiltinFunctionType, FunctionType, MethodType
 from typing import Any, Final, NamedTuple
 
 from raftkv.errors import ProposalDropped
+from raftkv.lab.invariants.ledger import vote_in
 from raftkv.raft import Consensus, Entry, HardState, Message, Role, Write, bootstrap_entry
 from raftkv.raft.core import Raft
-from raftkv.raft.ledger import vote_in
 from raftkv.raft.messages import (
     AppendEntriesReply,
     Heartbeat,

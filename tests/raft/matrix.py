@@ -19,9 +19,9 @@ from pathlib import Path
 from random import Random
 from time import perf_counter
 
-from raftkv.stories.group import CoreMaker
-from raftkv.stories.schedules import Schedule, play, random_choices
-from raftkv.stories.story import perform
+from raftkv.lab.rafttest.group import CoreMaker
+from raftkv.lab.rafttest.schedules import Schedule, play, random_choices
+from raftkv.lab.rafttest.script import perform
 from tests.raft.claims import ALSO_FOUND_BY, ELSEWHERE, FOUND_BY, claims
 from tests.raft.mutants import CATALOGUE, FURTHER
 from tests.raft.overrides import OVERRIDES

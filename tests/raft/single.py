@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from random import Random
 from typing import Any, TypeVar
 
+from raftkv.lab.rafttest.group import ELECTION_TICKS, CoreMaker, LongestTimeouts, figure_log, parts_of
 from raftkv.raft import (
     Change,
     ChangeKind,
@@ -31,7 +32,6 @@ from raftkv.raft.messages import (
     RequestVote,
     RequestVoteReply,
 )
-from raftkv.stories.group import ELECTION_TICKS, CoreMaker, LongestTimeouts, figure_log, parts_of
 from raftkv.trace import Event
 
 T = TypeVar("T")

@@ -5,12 +5,12 @@ from random import Random
 import pytest
 
 from raftkv.errors import RaftKvError
-from raftkv.raft.aspects import ALL, aspects_of
+from raftkv.lab.invariants.ledger import Step
+from raftkv.lab.invariants.rules import RULES, Observer, RuleViolated, Violation
+from raftkv.lab.invariants.triggers import ALL, aspects_of
+from raftkv.lab.rafttest.group import CoreMaker
+from raftkv.lab.rafttest.schedules import Schedule, play, random_choices
 from raftkv.raft.core import Raft
-from raftkv.raft.invariants import RULES, Observer, RuleViolated, Violation
-from raftkv.raft.ledger import Step
-from raftkv.stories.group import CoreMaker
-from raftkv.stories.schedules import Schedule, play, random_choices
 from tests.raft.mutants import CATALOGUE, FURTHER
 
 

@@ -6,12 +6,12 @@ from random import Random
 
 import pytest
 
+from raftkv.lab.invariants.checked import CheckedCore
+from raftkv.lab.invariants.ledger import Ledger
+from raftkv.lab.invariants.rules import Observer, RuleViolated, one_leader_a_term
 from raftkv.raft import Configuration, Entry, EntryKind, HardState, PeerEvent, Role, Snapshot, bootstrap_entry
-from raftkv.raft.checked import CheckedCore
 from raftkv.raft.core import Raft
 from raftkv.raft.figure2 import Figure2
-from raftkv.raft.invariants import Observer, RuleViolated, one_leader_a_term
-from raftkv.raft.ledger import Ledger
 from raftkv.raft.messages import AppendEntries, Heartbeat, Message, ReadIndexReply, RequestVote
 
 DISK = HardState(1, 0, 1), (bootstrap_entry((1, 2, 3), b""),)

@@ -9,8 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftkv.errors import PeerProtocolError
-from raftkv.raft import codec, messages
-from raftkv.raft.codec import MAX_ITEMS, TAGS, decode_message, encode_message
+from raftkv.raft import messages
 from raftkv.raft.membership import encode_configuration
 from raftkv.raft.messages import (
     AppendEntries,
@@ -30,6 +29,8 @@ from raftkv.raft.messages import (
     TimeoutNow,
 )
 from raftkv.raft.types import Configuration, Entry, EntryKind, Snapshot
+from raftkv.server.peer import codec
+from raftkv.server.peer.codec import MAX_ITEMS, TAGS, decode_message, encode_message
 
 IDS = st.integers(1, 2**64 - 1)
 NUMBERS = st.integers(0, 2**64 - 1)

@@ -18,9 +18,9 @@ from typing import Any
 
 import pytest
 
+from raftkv.lab.invariants.rules import RuleViolated
+from raftkv.lab.rafttest.schedules import Schedule, play, random_choices
 from raftkv.raft.core import Raft
-from raftkv.raft.invariants import RuleViolated
-from raftkv.stories.schedules import Schedule, play, random_choices
 from tests.raft.explore import Explorer, Scope
 from tests.raft.mutants import L6
 

@@ -2,9 +2,9 @@
 
 import pytest
 
+from raftkv.lab.rafttest.group import Group
 from raftkv.raft import Change, ChangeKind, make_core
 from raftkv.raft.messages import AppendEntriesReply
-from raftkv.stories.group import Group
 from tests.raft.single import Single, of
 
 

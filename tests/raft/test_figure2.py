@@ -9,9 +9,9 @@ from typing import cast
 
 import pytest
 
+from raftkv.lab.rafttest.group import CoreMaker
+from raftkv.lab.rafttest.schedules import Schedule, play, random_choices
 from raftkv.raft.figure2 import Figure2
-from raftkv.stories.group import CoreMaker
-from raftkv.stories.schedules import Schedule, play, random_choices
 
 SHORT = cast("CoreMaker", Figure2)  # schedules pass it nothing about parts that it does without
 HERE = Path(__file__).parent

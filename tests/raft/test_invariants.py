@@ -8,6 +8,10 @@ from typing import Any
 
 import pytest
 
+from raftkv.lab.invariants.ledger import Event, Ledger, Persisted, ReadAsked, Received, Started, Step, Ticked
+from raftkv.lab.invariants.partial_log import PartialLog
+from raftkv.lab.invariants.rules import RULES, Observer, Rule, RuleViolated
+from raftkv.lab.rafttest.group import figure_log
 from raftkv.raft import (
     Configuration,
     Entry,
@@ -21,8 +25,6 @@ from raftkv.raft import (
     Status,
     Write,
 )
-from raftkv.raft.invariants import RULES, Observer, Rule, RuleViolated
-from raftkv.raft.ledger import Event, Ledger, Persisted, ReadAsked, Received, Started, Step, Ticked
 from raftkv.raft.log import RaftLog
 from raftkv.raft.membership import encode_configuration
 from raftkv.raft.messages import (
@@ -35,9 +37,7 @@ from raftkv.raft.messages import (
     RequestVote,
     RequestVoteReply,
 )
-from raftkv.raft.partial_log import PartialLog
 from raftkv.raft.types import PeerStatus
-from raftkv.stories.group import figure_log
 
 VOTERS = (1, 2, 3)
 BOOT, SECOND, THIRD = figure_log((1, 2, 2), VOTERS)

@@ -2,9 +2,9 @@
 
 import pytest
 
+from raftkv.lab.rafttest.group import ELECTION_TICKS, Group
 from raftkv.raft import PeerEvent, Role, make_core
 from raftkv.raft.messages import PreVoteReply, RequestPreVote
-from raftkv.stories.group import ELECTION_TICKS, Group
 from tests.raft.single import Single, of
 
 SOON = 3

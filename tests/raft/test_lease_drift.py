@@ -11,10 +11,10 @@ from random import Random
 import pytest
 
 from raftkv.errors import ProposalDropped
+from raftkv.lab.invariants.rules import RuleViolated
+from raftkv.lab.rafttest.group import CoreMaker, Group
 from raftkv.raft import make_core
 from raftkv.raft.core import Raft
-from raftkv.raft.invariants import RuleViolated
-from raftkv.stories.group import CoreMaker, Group
 from tests.raft.mutants import R5, R7
 
 SLOW, OTHERS = 1, (2, 3)

@@ -10,6 +10,7 @@ from random import Random
 import pytest
 
 from raftkv.errors import NoLeader, TooManyRequests
+from raftkv.lab.rafttest.group import ELECTION_TICKS, CoreMaker, Group
 from raftkv.raft import Configuration, Entry, EntryKind, HardState, Message, Part, PeerEvent, Role
 from raftkv.raft.membership import encode_configuration
 from raftkv.raft.messages import (
@@ -25,7 +26,6 @@ from raftkv.raft.messages import (
     RequestVote,
     RequestVoteReply,
 )
-from raftkv.stories.group import ELECTION_TICKS, CoreMaker, Group
 from raftkv.trace import discard
 from tests.raft.single import Single, of
 

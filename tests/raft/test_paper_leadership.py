@@ -3,6 +3,7 @@
 import pytest
 
 from raftkv.errors import BadTransferee, LeaderMoving, NotLeader
+from raftkv.lab.rafttest.group import ELECTION_TICKS, CoreMaker
 from raftkv.raft import ChangeKind, Part, ReadState, Role
 from raftkv.raft.messages import (
     AppendEntries,
@@ -15,7 +16,6 @@ from raftkv.raft.messages import (
     RequestVoteReply,
     TimeoutNow,
 )
-from raftkv.stories.group import ELECTION_TICKS, CoreMaker
 from tests.raft.single import Single, of
 
 needs = pytest.mark.needs

@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from raftkv.errors import ChangeRefused, MemberRemoved, NotLeader
+from raftkv.lab.rafttest.group import ELECTION_TICKS, CoreMaker
 from raftkv.raft import (
     ChangeKind,
     Configuration,
@@ -29,7 +30,6 @@ from raftkv.raft.messages import (
     RequestVoteReply,
     TimeoutNow,
 )
-from raftkv.stories.group import ELECTION_TICKS, CoreMaker
 from raftkv.trace import discard
 from tests.raft.single import Single, of
 

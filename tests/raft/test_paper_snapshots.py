@@ -4,10 +4,10 @@ from collections.abc import Sequence
 
 import pytest
 
+from raftkv.lab.rafttest.group import ELECTION_TICKS, CoreMaker, Group
 from raftkv.raft import Configuration, Entry, EntryKind, HardState, Message, Part, PeerEvent, Role, Snapshot
 from raftkv.raft.membership import encode_configuration
 from raftkv.raft.messages import AppendEntries, AppendEntriesReply, Heartbeat, InstallSnapshot
-from raftkv.stories.group import ELECTION_TICKS, CoreMaker, Group
 from tests.raft.single import Single, of
 
 pytestmark = pytest.mark.needs(Part.SNAPSHOTS)

@@ -2,8 +2,8 @@
 
 import pytest
 
-from raftkv.raft.partial_log import PartialLog
-from raftkv.stories.group import figure_log
+from raftkv.lab.invariants.partial_log import PartialLog
+from raftkv.lab.rafttest.group import figure_log
 
 WHOLE = figure_log((1, 1, 2, 2, 3, 5), (1, 2, 3))
 

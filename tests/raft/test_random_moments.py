@@ -8,9 +8,9 @@ from random import Random
 
 import pytest
 
+from raftkv.lab.rafttest.group import ELECTION_TICKS, CoreMaker, Group, parts_of
 from raftkv.raft import Change, ChangeKind, Part
 from raftkv.raft.core import PATIENCE
-from raftkv.stories.group import ELECTION_TICKS, CoreMaker, Group, parts_of
 from tests.raft.mutants import M6, M8, S4
 
 SEEDS = range(25)

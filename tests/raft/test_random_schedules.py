@@ -9,11 +9,11 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, note, settings
 from hypothesis import strategies as st
 
+from raftkv.lab.invariants.rules import RuleViolated
+from raftkv.lab.rafttest.group import CoreMaker, parts_of
+from raftkv.lab.rafttest.schedules import KINDS, Choice, Schedule, play, play_around, random_choices
+from raftkv.lab.rafttest.script import Story
 from raftkv.raft import Part
-from raftkv.raft.invariants import RuleViolated
-from raftkv.stories.group import CoreMaker, parts_of
-from raftkv.stories.schedules import KINDS, Choice, Schedule, play, play_around, random_choices
-from raftkv.stories.story import Story
 from tests.raft.mutants import E1, R2, TermOfOldAnswers
 
 

@@ -8,6 +8,7 @@ import msgpack
 import pytest
 
 from raftkv.errors import ChangeRefused, MemberRemoved, NoLeader, NotLeader
+from raftkv.lab.replay.recorder import CoreMaker, RecordedCore, RecordingRandom, digest_of, replay
 from raftkv.raft import (
     Change,
     ChangeKind,
@@ -20,7 +21,6 @@ from raftkv.raft import (
     Snapshot,
     bootstrap_entry,
 )
-from raftkv.raft.codec import encode_message
 from raftkv.raft.contract import Consensus
 from raftkv.raft.core import Raft
 from raftkv.raft.figure2 import Figure2
@@ -32,7 +32,7 @@ from raftkv.raft.messages import (
     RequestVoteReply,
     TimeoutNow,
 )
-from raftkv.raft.recorded import CoreMaker, RecordedCore, RecordingRandom, digest_of, replay
+from raftkv.server.peer.codec import encode_message
 from raftkv.trace import Record, Recorder
 from tests.raft.mutants import E12, L1, L9
 

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.stories.group import CoreMaker
-from raftkv.stories.story import perform
+from raftkv.lab.rafttest.group import CoreMaker
+from raftkv.lab.rafttest.script import perform
 
 SCENARIOS = sorted((Path(__file__).parent / "scenarios").glob("*.txt"))
 

@@ -10,11 +10,11 @@ import shutil
 from contextlib import ExitStack, contextmanager
 from enum import Enum
 
-from raftkv import checkers
+from raftkv.lab import checkers
+from raftkv.lab.replay.file import read_records
+from raftkv.lab.replay.recorder import replay
+from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.raft import make_core
-from raftkv.raft.record_file import read_records
-from raftkv.raft.recorded import replay
-from raftkv.sim.scenario import parse_scenario
 from tests.release.harness import ALL_KEYS, Api, b64, free_urls, key_paths, poll, reserved, run, serving
 
 PEER_URL = "http://127.0.0.1:9370"
@@ -295,8 +295,8 @@ def read_chaos_run(directory):
 
 def write_scenarios(directory):
     """Generated scenarios, with all their faults and a sample of their requests."""
-    from raftkv.sim.draw import draw_scenario, profile_named
-    from raftkv.sim.scenario import format_scenario
+    from raftkv.lab.sim.scenario import format_scenario
+    from raftkv.lab.sim.search.generate import draw_scenario, profile_named
 
     for seed, profile in enumerate(("kv", "kv", "kv", "beyond", "lease-reads", "mixed")):
         scenario = draw_scenario(seed, profile_named(profile))

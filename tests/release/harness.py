@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import raftkv
-from raftkv.local import free_ports
+from raftkv.lab.cluster import free_ports
 
 TIMEOUT_SECONDS = 60
 COMMAND = (sys.executable, "-m", "raftkv")

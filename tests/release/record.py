@@ -3,6 +3,8 @@
     python -m tests.release.record [NAME ...]
 
 NAME is ``surface`` or a key of ``files.KINDS``. Without any, it writes the fixtures that are missing.
+The ``surface`` recorder reads some private modules, so for release 0.1.0 run it from the commit that added
+the fixtures.
 """
 
 import json

@@ -308,15 +308,15 @@ def describe_argument(action):
 
 def typed_names():
     """Return the names that users type as values of arguments, or set in the environment."""
-    from raftkv.chaos.faults.catalogue import GROUPS
-    from raftkv.checkers import MODELS
     from raftkv.classroom.exercise import lessons
+    from raftkv.cli.admin.flags import CHAOS_TOKEN, FLAGS, OTHER_VARIABLES
     from raftkv.cli.exits import Exit
-    from raftkv.cli.flags import CHAOS_TOKEN, FLAGS, OTHER_VARIABLES
-    from raftkv.raft.invariants import RULES
-    from raftkv.sim.draw import PROFILES
-    from raftkv.sim.mutants.catalogue import BY_ID
-    from raftkv.workloads import NAMES
+    from raftkv.lab.chaos.nemesis.catalogue import GROUPS
+    from raftkv.lab.checkers import MODELS
+    from raftkv.lab.invariants.rules import RULES
+    from raftkv.lab.mutants.catalogue import BY_ID
+    from raftkv.lab.sim.search.generate import PROFILES
+    from raftkv.lab.workloads import NAMES
 
     return {
         "exercise": [lesson.name for lesson in lessons().values()],
@@ -390,8 +390,8 @@ JSON_COMMANDS = (
 
 def released_requests(api):
     """Return the requests that probe every route. Only the released code is asked for this list."""
-    from raftkv.api.calls import PATHS
-    from raftkv.api.grpc.calls import HEALTH, RECIPES
+    from raftkv.server.api.call_metrics import PATHS
+    from raftkv.server.api.grpc.calls import HEALTH, RECIPES
 
     paths = api.get("/openapi.json")["paths"]
     client = [f"{method.upper()} {path}" for path in paths for method in paths[path] if "{" not in path]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftkv.schema.compiled import make_function
+from raftkv.schema.codegen import make_function
 
 
 def test_a_made_function_has_its_name_and_knows_what_it_was_given() -> None:

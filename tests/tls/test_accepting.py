@@ -7,8 +7,8 @@ from contextlib import suppress
 
 import pytest
 
-from raftkv.server import loop_factory
-from raftkv.tls.accepting import accept_no_more
+from raftkv.server.main import loop_factory
+from raftkv.tls.acceptor import accept_no_more
 
 
 class Taken(asyncio.Protocol):

@@ -9,7 +9,7 @@ import pytest
 
 from raftkv.cli.main import main
 from raftkv.tls.contexts import Files, client_context, server_context
-from raftkv.tls.names import common_name, is_for
+from raftkv.tls.x509 import common_name, is_for
 
 
 def mode(path: Path) -> int:
@@ -98,9 +98,9 @@ def test_names_that_can_t_be_are_refused(
 def test_without_the_package_it_says_how_to_get_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    for name in ("making", "lab"):
-        monkeypatch.delitem(sys.modules, f"raftkv.tls.{name}", raising=False)
-        monkeypatch.delattr(f"raftkv.tls.{name}", raising=False)
+    for name in ("raftkv.tls.generate", "raftkv.lab.cluster.certs"):
+        monkeypatch.delitem(sys.modules, name, raising=False)
+        monkeypatch.delattr(name, raising=False)
     monkeypatch.setitem(sys.modules, "cryptography", None)
     assert main(["certs", str(tmp_path / "c")]) == 2
     assert "pip install 'raftkv[certs]'" in capsys.readouterr().err

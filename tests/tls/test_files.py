@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from raftkv.errors import ConfigError
-from raftkv.node.config import Config
-from raftkv.tls import making, suites
+from raftkv.server.config import Config
+from raftkv.tls import generate, suites
 from raftkv.tls.contexts import Files, client_context, expiry, server_context
-from raftkv.tls.names import common_name, good_until, is_for
+from raftkv.tls.x509 import common_name, good_until, is_for
 from tests.authority import Authority
 
 
@@ -116,11 +116,11 @@ def test_whose_a_certificate_is() -> None:
 
 def test_a_certificate_of_ones_own_is_kept_while_it_is_good(tmp_path: Path) -> None:
     folder = tmp_path / "data" / "fixtures" / "peer"
-    made = making.self_signed(folder, ["127.0.0.1"], 1)
+    made = generate.self_signed(folder, ["127.0.0.1"], 1)
     first = Path(made[0]).read_text()
-    assert making.self_signed(folder, ["127.0.0.1"], 1) == made
+    assert generate.self_signed(folder, ["127.0.0.1"], 1) == made
     assert Path(made[0]).read_text() == first
-    making.self_signed(folder, ["127.0.0.1", "localhost"], 1)
+    generate.self_signed(folder, ["127.0.0.1", "localhost"], 1)
     assert Path(made[0]).read_text() != first, "it is for one more host"
     assert [path.stat().st_mode & 0o777 for path in (tmp_path / "data", folder, Path(made[1]))] == [
         0o700,

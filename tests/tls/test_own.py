@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from raftkv.node.config import Config
-from raftkv.server import read_certificates
+from raftkv.server.config import Config
+from raftkv.server.main import read_certificates
 from raftkv.tls.contexts import Files, client_context
 from raftkv.trace import discard
 from tests.tls.test_certs import shake_hands

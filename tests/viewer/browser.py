@@ -21,9 +21,9 @@ from typing import Any
 
 import aiohttp
 
+from raftkv.lab.sim.picture import write_page
+from raftkv.lab.sim.search.generate import draw_scenario, profile_named
 from raftkv.raft import Consensus
-from raftkv.sim.draw import draw_scenario, profile_named
-from raftkv.sim.picture import write_page
 from raftkv.viewer import render
 from tests.raft.overrides import AnyLogWins
 from tests.viewer.documents import evil, long, small

@@ -9,8 +9,8 @@ from raftkv.classroom.grading.far import FarThing
 from raftkv.classroom.grading.news import NOTHING, StatusListener
 from raftkv.classroom.grading.talking_core import Account
 from raftkv.errors import MemberRemoved, ProposalDropped
+from raftkv.lab.rafttest.group import LongestTimeouts
 from raftkv.raft import Change, Entry, HardState, Message, Part, PeerEvent, Ready, Snapshot, Status
-from raftkv.stories.group import LongestTimeouts
 from raftkv.trace import Emit
 
 

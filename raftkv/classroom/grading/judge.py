@@ -22,12 +22,12 @@ from raftkv.classroom.answer import Endless
 from raftkv.classroom.exercise import Lesson, Submission, lessons
 from raftkv.classroom.grading.far import SPEAKS
 from raftkv.classroom.grading.likeness import Likeness, likenesses
-from raftkv.classroom.grading.outside import Box
 from raftkv.classroom.grading.package import write_copy
 from raftkv.classroom.grading.questions import RUN_SECONDS, Examiner, Question, mixed
 from raftkv.classroom.grading.roster import Student, read_submission
 from raftkv.classroom.grading.scripts import Task, first_failure
 from raftkv.classroom.grading.structure import Structure
+from raftkv.classroom.grading.supervisor import Box
 from raftkv.classroom.script import Broken, Failure, Found
 from raftkv.classroom.script_check import ScriptCheck, checks_of
 

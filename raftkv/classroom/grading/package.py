@@ -59,7 +59,7 @@ def asked_for(source: str) -> set[str]:
 
 def _needed(lesson: Lesson) -> list[Path]:
     """Return the modules that are loaded in the box, and no others."""
-    package, inside = f"raftkv.classroom.exercises.{lesson.name}", "raftkv.classroom.grading.inside"
+    package, inside = f"raftkv.classroom.exercises.{lesson.name}", "raftkv.classroom.grading.worker"
     boxed = (lesson.folder / f"{BOXED}.py").exists()
     names = [str(lesson.folder), inside, f"{package}.{BOXED}"] if boxed else ["", inside, package]
     listed = subprocess.run(  # noqa: S603 (our own modules)

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from raftkv.classroom.answer import Answer, load
 from raftkv.classroom.exercise import Lesson
-from raftkv.classroom.grading.recall import MOST_CALLS, Call, Wanted, recall
+from raftkv.classroom.grading.call_log import MOST_CALLS, Call, Wanted, recall
 from raftkv.classroom.script_check import ScriptCheck
 
 RUNS = 2

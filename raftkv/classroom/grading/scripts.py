@@ -12,7 +12,7 @@ from raftkv.classroom.grading.far import Asks, FarThing
 from raftkv.classroom.grading.far_core import FarCores
 from raftkv.classroom.script import Broken, Failure, Found, Stage, Told, play
 from raftkv.classroom.script_check import Case, ScriptCheck
-from raftkv.stories.group import parts_of
+from raftkv.lab.rafttest.group import parts_of
 
 
 class Task(NamedTuple):

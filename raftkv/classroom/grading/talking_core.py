@@ -6,8 +6,8 @@ from typing import Any, NamedTuple
 from raftkv.classroom.core_stage import as_claims
 from raftkv.classroom.grading.news import News, StatusTeller
 from raftkv.errors import MemberRemoved, ProposalDropped
+from raftkv.lab.rafttest.group import ELECTION_TICKS, LongestTimeouts
 from raftkv.raft import Entry, HardState, Ready
-from raftkv.stories.group import ELECTION_TICKS, LongestTimeouts
 from raftkv.trace import Event
 
 

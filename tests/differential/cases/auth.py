@@ -6,9 +6,8 @@ from typing import Any
 
 import jwt
 
-from raftkv.api.calls import PATHS
-from raftkv.api.grpc.calls import RECIPES
-from tests.api.auth_matrix import BODIES
+from raftkv.server.api.call_metrics import PATHS
+from raftkv.server.api.grpc.calls import RECIPES
 from tests.differential.calls import (
     ALL,
     b64,
@@ -25,6 +24,7 @@ from tests.differential.calls import (
 )
 from tests.differential.cases.watch import create, watching
 from tests.differential.steps import FRESH, Call, Case, Drop, End, Open, Read, Step, Until
+from tests.server.api.auth_matrix import BODIES
 
 LINES = "4.11.management 4.11.tokens 4.11.permissions 4.11.root"
 FLAGS = (("bcrypt_cost", "4"),)

@@ -7,9 +7,9 @@ from typing import Any
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.core_stage import CoreStage
 from raftkv.classroom.exercise import Exercise, NotWritten
+from raftkv.lab.rafttest import schedules
 from raftkv.raft import NO_NODE, Role
 from raftkv.raft.core import Raft
-from raftkv.stories import schedules
 
 ALONE = "alone"
 """``alone n1 100``: n1 hears nobody and stands so many times. How long it waited before each is told."""

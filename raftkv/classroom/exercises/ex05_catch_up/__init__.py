@@ -4,10 +4,10 @@ from pathlib import Path
 
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Exercise, NotWritten
+from raftkv.lab.rafttest import schedules
 from raftkv.raft import Role
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import AppendEntriesReply
-from raftkv.stories import schedules
 
 
 class RaftWithoutAnswers(Raft):

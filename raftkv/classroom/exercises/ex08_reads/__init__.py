@@ -10,7 +10,7 @@ from raftkv.classroom.exercise import Effort, Exercise
 from raftkv.classroom.exercises.ex08_reads.account import AccountWithoutRetries
 from raftkv.classroom.exercises.ex08_reads.retries import BEGIN, Retries
 from raftkv.classroom.exercises.ex08_reads.rounds import RaftWithoutReads, Round
-from raftkv.stories import schedules
+from raftkv.lab.rafttest import schedules
 
 __all__ = ["AccountWithoutRetries", "RaftWithoutReads", "Round"]
 

@@ -9,7 +9,7 @@ from raftkv.classroom.claims import Claim
 from raftkv.classroom.exercises.ex08_reads.account import AccountWithoutRetries
 from raftkv.classroom.script import Broken, Stage
 from raftkv.classroom.script_check import ScriptCheck
-from raftkv.stories.group import Impossible
+from raftkv.lab.rafttest.group import Impossible
 
 BEGIN = "account"
 
@@ -18,7 +18,7 @@ SAME_ANSWER = Claim("same_answer", "§6.3", "Who repeats a command is answered a
 
 
 class Account(AccountWithoutRetries):
-    """What raftkv does, told by the same method; its own table is ``raftkv.mvcc.sessions``."""
+    """What raftkv does, told by the same method; its own table is ``raftkv.server.state.dedup``."""
 
     def apply(self, client: str, number: int, amount: int) -> int:
         """See there."""

@@ -11,11 +11,11 @@ from raftkv.classroom.exercise import Effort, Exercise
 from raftkv.classroom.exercises.ex09_snapshot.core import RaftWithoutSnapshots
 from raftkv.classroom.exercises.ex09_snapshot.disk import Disk, SnapshotsWithoutOrder
 from raftkv.classroom.exercises.ex09_snapshot.saving import BEGIN, Saving
+from raftkv.lab.rafttest import schedules
+from raftkv.lab.rafttest.group import Impossible
+from raftkv.lab.rafttest.script import link
 from raftkv.raft import Role
 from raftkv.raft.messages import InstallSnapshot
-from raftkv.stories import schedules
-from raftkv.stories.group import Impossible
-from raftkv.stories.story import link
 
 __all__ = ["Disk", "RaftWithoutSnapshots", "SnapshotsWithoutOrder"]
 

@@ -10,7 +10,7 @@ from raftkv.classroom.exercises.ex10_watch.hub import Change, Hub, HubWithoutRul
 from raftkv.classroom.script import Broken, Stage
 from raftkv.classroom.script_check import ScriptCheck
 from raftkv.errors import Compacted
-from raftkv.stories.group import Impossible
+from raftkv.lab.rafttest.group import Impossible
 
 ROOM = 2
 """How often a client can be told something before it has to read."""

@@ -1,6 +1,6 @@
 """The hub of watchers without its rules, and the rules that raftkv goes by, in short.
 
-What serves clients is ``raftkv.mvcc.watch``: the same for thousands of watchers, in small steps.
+What serves clients is ``raftkv.server.state.watch.watchers``: the same for thousands of watchers, in small steps.
 """
 
 from collections.abc import Sequence

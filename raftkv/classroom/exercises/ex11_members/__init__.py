@@ -5,12 +5,12 @@ from pathlib import Path
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Exercise, NotWritten
 from raftkv.errors import ChangeRefused
+from raftkv.lab.rafttest import schedules
 from raftkv.raft import NO_NODE
 from raftkv.raft.core import Raft
 from raftkv.raft.membership import check_caught_up
 from raftkv.raft.messages import TimeoutNow
 from raftkv.raft.types import Change, ChangeKind
-from raftkv.stories import schedules
 
 
 class RaftWithoutMembers(Raft):

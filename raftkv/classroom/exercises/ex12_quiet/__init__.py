@@ -5,10 +5,10 @@ from pathlib import Path
 
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Exercise, NotWritten
+from raftkv.lab.rafttest import schedules
 from raftkv.raft import NO_NODE
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import PreVoteReply, RequestPreVote, TimeoutNow
-from raftkv.stories import schedules
 from raftkv.trace import VoteCast
 
 

@@ -18,8 +18,8 @@ from raftkv.classroom.exercises.ex13_tester.trial import (
     scenarios_in,
 )
 from raftkv.classroom.script import Found
+from raftkv.lab.invariants.rules import RULES
 from raftkv.raft.core import Raft
-from raftkv.raft.invariants import RULES
 
 __all__ = ["Ledger", "Step", "rule"]
 
@@ -56,6 +56,6 @@ EXERCISE = Exercise(
     examine=examine,
     withheld={
         "raftkv.raft.core": [name for name, value in vars(Raft).items() if isinstance(value, FunctionType)],
-        "raftkv.raft.invariants": [one.check.__name__ for one in RULES],
+        "raftkv.lab.invariants.rules": [one.check.__name__ for one in RULES],
     },
 )

@@ -7,9 +7,9 @@ from raftkv.classroom.claims import Claim
 from raftkv.classroom.exercises.ex13_tester.recording import Replay
 from raftkv.classroom.grading.values import unpack
 from raftkv.classroom.script import Broken, judged
-from raftkv.raft.aspects import ALL
-from raftkv.raft.invariants import Check, Rule, RuleViolated
-from raftkv.raft.ledger import Ledger, Step
+from raftkv.lab.invariants.ledger import Ledger, Step
+from raftkv.lab.invariants.rules import Check, Rule, RuleViolated
+from raftkv.lab.invariants.triggers import ALL
 
 __all__ = ["Ledger", "Step", "rule"]
 

@@ -1,17 +1,17 @@
 """The bugs that a student's rules and scenarios have to find, by what they are about.
 
-Most are those that raftkv's own simulator is measured by (``raftkv.sim.mutants``).
+Most are those that raftkv's own simulator is measured by (``raftkv.lab.mutants``).
 """
 
 # ruff: noqa: SLF001 (a bug is put in from outside, wherever it belongs)
 
 from collections.abc import Callable
 
+from raftkv.lab.mutants import blind_core, elections, reads, replication
+from raftkv.lab.mutants.mutant import Hardness, Mutant, Patch
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import AppendEntries, HeartbeatReply
 from raftkv.raft.types import NO_NODE
-from raftkv.sim.mutants import blind_core, elections, reads, replication
-from raftkv.sim.mutants.mutant import Hardness, Mutant, Patch
 
 
 def vote_not_read(patch: Patch) -> None:

@@ -33,8 +33,8 @@ from raftkv.classroom.exercises.ex13_tester.trial import (
 )
 from raftkv.classroom.grading.values import LENGTH_BYTES, framed
 from raftkv.classroom.script import Broken, Failure, Found, Stage, Told, play
-from raftkv.classroom.shrink import Script
-from raftkv.sim.mutants.mutant import Mutant, installed
+from raftkv.lab.ddmin import Script
+from raftkv.lab.mutants.mutant import Mutant, installed
 
 NOTES_AT_ONCE = 100
 """Sent in one message."""

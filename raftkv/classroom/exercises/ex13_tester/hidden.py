@@ -13,14 +13,14 @@ from random import Random
 from typing import NamedTuple
 
 from raftkv.classroom.exercises.ex13_tester.trial import Trial
+from raftkv.lab.mutants import blind_core
+from raftkv.lab.mutants.mutant import Hardness, Mutant, Patch
 from raftkv.raft import core
 from raftkv.raft.core import Raft
 from raftkv.raft.figure2 import Figure2
 from raftkv.raft.messages import AppendEntriesReply, RequestVote
 from raftkv.raft.quorum import VoteResult, vote_result
 from raftkv.raft.types import Role
-from raftkv.sim.mutants import blind_core
-from raftkv.sim.mutants.mutant import Hardness, Mutant, Patch
 
 CHOSEN_BUGS, CHOSEN_CORES = 6, 2
 

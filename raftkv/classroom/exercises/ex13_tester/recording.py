@@ -5,10 +5,10 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from raftkv.classroom.grading.news import News, StatusListener, StatusTeller
+from raftkv.lab.invariants.ledger import Event, Ledger, Step
+from raftkv.lab.invariants.rules import Observer, Rule
+from raftkv.lab.rafttest.group import Impossible
 from raftkv.raft import Entry, HardState, Message, Ready, Snapshot
-from raftkv.raft.invariants import Observer, Rule
-from raftkv.raft.ledger import Event, Ledger, Step
-from raftkv.stories.group import Impossible
 
 MOST_NOTES = 10_000
 """Of one run; twelve good ones together have five hundred."""

@@ -16,8 +16,8 @@ from raftkv.classroom.exercises.ex13_tester.trial import (
     without_expectations,
 )
 from raftkv.classroom.script import play
-from raftkv.raft.invariants import Rule
-from raftkv.sim.mutants.mutant import Mutant, installed
+from raftkv.lab.invariants.rules import Rule
+from raftkv.lab.mutants.mutant import Mutant, installed
 
 IsFound = Callable[[Mutant], bool]
 

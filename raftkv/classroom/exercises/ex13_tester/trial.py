@@ -13,14 +13,14 @@ from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.core_stage import CoreStage
 from raftkv.classroom.exercise import Effort
 from raftkv.classroom.exercises.ex13_tester.boxed import SECTION, place_of_rule
+from raftkv.classroom.explain import with_cause
 from raftkv.classroom.script import EXPECT, UNEXPECTED, Failure, Stage, play
 from raftkv.classroom.script_check import LONG
-from raftkv.classroom.shrink import Script
-from raftkv.classroom.telling import with_cause
+from raftkv.lab.ddmin import Script
+from raftkv.lab.invariants.rules import Observer, Rule
+from raftkv.lab.rafttest import schedules
+from raftkv.lab.rafttest.group import CoreMaker, Impossible
 from raftkv.raft import make_core
-from raftkv.raft.invariants import Observer, Rule
-from raftkv.stories import schedules
-from raftkv.stories.group import CoreMaker, Impossible
 
 NO_FALSE_ALARM = Claim("no_false_alarm", "tester", "Rules and scenarios find nothing wrong in a sound core.")
 READABLE = Claim("readable", "tester", "A scenario is made of commands that are possible where they stand.")

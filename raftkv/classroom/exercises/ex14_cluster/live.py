@@ -5,13 +5,13 @@ import shutil
 from pathlib import Path
 from tempfile import mkdtemp
 
-from raftkv.chaos.order import Order, carry_out
-from raftkv.chaos.record import Record, RunVerdict
-from raftkv.chaos.runner import State
-from raftkv.checkers.verdict import Validity
 from raftkv.classroom.answer import Answer
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import Claim
+from raftkv.lab.chaos.options import Order, carry_out
+from raftkv.lab.chaos.report.record import Record, RunVerdict
+from raftkv.lab.chaos.runner import State
+from raftkv.lab.checkers.verdict import Validity
 
 SECONDS = 60.0
 """How long clients work."""

@@ -2,7 +2,7 @@
 
 A core chooses its batch size, when it sends, how it backs up after a refusal and whether it emits trace
 events. So the commands here wait for outcomes, and everything is derived from messages, writes and status.
-They add to those of ``raftkv.stories.story``:
+They add to those of ``raftkv.lab.rafttest.script``:
 
 ``stand n1``
     n1 starts an election: time passes there until it does.
@@ -27,9 +27,13 @@ from raftkv.classroom.claims import PROGRESS
 from raftkv.classroom.core_stage import SETTLE, CoreStage, as_claims
 from raftkv.classroom.script import Broken
 from raftkv.errors import ProposalDropped
+from raftkv.lab.invariants.rules import Observer
+from raftkv.lab.rafttest.describe import describe_message, name
+from raftkv.lab.rafttest.group import ELECTION_TICKS, Impossible, parts_of
+from raftkv.lab.rafttest.schedules import Schedule
+from raftkv.lab.rafttest.script import link, member
 from raftkv.raft import Consensus, Entry, EntryKind, Message, Part, Role
 from raftkv.raft.adapter import TracedCore
-from raftkv.raft.invariants import Observer
 from raftkv.raft.messages import (
     AppendEntries,
     AppendEntriesReply,
@@ -38,10 +42,6 @@ from raftkv.raft.messages import (
     RequestVote,
     RequestVoteReply,
 )
-from raftkv.stories.describe import describe_message, name
-from raftkv.stories.group import ELECTION_TICKS, Impossible, parts_of
-from raftkv.stories.schedules import Schedule
-from raftkv.stories.story import link, member
 from raftkv.trace import Emit, discard
 
 MAX_TICKS = 300

@@ -1,13 +1,13 @@
-"""The rules of Raft that a twist changes, as data; see ``raftkv.raft.invariants``.
+"""The rules of Raft that a twist changes, as data; see ``raftkv.lab.invariants.rules``.
 
 All others hold with a twist too, but for those that a twisted one stands for (``twists.py``).
 """
 
 # ruff: noqa: D401 (the docstring of a rule states the rule)
 
-from raftkv.raft.aspects import ALL, ELECTED, NEWS, VOTE
-from raftkv.raft.invariants import committed_is_on_majority, leader_has_majority, rule
-from raftkv.raft.ledger import Ledger, Received, Step
+from raftkv.lab.invariants.ledger import Ledger, Received, Step
+from raftkv.lab.invariants.rules import committed_is_on_majority, leader_has_majority, rule
+from raftkv.lab.invariants.triggers import ALL, ELECTED, NEWS, VOTE
 from raftkv.raft.messages import AppendEntries, AppendEntriesReply, Message
 from raftkv.raft.types import LogView, Role
 

@@ -21,7 +21,7 @@ from raftkv.classroom.exercises.ex14_cluster.stage import WholeCoreStage
 from raftkv.classroom.exercises.ex14_cluster.whole_core import WholeCore
 from raftkv.classroom.script import Stage, play
 from raftkv.classroom.script_check import Case, read_cases
-from raftkv.raft.invariants import RULES, Observer, Rule, committed_is_on_majority, leader_has_majority
+from raftkv.lab.invariants.rules import RULES, Observer, Rule, committed_is_on_majority, leader_has_majority
 from raftkv.raft.messages import AppendEntries, AppendEntriesReply, RequestVoteReply
 from raftkv.raft.types import Role
 

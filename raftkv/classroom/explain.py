@@ -1,0 +1,107 @@
+"""Makes a card of a failing schedule: plays it once more, and then with raftkv's own code."""
+
+import re
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import redirect_stdout
+from io import StringIO
+from itertools import groupby
+from pathlib import Path
+
+from raftkv.classroom.answer import NOT_RETURNED, Watch
+from raftkv.classroom.card import Card, CardStep, Line
+from raftkv.classroom.claims import CONTRACT, PURE
+from raftkv.classroom.script import CodeLine, Failure, Stage, play
+from raftkv.lab.ddmin import Script
+
+MakeStage = Callable[[str], Stage]
+
+ACCESSOR = re.compile(r"\.py:\d+ (status|ready|applied|parts|term|slice|first_index|last_index)\b")
+"""A call that only looks at a core written from an empty file. A check makes dozens in each step."""
+
+
+def card_of(failure: Failure, yours: MakeStage, own_code: MakeStage, answer: Path, origin: str) -> Card:
+    """Return the card of a failure: the steps, the lines of the student's file, where the two part."""
+    steps, places = _steps(failure.script, yours, Watch(answer, strict=failure.claim == PURE), answer)
+    own, _ = _steps(failure.script, own_code, Watch(answer), answer)
+    parting = _parting(steps, own)
+    place = failure.place
+    if parting is not None:
+        steps[parting] = steps[parting]._replace(instead=_difference(steps[parting], own[parting]))
+        place = place or places[parting]
+    return Card(failure.claim, failure.detail, place or _last(places), with_cause(steps, failure), origin)
+
+
+def with_cause(steps: list[CardStep], failure: Failure) -> tuple[CardStep, ...]:
+    """Return the steps; if the student's code broke off in the last one, that says where and how."""
+    if failure.claim.section != CONTRACT or not failure.place or not steps:
+        return tuple(steps)
+    *before, last = steps
+    lines = (line for line in last.lines if not line.text.endswith(NOT_RETURNED))
+    cause = Line(f"{failure.place}: {failure.detail}", is_code=True)
+    return (*before, last._replace(lines=(*lines, cause)))
+
+
+def _steps(script: Script, make: MakeStage, watch: Watch, answer: Path) -> tuple[list[CardStep], list[str]]:
+    """Play a schedule; return what was told of each command, and where the student's code ended in it."""
+    steps: list[CardStep] = []
+    places: list[str] = []
+    printed = StringIO()
+
+    def told(command: str, lines: list[str]) -> None:
+        events = list(_events_of(line for line in lines if not _is_routine(line)))
+        prints = [Line(f"printed: {line}", is_code=True) for line in printed.getvalue().splitlines()]
+        steps.append(CardStep(command, (*events, *prints)))
+        places.append(_deciding_place(events) if ACCESSOR.search(watch.place) else watch.place)
+        watch.place = ""
+        printed.seek(0)
+        printed.truncate()
+
+    with watch, redirect_stdout(printed):
+        play(make, script, answer, told=told, watch=watch)
+    return steps, places
+
+
+def _events_of(lines: Iterable[str]) -> Iterator[Line]:
+    """Yield what happened; what the student's code did several times in a row is told once."""
+    for line, same in groupby(lines):
+        count = len(list(same))
+        if isinstance(line, CodeLine):
+            yield Line(line if count == 1 else f"{line}, {count} times", is_code=True)
+        else:
+            yield from [Line(line)] * count
+
+
+def _deciding_place(lines: list[Line]) -> str:
+    """Return where the last call into the student's file returned, of the calls that are shown."""
+    return _last([line.text.partition(" returned ")[0] for line in lines if " returned " in line.text])
+
+
+def _last(places: list[str]) -> str:
+    return next(filter(None, reversed(places)), "")
+
+
+def _is_routine(line: str) -> bool:
+    return " Heartbeat" in line or "for the order only" in line or ACCESSOR.search(line) is not None
+
+
+def _events(step: CardStep) -> tuple[str, ...]:
+    return tuple(line.text for line in step.lines if not line.is_code)
+
+
+def _difference(step: CardStep, own: CardStep) -> tuple[str, ...]:
+    """Return what raftkv's own code does from where the two part, as far as it is of interest."""
+    mine, others = _events(step), _events(own)
+    same = next(
+        (n for n, (a, b) in enumerate(zip(mine, others, strict=False)) if a != b), min(len(mine), len(others))
+    )
+    if same == len(others) or others[same] in mine[same:]:
+        return (f"not: {mine[same]}",)  # all else may well come about in both
+    return others[same : same + 2]
+
+
+def _parting(steps: list[CardStep], own: list[CardStep]) -> int | None:
+    """Return the first step in which the two do different things."""
+    pairs = zip(steps, own, strict=False)
+    return next(
+        (position for position, (one, other) in enumerate(pairs) if _events(one) != _events(other)), None
+    )

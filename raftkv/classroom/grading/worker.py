@@ -1,0 +1,239 @@
+"""What runs in the box: loads a submission, plays all scripts with it, and tells what it answered.
+
+Started by ``outside``. In comes (exercise, name of its check), and after the box is locked a ``Task``. What
+goes out is one answer for each question that a script leads to:
+
+- ("ok", value)
+- ("wrong", claim's name, section, text, detail, place)
+- ("raised", name of an exception of raftkv, text)
+- ("called", number, method, arguments), before the answer: a call of an object of the stage, see ``far.Lent``
+- ("forbidden", what was tried), the last one
+
+The first answer are the fingerprints of the source: they are taken before anything of it runs.
+
+The questions are not sent: ``judge`` plays the same scripts and knows them. Only the ``Witness`` of an
+exercise that is not played from cases gets its questions one by one, and so does ``recall`` after all was
+right.
+
+Nobody trusts what this process says; all that it does right is for the honest.
+"""
+
+import importlib
+import logging
+import os
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any, NoReturn
+
+from raftkv.classroom.answer import Answer, described, place_of, run_source
+from raftkv.classroom.card import Card
+from raftkv.classroom.claims import LOADS
+from raftkv.classroom.core_rules import CoreRules
+from raftkv.classroom.grading.call_log import recall
+from raftkv.classroom.grading.far import Lent, can_be_raised, read_answer, value_of
+from raftkv.classroom.grading.sandbox import lock
+from raftkv.classroom.grading.scripts import Task, first_failure
+from raftkv.classroom.grading.structure import fingerprints
+from raftkv.classroom.grading.talking_core import Account, TalkingCore
+from raftkv.classroom.grading.values import LENGTH_BYTES, framed, unpack
+from raftkv.classroom.script import Broken, Failure, judged
+from raftkv.classroom.script_check import ScriptCheck
+from raftkv.raft import Part
+
+USUAL = (
+    *("array", "bisect", "collections.abc", "contextlib", "copy", "dataclasses", "enum", "fractions"),
+    *("functools", "heapq", "itertools", "json", "math", "operator", "pprint", "re"),
+    *("statistics", "string", "struct", "textwrap", "types", "typing"),
+    *("__future__", "abc", "decimal", "logging", "numbers", "pdb", "queue", "warnings"),
+    "unicodedata",  # the compiler imports it for names that are not ASCII
+)
+"""Modules that a submission may import; no others can be loaded any more."""
+
+BATCH_BYTES = 1 << 15
+"""Answers are sent together, as who reads them is slower to wake than to read."""
+
+
+class _Pipe:
+    """The only way out. Some functions are kept, because the box takes them from everybody else."""
+
+    def __init__(self) -> None:
+        self._read, self._write, self._leave = os.read, os.write, os._exit
+        self._requests, self._answers = os.dup(0), os.dup(1)
+        self._waiting = b""
+        null = os.open(os.devnull, os.O_RDWR)
+        for standard in (0, 1, 2):
+            os.dup2(null, standard)
+
+    def take(self) -> Any:
+        """Return what comes in next."""
+        return unpack(self._exactly(int.from_bytes(self._exactly(LENGTH_BYTES), "big")))
+
+    def _exactly(self, length: int) -> bytes:
+        data = b""
+        while len(data) < length:
+            part = self._read(self._requests, length - len(data))
+            if not part:
+                self._leave(0)
+            data += part
+        return data
+
+    def give(self, answer: bytes) -> None:
+        """Send an answer, sooner or later."""
+        self._waiting += answer
+        if len(self._waiting) > BATCH_BYTES:
+            self.flush()
+
+    def flush(self) -> None:
+        """Send what waits."""
+        while self._waiting:
+            self._waiting = self._waiting[self._write(self._answers, self._waiting) :]
+
+    def stop(self, what: str) -> NoReturn:
+        """Tell what was tried, and end the process before it can try anything else."""
+        try:
+            self.give(framed(("forbidden", what)))
+            self.flush()
+        finally:
+            self._leave(1)
+
+
+class _Borrowed:
+    """An object of the stage as the student's code has it: calls of its methods are told."""
+
+    def __init__(self, lent: object, number: int, pipe: _Pipe) -> None:
+        self._lent, self._number, self._pipe = lent, number, pipe
+
+    def __getattr__(self, name: str) -> Any:
+        value = getattr(self._lent, name)
+        if not callable(value):
+            return value
+
+        def call(*arguments: Any) -> Any:
+            self._pipe.give(framed(("called", self._number, name, arguments)))
+            return value(*arguments)
+
+        return call
+
+
+class _Asked:
+    """Answers questions about a submission, and tells the answers; see ``far.Asks``.
+
+    Number 0 is the student's class, others are what was made of it.
+    """
+
+    def __init__(self, pipe: _Pipe, check: ScriptCheck, path: Path) -> None:
+        self.gone: list[int] = []
+        self._pipe, self._check, self._path = pipe, check, path
+        self._lent = Lent()
+        self._borrowed: dict[int, _Borrowed] = {}
+        self._things: dict[int, Any] = {}
+        self._made = 0
+
+    def ask(self, verb: str, number: int, *rest: Any) -> Any:
+        """Return what anybody gets who reads the answer."""
+        answer = _judged(partial(self._answer, verb, number, *map(self._lend, rest)), self._path)
+        try:
+            data = framed(answer)
+        except Exception as error:  # noqa: BLE001 (what can't be sent)
+            data = framed(_wrong(judged(error, (), self._path)))
+        self._pipe.give(data)
+        if answer[0] == "ok" and isinstance(answer[1], Account):
+            return answer[1]  # nothing of it changes any more, and these are nearly all
+        return value_of(read_answer(data[LENGTH_BYTES:]))
+
+    def _lend(self, argument: Any) -> Any:
+        number = self._lent.lend(argument)
+        if number is None:
+            return argument
+        if number not in self._borrowed:
+            self._borrowed[number] = _Borrowed(argument, number, self._pipe)
+        return self._borrowed[number]
+
+    def _answer(self, verb: str, number: int, *rest: Any) -> Any:
+        if verb == "load":
+            return self._load(*rest)
+        for one in self.gone:
+            self._things.pop(one, None)
+        self.gone.clear()
+        thing = self._things[number]
+        match verb:
+            case "make":
+                self._made += 1
+                self._things[self._made] = thing(*rest)
+                return self._made
+            case "call":
+                return getattr(thing, rest[0])(*rest[1:])
+            case "get":
+                value = getattr(thing, rest[0])
+                return callable(value), None if callable(value) else value
+            case "set":
+                setattr(thing, *rest)
+        return None
+
+    def _load(self, source: str) -> tuple[Part, ...]:
+        """Load the submission and return the parts that its class declares."""
+        code = self._check.code_of(_loaded(source, self._path))
+        if isinstance(code, Card):
+            raise Broken(code.claim, code.detail.removesuffix("."), code.place)
+        self._things[0] = partial(TalkingCore, code, {}) if isinstance(self._check, CoreRules) else code
+        return tuple(part for part in Part if part in getattr(code, "parts", ()))
+
+
+def _loaded(source: str, path: Path) -> Answer:
+    """Run a submission. Raises Broken if it is no Python, and whatever it raises."""
+    try:
+        return run_source(source, path)
+    except (SyntaxError, ValueError) as error:
+        raise Broken(LOADS, described(error), place_of(error, path)) from None
+
+
+def _judged(call: Callable[[], Any], path: Path) -> tuple[Any, ...]:
+    try:
+        return "ok", call()
+    except BaseException as error:  # noqa: BLE001 (SystemExit is no way out either)
+        kind = type(error)
+        if can_be_raised(kind):
+            return "raised", f"{kind.__module__}:{kind.__qualname__}", str(error)
+        return _wrong(judged(error, (), path))
+
+
+def _wrong(failure: Failure) -> tuple[Any, ...]:
+    return "wrong", *failure.claim, failure.detail, failure.place
+
+
+def _answer_questions(pipe: _Pipe, witness: Callable[[Answer], Callable[..., Any]], task: Task) -> None:
+    """Load a submission, and answer what comes in."""
+    path = Path(task.file)
+    made = _judged(lambda: witness(_loaded(task.source, path)), path)
+    while True:
+        question = pipe.take()
+        answer = _judged(partial(made[1], *question), path) if made[0] == "ok" else made
+        try:
+            data = framed(answer)
+        except Exception as error:  # noqa: BLE001 (what can't be sent)
+            data = framed(_wrong(judged(error, (), path)))
+        pipe.give(data)
+        pipe.flush()
+
+
+def main() -> None:
+    """Play all scripts until one fails, or answer questions."""
+    pipe = _Pipe()
+    exercise, name = pipe.take()
+    check = getattr(importlib.import_module(f"raftkv.classroom.exercises.{exercise}"), name)
+    for usual in USUAL:
+        importlib.import_module(usual)
+    logging.disable()  # a log record reads the clock, and nobody would see it
+    lock(pipe.stop)
+    pipe.give(framed(("ok", None)))
+    pipe.flush()
+    task: Task = pipe.take()
+    pipe.give(framed(("ok", fingerprints(task.source))))
+    pipe.flush()
+    if isinstance(check, ScriptCheck):
+        first_failure(check, _Asked(pipe, check, Path(task.file)), task)
+        pipe.flush()
+        _answer_questions(pipe, lambda answer: partial(recall, check, answer), task)
+    else:
+        _answer_questions(pipe, check, task)

@@ -1,0 +1,1 @@
+"""Subcommands that run and administer members: serve, member, auth, snapshot, wal and others."""

@@ -1,0 +1,244 @@
+"""``raftkv auth``, ``user`` and ``role``: who gets in, and who may do what."""
+
+import argparse
+import os
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+from raftkv.cli.endpoints import connect
+from raftkv.cli.exits import Exit
+from raftkv.cli.kv.forms import Facts, show
+from raftkv.cli.kv.key_requests import range_fields
+from raftkv.cli.kv.pairs import text_of, unpacked
+from raftkv.client import Refused
+from raftkv.client.keys import EVERYTHING, prefix_of
+from raftkv.errors import ConfigError
+
+ROOT = "root"
+"""The user without whom auth can't be enabled, and the role that it needs for that."""
+
+OPEN = "<open ended>"
+"""etcdctl's word for a range that has no end."""
+
+
+def enable(arguments: argparse.Namespace) -> int:
+    """Ask for passwords from now on; as with etcdctl the user root gets its role where it has not."""
+    client = connect(arguments)
+    try:
+        client.write("/v3/auth/enable", {})
+    except Refused as error:
+        if "root user does not have root role" not in str(error):
+            raise
+        if ROOT not in client.read("/v3/auth/role/list", {}).get("roles", []):
+            client.write("/v3/auth/role/add", {"name": ROOT})
+        client.write("/v3/auth/user/grant", {"user": ROOT, "role": ROOT})
+        client.write("/v3/auth/enable", {})
+    show(Facts(["Authentication Enabled"], {"enabled": True}), arguments)
+    return Exit.OK
+
+
+def disable(arguments: argparse.Namespace) -> int:
+    """Let everybody do everything again."""
+    return _change("disable", {}, "Authentication Disabled", {"enabled": False}, arguments)
+
+
+def status(arguments: argparse.Namespace) -> int:
+    """Print whether auth is on, and the revision of users and roles."""
+    answer = connect(arguments).read("/v3/auth/status", {})
+    enabled, revision = bool(answer.get("enabled", False)), int(answer.get("authRevision", 0))
+    lines = [f"Authentication Status: {str(enabled).lower()}", f"AuthRevision: {revision}"]
+    show(Facts(lines, {"enabled": enabled, "auth_revision": revision}), arguments)
+    return Exit.OK
+
+
+def _change(
+    path: str, body: dict[str, Any], line: str, facts: dict[str, Any], arguments: argparse.Namespace
+) -> int:
+    connect(arguments).write(f"/v3/auth/{path}", body)
+    show(Facts([line], facts), arguments)
+    return Exit.OK
+
+
+# ---------------------------------------------------------------- users
+
+
+def add_user(arguments: argparse.Namespace) -> int:
+    """Add a user, with the password that is given, typed or read, or without one."""
+    name, password = arguments.name, ""
+    if not arguments.no_password:
+        name, colon, password = name.partition(":")
+        if not name:
+            raise ConfigError("a user needs a name")
+        password = password if colon else _new_password(name, arguments)
+    body = {"name": name, "password": password, "options": {"no_password": arguments.no_password}}
+    return _change("user/add", body, f"User {name} created", {"user": name, "created": True}, arguments)
+
+
+def change_password(arguments: argparse.Namespace) -> int:
+    """Give a user another password; who came in with the old one has to come in again."""
+    name = arguments.name
+    body = {"name": name, "password": _new_password(name, arguments)}
+    return _change("user/changepw", body, "Password updated", {"user": name, "updated": True}, arguments)
+
+
+def _new_password(name: str, arguments: argparse.Namespace) -> str:
+    """Have it typed twice, or read a line where stdin is no terminal. Raises ConfigError for none."""
+    if arguments.interactive == "true" and sys.stdin.isatty():
+        from getpass import getpass
+
+        try:
+            password, again = getpass(f"new password of {name}: "), getpass("the same again: ")
+        except EOFError:
+            password = again = ""
+        if password != again:
+            raise ConfigError("these were two different passwords")
+    else:
+        password = sys.stdin.readline().rstrip("\r\n")
+    if not password:
+        raise ConfigError(f"{name} needs a password: type it, or write it to the command's stdin")
+    return password
+
+
+def delete_user(arguments: argparse.Namespace) -> int:
+    """Delete a user."""
+    name = arguments.name
+    facts = {"user": name, "deleted": True}
+    return _change("user/delete", {"name": name}, f"User {name} deleted", facts, arguments)
+
+
+def get_user(arguments: argparse.Namespace) -> int:
+    """Print a user's roles, and with --detail what these may do."""
+    client, name = connect(arguments), arguments.name
+    roles = [str(role) for role in client.read("/v3/auth/user/get", {"name": name}).get("roles", [])]
+    if not arguments.detail:
+        lines = [f"User: {name}", " ".join(["Roles:", *roles])]
+        show(Facts(lines, {"user": name, "roles": roles}), arguments)
+        return Exit.OK
+    granted = {role: client.read("/v3/auth/role/get", {"role": role}).get("perm", []) for role in roles}
+    _show_permissions([f"User: {name}"], granted, arguments)
+    return Exit.OK
+
+
+def list_users(arguments: argparse.Namespace) -> int:
+    """Print the names of all users."""
+    names = [str(name) for name in connect(arguments).read("/v3/auth/user/list", {}).get("users", [])]
+    show(Facts(names, [{"user": name} for name in names]), arguments)
+    return Exit.OK
+
+
+def grant_role(arguments: argparse.Namespace) -> int:
+    """Give a user a role."""
+    name, role = arguments.name, arguments.role
+    line, facts = f"Role {role} is granted to user {name}", {"user": name, "role": role, "granted": True}
+    return _change("user/grant", {"user": name, "role": role}, line, facts, arguments)
+
+
+def revoke_role(arguments: argparse.Namespace) -> int:
+    """Take a role from a user."""
+    name, role = arguments.name, arguments.role
+    line, facts = f"Role {role} is revoked from user {name}", {"user": name, "role": role, "granted": False}
+    return _change("user/revoke", {"name": name, "role": role}, line, facts, arguments)
+
+
+# ---------------------------------------------------------------- roles
+
+
+def add_role(arguments: argparse.Namespace) -> int:
+    """Add a role, which may do nothing yet."""
+    role = arguments.role
+    facts = {"role": role, "created": True}
+    return _change("role/add", {"name": role}, f"Role {role} created", facts, arguments)
+
+
+def delete_role(arguments: argparse.Namespace) -> int:
+    """Delete a role; users lose it."""
+    role = arguments.role
+    facts = {"role": role, "deleted": True}
+    return _change("role/delete", {"role": role}, f"Role {role} deleted", facts, arguments)
+
+
+def get_role(arguments: argparse.Namespace) -> int:
+    """Print what a role may do."""
+    role = arguments.role
+    granted = connect(arguments).read("/v3/auth/role/get", {"role": role}).get("perm", [])
+    _show_permissions([], {role: granted}, arguments)
+    return Exit.OK
+
+
+def list_roles(arguments: argparse.Namespace) -> int:
+    """Print the names of all roles."""
+    names = [str(name) for name in connect(arguments).read("/v3/auth/role/list", {}).get("roles", [])]
+    show(Facts(names, [{"role": name} for name in names]), arguments)
+    return Exit.OK
+
+
+def grant_permission(arguments: argparse.Namespace) -> int:
+    """Let a role read or write a key or a range of keys."""
+    role, keys = arguments.role, range_fields(arguments)
+    body = {"name": role, "perm": {"permType": arguments.permission.upper(), **keys}}
+    facts = {"role": role, "permission": arguments.permission, **_keys_json(keys)}
+    return _change("role/grant", body, f"Role {role} updated", facts, arguments)
+
+
+def revoke_permission(arguments: argparse.Namespace) -> int:
+    """Take a key or a range of keys from a role."""
+    role, keys = arguments.role, range_fields(arguments)
+    what = f"{'range' if 'range_end' in keys else 'key'} {_keys_text(keys)}"
+    line, facts = f"Permission of {what} is revoked from role {role}", {"role": role, **_keys_json(keys)}
+    return _change("role/revoke", {"role": role, **keys}, line, facts, arguments)
+
+
+def _show_permissions(
+    lines: list[str], granted: dict[str, list[dict[str, Any]]], arguments: argparse.Namespace
+) -> None:
+    """Print etcdctl's paragraph for each role; other forms have a row for each permission."""
+    for role, permissions in granted.items():
+        lines += [*([""] if lines else []), *_paragraph(role, permissions)]
+    facts = [
+        {"role": role, "permission": _kind(permission).lower(), **_keys_json(permission)}
+        for role, permissions in granted.items()
+        for permission in permissions
+    ]
+    show(Facts(lines, facts, {"range_end": _end_cell}), arguments)
+
+
+def _paragraph(role: str, permissions: list[dict[str, Any]]) -> Iterator[str]:
+    yield f"Role {role}"
+    for kind in ("Read", "Write"):
+        yield f"KV {kind}:"
+        for permission in permissions:
+            if kind.upper() in _kind(permission):
+                yield f"\t{_keys_text(permission)}{_prefix_text(permission)}"
+
+
+def _kind(permission: dict[str, Any]) -> str:
+    """Return READ, WRITE or READWRITE; JSON leaves the first one out, for it is 0."""
+    return str(permission.get("permType", "READ"))
+
+
+def _range_of(fields: dict[str, Any]) -> tuple[bytes, bytes]:
+    """Return key and end of a range; an empty end: this key alone."""
+    return unpacked(fields.get("key", "")), unpacked(fields.get("range_end", ""))
+
+
+def _keys_text(fields: dict[str, Any]) -> str:
+    key, end = _range_of(fields)
+    if not end:
+        return os.fsdecode(key)
+    return f"[{os.fsdecode(key)}, {OPEN if end == EVERYTHING else f'{os.fsdecode(end)})'}"
+
+
+def _prefix_text(fields: dict[str, Any]) -> str:
+    key, end = _range_of(fields)
+    return f" (prefix {os.fsdecode(key)})" if end == prefix_of(key)[1] else ""
+
+
+def _keys_json(fields: dict[str, Any]) -> dict[str, Any]:
+    """Return the range as the API has it, but as text; ``range_end`` is "" for one key."""
+    key, end = _range_of(fields)
+    return {"key": text_of(key), "range_end": text_of(end)}
+
+
+def _end_cell(end: object) -> object:
+    return OPEN if end == EVERYTHING.decode() else end

@@ -1,0 +1,145 @@
+"""``raftkv endpoint health``, ``status`` and ``hashkv``: each member is asked on its own."""
+
+import argparse
+import time
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from raftkv.cli.endpoints import connect, endpoints
+from raftkv.cli.exits import Exit, exit_for
+from raftkv.cli.kv.forms import Facts, show
+from raftkv.cli.kv.pairs import packed, revision_of
+from raftkv.cli.output import say, size
+from raftkv.client import Refused
+from raftkv.errors import RaftKvError
+
+Answer = dict[str, Any]
+
+PERMISSION_DENIED = 7
+"""Who may not read a key is told so by a member that is well."""
+
+
+def urls_of(arguments: argparse.Namespace) -> list[str]:
+    """Return the members to be asked: those that are given, or with --cluster all that these know.
+
+    One member's list will do: when there is no leader is just when this is asked.
+    """
+    if not arguments.cluster:
+        return endpoints(arguments)
+    members = connect(arguments).members(serializable=True)
+    return [url for member in members for url in member.get("clientURLs", [])]
+
+
+def health(arguments: argparse.Namespace) -> int:
+    """Tell which members can serve: a linearizable read has to come through, and no alarm be raised."""
+
+    def ask(url: str) -> Answer:
+        client, begun = connect(arguments, [url]), time.perf_counter()
+        error, code = "", Exit.OK
+        try:
+            client.read("/v3/kv/range", {"key": packed(b"health")})
+            if alarms := client.alarms():
+                error, code = f"active alarms: {' '.join(name for _, name in alarms)}", Exit.FAILED
+        except RaftKvError as failure:
+            if not (isinstance(failure, Refused) and failure.code == PERMISSION_DENIED):
+                error, code = str(failure), exit_for(failure)
+        took = f"{(time.perf_counter() - begun) * 1000:.6f}ms"
+        return {"endpoint": url, "health": not error, "took": took, "error": error, "code": int(code)}
+
+    told = _ask_all(urls_of(arguments), ask)
+    code = max(one.pop("code") for one in told)
+    well = "{endpoint} is healthy: successfully committed proposal: took = {took}"
+    show(Facts([well.format(**one) for one in told if one["health"]], told), arguments)
+    for one in told if arguments.write_out == "simple" else ():
+        if not one["health"]:
+            say(f"{one['endpoint']} is unhealthy: failed to commit proposal: {one['error']}")
+    return int(code)
+
+
+def status(arguments: argparse.Namespace) -> int:
+    """Print what each member says of itself; a member that fails does not keep the others from it."""
+    urls = urls_of(arguments)
+    found, code = _ask_each(
+        urls, lambda url: {"endpoint": url, **_status(connect(arguments, [url]).status())}
+    )
+    newest = max((one["raft_index"] for one in found), default=0)
+    for one in found:
+        one["lag"] = newest - one["raft_applied_index"]
+    names = ["endpoint", "id", "version", "db_size", "is_leader", "is_learner"]
+    names += ["raft_term", "raft_index", "raft_applied_index", "errors"]
+    lines = [", ".join(_plain(name, one[name]) for name in names) for one in found]
+    show(Facts(lines, found, {"db_size": size, "errors": ", ".join}), arguments)
+    return code
+
+
+def _status(answer: Answer) -> Answer:
+    member = int(answer.get("header", {}).get("member_id", 0))
+    leader = int(answer.get("leader", 0))
+    return {
+        "id": f"{member:x}",
+        "version": str(answer.get("version", "")),
+        "db_size": int(answer.get("dbSize", 0)),
+        "is_leader": leader == member,
+        "is_learner": bool(answer.get("isLearner", False)),
+        "leader": f"{leader:x}" if leader else None,
+        "raft_term": int(answer.get("raftTerm", 0)),
+        "raft_index": int(answer.get("raftIndex", 0)),
+        "raft_applied_index": int(answer.get("raftAppliedIndex", 0)),
+        "errors": [str(error).strip() for error in answer.get("errors", [])],
+    }
+
+
+def _plain(name: str, value: Any) -> str:
+    if name == "db_size":
+        return size(value)
+    return (
+        ", ".join(value)
+        if name == "errors"
+        else str(value).lower()
+        if isinstance(value, bool)
+        else str(value)
+    )
+
+
+def hash_kv(arguments: argparse.Namespace) -> int:
+    """Print each member's checksum of keys and history; one that fails does not keep the others from it."""
+
+    def ask(url: str) -> Answer:
+        client = connect(arguments, [url], slow=True)
+        answer = client.post_json("/v3/maintenance/hashkv", {"revision": arguments.rev})
+        return {
+            "endpoint": url,
+            "hash": answer.get("hash", 0),
+            "revision": revision_of(answer),
+            "compact_revision": int(answer.get("compact_revision", 0)),
+        }
+
+    found, code = _ask_each(urls_of(arguments), ask)
+    show(Facts([f"{one['endpoint']}, {one['hash']}" for one in found], found), arguments)
+    return code
+
+
+def _ask_each(urls: Sequence[str], ask: Callable[[str], Answer]) -> tuple[list[Answer], int]:
+    """Return the answers there are, and the exit code of what kept others from answering."""
+
+    def try_(url: str) -> Answer | RaftKvError:
+        try:
+            return ask(url)
+        except RaftKvError as error:
+            return error
+
+    answers = _ask_all(urls, try_)
+    failures = [answer for answer in answers if isinstance(answer, RaftKvError)]
+    for error in failures:
+        say(f"raftkv: {error}")
+    return [answer for answer in answers if isinstance(answer, dict)], max(map(exit_for, failures), default=0)
+
+
+def _ask_all(urls: Sequence[str], ask: Callable[[str], Any]) -> list[Any]:
+    """Ask all at once: one that is silent holds up no other."""
+    if len(urls) == 1:
+        return [ask(urls[0])]
+    from concurrent.futures import ThreadPoolExecutor
+
+    with ThreadPoolExecutor(max(1, len(urls))) as pool:
+        return list(pool.map(ask, urls))

@@ -1,0 +1,95 @@
+"""``raftkv alarm``, ``defrag``, ``compaction`` and ``move-leader``."""
+
+import argparse
+
+from raftkv.cli.admin.endpoint import urls_of
+from raftkv.cli.admin.members import member_id
+from raftkv.cli.endpoints import connect, endpoints
+from raftkv.cli.exits import Exit, exit_for
+from raftkv.cli.kv.forms import Facts, show
+from raftkv.cli.output import say
+from raftkv.client import SyncClient
+from raftkv.errors import NoLeader, RaftKvError
+
+
+def alarm_list(arguments: argparse.Namespace) -> int:
+    """Print the alarms that are raised."""
+    _show_alarms(connect(arguments).alarms(), arguments)
+    return Exit.OK
+
+
+def alarm_disarm(arguments: argparse.Namespace) -> int:
+    """Clear every alarm, and print which these were."""
+    client = connect(arguments)
+    alarms = client.alarms()
+    for member, alarm in alarms:
+        client.disarm(member, alarm)
+    _show_alarms(alarms, arguments)
+    return Exit.OK
+
+
+def _show_alarms(alarms: list[tuple[int, str]], arguments: argparse.Namespace) -> None:
+    lines = [f"memberID:{member} alarm:{alarm}" for member, alarm in alarms]
+    facts = [{"member_id": f"{member:x}", "alarm": alarm} for member, alarm in alarms]
+    show(Facts(lines, facts), arguments)
+
+
+def defrag(arguments: argparse.Namespace) -> int:
+    """Defragment each member in turn; one that fails does not keep the others from it."""
+    code, done = Exit.OK, []
+    for url in urls_of(arguments):
+        try:
+            connect(arguments, [url], slow=True).post_json("/v3/maintenance/defragment", {})
+        except RaftKvError as error:
+            code = Exit(exit_for(error))
+            say(f"Failed to defragment etcd member[{url}] ({error})")
+            continue
+        done.append(url)
+    lines = [f"Finished defragmenting etcd member[{url}]" for url in done]
+    show(Facts(lines, {"defragmented": done}), arguments)
+    return code
+
+
+def compaction(arguments: argparse.Namespace) -> int:
+    """Let history before a revision go."""
+    client = connect(arguments, slow=arguments.physical)
+    client.compact(arguments.revision, physical=arguments.physical)
+    line = f"compacted revision {arguments.revision}"
+    show(Facts([line], {"compacted": arguments.revision}), arguments)
+    return Exit.OK
+
+
+def move_leader(arguments: argparse.Namespace) -> int:
+    """Hand leadership to another member, whose name or hexadecimal id is given."""
+    leader, client = _leader(arguments)
+    target = member_id(client, arguments.member)
+    client.post_json("/v3/maintenance/transfer-leadership", {"targetID": str(target)})
+    line = f"Leadership transferred from {leader:x} to {target:x}"
+    show(Facts([line], {"from": f"{leader:x}", "to": f"{target:x}"}), arguments)
+    return Exit.OK
+
+
+def _leader(arguments: argparse.Namespace) -> tuple[int, SyncClient]:
+    """Return the leader's id, and a client of it.
+
+    Who was asked need not lead: followers tell who does. Raises NoLeader when nobody can say.
+    """
+    urls, followers = endpoints(arguments), []
+    for url in urls:
+        client = connect(arguments, [url])
+        try:
+            status = client.status()
+        except RaftKvError as error:
+            say(f"raftkv: {error}")
+            continue
+        leader, asked = int(status.get("leader", 0)), int(status.get("header", {}).get("member_id", 0))
+        if leader and leader == asked:
+            return leader, client
+        followers.append((client, asked, leader))
+    for client, asked, leader in followers:
+        members = {int(member["ID"]): member for member in client.members(serializable=True)}
+        if found := members.get(leader, {}).get("clientURLs"):
+            names = [str(members.get(one, {}).get("name") or f"{one:x}") for one in (asked, leader)]
+            say("raftkv: {} is a follower, the leader is {}: asked there".format(*names))
+            return leader, connect(arguments, found)
+    raise NoLeader(f"no leader among {', '.join(urls)}")

@@ -1,0 +1,1 @@
+"""Subcommands that manage the local cluster and inject faults into it."""

@@ -1,0 +1,255 @@
+"""The verbs for the local cluster as a whole, and for its processes."""
+
+import argparse
+import json
+import os
+import sys
+import time
+from functools import partial
+from pathlib import Path
+
+from raftkv.cli.cluster.view import Picture, process_json
+from raftkv.cli.endpoints import login_of
+from raftkv.cli.exits import Exit
+from raftkv.cli.output import duration, print_json, print_table, say
+from raftkv.cli.waiting import Waiting
+from raftkv.errors import ConfigError
+from raftkv.lab.cluster import LocalCluster, default_root
+from raftkv.lab.cluster.clients import Clients
+from raftkv.lab.cluster.errors import verb
+from raftkv.lab.cluster.layout import parse_ports
+
+_EXAMPLE = """\
+try:
+  {curl} {url}/v3/kv/put -d '{{"key":"Zm9v","value":"YmFy"}}'
+  {curl} {url}/v3/kv/range -d '{{"key":"Zm9v"}}'
+  open {page} in a browser
+"""
+
+WATCH_SECONDS = 1.0
+
+
+def run(name: str, arguments: argparse.Namespace) -> int:
+    """Run one of the verbs of this module."""
+    if name == "up":
+        return _up(root_of(arguments), arguments)
+    actions = {
+        "down": _down,
+        "ps": _ps,
+        "status": _status,
+        "clean": _clean,
+        "kill": _kill,
+        "stop": _stop,
+        "restart": _restart,
+        "pause": _pause,
+        "resume": _resume,
+    }
+    return actions[name](open_cluster(arguments), arguments)
+
+
+def root_of(arguments: argparse.Namespace) -> Path:
+    """Return the cluster's folder: ``--data``, else the usual one."""
+    return Path(arguments.data) if arguments.data else default_root(os.environ, Path.cwd())
+
+
+def open_cluster(arguments: argparse.Namespace) -> LocalCluster:
+    """Return the cluster that a verb is about; it tells its progress on stderr. Raises NoCluster."""
+    return LocalCluster.open(root_of(arguments), say, Waiting(), clients_of(arguments))
+
+
+def clients_of(arguments: argparse.Namespace) -> Clients:
+    """Return clients for the user that is given, if one is."""
+    return Clients(partial(login_of, arguments))
+
+
+def answer(arguments: argparse.Namespace, text: str, **fields: object) -> int:
+    """Tell what a verb did: in a sentence, or with ``--json`` as an object of these fields."""
+    if arguments.json:
+        print_json(fields)
+    else:
+        print(text)
+    return Exit.OK
+
+
+# ---------------------------------------------------------------- the whole cluster
+
+
+def _up(root: Path, arguments: argparse.Namespace) -> int:
+    text = arguments.ports or os.environ.get("RAFTKV_PORTS", "")
+    ports = parse_ports(text) if text else ()
+    size = arguments.size if arguments.size is not None or not ports else len(ports) // 2
+    core = None if arguments.core is None else _core(arguments.core)
+    if arguments.core_on and not core:
+        raise ConfigError("--core-on says who runs the core of --core FILE:CLASS: name that too")
+    cluster = LocalCluster.open_or_create(
+        root,
+        size,
+        ports,
+        say=say,
+        note=Waiting(),
+        chaos=arguments.chaos,
+        core=core,
+        core_on=arguments.core_on.split(",") if arguments.core_on else (),
+        temporary=arguments.tmp,
+        tls=arguments.tls,
+    )
+    started = cluster.up()
+    picture = Picture(cluster, with_sight=False)
+    if arguments.json:
+        print_json({"started": started, "page": _page_of(cluster), **picture.as_json()})
+        return Exit.OK
+    if not started:
+        say("the cluster is already running; nothing was changed")
+    picture.print()
+    if cluster.layout.temporary:
+        print(f"its data is temporary, and gone with: {verb('down')}")
+    print()
+    url = cluster.layout.members[0].client_url
+    tls = cluster.layout.members[0].tls
+    curl = "curl -s" if tls is None else f"curl -s --cacert {tls.cacert}"
+    print(_EXAMPLE.format(curl=curl, url=url, page=_page_of(cluster)), end="")
+    return Exit.OK
+
+
+def _page_of(cluster: LocalCluster) -> str:
+    """Return the address of the live page, with the token for faults behind the #: that is sent to nobody."""
+    address = f"{cluster.layout.members[0].client_url}/"
+    if not cluster.layout.chaos:
+        return address
+    return f"{address}#token={cluster.layout.token_file.read_text(encoding='ascii').strip()}"
+
+
+def _core(text: str) -> str:
+    """Return the name of a core that members find wherever they run. Raises ConfigError if it is none."""
+    from raftkv.lab.core_loader import core_named
+
+    place, colon, name = text.rpartition(":")
+    core = f"{Path(place).absolute()}{colon}{name}" if place.endswith(".py") else text
+    core_named(core)
+    return core
+
+
+def _down(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    stopped, root = cluster.down(), cluster.layout.root
+    done = f"stopped {', '.join(stopped)}" if stopped else "no member was running"
+    removed = bool(cluster.layout.temporary)
+    kept = "the temporary data is removed" if removed else f"the data stays in {root}"
+    return answer(arguments, f"{done}; {kept}", stopped=stopped, data=None if removed else str(root))
+
+
+def _ps(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    members = cluster.processes()
+    if arguments.json:
+        print_json([process_json(member) for member in members])
+        return Exit.OK
+    rows = [
+        (
+            member.name,
+            ("paused" if member.paused else "running") if member.pid else "not running",
+            member.pid,
+            duration(member.uptime),
+            member.client_url,
+            member.peer_url,
+            member.data,
+        )
+        for member in members
+    ]
+    print_table(("NAME", "STATE", "PID", "UP", "CLIENT URL", "PEER URL", "DATA"), rows)
+    return Exit.OK
+
+
+def _status(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    while arguments.watch:
+        again = LocalCluster.open(cluster.layout.root, clients=cluster.clients)  # members come and go
+        _show_again(again, as_json=arguments.json)
+        time.sleep(WATCH_SECONDS)  # members are asked: nothing tells of a change of the whole
+    picture = Picture(cluster, with_sight=True)
+    if arguments.json:
+        print_json(picture.as_json())
+    else:
+        picture.print()
+    view = picture.view
+    if view.healthy:
+        return Exit.OK
+    say("the cluster has no leader" if not view.leader else f"led by {view.leader}, but not all are healthy")
+    return Exit.UNREACHABLE if view.leader else Exit.NO_LEADER
+
+
+def _show_again(cluster: LocalCluster, *, as_json: bool) -> None:
+    """Show the status: as a line of JSON, or in a terminal over the one before."""
+    picture = Picture(cluster, with_sight=True)
+    if as_json:
+        print(json.dumps(picture.as_json(), ensure_ascii=False))
+    else:
+        print("\x1b[H\x1b[2J" if sys.stdout.isatty() else "", end="")
+        print(time.strftime("%H:%M:%S"), "led by", picture.view.leader or "nobody")
+        picture.print()
+    sys.stdout.flush()
+
+
+def _clean(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    root = cluster.layout.root
+    cluster.check_stopped()
+    question = f"remove all data of the cluster in {root}? [y/N] "
+    if not arguments.yes and (arguments.json or not _confirmed(question)):
+        say(f"nothing was removed; to remove it without a question: {verb('clean --yes')}")
+        return Exit.USAGE
+    left = cluster.clean()
+    for path in left:
+        say(f"left {path}: raftkv did not make it")
+    return answer(arguments, f"removed the cluster in {root}", removed=str(root), left=list(map(str, left)))
+
+
+def _confirmed(question: str) -> bool:
+    try:
+        return input(question).strip().lower() in ("y", "yes")
+    except EOFError:
+        print()
+        return False
+
+
+# ---------------------------------------------------------------- one process
+
+
+def _kill(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    return _ended(cluster, arguments, cluster.kill(arguments.name), "killed")
+
+
+def _stop(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    return _ended(cluster, arguments, cluster.stop(arguments.name), "stopped")
+
+
+def _ended(cluster: LocalCluster, arguments: argparse.Namespace, pid: int | None, how: str) -> int:
+    name = cluster.layout.member(arguments.name).name
+    text = f"{how} {name} (pid {pid}); start it again with: {verb(f'restart {name}')}"
+    return answer(arguments, text if pid else f"{name} was not running", member=name, pid=pid)
+
+
+def _restart(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    healthy = cluster.restart(arguments.name)
+    name = cluster.layout.member(arguments.name).name
+    pid = next(member.pid for member in cluster.processes() if member.name == name)
+    text = f"{name} is running again (pid {pid})"
+    if not healthy:
+        text += f", but there is no leader: {_why_alone(cluster)}"
+    answer(arguments, text, member=name, pid=pid, healthy=healthy)
+    return Exit.OK if healthy else Exit.NO_LEADER
+
+
+def _why_alone(cluster: LocalCluster) -> str:
+    running = sum(member.pid is not None and not member.paused for member in cluster.processes())
+    if running > len(cluster.layout.members) // 2:
+        return f"links are cut; end that with: {verb('heal')}"
+    return "too few members run"
+
+
+def _pause(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    pid, name = cluster.pause(arguments.name), cluster.layout.member(arguments.name).name
+    text = f"{name} (pid {pid}) stands still; let it go on with: {verb(f'resume {name}')}"
+    return answer(arguments, text if pid else f"{name} was not running", member=name, pid=pid)
+
+
+def _resume(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    pid, name = cluster.resume(arguments.name), cluster.layout.member(arguments.name).name
+    text = f"{name} (pid {pid}) goes on" if pid else f"{name} was not paused"
+    return answer(arguments, text, member=name, pid=pid)

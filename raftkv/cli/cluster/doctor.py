@@ -1,0 +1,193 @@
+"""``raftkv doctor``: what is wrong with the local cluster and this machine, and what to do about it."""
+
+import argparse
+import os
+import platform
+import shutil
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from raftkv import __version__
+from raftkv.cli.admin.flags import unknown_variables
+from raftkv.cli.cluster.cluster import clients_of, root_of
+from raftkv.cli.cluster.logs import lines_of
+from raftkv.cli.cluster.view import Picture
+from raftkv.cli.exits import Exit
+from raftkv.cli.output import print_json, size
+from raftkv.client import Refused
+from raftkv.errors import RaftKvError
+from raftkv.lab.cluster import LocalCluster, NoCluster
+from raftkv.lab.cluster.clients import Clients
+from raftkv.lab.cluster.errors import verb
+from raftkv.lab.cluster.launch import tail
+from raftkv.lab.cluster.layout import MemberPlace, plan
+from raftkv.lab.cluster.ports import is_free, owner
+
+LEAST_ROOM = 1_000_000_000
+"""Bytes: a member's log alone reserves two segments of 64 MiB."""
+
+SLOW_FSYNC_SECONDS = 0.05
+"""Half a heartbeat interval."""
+
+FSYNCS = 5
+FAR_BEHIND = 1000
+LOG_LINES = 200
+
+
+class Finding(NamedTuple):
+    """One thing that was looked at; ``advice`` "" = it is well."""
+
+    text: str
+    advice: str = ""
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Look at everything; the exit code is 0 when all is well."""
+    root = root_of(arguments)
+    found = list(examine(root, clients_of(arguments)))
+    ill = [finding for finding in found if finding.advice]
+    if arguments.json:
+        print_json({"well": not ill, "findings": [finding._asdict() for finding in found]})
+        return Exit.FAILED if ill else Exit.OK
+    for text, advice in found:
+        print(f"{'BAD ' if advice else 'ok  '} {text}")
+        if advice:
+            print(f"     {advice}")
+    print(f"\n{len(ill)} of {len(found)} need you" if ill else "\nall is well")
+    return Exit.FAILED if ill else Exit.OK
+
+
+def examine(root: Path, clients: Clients) -> Iterator[Finding]:
+    """Look at this machine, and at the cluster in ``root`` if there is one."""
+    yield from _surroundings(root)
+    try:
+        cluster = LocalCluster.open(root, clients=clients)
+    except NoCluster:
+        yield Finding(f"no cluster in {root}; start one with: {verb('up')}")
+        yield from _ports(plan(root, 3).members)
+        return
+    picture = Picture(cluster, with_sight=True)
+    yield from _processes(cluster, picture)
+    if any(process.pid for process in picture.processes):
+        yield from _agreement(picture)
+        yield from _alarms(cluster, picture)
+    yield from _logs(cluster)
+
+
+# ---------------------------------------------------------------- this machine
+
+
+def _surroundings(root: Path) -> Iterator[Finding]:
+    yield Finding(f"raftkv {__version__}, Python {platform.python_version()}, {platform.system()}")
+    for name in unknown_variables(os.environ):
+        yield Finding(f"{name} is set and means nothing", f"look at the spelling, or: unset {name}")
+    folder = next(path for path in (root, *root.absolute().parents) if path.is_dir())
+    free = shutil.disk_usage(folder).free
+    room = f"{size(free)} free on the disk of {folder}"
+    yield Finding(room, "" if free >= LEAST_ROOM else "make room: without it members refuse writes")
+    try:
+        seconds = _fsync_seconds(folder)
+    except OSError as error:
+        yield Finding(f"{folder} can't be written to: {error.strerror}", "choose another folder with --data")
+        return
+    slow = seconds > SLOW_FSYNC_SECONDS
+    advice = "every write waits for that; choose a quicker disk with --data" if slow else ""
+    yield Finding(f"an fsync there takes {seconds * 1000:.1f} ms", advice)
+
+
+def _fsync_seconds(folder: Path) -> float:
+    """Return the median time of a few small writes that are made durable."""
+    taken = []
+    with tempfile.TemporaryFile(dir=folder) as file:
+        for _ in range(FSYNCS):
+            begin = time.perf_counter()
+            file.write(b"x" * 4096)
+            file.flush()
+            os.fsync(file.fileno())
+            taken.append(time.perf_counter() - begin)
+    return sorted(taken)[FSYNCS // 2]
+
+
+def _ports(members: Sequence[MemberPlace]) -> Iterator[Finding]:
+    """Look whether members that do not run could."""
+    for member in members:
+        for port in (member.client_port, member.peer_port):
+            if not is_free(port):
+                yield Finding(
+                    f"port {port}, which {member.name} needs, is used by {owner(port)}",
+                    "end the owner, or choose other ports with up --ports",
+                )
+
+
+# ---------------------------------------------------------------- the cluster
+
+
+def _processes(cluster: LocalCluster, picture: Picture) -> Iterator[Finding]:
+    for member, process in zip(cluster.layout.members, picture.processes, strict=True):
+        if not process.pid:
+            yield Finding(f"{member.name} does not run", f"start it with: {verb(f'restart {member.name}')}")
+            yield from _ports((member,))
+        elif process.paused:
+            yield Finding(f"{member.name} is paused", f"let it go on with: {verb(f'resume {member.name}')}")
+        else:
+            yield Finding(f"{member.name} runs (pid {process.pid})")
+
+
+def _agreement(picture: Picture) -> Iterator[Finding]:
+    view, sight = picture.view, picture.sight
+    assert sight is not None, "the picture was taken with sight"
+    if view.leader:
+        yield Finding(f"{view.leader} leads")
+    else:
+        yield Finding("nobody leads", "more than half of the members have to run and to reach each other")
+    if sight.faults:
+        yield Finding(
+            f"faults that were ordered: {'; '.join(sight.faults)}", f"end them with: {verb('heal')}"
+        )
+    answering = [member for member in view.members if member.member_id]
+    for member in answering:
+        sees = sight.members[member.name].sees
+        missing = [
+            other.name for other in answering if other is not member and other.name not in (sees or ())
+        ]
+        if sees is not None and missing:
+            yield Finding(
+                f"{member.name} does not hear {', '.join(missing)}", "see the members' logs, or faults"
+            )
+        if member.reason:
+            yield Finding(f"{member.name}: {member.reason}", f"see: {verb(f'logs {member.name}')}")
+        if (view.lag(member) or 0) > FAR_BEHIND:
+            yield Finding(
+                f"{member.name} is {view.lag(member)} entries behind",
+                "wait; if it does not shrink, see its log",
+            )
+
+
+def _alarms(cluster: LocalCluster, picture: Picture) -> Iterator[Finding]:
+    names = {member.member_id: member.name for member in picture.view.members}
+    try:
+        alarms = cluster.clients.of(cluster.layout.members, 2.0).alarms()
+    except Refused as error:
+        yield Finding(f"alarms are told to users only ({error}); name one with --user")
+        return
+    except RaftKvError:
+        return  # without a leader nobody knows, and that was said
+    for member, alarm in alarms:
+        advice = f"make room ({verb('compaction')}, {verb('defrag')}), then: {verb('alarm disarm')}"
+        yield Finding(f"the alarm {alarm} of {names.get(member, f'{member:x}')} forbids writes", advice)
+
+
+def _logs(cluster: LocalCluster) -> Iterator[Finding]:
+    """Name the last error of each member since its last start."""
+    for member in cluster.layout.members:
+        last = ""
+        for line in lines_of(member.name, tail(cluster.layout.log(member), LOG_LINES).lines):
+            if ": started as " in line.text:
+                last = ""
+            elif " error " in line.text.partition(": ")[0]:
+                last = line.text
+        if last:
+            yield Finding(f"in the log of {member.name}: {last}", f"see: {verb(f'logs {member.name}')}")

@@ -1,0 +1,95 @@
+"""Verbs about who belongs to the local cluster and who leads it, and ``snapshot take``."""
+
+import argparse
+
+from raftkv.cli.cluster.cluster import answer, open_cluster
+from raftkv.cli.endpoints import PATIENCE_SECONDS
+from raftkv.cli.exits import Exit
+from raftkv.cli.output import say, size
+from raftkv.errors import NoLeader
+from raftkv.lab.cluster import LocalCluster
+from raftkv.lab.cluster.errors import verb
+from raftkv.lab.cluster.layout import parse_ports
+from raftkv.lab.cluster.processes import wait_until
+
+TAKE_OVER_SECONDS = 5.0
+
+
+def run(name: str, arguments: argparse.Namespace) -> int:
+    """Run one of the verbs of this module."""
+    actions = {"leader": _leader, "add": _add, "remove": _remove, "take_snapshot": _take_snapshot}
+    return actions[name](open_cluster(arguments), arguments)
+
+
+def _leader(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    if arguments.transfer:
+        target = cluster.layout.member(arguments.transfer).name
+        before = cluster.transfer(target)
+        wait_until(lambda: cluster.look().leader == target, TAKE_OVER_SECONDS)
+        if before != target:
+            say(f"{before} handed over")
+    view = cluster.look()
+    if not view.leader:
+        raise NoLeader(f"nobody leads: {view.missing}; look at: {verb('status')}")
+    leader = next(member for member in view.members if member.name == view.leader)
+    followers = [
+        member.name for member in view.members if member.leader == leader.member_id != member.member_id
+    ]
+    others = [member.name for member in view.members if member.name not in (leader.name, *followers)]
+    text = f"{leader.name} leads in term {leader.term}, followed by {', '.join(followers) or 'nobody'}"
+    text += f"; not by {', '.join(others)}" if others else ""
+    if not leader.healthy:  # one that is cut off may not know yet that it was deposed
+        text = f"{leader.name} says to lead in term {leader.term}, and does not serve: {leader.reason}"
+    answer(
+        arguments,
+        text,
+        leader=leader.name,
+        term=leader.term,
+        serves=leader.healthy,
+        followers=followers,
+        others=others,
+    )
+    return Exit.OK if leader.healthy else Exit.NO_LEADER
+
+
+def _add(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    member = cluster.add(parse_ports(arguments.ports) if arguments.ports else ())
+    names = [other.name for other in cluster.layout.members]
+    text = (
+        f"{member.name} runs and votes, clients at {member.client_url}; the members are {', '.join(names)}; "
+        f"take it out with: {verb(f'remove {member.name}')}"
+    )
+    return answer(
+        arguments,
+        text,
+        member=member.name,
+        client_url=member.client_url,
+        peer_url=member.peer_url,
+        members=names,
+    )
+
+
+def _remove(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    name = cluster.layout.member(arguments.name).name
+    cluster.remove(name)
+    names = [other.name for other in cluster.layout.members]
+    text = (
+        f"removed {name} for good, and its folder; the members are {', '.join(names)}; "
+        f"a new one comes with: {verb('add')}"
+    )
+    return answer(arguments, text, member=name, members=names)
+
+
+def _take_snapshot(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    """Let a member take a snapshot: that is what its defragmentation ends with."""
+    member = cluster.layout.member(arguments.name)
+    client = cluster.clients.of([member], patience=PATIENCE_SECONDS)
+    client.post_json("/v3/maintenance/defragment", {})
+    taken = client.get_json("/raftkv/v1/snapshots")["snapshots"][-1]
+    text = (
+        f"{member.name} took a snapshot at index {taken['index']}, term {taken['term']}, "
+        f"{size(taken['bytes'])}; its next start begins from there"
+    )
+    return answer(
+        arguments, text, member=member.name, index=taken["index"], term=taken["term"], bytes=taken["bytes"]
+    )

@@ -1,0 +1,93 @@
+"""A cluster as a table and as JSON: what its members say, what their processes are, who sees whom."""
+
+from pathlib import Path
+from typing import Any
+
+from raftkv.cli.output import print_table
+from raftkv.lab.cluster import ClusterView, LocalCluster, MemberProcess
+from raftkv.lab.cluster.health import PAUSED
+from raftkv.lab.cluster.sight import Sight, see
+
+SECONDS = 2.0
+
+
+class Picture:
+    """One look at all members; ``with_sight`` also at who sees whom and at faults.
+
+    ``cores``: who runs a core that is not raftkv's own.
+    """
+
+    def __init__(self, cluster: LocalCluster, *, with_sight: bool) -> None:
+        self.view: ClusterView = cluster.look()
+        self.processes = cluster.processes()
+        self._core = Path(cluster.layout.core).name
+        self.cores = [member.name for member in cluster.layout.members if cluster.layout.core_of(member)]
+        silent = [member.name for member in self.view.members if not member.member_id]
+        self.sight: Sight | None = (
+            see(cluster.layout, silent, SECONDS, cluster.clients) if with_sight else None
+        )
+
+    def print(self) -> None:
+        """Print a table, and the faults in force."""
+        header = ["NAME", "ROLE", "TERM", "COMMIT", "APPLIED", "LAG", "HEALTH"]
+        header += ["SEES"] if self.sight is not None else []
+        rows = []
+        for member, process in zip(self.view.members, self.processes, strict=True):
+            known = bool(member.member_id)
+            row: list[object] = [member.name, member.role]
+            row += [member.term, member.commit, member.applied] if known else [None] * 3
+            row += [self.view.lag(member), health(member.reason, process)]
+            if self.sight is not None:
+                sees = self.sight.members[member.name].sees
+                row.append("?" if known and sees is None else " ".join(sees or ()))
+            rows.append([*row, member.client_url, process.pid, process.data])
+        print_table([*header, "CLIENT URL", "PID", "DATA"], rows)
+        if self.cores:
+            print(f"core: {', '.join(self.cores)} {'runs' if len(self.cores) == 1 else 'run'} {self._core}")
+        if self.sight is not None and self.sight.faults:
+            print(f"faults: {'; '.join(self.sight.faults)}")
+
+    def as_json(self) -> dict[str, Any]:
+        """Return all of it."""
+        members = []
+        for member, process in zip(self.view.members, self.processes, strict=True):
+            # Ids are unsigned 64-bit numbers, which JSON readers round: as in etcd's API, they are text.
+            told = {
+                **process_json(process),
+                "member_id": str(member.member_id),
+                "role": member.role,
+                "term": member.term,
+                "commit": member.commit,
+                "applied": member.applied,
+                "lag": self.view.lag(member),
+                "healthy": member.healthy,
+                "reason": member.reason,
+            }
+            if self.sight is not None:
+                sees = self.sight.members[member.name].sees
+                told["sees"] = None if sees is None else list(sees)
+            members.append(told)
+        whole: dict[str, Any] = {"leader": self.view.leader, "healthy": self.view.healthy, "members": members}
+        return whole if self.sight is None else {**whole, "faults": list(self.sight.faults)}
+
+
+def health(reason: str, process: MemberProcess) -> str:
+    """Return how a member is, in a word or a short reason."""
+    if not reason:
+        return "healthy"
+    if not process.pid:
+        return "not running"
+    return PAUSED if process.paused else reason
+
+
+def process_json(process: MemberProcess) -> dict[str, Any]:
+    """Return what is known of a member's process."""
+    return {
+        "name": process.name,
+        "pid": process.pid,
+        "paused": process.paused,
+        "uptime": process.uptime,
+        "client_url": process.client_url,
+        "peer_url": process.peer_url,
+        "data": str(process.data),
+    }

@@ -1,0 +1,1 @@
+"""Subcommands of the course: learn and grade."""

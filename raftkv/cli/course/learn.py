@@ -1,0 +1,234 @@
+"""``raftkv learn``: exercises, in files of the current folder."""
+
+import argparse
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from raftkv.classroom.answer import load
+from raftkv.classroom.card import Card, parts_of, text
+from raftkv.classroom.claims import CLAIMS, IN_THE_THESIS, NO_BREAKPOINT, Claim, claims_in
+from raftkv.classroom.core_rules import CoreRules
+from raftkv.classroom.exercise import Effort, Lesson, lessons
+from raftkv.classroom.isolate import verdict
+from raftkv.classroom.report import report
+from raftkv.classroom.script_check import checks_of
+from raftkv.classroom.workspace import Desk
+from raftkv.cli.exits import Exit
+from raftkv.cli.output import print_table, tell
+from raftkv.errors import ConfigError
+from raftkv.lab.cluster.errors import verb
+
+LOOK_SECONDS = 0.1
+"""How often ``--watch`` looks whether the file was saved."""
+
+
+def run(action: str, arguments: argparse.Namespace) -> int:
+    """Run one of the actions and return its exit code."""
+    desk = Desk(Path())
+    if action == "list":
+        return _list(desk)
+    if action == "report":
+        return _report(desk)
+    if action == "why":
+        return _why(arguments.rule)
+    lesson = lessons().get(arguments.number)
+    if lesson is None:
+        raise ConfigError(f"there is no exercise {arguments.number}: see {verb('learn list')}")
+    if (twist := getattr(arguments, "twist", None)) is not None:
+        _take_twist(desk, lesson, twist)
+    lesson = desk.with_twist(lesson)
+    actions = {"start": _start, "check": _check, "hint": _hint, "reset": _reset, "solution": _solution}
+    actions |= {"show": _show, "step": _step, "pdb": _pdb}
+    return actions[action](desk, lesson, arguments)
+
+
+def _take_twist(desk: Desk, lesson: Lesson, twist: str) -> None:
+    """Note the twist that a student was given; an answer that passed without it may not pass with it."""
+    if twist and twist not in lesson.exercise.twists:
+        known = " ".join(lesson.exercise.twists) or "none"
+        raise ConfigError(f"there is no twist {twist} of exercise {lesson.number}; it has: {known}")
+    desk.note(lesson, twist=twist, passed=False)
+
+
+def _list(desk: Desk) -> int:
+    rows = [
+        (
+            number,
+            lesson.exercise.title,
+            lesson.exercise.seam,
+            f"{lesson.exercise.minutes} min",
+            desk.state(lesson),
+        )
+        for number, lesson in lessons().items()
+    ]
+    print_table(("N", "EXERCISE", "YOU WRITE", "TAKES", "STATE"), rows)
+    return Exit.OK
+
+
+def _report(desk: Desk) -> int:
+    file = Path("learn-report.md")
+    file.write_text(report(desk, list(map(desk.with_twist, lessons().values()))), encoding="utf-8")
+    print(f"wrote {file}")
+    return Exit.OK
+
+
+def _start(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+    file = desk.start(lesson)
+    print(lesson.text)
+    print(f"Fill in {file}, then: {verb(f'learn check {lesson.number}')}")
+    return Exit.OK
+
+
+def _check(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+    file = desk.begun(lesson)
+    if arguments.watch:
+        return _watch(file, arguments)
+    card = verdict(file, lesson, Effort(arguments.seed, arguments.long))
+    desk.note(lesson, checks=desk.noted(lesson, "checks") + 1)
+    if card is None:
+        desk.note(lesson, passed=True)
+        tell("\n  ".join(_after(lesson, file)))
+        return Exit.OK
+    why, hint = verb(f"learn why {card.claim.name}"), verb(f"learn hint {lesson.number}")
+    if card.claim == NO_BREAKPOINT and len(card.steps) > 1 and lesson.exercise.debug is not None:
+        hint = verb(f"learn pdb {lesson.number} {len(card.steps)}")
+    tell(f"{text(card)}  {why} | {hint}")
+    return Exit.FAILED
+
+
+def _after(lesson: Lesson, file: Path) -> Iterator[str]:
+    """Yield what to say of a right answer, and what can be done with it."""
+    yield f"RIGHT  exercise {lesson.number}, {lesson.exercise.title}"
+    yield f"compare it with ours: {verb(f'learn solution {lesson.number}')}"
+    if any(isinstance(check, CoreRules) for check in checks_of(lesson).values()):
+        core = f"--core {file}:MyRaft"
+        if not lesson.twist:  # the simulator expects a leader wherever Raft itself has one
+            yield f"the same file in a simulated world: {verb(f'sim run --seeds 0..3 {core}')}"
+        yield f"and in real processes: {verb(f'up {core}')}"
+    if lesson.number + 1 in lessons():
+        yield f"go on: {verb(f'learn start {lesson.number + 1}')}"
+
+
+def _wrong(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> Card:
+    card = verdict(desk.begun(lesson), lesson, Effort(arguments.seed))
+    if card is None:
+        raise ConfigError("your answer is right: there is nothing to show")
+    return card
+
+
+def _show(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+    import webbrowser  # what no other action needs is loaded here: it takes a while
+
+    from raftkv.classroom.drawing import drawings
+    from raftkv.classroom.page import page
+
+    card = _wrong(desk, lesson, arguments)
+    answer = load(desk.file(lesson).resolve()) if card.steps else card
+    drawn = () if isinstance(answer, Card) else drawings(lesson, answer, card)
+    file = desk.file(lesson).with_suffix(".html")
+    file.write_text(page(card, f"Exercise {lesson.number}, {lesson.exercise.title}", drawn), encoding="utf-8")
+    url = file.resolve().as_uri()
+    print(f"wrote {url}", flush=True)
+    if sys.stdout.isatty() and _has_display():
+        webbrowser.open(url)
+    return Exit.OK
+
+
+def _has_display() -> bool:
+    return sys.platform == "darwin" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY")))
+
+
+def _step(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+    card = _wrong(desk, lesson, arguments)
+    head, *parts = parts_of(card)
+    print(head)
+    for part in parts:
+        try:
+            input("-- Enter: the next step")
+        except EOFError:  # Ctrl-D, or nobody is there to press Enter
+            print()
+            break
+        print(part)
+    return Exit.OK
+
+
+def _pdb(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+    card = _wrong(desk, lesson, arguments)
+    answer = load(desk.file(lesson).resolve()) if 1 < arguments.step <= len(card.steps) else card
+    if lesson.exercise.debug is None or isinstance(answer, Card):
+        raise ConfigError(
+            f"there is no step {arguments.step} that can be debugged: see {verb('learn check')}"
+        )
+    print(lesson.exercise.debug(answer, card, arguments.step))
+    return Exit.OK
+
+
+def _watch(file: Path, arguments: argparse.Namespace) -> int:
+    """Check in a process of its own at each save: a module that was loaded once is not loaded anew."""
+    again = [
+        sys.executable,
+        "-m",
+        "raftkv",
+        "learn",
+        "check",
+        str(arguments.number),
+        f"--seed={arguments.seed}",
+    ]
+    seen = 0
+    while True:
+        saved = (
+            file.stat().st_mtime_ns if file.exists() else seen
+        )  # an editor may put a new file in its place
+        if saved != seen:
+            seen = saved
+            subprocess.run(again + ["--long"] * arguments.long, check=False)
+            print(f"-- waiting for {file} to be saved; Ctrl-C ends", flush=True)
+        time.sleep(LOOK_SECONDS)
+
+
+def _hint(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+    hints = lesson.hints
+    given = min(desk.noted(lesson, "hints") + 1, len(hints))
+    desk.note(lesson, hints=given)
+    print(f"Hint {given} of {len(hints)}:\n{hints[given - 1]}")
+    return Exit.OK
+
+
+def _reset(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+    print(f"{desk.file(lesson)} is as it was in the beginning; your answer is in {desk.reset(lesson)}")
+    return Exit.OK
+
+
+def _solution(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+    if not arguments.give_up and not desk.noted(lesson, "passed"):
+        raise ConfigError("first pass, or say --give-up")
+    desk.note(lesson, solution=True)
+    print(lesson.answer, end="")
+    return Exit.OK
+
+
+def _why(name: str) -> int:
+    claims = CLAIMS | {claim.name: claim for lesson in lessons().values() for claim in lesson.exercise.claims}
+    section = name.removeprefix("§")
+    if found := claims_in(section, claims.values()):
+        return _rules_in(section, found)
+    if name not in claims:
+        raise ConfigError(f"there is no rule {name}; a card names it in its first line")
+    print(f"{claims[name].section}: {claims[name].text}")
+    for lesson in lessons().values():
+        if reason := lesson.why(name):
+            print(f"\n{reason}")
+    return Exit.OK
+
+
+def _rules_in(section: str, claims: list[Claim]) -> int:
+    """Print the rules of a section."""
+    if section in IN_THE_THESIS:
+        print(f"Section {section} of the paper is §{IN_THE_THESIS[section]} of the thesis.\n")
+    for claim in claims:
+        print(f"{claim.section} {claim.name}: {claim.text}")
+    return Exit.OK

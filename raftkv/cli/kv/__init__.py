@@ -1,0 +1,1 @@
+"""Subcommands that read and write keys, leases, locks and watches."""

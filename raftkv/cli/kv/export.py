@@ -1,0 +1,195 @@
+"""``raftkv export`` and ``raftkv import``: keys and values as JSON lines, to be read, edited and loaded."""
+
+import argparse
+import json
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import IO, Any
+
+from raftkv.cli.endpoints import connect
+from raftkv.cli.exits import Exit
+from raftkv.cli.kv.export_file import FORMAT, BadLine, Item, read_items
+from raftkv.cli.kv.forms import Facts, show
+from raftkv.cli.kv.pairs import lease_text, packed, shown, text_of
+from raftkv.cli.kv.ranges import Page, pages
+from raftkv.cli.output import say
+from raftkv.client import SyncClient
+from raftkv.client.keys import prefix_of
+from raftkv.errors import ConfigError, RaftKvError
+from raftkv.text import LineReader
+
+MAX_BATCH_BYTES = 512 * 1024
+"""Keys and values of one txn; members take requests of 1.5 MiB, in base64 a third longer than these."""
+
+MAX_NAMED_KEYS = 5
+"""Differing keys that an import names; the rest are only counted."""
+
+
+def export_keys(arguments: argparse.Namespace) -> int:
+    """Print keys and values as of one revision: a line about the whole first, then one for each key."""
+    prefix = os.fsencode(arguments.prefix)
+    found = pages(connect(arguments, slow=True), prefix_of(prefix), arguments.rev)
+    first = next(found)
+    head = {"format": FORMAT, "revision": first.revision, "prefix": text_of(prefix), "keys": first.total}
+    _print_line(head)
+    for page in _chained(first, found):
+        for pair in page.pairs:
+            lease = {"lease": lease_text(pair.lease)} if pair.lease else {}
+            _print_line({"key": text_of(pair.key), "value": text_of(pair.value), **lease})
+    return Exit.OK
+
+
+def _chained(first: Page, others: Iterator[Page]) -> Iterator[Page]:
+    yield first
+    yield from others
+
+
+def _print_line(value: dict[str, object]) -> None:
+    sys.stdout.write(json.dumps(value, ensure_ascii=False) + "\n")
+
+
+@dataclass
+class _Totals:
+    """Key counts of an import. A ``different`` key is also ``unchanged``, or ``written`` with --overwrite."""
+
+    written: int = 0
+    unchanged: int = 0
+    leased: int = 0
+    different: int = 0
+    examples: list[bytes] = field(default_factory=list)
+
+
+def import_keys(arguments: argparse.Namespace) -> int:
+    """Write the keys of an exported file. Existing keys are kept unless --overwrite is given."""
+    client, prefix, totals = connect(arguments), os.fsencode(arguments.prefix), _Totals()
+    name = "stdin" if arguments.file == "-" else arguments.file
+
+    def wanted(lines: LineReader) -> Iterator[Item]:
+        for item in read_items(lines, name):
+            if item.key.startswith(prefix) and item.leased and not arguments.leased:
+                totals.leased += 1
+            elif item.key.startswith(prefix):
+                yield item
+
+    with ExitStack() as files:
+        lines = LineReader(_open(arguments.file, files))
+        most = max(1, arguments.max_txn_ops - 1)  # members count a txn within a txn for one more
+        try:
+            for batch in _batches(wanted(lines), most):
+                _write(client, batch, totals, name, overwrite=arguments.overwrite)
+        except BadLine as error:
+            so_far = "; ".join(_summary(totals, overwrite=arguments.overwrite))
+            raise BadLine(f"{error}. Before that: {so_far}") from None
+    if lines.first_cp1252:
+        say(f"raftkv: {name}, line {lines.first_cp1252}: not UTF-8; such lines were read as Windows-1252")
+    if totals.leased:
+        keys = _counted(totals.leased, "key that belonged to a lease", "keys that belonged to leases")
+        say(f"raftkv: left out {keys}; --leased keeps {'it' if totals.leased == 1 else 'them'} permanently")
+    counts = {count: getattr(totals, count) for count in ("written", "unchanged", "leased", "different")}
+    show(Facts(_summary(totals, overwrite=arguments.overwrite), counts), arguments)
+    return Exit.OK
+
+
+def _open(path: str, files: ExitStack) -> IO[bytes]:
+    if path == "-":
+        if sys.stdin is None:
+            raise ConfigError("stdin is closed; name the file to import")
+        return sys.stdin.buffer
+    try:
+        return files.enter_context(Path(path).open("rb"))
+    except OSError as error:
+        raise BadLine(f"{path}: {error.strerror}") from None
+
+
+def _counted(number: int, singular: str, plural: str) -> str:
+    return f"{number} {singular if number == 1 else plural}"
+
+
+def _summary(totals: _Totals, *, overwrite: bool) -> list[str]:
+    written, unchanged = _counted(totals.written, "key", "keys"), _counted(totals.unchanged, "was", "were")
+    lines = [f"{written} written, {unchanged} there already"]
+    if totals.different:
+        one = totals.different == 1
+        names = ", ".join(map(shown, totals.examples)) + (", ..." * (totals.different > MAX_NAMED_KEYS))
+        if overwrite:
+            lines.append(f"{totals.different} differing {'key' if one else 'keys'} replaced: {names}")
+        else:
+            text = f"{'key differs' if one else 'keys differ'} from the store: {names}"
+            lines.append(f"{totals.different} {text}; --overwrite replaces {'it' if one else 'them'}")
+    return lines
+
+
+def _batches(items: Iterator[Item], most: int) -> Iterator[list[Item]]:
+    """Yield as many keys as one txn takes; before a bad line, those that were good.
+
+    A repeated key starts a new batch, so it is compared with the store however far apart its lines are.
+    """
+    batch: dict[bytes, Item] = {}
+    size = 0
+    try:
+        for item in items:
+            if (
+                item.key in batch
+                or len(batch) == most
+                or (batch and size + len(item.value) > MAX_BATCH_BYTES)
+            ):
+                yield list(batch.values())
+                batch, size = {}, 0
+            batch[item.key] = item
+            size += len(item.value)
+    except BadLine:
+        yield list(batch.values())
+        raise
+    yield list(batch.values())
+
+
+def _write(client: SyncClient, batch: list[Item], totals: _Totals, name: str, *, overwrite: bool) -> None:
+    """Create the missing keys, compare the others, and replace those that differ if ``overwrite`` is set.
+
+    These are separate requests because a value that is both compared and put would count twice against the
+    request size limit.
+    """
+    try:
+        existing = _failing(client, batch, create=True)
+        different = _failing(client, existing, create=False)
+        replaced = different if overwrite else []
+        if replaced:
+            client.write("/v3/kv/txn", {"success": [_put(item) for item in replaced]})
+    except RaftKvError:
+        first, last = min(item.line for item in batch), max(item.line for item in batch)
+        place = f"line {first}" if first == last else f"lines {first} to {last}"
+        written = _counted(totals.written, "key was", "keys were")
+        say(f"raftkv: {name}, {place}: the import stopped here, after {written} written")
+        raise
+    totals.written += len(batch) - len(existing) + len(replaced)
+    totals.unchanged += len(existing) - len(replaced)
+    totals.different += len(different)
+    totals.examples = [*totals.examples, *(item.key for item in different)][:MAX_NAMED_KEYS]
+
+
+def _failing(client: SyncClient, items: list[Item], *, create: bool) -> list[Item]:
+    """Create or compare each key in a nested txn of its own; return the items whose compare failed."""
+    if not items:
+        return []
+    build, send = (_create, client.write) if create else (_compare, client.read)
+    answer = send("/v3/kv/txn", {"success": [{"request_txn": build(item)} for item in items]})
+    pairs = zip(items, answer.get("responses", []), strict=True)
+    return [item for item, response in pairs if not response["response_txn"].get("succeeded")]
+
+
+def _create(item: Item) -> dict[str, Any]:
+    missing = {"result": "EQUAL", "target": "CREATE", "key": packed(item.key), "create_revision": "0"}
+    return {"compare": [missing], "success": [_put(item)]}
+
+
+def _compare(item: Item) -> dict[str, Any]:
+    equal = {"result": "EQUAL", "target": "VALUE", "key": packed(item.key), "value": packed(item.value)}
+    return {"compare": [equal]}
+
+
+def _put(item: Item) -> dict[str, Any]:
+    return {"request_put": {"key": packed(item.key), "value": packed(item.value)}}

@@ -1,0 +1,118 @@
+"""How answers are printed: ``-w simple`` (etcdctl's text), ``json``, ``table`` and ``fields``."""
+
+import argparse
+import json
+import sys
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, NamedTuple, Protocol
+
+from raftkv.cli.kv.pairs import Field
+from raftkv.cli.output import print_json, print_table
+
+
+class Table(NamedTuple):
+    """Rows under a header."""
+
+    header: Sequence[str]
+    rows: Sequence[Sequence[object]]
+
+
+class Answer(Protocol):
+    """An answer that can be printed in each form."""
+
+    def simple(self) -> Iterable[bytes]:
+        """Return lines for people, without their ends."""
+
+    def fields(self) -> Iterable[Field]:
+        """Return names and values, of which each gets a line."""
+
+    def as_json(self) -> object:
+        """Return what JSON can hold."""
+
+    def table(self) -> Table:
+        """Return rows."""
+
+
+def show(answer: Answer, arguments: argparse.Namespace) -> None:
+    """Print an answer as the arguments, or the environment, say."""
+    match arguments.write_out:
+        case "json":
+            print_json(answer.as_json())
+        case "table":
+            print_table(*answer.table())
+        case "fields":
+            _write(f'"{name}" : {_plain(value)}'.encode() if name else b"" for name, value in answer.fields())
+        case _:
+            _write(answer.simple())
+
+
+def show_next(answer: Answer, arguments: argparse.Namespace) -> None:
+    """Print one of many answers that come in time: in JSON each is a line."""
+    if arguments.write_out == "json":
+        print(json.dumps(answer.as_json(), ensure_ascii=False))
+    else:
+        show(answer, arguments)
+    sys.stdout.flush()
+
+
+def _write(lines: Iterable[bytes]) -> None:
+    sys.stdout.flush()
+    for line in lines:
+        sys.stdout.buffer.write(line + b"\n")
+    sys.stdout.buffer.flush()
+
+
+def _plain(value: object) -> str:
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+class Facts:
+    """An answer that is one flat object, or a list of them, and the sentences that say it.
+
+    ``cells``: what a table shows in place of some values, by their names.
+    """
+
+    def __init__(
+        self,
+        lines: Sequence[str],
+        facts: dict[str, Any] | list[dict[str, Any]],
+        cells: Mapping[str, Callable[[Any], object]] = {},
+    ) -> None:
+        self._lines = lines
+        self._facts = facts
+        self._cells = cells
+
+    def simple(self) -> Iterable[bytes]:
+        """See ``Answer``."""
+        return [line.encode("utf-8", "surrogateescape") for line in self._lines]
+
+    def fields(self) -> Iterable[Field]:
+        """See ``Answer``; there is an empty line behind each object of a list."""
+        for row in self._rows():
+            yield from ((_camel(name), _joined(value)) for name, value in row.items())
+            if isinstance(self._facts, list):
+                yield "", None
+
+    def as_json(self) -> object:
+        """See ``Answer``."""
+        return self._facts
+
+    def table(self) -> Table:
+        """See ``Answer``."""
+        rows = self._rows()
+        names = list(rows[0]) if rows else []
+        header = [name.replace("_", " ").upper() for name in names]
+        return Table(header, [[self._cells.get(name, _joined)(row[name]) for name in names] for row in rows])
+
+    def _rows(self) -> list[dict[str, Any]]:
+        return self._facts if isinstance(self._facts, list) else [self._facts]
+
+
+def _camel(name: str) -> str:
+    return "".join("ID" if part == "id" else part[:1].upper() + part[1:] for part in name.split("_"))
+
+
+def _joined(value: object) -> object:
+    if isinstance(value, bool):
+        return str(value).lower()
+    return ",".join(map(str, value)) if isinstance(value, list) else value

@@ -1,0 +1,191 @@
+"""``raftkv history KEY`` and ``raftkv diff``: what was, as far as it is not compacted."""
+
+import argparse
+import os
+import time
+from collections.abc import Iterable, Iterator
+from typing import Any, NamedTuple
+
+from raftkv.cli.endpoints import connect
+from raftkv.cli.exits import Exit
+from raftkv.cli.kv.forms import Table, show
+from raftkv.cli.kv.pairs import Field, Pair, packed, revision_of, shown, text_of
+from raftkv.cli.kv.quotes import Quoted
+from raftkv.cli.kv.ranges import pairs_in
+from raftkv.cli.kv.watch import Change
+from raftkv.cli.output import say
+from raftkv.client import Compacted, SyncClient
+from raftkv.client.keys import EVERYTHING, prefix_of
+from raftkv.client.sync_watch import watch
+
+
+class History:
+    """What became of one key, the oldest change first."""
+
+    def __init__(self, key: bytes, changes: list[Change]) -> None:
+        self._key = key
+        self._changes = changes
+
+    def simple(self) -> Iterable[bytes]:
+        """See ``Answer``."""
+        for change in self._changes:
+            yield f"revision {change.pair.mod_revision}: {_value(change)}".encode()
+
+    def fields(self) -> Iterable[Field]:
+        """See ``Answer``."""
+        for change in self._changes:
+            yield "Type", change.type
+            yield from change.pair.fields()
+
+    def as_json(self) -> dict[str, object]:
+        """See ``Answer``."""
+        return {"key": text_of(self._key), "changes": [change.as_json() for change in self._changes]}
+
+    def table(self) -> Table:
+        """See ``Answer``."""
+        rows = [(one.pair.mod_revision, one.pair.version or None, _value(one)) for one in self._changes]
+        return Table(("REVISION", "VERSION", "VALUE"), rows)
+
+
+def _value(change: Change) -> str:
+    return "deleted" if change.type == "DELETE" else shown(change.pair.value)
+
+
+def history(arguments: argparse.Namespace) -> int:
+    """Print every value that a key had, with its revision."""
+    client, here = connect(arguments), {"key": packed(os.fsencode(arguments.key))}
+    oldest = _oldest(client, here)
+    changes = _changes(client, here, oldest)
+    if oldest > 1:
+        say(f"raftkv: what was before revision {oldest} is compacted")
+    last = changes[-arguments.limit :] if arguments.limit else changes
+    show(History(os.fsencode(arguments.key), last), arguments)
+    if not changes:
+        say(f"raftkv: there was no key {arguments.key!r}")
+    return Exit.OK if changes else Exit.NOT_FOUND
+
+
+def _oldest(client: SyncClient, here: dict[str, Any]) -> int:
+    """Return the oldest revision that is left: a watch that wants an older one is told."""
+    try:
+        client.read("/v3/kv/range", {**here, "revision": 1})
+    except Compacted:
+        try:
+            for _ in watch(client, {**here, "start_revision": 1}, time.sleep):
+                continue
+        except Compacted as error:
+            return error.revision
+    return 1
+
+
+def _changes(client: SyncClient, here: dict[str, Any], oldest: int) -> list[Change]:
+    """Return the changes of a key: what it was at ``oldest``, and all since.
+
+    A watch does not say when it has come to the present, so it ends with the last change that there has to
+    be: the key's own, or, as a key that was deleted tells no revision, the last one of any key.
+    """
+    now = client.read("/v3/kv/range", here)
+    last, request = revision_of(now), {"key": packed(b"\0"), "range_end": packed(EVERYTHING)}
+    if now.get("kvs"):
+        last, request = int(now["kvs"][0]["mod_revision"]), here
+    then = client.read("/v3/kv/range", {**here, "revision": oldest}) if last >= oldest else now
+    changes = [Change({"kv": raw}) for raw in then.get("kvs", [])]
+    if last <= oldest:
+        return changes
+    for reply in watch(client, {**request, "start_revision": oldest + 1}, time.sleep):
+        events = reply.get("events", [])
+        changes += [Change(raw) for raw in events if raw["kv"]["key"] == here["key"]]
+        if events and int(events[-1]["kv"]["mod_revision"]) >= last:
+            break
+    return [change for change in changes if change.pair.mod_revision <= last]
+
+
+class Difference(NamedTuple):
+    """A key that is not the same at two revisions; None where it is not there."""
+
+    before: Pair | None
+    after: Pair | None
+
+    @property
+    def key(self) -> bytes:
+        """The key, which one of them has."""
+        return (self.before or self.after or _NOTHING).key
+
+
+_NOTHING = Pair(b"", b"", 0, 0, 0, 0)
+
+
+class Differences:
+    """What is different between two revisions."""
+
+    def __init__(self, revisions: tuple[int, int], found: list[Difference]) -> None:
+        self._revisions = revisions
+        self._found = found
+
+    def simple(self) -> Iterable[bytes]:
+        """See ``Answer``: lines as of ``diff -u``."""
+        if self._found:
+            yield from (
+                f"{sign} revision {n}".encode()
+                for sign, n in zip(("---", "+++"), self._revisions, strict=True)
+            )
+        for one in self._found:
+            for sign, pair in (("-", one.before), ("+", one.after)):
+                if pair is not None:
+                    yield f"{sign}{shown(pair.key)}: {shown(pair.value)}".encode()
+
+    def fields(self) -> Iterable[Field]:
+        """See ``Answer``."""
+        for one in self._found:
+            yield "Key", Quoted(one.key)
+            for name, pair in (("Before", one.before), ("After", one.after)):
+                if pair is not None:
+                    yield name, Quoted(pair.value)
+
+    def as_json(self) -> dict[str, object]:
+        """See ``Answer``."""
+        changes = [
+            {
+                "key": text_of(one.key),
+                "before": text_of(one.before.value) if one.before else None,
+                "after": text_of(one.after.value) if one.after else None,
+            }
+            for one in self._found
+        ]
+        return {"from": self._revisions[0], "to": self._revisions[1], "changes": changes}
+
+    def table(self) -> Table:
+        """See ``Answer``."""
+        rows: list[Any] = [
+            (shown(one.key), *(shown(pair.value) if pair else None for pair in one)) for one in self._found
+        ]
+        return Table(("KEY", *(f"REVISION {number}" for number in self._revisions)), rows)
+
+
+def diff(arguments: argparse.Namespace) -> int:
+    """Print which keys have other values at one revision than at another one."""
+    client, bounds = connect(arguments), prefix_of(os.fsencode(arguments.prefix))
+    now = arguments.until or revision_of(client.read("/v3/kv/range", {"key": packed(b"\0")}))
+    sides = pairs_in(client, bounds, arguments.since), pairs_in(client, bounds, now)
+    found = [one for one in _merged(*sides) if _is_changed(one)]
+    show(Differences((arguments.since, now), found), arguments)
+    return Exit.OK
+
+
+def _is_changed(one: Difference) -> bool:
+    return one.before is None or one.after is None or one.before.value != one.after.value
+
+
+def _merged(before: Iterator[Pair], after: Iterator[Pair]) -> Iterator[Difference]:
+    """Walk over both in the order of keys."""
+    left, right = next(before, None), next(after, None)
+    while left is not None or right is not None:
+        if right is None or (left is not None and left.key < right.key):
+            yield Difference(left, None)
+            left = next(before, None)
+        elif left is None or right.key < left.key:
+            yield Difference(None, right)
+            right = next(after, None)
+        else:
+            yield Difference(left, right)
+            left, right = next(before, None), next(after, None)

@@ -1,0 +1,96 @@
+"""The requests of ``get``, ``put`` and ``del``, made from their arguments: alone, or inside of a txn."""
+
+import argparse
+import os
+import sys
+from typing import Any
+
+from raftkv.cli.kv.pairs import packed
+from raftkv.cli.output import say
+from raftkv.client.keys import prefix_of, range_of
+from raftkv.errors import ConfigError
+
+LEVELS = {"l": False, "linearizable": False, "s": True, "serializable": True, "stale": True}
+"""The words for --consistency, and whether a read is then serializable: one member's, maybe stale."""
+
+TARGETS = {"CREATE": "CREATE", "KEY": "KEY", "MODIFY": "MOD", "VALUE": "VALUE", "VERSION": "VERSION"}
+
+
+def range_body(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Return the RangeRequest of ``get``. Raises ConfigError for flags that exclude each other."""
+    if arguments.keys_only and arguments.count_only:
+        raise ConfigError("--keys-only and --count-only: choose one")
+    return {
+        **range_fields(arguments),
+        "serializable": arguments.serializable or LEVELS[arguments.consistency],
+        "limit": arguments.limit,
+        "revision": arguments.rev,
+        "sort_order": arguments.order or "NONE",
+        "sort_target": TARGETS[arguments.sort_by or "KEY"],
+        "keys_only": arguments.keys_only,
+        "count_only": arguments.count_only,
+    }
+
+
+def put_body(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Return the PutRequest of ``put``; a value that is not there is read from stdin. Raises ConfigError."""
+    if arguments.ignore_value and arguments.value is not None:
+        raise ConfigError("--ignore-value keeps the value that the key has: leave VALUE out")
+    value = b"" if arguments.ignore_value else _value(arguments.value)
+    return {
+        "key": packed(os.fsencode(arguments.key)),
+        "value": packed(value),
+        "lease": lease_id(arguments.lease),
+        "prev_kv": arguments.prev_kv,
+        "ignore_value": arguments.ignore_value,
+        "ignore_lease": arguments.ignore_lease,
+    }
+
+
+def delete_body(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Return the DeleteRangeRequest of ``del``. Raises ConfigError for flags that exclude each other."""
+    return {**range_fields(arguments), "prev_kv": arguments.prev_kv}
+
+
+def lease_id(text: str) -> int:
+    """Read a lease's id, which is written in hexadecimal. Raises ConfigError."""
+    try:
+        number = int(text, 16)
+    except ValueError:
+        number = -1
+    if not 0 <= number < 1 << 63:
+        raise ConfigError(f"{text} is no lease's id: these are in hexadecimal, as `lease grant` prints them")
+    return number
+
+
+def is_one_key(arguments: argparse.Namespace) -> bool:
+    """Tell whether one key is meant, and not a range."""
+    return not (arguments.prefix or arguments.from_key or arguments.range_end is not None)
+
+
+def range_fields(arguments: argparse.Namespace) -> dict[str, str]:
+    """Return ``key`` and, where a range is meant, ``range_end``. Raises ConfigError."""
+    if arguments.prefix and arguments.from_key:
+        raise ConfigError("--prefix and --from-key: choose one")
+    if arguments.range_end is not None and (arguments.prefix or arguments.from_key):
+        raise ConfigError("RANGE_END is for neither --prefix nor --from-key: leave it out")
+    key = os.fsencode(arguments.key)
+    if is_one_key(arguments):
+        return {"key": packed(key)}
+    if arguments.prefix:
+        start, end = prefix_of(key)
+    elif arguments.from_key:
+        start, end = range_of(key, None)
+    else:
+        start, end = key, os.fsencode(arguments.range_end)
+    return {"key": packed(start), "range_end": packed(end)}
+
+
+def _value(text: str | None) -> bytes:
+    if text is not None:
+        return os.fsencode(text)
+    if sys.stdin is None:  # it is closed
+        raise ConfigError("a put needs a value: stdin is closed")
+    if sys.stdin.isatty():
+        say("the value is read from here; end it with Ctrl-D")
+    return sys.stdin.buffer.read()

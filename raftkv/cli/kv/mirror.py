@@ -1,0 +1,120 @@
+"""``raftkv make-mirror``: one cluster's keys in another one, and every change after them."""
+
+import argparse
+import os
+import threading
+import time
+from collections.abc import Iterator
+from itertools import groupby
+from typing import Any
+
+from raftkv.cli.endpoints import connect
+from raftkv.cli.kv.pairs import packed, unpacked
+from raftkv.cli.kv.ranges import pages
+from raftkv.client import Refused, SyncClient, Unreachable
+from raftkv.client.keys import prefix_of
+from raftkv.client.rules import backoff, is_passing
+from raftkv.client.sync_watch import watch
+from raftkv.errors import ConfigError
+
+REPORT_SECONDS = 30.0
+"""How often the number of keys written is printed, as etcdctl does."""
+
+MOST_BYTES = 512 * 1024
+"""Base64 of keys and values in one txn: members take requests of 1.5 MiB."""
+
+
+class Mirror:
+    """Writes at the destination.
+
+    A write in doubt ends the command: sent again, it might take effect for a second time after later ones.
+    """
+
+    def __init__(self, destination: SyncClient, most: int, prefixes: tuple[bytes, bytes]) -> None:
+        self.total = 0
+        self._destination = destination
+        self._most = most
+        self._prefixes = prefixes
+
+    def put(self, key: str, value: str) -> dict[str, Any]:
+        """Return the operation that mirrors a pair of the source, both in base64."""
+        return {"request_put": {"key": self._moved(key), "value": value}}
+
+    def delete(self, key: str) -> dict[str, Any]:
+        """Return the operation that mirrors a deletion."""
+        return {"request_delete_range": {"key": self._moved(key)}}
+
+    def apply(self, operations: list[dict[str, Any]]) -> None:
+        """Carry out operations, as many in one txn as it takes."""
+        part: list[dict[str, Any]] = []
+        size = 0
+        for operation in operations:
+            weight = len(operation.get("request_put", {}).get("value", ""))
+            if len(part) == self._most or (part and size + weight > MOST_BYTES):
+                self._commit(part)
+                part, size = [], 0
+            part.append(operation)
+            size += weight
+        if part:
+            self._commit(part)
+
+    def _commit(self, operations: list[dict[str, Any]]) -> None:
+        failures = 0
+        while True:
+            try:
+                self._destination.write("/v3/kv/txn", {"success": operations})
+            except (Refused, Unreachable) as error:
+                if not self.total or not is_passing(error):
+                    raise
+                time.sleep(backoff(failures))  # until the destination can be written to again
+                failures += 1
+            else:
+                self.total += len(operations)
+                return
+
+    def _moved(self, key: str) -> str:
+        old, new = self._prefixes
+        return packed(new + unpacked(key)[len(old) :])
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Copy keys to another cluster, then what changes, until the command is interrupted."""
+    if arguments.no_dest_prefix and arguments.dest_prefix:
+        raise ConfigError("--dest-prefix and --no-dest-prefix: choose one")
+    prefix = os.fsencode(arguments.prefix)
+    moved = b"" if arguments.no_dest_prefix else os.fsencode(arguments.dest_prefix) or prefix
+    source, destination = connect(arguments), connect(arguments, arguments.destination.split(","))
+    mirror = Mirror(destination, arguments.max_txn_ops, (prefix, moved))
+    threading.Thread(target=_report, args=(mirror,), daemon=True).start()
+    revision = arguments.rev
+    if not revision:
+        for page in pages(source, prefix_of(prefix)):
+            mirror.apply([mirror.put(packed(pair.key), packed(pair.value)) for pair in page.pairs])
+            revision = page.revision + 1
+    _follow(source, mirror, prefix, revision)
+    return 0
+
+
+def _report(mirror: Mirror) -> None:
+    while True:
+        time.sleep(REPORT_SECONDS)  # the interval of a report
+        print(mirror.total, flush=True)
+
+
+def _follow(source: SyncClient, mirror: Mirror, prefix: bytes, revision: int) -> None:
+    """Mirror each revision as a whole, for as long as the source keeps its history."""
+    start, end = prefix_of(prefix)
+    request = {"key": packed(start), "range_end": packed(end), "start_revision": revision}
+    for reply in watch(source, request, time.sleep):
+        for operations in _revisions(mirror, reply.get("events", [])):
+            mirror.apply(operations)
+
+
+def _revisions(mirror: Mirror, events: list[dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
+    for _, changes in groupby(events, key=lambda event: event["kv"]["mod_revision"]):
+        yield [
+            mirror.delete(change["kv"]["key"])
+            if change.get("type") == "DELETE"
+            else mirror.put(change["kv"]["key"], change["kv"].get("value", ""))
+            for change in changes
+        ]

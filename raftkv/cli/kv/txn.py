@@ -1,0 +1,139 @@
+"""``raftkv txn``: guards and operations, read line by line as etcdctl reads them."""
+
+import argparse
+import os
+import re
+import sys
+from collections.abc import Callable, Iterator
+from typing import Any, NoReturn
+
+from raftkv.cli.endpoints import connect
+from raftkv.cli.exits import Exit
+from raftkv.cli.kv.forms import show
+from raftkv.cli.kv.key_answers import Committed
+from raftkv.cli.kv.key_arguments import add_delete, add_get, add_put
+from raftkv.cli.kv.key_requests import delete_body, lease_id, put_body, range_body
+from raftkv.cli.kv.pairs import packed
+from raftkv.cli.kv.quotes import QUOTED, unquoted, words_of
+from raftkv.cli.output import say
+from raftkv.cli.stdin import CommandInput, command_input
+from raftkv.cli.words import Parser
+from raftkv.errors import ConfigError
+
+MAX_QUOTED = 200
+"""Characters of a refused line that the error repeats."""
+
+_GUARD = re.compile(rf"(\w+)\s*\(\s*({QUOTED})\s*\)\s*(=|!=|<|>)\s*({QUOTED}|\S+)")
+_RESULTS = {"=": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER"}
+_TARGETS = {
+    **dict.fromkeys(("ver", "version"), ("VERSION", "version")),
+    **dict.fromkeys(("c", "create"), ("CREATE", "create_revision")),
+    **dict.fromkeys(("m", "mod"), ("MOD", "mod_revision")),
+    **dict.fromkeys(("val", "value"), ("VALUE", "value")),
+    "lease": ("LEASE", "lease"),
+}
+_BODIES: dict[str, tuple[str, Callable[[argparse.Namespace], dict[str, Any]]]] = {
+    "get": ("request_range", range_body),
+    "put": ("request_put", put_body),
+    "del": ("request_delete_range", delete_body),
+}
+
+
+class _LineParser(Parser):
+    """Reads one line; what is wrong with it is an error like others."""
+
+    def error(self, message: str) -> NoReturn:
+        raise ConfigError(message)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Read a txn from stdin, commit it and print what came of it. An empty line ends each of its parts."""
+    with command_input() as own_input:
+        body = _read_body(interactive=arguments.interactive)
+        if own_input is not None and any(map(_is_content, own_input.lines.arrived())):
+            say(
+                f"raftkv: stdin, line {own_input.lines.number}: ignored with all that follows; a txn has "
+                f"three parts, and every empty line ends one"
+            )
+    operations = [*body["success"], *body["failure"]]
+    client = connect(arguments)
+    only_reads = all("request_range" in operation for operation in operations)
+    answer = Committed((client.read if only_reads else client.write)("/v3/kv/txn", body), arguments)
+    show(answer, arguments)
+    return Exit.OK if answer.succeeded else Exit.COMPARE_FAILED
+
+
+def _read_body(*, interactive: bool) -> dict[str, Any]:
+    lines = enumerate((line.strip() for line in sys.stdin), 1)
+    parser = _operations()
+    body: dict[str, Any] = {}
+    for name, prompt, read in (
+        ("compare", "compares:", _guard),
+        ("success", "success requests (get, put, del):", parser),
+        ("failure", "failure requests (get, put, del):", parser),
+    ):
+        if interactive:
+            print(prompt, flush=True)
+        body[name] = [_read(read, number, line) for number, line in _part(lines)]
+    return body
+
+
+def _is_content(line: str) -> bool:
+    return line.strip()[:1] not in ("", "#")
+
+
+def _part(lines: Iterator[tuple[int, str]]) -> Iterator[tuple[int, str]]:
+    for number, line in lines:
+        if not line:
+            return
+        if _is_content(line):
+            yield number, line
+
+
+def _read(read: Callable[[str], dict[str, Any]], number: int, line: str) -> dict[str, Any]:
+    try:
+        return read(line)
+    except ConfigError as error:
+        source = sys.stdin
+        number = source.lines.number if isinstance(source, CommandInput) else number  # in a shell script
+        raise ConfigError(f"stdin, line {number}: {line[:MAX_QUOTED]}: {error}") from None
+
+
+def _guard(line: str) -> dict[str, Any]:
+    """Read ``mod("key") > "0"``."""
+    found = _GUARD.fullmatch(line)
+    if found is None and line.split(maxsplit=1)[0].lower() in _BODIES:
+        raise ConfigError("compares come first; put an empty line before the requests, even without compares")
+    if found is None or found[1].lower() not in _TARGETS:
+        raise ConfigError(
+            'a compare is like mod("key") > "0"; others than mod: create, version, value, lease'
+        )
+    target, field = _TARGETS[found[1].lower()]
+    value = unquoted(found[4])
+    guard = {"target": target, "result": _RESULTS[found[3]], "key": packed(os.fsencode(unquoted(found[2])))}
+    if target == "VALUE":
+        return {**guard, field: packed(os.fsencode(value))}
+    if target == "LEASE":
+        return {**guard, field: lease_id(value)}
+    if not re.fullmatch(r"-?\d+", value):
+        raise ConfigError(f"{found[1]} is compared with a number")
+    return {**guard, field: value}
+
+
+def _operations() -> Callable[[str], dict[str, Any]]:
+    parser = _LineParser(prog="txn", add_help=False)
+    verbs = parser.add_subparsers(dest="verb", metavar="get|put|del", required=True)
+    for name, add in (("get", add_get), ("put", add_put), ("del", add_delete)):
+        add(verbs.add_parser(name, mixed=True, add_help=False))
+
+    def read(line: str) -> dict[str, Any]:
+        name, *words = words_of(line) or [""]
+        if name.lower() not in _BODIES and name != "--":
+            raise ConfigError("invalid choice: use get, put or del; compares go before any empty line")
+        arguments = parser.parse_args([name.lower(), *words])
+        if arguments.verb == "put" and arguments.value is None and not arguments.ignore_value:
+            raise ConfigError("a put needs a value")
+        name, body = _BODIES[arguments.verb]
+        return {name: body(arguments)}
+
+    return read

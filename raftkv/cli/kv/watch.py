@@ -1,0 +1,175 @@
+"""``raftkv watch``: changes as they come, until Ctrl-C."""
+
+import argparse
+import os
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterable, Sequence
+from typing import Any, NoReturn
+
+from raftkv.cli.endpoints import connect
+from raftkv.cli.exits import Exit
+from raftkv.cli.kv.forms import Table, show_next
+from raftkv.cli.kv.key_arguments import add_watch
+from raftkv.cli.kv.pairs import HEADER, Field, Pair, header_fields, header_json, packed, revision_of
+from raftkv.cli.kv.quotes import Quoted, words_of
+from raftkv.cli.output import say
+from raftkv.cli.words import Parser
+from raftkv.client.keys import prefix_of
+from raftkv.client.sync_watch import watch
+from raftkv.errors import ConfigError, RaftKvError
+
+
+class Change:
+    """One change of a key."""
+
+    def __init__(self, raw: dict[str, Any]) -> None:
+        self.type = str(raw.get("type", "PUT"))
+        self.pair = Pair.read(raw["kv"])
+        self.previous = Pair.read(raw["prev_kv"]) if "prev_kv" in raw else None
+
+    def as_json(self) -> dict[str, object]:
+        """Return it for JSON; a deletion has a key and a revision."""
+        kv = self.pair.as_json()
+        if self.type == "DELETE":
+            kv = {name: kv[name] for name in ("key", "mod_revision")}
+        previous = {"prev_kv": self.previous.as_json()} if self.previous else {}
+        return {"type": self.type, "kv": kv, **previous}
+
+
+class Reply:
+    """One reply to a watch: changes, or only how far the watch is."""
+
+    def __init__(self, reply: dict[str, Any], arguments: argparse.Namespace) -> None:
+        self.changes = [Change(raw) for raw in reply.get("events", [])]
+        self.revision = revision_of(reply)
+        self._reply = reply
+        self._hex = arguments.hex
+
+    def simple(self) -> Iterable[bytes]:
+        """See ``Answer``."""
+        for change in self.changes:
+            yield change.type.encode()
+            if change.previous is not None:
+                yield from change.previous.simple(hexadecimal=self._hex)
+            yield from change.pair.simple(hexadecimal=self._hex)
+
+    def fields(self) -> Iterable[Field]:
+        """See ``Answer``."""
+        yield from header_fields(self._reply)
+        for change in self.changes:
+            yield "Type", change.type
+            yield from change.previous.fields("Prev") if change.previous else ()
+            yield from change.pair.fields()
+
+    def as_json(self) -> dict[str, object]:
+        """See ``Answer``."""
+        return {"header": header_json(self._reply), "events": [one.as_json() for one in self.changes]}
+
+    def table(self) -> Table:
+        """See ``Answer``."""
+        return Table(("CHANGE", *HEADER), [(one.type, *one.pair.row()) for one in self.changes])
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Print changes until --limit of them came or the command is interrupted."""
+    if arguments.interactive:
+        return _run_lines(arguments)
+    _take_key(arguments)
+    _follow(arguments, arguments, threading.Lock())
+    return Exit.OK
+
+
+def _take_key(arguments: argparse.Namespace) -> None:
+    """Take the key from the environment when it is not given, as etcdctl does."""
+    if arguments.key is None:
+        arguments.key = os.environ.get("RAFTKV_WATCH_KEY") or None
+        arguments.range_end = os.environ.get("RAFTKV_WATCH_RANGE_END") or None
+    if arguments.key is None:
+        raise ConfigError(
+            "watch what? give a KEY, with --prefix for all that begin with it, or $RAFTKV_WATCH_KEY"
+        )
+
+
+def _follow(arguments: argparse.Namespace, general: argparse.Namespace, printing: threading.Lock) -> None:
+    """Print the replies to one watch; ``general``: how to connect and to print."""
+    left = arguments.limit
+    for raw in watch(connect(general), _request(arguments), time.sleep):
+        reply = Reply(raw, general)
+        if not reply.changes and (raw.get("created") or general.write_out != "json"):
+            continue
+        with printing:
+            if left is not None:
+                del reply.changes[left:]
+                left -= len(reply.changes)
+            show_next(reply, general)
+            for change in reply.changes if arguments.program else ():
+                _run_program(arguments.program, change, reply.revision)
+        if left == 0:
+            return
+
+
+def _request(arguments: argparse.Namespace) -> dict[str, Any]:
+    if arguments.prefix and arguments.range_end is not None:
+        raise ConfigError("--prefix and RANGE_END: choose one")
+    key, end = os.fsencode(arguments.key), os.fsencode(arguments.range_end or "")
+    if arguments.prefix:
+        key, end = prefix_of(key)
+    return {
+        "key": packed(key),
+        "range_end": packed(end),
+        "start_revision": arguments.rev,
+        "prev_kv": arguments.prev_kv,
+        "progress_notify": arguments.progress_notify,
+    }
+
+
+def _run_program(program: Sequence[str], change: Change, revision: int) -> None:
+    """Run a command for a change; it is told in the variables that etcdctl sets, quotes included."""
+    told = {
+        "ETCD_WATCH_REVISION": str(revision),
+        "ETCD_WATCH_EVENT_TYPE": f'"{change.type}"',
+        "ETCD_WATCH_KEY": str(Quoted(change.pair.key)),
+        "ETCD_WATCH_VALUE": str(Quoted(change.pair.value)),
+    }
+    code = subprocess.run(program, env={**os.environ, **told}, check=False).returncode
+    if code:
+        raise RaftKvError(f"{program[0]} ended with exit code {code}")
+
+
+class _LineParser(Parser):
+    def error(self, message: str) -> NoReturn:
+        raise ConfigError(message)
+
+
+def _run_lines(general: argparse.Namespace) -> int:
+    """Begin a watch for each line of stdin, and go on until all are over."""
+    parser = _LineParser(prog="watch", add_help=False, mixed=True, runs=True)
+    add_watch(parser)
+    printing, failures = threading.Lock(), list[RaftKvError]()
+
+    def follow(arguments: argparse.Namespace) -> None:
+        try:
+            _follow(arguments, general, printing)
+        except RaftKvError as error:
+            say(f"raftkv: {error}")
+            failures.append(error)
+
+    threads = []
+    for line in sys.stdin:
+        try:
+            name, *words = words_of(line) or [""]
+            if name != "watch":
+                raise ConfigError("a line begins with watch")
+            arguments = parser.parse_args(words)
+            _take_key(arguments)
+        except ConfigError as error:
+            say(f"raftkv: {line.strip()}: {error}")
+            continue
+        threads.append(threading.Thread(target=follow, args=(arguments,), daemon=True))
+        threads[-1].start()
+    for thread in threads:
+        thread.join()
+    return Exit.FAILED if failures else Exit.OK

@@ -1,0 +1,1 @@
+"""Subcommands of the test lab: sim, chaos and history."""

@@ -1,0 +1,245 @@
+"""Coverage of a run, and the thresholds below which it is inconclusive ("weak").
+
+========================  ==========================================================================
+``acknowledged``          at least ``--min-ops`` operations were acknowledged; their rate does not matter
+``unknown``               under 20 % of the operations that may have had an effect ended unknown
+``fault share``           a fault is active for at least 60 % of the time
+``kinds``                 each chosen kind of fault was covered at least once: it had an effect, and at least
+                          ``--min-ops`` operations were acknowledged during it and in the 10 s after it
+``leader changes``        at least 3, where a fault that ends leaders was chosen
+``whole cluster``         at least one kill of all nodes, where such a kind was chosen
+========================  ==========================================================================
+
+They are meant for a minute or more. A run of t < 60 s has to have t/60 of the leader changes and of the
+kinds, rounded down, and the kill of all nodes only from 30 s on. The other thresholds are never scaled.
+"""
+
+import re
+from bisect import bisect_left, bisect_right
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from itertools import pairwise
+from math import inf
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from raftkv.lab.chaos.report.record import Done, Look
+from raftkv.lab.chaos.system import FaultRecord
+
+MIN_OPS = 10
+"""The default of ``--min-ops``."""
+
+RECOVERY_SECONDS = 10.0
+"""Seconds after the end of a fault in which an acknowledged operation counts for that fault."""
+
+MOST_UNKNOWN = 0.2
+LEAST_FAULT_SHARE = 0.6
+LEAST_LEADER_CHANGES = 3
+FULL_SECONDS = 60.0
+POWER_SECONDS = 30.0
+
+ENDS_LEADERS = frozenset({"kill", "pause", "partition", "torn", "transfer"})
+"""Groups of faults after which others lead."""
+
+KILLS_ALL = "kill-all"
+"""The kind of fault that ends all nodes at once."""
+
+SILENT_SECONDS = 1.0
+"""A stretch without any acknowledged operation from which on it is a window of unavailability."""
+
+
+_ELECTED = re.compile(rb"became leader (?:in|at) term (\d+)")
+"""The line that raftkv and etcd log when a node wins an election."""
+
+
+class Wanted(NamedTuple):
+    """Options of a run: the kinds of fault with their groups, the time, and ``--min-ops``.
+
+    ``recovery`` is False for a run that was recorded by a version whose clients stopped with the last fault.
+    The last faults of such a run had no chance to be covered, so they only need to have had an effect.
+    """
+
+    kinds: tuple[tuple[str, str], ...]
+    seconds: float
+    min_ops: int = MIN_OPS
+    recovery: bool = True
+
+
+class FaultCoverage(NamedTuple):
+    """Operations acknowledged while one fault was active and in the ``RECOVERY_SECONDS`` after it."""
+
+    kind: str
+    begun: float
+    during: int
+    after: int
+    covered: bool
+
+
+class Figures(NamedTuple):
+    """What was done, in numbers; times are seconds, shares between 0 and 1."""
+
+    seconds: float
+    operations: int
+    acknowledged: int
+    failed: int
+    unknown: int
+    per_second: float
+    unknown_share: float
+    fault_share: float
+    fired: dict[str, int]
+    leader_changes: int
+    whole_cluster_kills: int
+    unavailable: list[tuple[float, float]]
+    coverage: list[FaultCoverage]
+
+    def as_object(self) -> dict[str, Any]:
+        """Return them for JSON."""
+        rounded = {name: round(value, 4) for name, value in self._asdict().items() if type(value) is float}
+        return {**self._asdict(), **rounded, "coverage": [one._asdict() for one in self.coverage]}
+
+
+def measure(
+    operations: Sequence[Done],
+    looks: Sequence[Look],
+    faults: Sequence[FaultRecord],
+    wanted: Wanted,
+    logs: Iterable[Path] = (),
+) -> Figures:
+    """Count what happened from the begin of the clients' work, 0, to its end."""
+    seconds = wanted.seconds
+    within = [one for one in operations if one.call < seconds]
+    outcomes = Counter(one.outcome for one in within)
+    possible = outcomes["ok"] + outcomes["unknown"]
+    proven = [one for one in faults if one.effects and not one.error]
+    return Figures(
+        seconds,
+        len(within),
+        outcomes["ok"],
+        outcomes["fail"],
+        outcomes["unknown"],
+        outcomes["ok"] / seconds,
+        outcomes["unknown"] / possible if possible else 1.0,
+        covered([(one.begun, one.ended) for one in faults], seconds) / seconds,
+        dict(Counter(one.kind for one in proven)),
+        leader_changes(looks, logs),
+        sum(one.kind == KILLS_ALL for one in proven),
+        unavailable(within, seconds),
+        fault_coverage(operations, faults, wanted),
+    )
+
+
+def fault_coverage(
+    operations: Iterable[Done], faults: Iterable[FaultRecord], wanted: Wanted
+) -> list[FaultCoverage]:
+    """Return the coverage of each fault.
+
+    Operations during and after a fault are added up, because some faults leave no quorum while they last.
+    """
+    moments = sorted(one.returned for one in operations if one.outcome == "ok" and one.returned is not None)
+    exempt_after = inf if wanted.recovery else wanted.seconds - RECOVERY_SECONDS
+    found = []
+    for fault in faults:
+        first, end = bisect_left(moments, fault.begun), bisect_right(moments, fault.ended)
+        last = bisect_right(moments, fault.ended + RECOVERY_SECONDS)
+        enough = last - first >= wanted.min_ops or fault.ended > exempt_after
+        is_covered = enough and bool(fault.effects) and not fault.error
+        found.append(FaultCoverage(fault.kind, fault.begun, end - first, last - end, is_covered))
+    return found
+
+
+def covered(stretches: Iterable[tuple[float, float]], seconds: float) -> float:
+    """Return how much of [0, seconds] some stretch covers."""
+    total, until = 0.0, 0.0
+    for begun, ended in sorted(stretches):
+        begin, end = max(begun, until), min(ended, seconds)
+        if end > begin:
+            total += end - begin
+            until = end
+    return total
+
+
+def leader_changes(looks: Iterable[Look], logs: Iterable[Path] = ()) -> int:
+    """Return the number of terms that had a leader, less one. A term has at most one (thesis §3.4).
+
+    The nodes' logs name every such term, however short it was. Without logs, the result is how far the term
+    rose until a leader was last known, which also counts elections that nobody won.
+    """
+    if elected := {term for log in logs for term in _elected_terms(log)}:
+        return len(elected) - 1
+    first, last = 0, 0
+    for look in looks:
+        first = first or max((node.term for node in look.nodes), default=0)
+        last = max([last, *(node.term for node in look.nodes if node.leader or node.role == "leader")])
+    return max(0, last - first)
+
+
+def _elected_terms(log: Path) -> set[int]:
+    try:
+        with log.open("rb") as lines:
+            return {int(found[1]) for line in lines if (found := _ELECTED.search(line))}
+    except FileNotFoundError:  # the node was never started
+        return set()
+
+
+def unavailable(operations: Sequence[Done], seconds: float) -> list[tuple[float, float]]:
+    """Return the stretches of a second or more in which no operation was acknowledged."""
+    moments = sorted(one.returned for one in operations if one.outcome == "ok" and one.returned is not None)
+    edges = [0.0, *(moment for moment in moments if 0 <= moment <= seconds), seconds]
+    pairs = pairwise(edges)
+    return [(round(begin, 3), round(end, 3)) for begin, end in pairs if end - begin >= SILENT_SECONDS]
+
+
+def shortcomings(figures: Figures, wanted: Wanted) -> list[str]:
+    """Return in sentences why a run with these figures says too little; nothing if it does not."""
+    reasons = []
+    if figures.acknowledged < wanted.min_ops:
+        reasons.append(
+            f"{figures.acknowledged} acknowledged operations; at least {wanted.min_ops} (--min-ops)"
+        )
+    if figures.unknown_share >= MOST_UNKNOWN:
+        reasons.append(
+            f"{figures.unknown_share:.0%} of the operations ended unknown; under {MOST_UNKNOWN:.0%}"
+        )
+    if wanted.kinds:
+        reasons += _of_faults(figures, wanted)
+    return reasons
+
+
+def _of_faults(figures: Figures, wanted: Wanted) -> list[str]:
+    share, reasons = min(1.0, wanted.seconds / FULL_SECONDS), []
+    if figures.fault_share < LEAST_FAULT_SHARE:
+        reasons.append(
+            f"a fault was active for {figures.fault_share:.0%} of the time; at least {LEAST_FAULT_SHARE:.0%}"
+        )
+    reasons += _uncovered_kinds(figures, wanted)
+    changes = int(LEAST_LEADER_CHANGES * share)
+    ends_leaders = any(group in ENDS_LEADERS for _, group in wanted.kinds)
+    if ends_leaders and figures.leader_changes < changes:
+        reasons.append(f"{figures.leader_changes} leader changes; at least {changes}")
+    kills_all = any(kind == KILLS_ALL for kind, _ in wanted.kinds)
+    if kills_all and wanted.seconds >= POWER_SECONDS and not figures.whole_cluster_kills:
+        reasons.append("the whole cluster was never killed at once")
+    return reasons
+
+
+def kinds_needed(chosen: int, seconds: float) -> int:
+    """Return how many of the chosen kinds of fault a run of this length has to cover."""
+    return min(chosen, int(chosen * (seconds / FULL_SECONDS)) or 1)
+
+
+def _uncovered_kinds(figures: Figures, wanted: Wanted) -> list[str]:
+    """Return the reason why too few kinds of fault were covered, or nothing."""
+    needed = kinds_needed(len(wanted.kinds), wanted.seconds)
+    covered_kinds = {one.kind for one in figures.coverage if one.covered}
+    missing = sorted(kind for kind, _ in wanted.kinds if kind not in covered_kinds)
+    count = len(wanted.kinds) - len(missing)
+    if count >= needed:
+        return []
+    parts = [f"{count} of {len(wanted.kinds)} kinds of fault were covered; at least {needed} have to be"]
+    if absent := [kind for kind in missing if not figures.fired.get(kind)]:
+        parts.append(f"never injected, or without effect: {', '.join(absent)}")
+    if idle := [kind for kind in missing if figures.fired.get(kind)]:
+        parts.append(
+            f"fewer than {wanted.min_ops} operations (--min-ops) during and after: {', '.join(idle)}"
+        )
+    return ["; ".join(parts)]

@@ -1,0 +1,164 @@
+"""A recorded run held against today's checkers, from the files of its folder."""
+
+import json
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from raftkv.lab.chaos.analysis import change_log, convergence
+from raftkv.lab.chaos.analysis.coverage import MIN_OPS, Wanted
+from raftkv.lab.chaos.report.folder import HISTORY, RUN, Folder, corruption
+from raftkv.lab.chaos.report.record import Record
+from raftkv.lab.chaos.report.report import write_reports
+from raftkv.lab.chaos.runner import UNTOLD, judge
+from raftkv.lab.checkers.formats.detect import read_history
+from raftkv.lab.checkers.formats.json_lines import NEMESIS
+from raftkv.lab.checkers.history import HistoryError, Operation
+from raftkv.lab.checkers.linearizability.models import CasRegister
+from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
+from raftkv.lab.checkers.registry import MODELS, examine_file
+from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
+from raftkv.lab.workloads.kv_checks import OTHERS, durability, writes_of
+from raftkv.lab.workloads.port import Finding, Truth
+from raftkv.lab.workloads.register import misplaced
+from raftkv.text import LineReader
+from raftkv.text.values import plain
+
+
+def check_again(path: Path, min_ops: int | None = None) -> Record:
+    """Check a folder again, write its reports anew, and return the run with today's verdict.
+
+    What files can't show (an answer that was none, a node that ended by itself) is kept as it was found.
+    ``min_ops`` replaces the threshold that the run was made with.
+    Raises ``HistoryError`` for what is no such folder, ``OSError``.
+    """
+    folder = Folder(path)
+    record = folder.record()
+    try:
+        wanted = _wanted(record.facts, min_ops)
+        recorded = {one["model"]: one for one in folder.run["findings"]}
+    except (KeyError, TypeError, ValueError) as error:
+        raise HistoryError(str(path / RUN), corruption(error)) from None
+    found = {one.model: one for one in _by_files(folder, record)}
+    kept = [_as_recorded(one) for one in recorded.values() if _stays(one, found)]
+    names = {one.model for one in kept}
+    record.findings = [*(one for one in found.values() if one.model not in names), *kept]
+    record.reasons = [reason for reason in record.reasons if reason == UNTOLD]
+    record.facts["min_ops"] = wanted.min_ops
+    judge(record, wanted, (path / "logs").glob("*.log"))
+    write_reports(path, record)
+    return record
+
+
+def _wanted(facts: Mapping[str, Any], min_ops: int | None) -> Wanted:
+    kinds = tuple((str(name), str(group)) for name, group in facts.get("kinds", ()))
+    threshold = min_ops or int(facts.get("min_ops", MIN_OPS))
+    return Wanted(kinds, float(facts["time"]), threshold, recovery="min_ops" in facts)
+
+
+def _by_files(folder: Folder, record: Record) -> list[Finding]:
+    """Return what can be told from files alone."""
+    told = sorted(folder.read_lines("changes.jsonl", change_log.from_line), key=lambda one: one.revision)
+    changes = None if UNTOLD in record.reasons else change_log.truth_of(told)
+    found = []
+    for model, file in _histories(folder).items():
+        examined = examine_file(file, model)
+        verdict = _timed(examined.verdict, times_of(file))
+        if changes is not None and verdict.validity is Validity.VALID:
+            verdict = _against(changes, model, file) or verdict
+        found.append(Finding(model, verdict, examined.operations))
+    found.append(change_log.agreement(told))
+    if record.ends:
+        found.append(convergence.finding(record.ends, convergence.difference(record.ends)))
+    return found
+
+
+def _histories(folder: Folder) -> dict[str, Path]:
+    """Return the files by their models. Raises ``HistoryError`` for one too many, or too few."""
+    files = folder.histories()
+    for model, file in files.items():
+        if model not in MODELS:
+            raise HistoryError(str(file), f"no checker knows the model {model!r}")
+    for one in folder.run["findings"]:
+        if one["model"] in MODELS and one["model"] not in files and one["verdict"] == Validity.VALID.value:
+            raise HistoryError(str(folder.path / f"{HISTORY}{one['model']}.jsonl"), "the file is missing")
+    return files
+
+
+def _against(changes: Truth, model: str, file: Path) -> Verdict | None:
+    """Say which acknowledged write the list of changes does not have; None if none, or nothing tells."""
+    if model == MvccKv.name:
+        history = [one for one in read_history(file, model).operations if one.input[1] != OTHERS]
+        anomaly = durability(history, writes_of(changes, lambda _: True))
+    elif model == CasRegister.name:
+        anomaly = misplaced(read_history(file, model).operations, changes)
+    else:
+        return None
+    if anomaly is None:
+        return None
+    return Verdict(Validity.INVALID, 0, anomaly.text, anomalies=(anomaly,))
+
+
+def _stays(recorded: Mapping[str, Any], found: Mapping[str, Finding]) -> bool:
+    """Tell whether a recorded finding is kept, because no file shows it.
+
+    What was found with the list of changes (a write that was lost, say) has no operations that a search
+    refused; the history by itself may be fine all the same.
+    """
+    today = found.get(recorded["model"])
+    if today is None:
+        return True
+    was_wrong = recorded["verdict"] == Validity.INVALID.value and not recorded["refused"]
+    return was_wrong and today.verdict.validity is Validity.VALID
+
+
+def _as_recorded(finding: Mapping[str, Any]) -> Finding:
+    anomalies = tuple(
+        Anomaly(one["name"], one["text"], tuple(map(_operation, one["operations"])))
+        for one in finding["anomalies"]
+    )
+    verdict = Verdict(Validity(finding["verdict"]), finding["steps"], finding["reason"], anomalies=anomalies)
+    return Finding(finding["model"], verdict, finding["operations"])
+
+
+def _operation(found: Mapping[str, Any]) -> Operation:
+    return Operation(
+        found["process"],
+        found["call"] or 0.0,
+        found["returned"],
+        tuple(found["input"]),
+        None if found["output"] is None else plain(found["output"]),
+    )
+
+
+def times_of(file: Path) -> list[float]:
+    """Return the seconds of each event of a history; none where its lines are no events."""
+    times = []
+    with file.open("rb") as stream:
+        lines = filter(str.strip, LineReader(stream))
+        next(lines, None)
+        for line in lines:
+            event = json.loads(line)
+            if isinstance(event, dict) and event.get("process") == NEMESIS:
+                continue
+            if not isinstance(event, dict) or "type" not in event or "time" not in event:
+                return []
+            times.append(float(event["time"]))
+    return times
+
+
+def _timed(verdict: Verdict, times: Sequence[float]) -> Verdict:
+    """Put seconds in the place of positions."""
+
+    def timed(operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
+        return tuple(
+            one._replace(call=_at(one.call, times), returned=_at(one.returned, times)) for one in operations
+        )
+
+    anomalies = tuple(one._replace(operations=timed(one.operations)) for one in verdict.anomalies)
+    return verdict._replace(refused=timed(verdict.refused), anomalies=anomalies)
+
+
+def _at(position: Any, times: Sequence[float]) -> Any:
+    known = isinstance(position, int) and 0 <= position < len(times)
+    return times[position] if known else position

@@ -1,0 +1,1 @@
+"""Clients that run workloads against the system under test."""

@@ -1,0 +1,1 @@
+"""The run directory and the HTML report of a chaos run."""

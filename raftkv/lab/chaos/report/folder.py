@@ -1,0 +1,252 @@
+"""A run's folder: what is in it, written and read.
+
+::
+
+    run.json               verdict, findings, figures, faults and what the run was
+    history-MODEL.jsonl    one a model: raftkv history check --model MODEL; with the begin and end of faults
+    nodes.jsonl            one line a look at all nodes
+    changes.jsonl          what was changed at each revision, and which nodes tell it so
+    operations.jsonl       one line an operation
+    logs/NODE.log          what the nodes wrote
+    report.html, report.json, junit.xml
+"""
+
+import json
+import os
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import count
+from operator import itemgetter
+from pathlib import Path
+from typing import Any, TypeVar
+
+from raftkv.errors import ConfigError
+from raftkv.lab.chaos.report.record import FORMAT, Done, Look, NodeEnd, Record, RunVerdict
+from raftkv.lab.chaos.system import Effect, FaultRecord, NodeState
+from raftkv.lab.checkers.formats.json_lines import NEMESIS
+from raftkv.lab.checkers.history import HistoryError, Operation
+from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.workloads.port import Finding
+from raftkv.text import LineReader, TextError, decode
+from raftkv.text.values import plain
+
+RUN = "run.json"
+HISTORY = "history-"
+INVALID_JSON = "invalid JSON: the file is truncated or corrupt"
+
+T = TypeVar("T")
+
+
+def make_folder(folder: Path) -> None:
+    """Make the folder of a run, or take an empty one; raises ``ConfigError`` for what can't be it."""
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        is_empty = not any(folder.iterdir())
+    except OSError as error:
+        raise ConfigError(f"--out {folder}: {error.strerror}") from error
+    if not is_empty:
+        raise ConfigError(f"--out {folder}: there is something in it; choose a new folder")
+    if not os.access(folder, os.W_OK | os.X_OK):
+        raise ConfigError(f"--out {folder}: nothing can be written there")
+
+
+def new_run_directory() -> Path:
+    """Return the first of chaos-run-1, chaos-run-2 ... that does not exist in the current directory."""
+    paths = (Path(f"chaos-run-{number}") for number in count(1))
+    return next(path for path in paths if not os.path.lexists(path))
+
+
+def write_folder(folder: Path, record: Record) -> None:
+    """Write all of a run but its report; the logs are there already."""
+    folder.mkdir(parents=True, exist_ok=True)
+    for model, lines in record.histories.items():
+        _write(folder / f"{HISTORY}{model}.jsonl", with_faults(lines, record.faults))
+    _write(folder / "nodes.jsonl", map(_look_line, record.looks))
+    _write(folder / "changes.jsonl", map(json.dumps, record.changes))
+    _write(folder / "operations.jsonl", (json.dumps(one._asdict()) for one in record.operations))
+    write_run(folder, record)
+
+
+def write_run(folder: Path, record: Record) -> None:
+    """Write run.json, which says what came out."""
+    found = {"format": FORMAT, "verdict": record.verdict.value, **record.facts}
+    found |= {
+        "error": record.error,
+        "reasons": record.reasons,
+        "figures": record.figures,
+        "findings": [finding_object(one) for one in record.findings],
+        "ends": [end._asdict() for end in record.ends],
+        "faults_done": [fault_object(one) for one in record.faults],
+    }
+    (folder / RUN).write_text(json.dumps(found, indent=1) + "\n", encoding="utf-8")
+
+
+def with_faults(lines: Iterable[str], faults: Iterable[FaultRecord]) -> Iterator[str]:
+    """Yield a history with a line for the begin of each fault and one for its end, as Jepsen has them.
+
+    They stand where their time is; behind all others where lines are not ordered by a time.
+    """
+    moments = [(one.begun, "start", one) for one in faults] + [(one.ended, "stop", one) for one in faults]
+    waiting = deque(sorted(moments, key=itemgetter(0)))
+    for line in lines:
+        time = json.loads(line).get("time") if waiting else None
+        while waiting and time is not None and waiting[0][0] <= time:
+            yield _fault_line(*waiting.popleft())
+        yield line
+    yield from (_fault_line(*one) for one in waiting)
+
+
+def _fault_line(time: float, what: str, fault: FaultRecord) -> str:
+    told = {
+        "time": time,
+        "process": NEMESIS,
+        "type": "info",
+        "f": what,
+        "value": [fault.kind, *fault.targets],
+    }
+    return json.dumps(told, separators=(",", ":"))
+
+
+def _write(path: Path, lines: Iterable[str]) -> None:
+    with path.open("w", encoding="utf-8") as file:
+        file.writelines(f"{line}\n" for line in lines)
+
+
+def _look_line(look: Look) -> str:
+    nodes = [node._asdict() for node in look.nodes]
+    return json.dumps({"time": round(look.time, 3), "nodes": nodes})
+
+
+def fault_object(fault: FaultRecord) -> dict[str, Any]:
+    """Return a fault for JSON."""
+    return {**fault._asdict(), "effects": [effect._asdict() for effect in fault.effects]}
+
+
+def finding_object(finding: Finding) -> dict[str, Any]:
+    """Return a finding for JSON, without what an order was found for."""
+    verdict = finding.verdict
+    anomalies = [
+        {
+            "name": one.name,
+            "text": one.text,
+            "operations": [operation_object(each) for each in one.operations],
+        }
+        for one in verdict.anomalies
+    ]
+    return {
+        "model": finding.model,
+        "verdict": verdict.validity.value,
+        "operations": finding.operations,
+        "steps": verdict.steps,
+        "reason": verdict.reason,
+        "placed": len(verdict.placed),
+        "refused": [operation_object(one) for one in verdict.refused],
+        "anomalies": anomalies,
+    }
+
+
+def operation_object(operation: Operation) -> dict[str, Any]:
+    """Return an operation of a history for JSON; what JSON does not have is told as a text."""
+    return {
+        "process": operation.process,
+        "call": _finite(operation.call),
+        "returned": _finite(operation.returned),
+        "input": json.loads(json.dumps(operation.input, default=plain)),
+        "output": json.loads(json.dumps(operation.output, default=plain)),
+        "outcome": operation.outcome.value,
+    }
+
+
+def _finite(moment: float | None) -> float | None:
+    """Return a time that JSON has; the end of an operation that was settled later has none."""
+    return None if moment is None or moment in (float("inf"), float("-inf")) else moment
+
+
+# ---------------------------------------------------------------- read
+
+
+class Folder:
+    """The folder of a run that was recorded. Raises ``HistoryError`` for what is none, and ``OSError``."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.run = self._read_run()
+
+    def _read_run(self) -> dict[str, Any]:
+        place = self.path / RUN
+        try:
+            run = json.loads(decode(place.read_bytes()))
+        except (FileNotFoundError, NotADirectoryError) as error:
+            raise HistoryError(str(place), f"not the folder of a chaos run: {error.strerror}") from None
+        except TextError as error:
+            raise HistoryError(f"{place}:{error.line}", error.reason) from None
+        except json.JSONDecodeError as error:
+            raise HistoryError(f"{place}:{error.lineno}", INVALID_JSON) from None
+        if not isinstance(run, dict) or run.get("format") != FORMAT:
+            raise HistoryError(str(place), f'not the folder of a chaos run: no "format": "{FORMAT}"')
+        return run
+
+    def histories(self) -> dict[str, Path]:
+        """Return the files of histories by their models."""
+        files = sorted(self.path.glob(f"{HISTORY}*.jsonl"))
+        return {file.name.removeprefix(HISTORY).removesuffix(".jsonl"): file for file in files}
+
+    def record(self) -> Record:
+        """Return the run as it was recorded, but for its findings and histories."""
+        facts = dict(self.run)
+        for name in ("format", "verdict", "error", "reasons", "figures", "findings", "ends", "faults_done"):
+            facts.pop(name, None)
+        try:
+            return Record(
+                facts,
+                operations=self.read_lines("operations.jsonl", lambda line: Done(**line)),
+                looks=self.read_lines("nodes.jsonl", _look),
+                faults=[_fault(one) for one in self.run["faults_done"]],
+                changes=self.read_lines("changes.jsonl", dict),
+                ends=[NodeEnd(**one) for one in self.run["ends"]],
+                figures=self.run["figures"],
+                reasons=list(self.run["reasons"]),
+                verdict=RunVerdict(self.run["verdict"]),
+                error=self.run["error"],
+            )
+        except (KeyError, TypeError, ValueError) as error:
+            raise HistoryError(str(self.path / RUN), corruption(error)) from None
+
+    def read_lines(self, name: str, parse: Callable[[Any], T]) -> list[T]:
+        """Return the records of one of the JSON lines files. Raises ``HistoryError`` with the line."""
+        path = self.path / name
+        if not path.exists():
+            raise HistoryError(str(path), "the file is missing")
+        with path.open("rb") as file:
+            lines = LineReader(file)
+            try:
+                return [parse(json.loads(line)) for line in lines if line.strip()]
+            except TextError as error:
+                raise HistoryError(f"{path}:{error.line}", error.reason) from None
+            except (KeyError, TypeError, ValueError) as error:
+                raise HistoryError(f"{path}:{lines.number}", corruption(error)) from None
+
+
+def corruption(error: Exception) -> str:
+    """Return the cause of an error that came from reading a record of a run."""
+    if isinstance(error, json.JSONDecodeError):
+        return INVALID_JSON
+    if isinstance(error, KeyError):
+        return f'the field "{error.args[0]}" is missing'
+    return "a field is missing, unknown or of the wrong type"
+
+
+def _look(line: Mapping[str, Any]) -> Look:
+    return Look(line["time"], tuple(NodeState(**node) for node in line["nodes"]))
+
+
+def _fault(found: Mapping[str, Any]) -> FaultRecord:
+    effects = tuple(Effect(**one) for one in found["effects"])
+    return FaultRecord(**{**found, "targets": tuple(found["targets"]), "effects": effects})
+
+
+def worst(findings: Iterable[Mapping[str, Any]]) -> Validity:
+    """Return the worst verdict among findings as ``finding_object`` has them."""
+    verdicts = {Validity(one["verdict"]) for one in findings}
+    order = (Validity.INVALID, Validity.UNKNOWN, Validity.VALID)
+    return next((validity for validity in order if validity in verdicts), Validity.VALID)

@@ -1,0 +1,102 @@
+"""Checkers of recorded histories: whether a system behaved as its specification says.
+
+They know nothing of raftkv's servers and hold for any system's histories. In one line::
+
+    verdict = check(operations, MvccKv())
+
+An ``Operation`` has its times, its request and its answer in the shape of the model; ``read_history`` reads
+them from files. For transactions, banks, sets and counters there is a function each, ``check_list_append``
+and so on; ``MODELS`` has all models by name. Watches, leases, locks and elections have a run each, a check
+and files of their own::
+
+    verdict = check_leases(LeaseRun(operations, changes))
+
+whose rules and shapes of operations stand at the top of their modules.
+"""
+
+from raftkv.lab.checkers.bank import check_bank
+from raftkv.lab.checkers.changes import Change
+from raftkv.lab.checkers.counter import check_counter
+from raftkv.lab.checkers.elle.list_append import check_list_append
+from raftkv.lab.checkers.etcd.election import ElectionRun
+from raftkv.lab.checkers.etcd.election_checks import check_elections
+from raftkv.lab.checkers.etcd.lease import LeaseRun
+from raftkv.lab.checkers.etcd.lease_checks import check_leases
+from raftkv.lab.checkers.etcd.lock import LockRun
+from raftkv.lab.checkers.etcd.lock_checks import check_locks
+from raftkv.lab.checkers.etcd.watch import WatchEvent, WatchReply, WatchRun, WatchStream
+from raftkv.lab.checkers.etcd.watch_checks import check_watches
+from raftkv.lab.checkers.formats.detect import Recorded, parse_history, read_history
+from raftkv.lab.checkers.formats.json_lines import FORMAT
+from raftkv.lab.checkers.formats.json_writer import write_history
+from raftkv.lab.checkers.formats.records import Records, parse_records, write_records
+from raftkv.lab.checkers.formats.run_files import (
+    read_elections,
+    read_leases,
+    read_locks,
+    write_elections,
+    write_leases,
+    write_locks,
+)
+from raftkv.lab.checkers.formats.watch_lines import read_watches, write_watches
+from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
+from raftkv.lab.checkers.linearizability.check import MAX_STEPS, check
+from raftkv.lab.checkers.linearizability.models import REFUSED, CasRegister, KvAppend, Model
+from raftkv.lab.checkers.linearizability.mvcc_kv import Kv, MvccKv
+from raftkv.lab.checkers.registry import MODELS, examine_file
+from raftkv.lab.checkers.report import Examined
+from raftkv.lab.checkers.sets import check_set, count_set
+from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
+
+__all__ = [
+    "FORMAT",
+    "MAX_STEPS",
+    "MODELS",
+    "REFUSED",
+    "Anomaly",
+    "CasRegister",
+    "Change",
+    "ElectionRun",
+    "Examined",
+    "HistoryError",
+    "Kv",
+    "KvAppend",
+    "LeaseRun",
+    "LockRun",
+    "Model",
+    "MvccKv",
+    "Operation",
+    "Outcome",
+    "Recorded",
+    "Records",
+    "Validity",
+    "Verdict",
+    "WatchEvent",
+    "WatchReply",
+    "WatchRun",
+    "WatchStream",
+    "check",
+    "check_bank",
+    "check_counter",
+    "check_elections",
+    "check_leases",
+    "check_list_append",
+    "check_locks",
+    "check_set",
+    "check_watches",
+    "count_set",
+    "examine_file",
+    "parse_history",
+    "parse_records",
+    "read_elections",
+    "read_history",
+    "read_leases",
+    "read_locks",
+    "read_watches",
+    "write_elections",
+    "write_history",
+    "write_leases",
+    "write_locks",
+    "write_records",
+    "write_watches",
+]

@@ -1,0 +1,1 @@
+"""Transaction checker that searches for dependency cycles, as Elle does."""

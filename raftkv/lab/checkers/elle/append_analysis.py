@@ -1,0 +1,68 @@
+"""Splits the strings read from a ``KvAppend`` key into the puts and appends that could have made them."""
+
+from collections.abc import Hashable, Iterable, Sequence
+
+from raftkv.lab.checkers.analysis import Analysis, Refutation
+from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.linearizability.models import Model
+from raftkv.lab.checkers.values import show
+
+
+class _Strings:
+    """A set of strings that finds its members at a position of a text."""
+
+    def __init__(self, members: Iterable[str]) -> None:
+        self._members = set(members)
+        self._lengths = sorted({len(one) for one in self._members})
+
+    def at(self, text: str, start: int) -> list[str]:
+        left = len(text) - start
+        pieces = (text[start : start + length] for length in self._lengths if length <= left)
+        return [piece for piece in pieces if piece in self._members]
+
+
+class AppendAnalysis(Analysis):
+    """Analysis of one key of a ``KvAppend``. Drops the indeterminate writes that no read contains."""
+
+    def __init__(self, operations: Sequence[Operation], model: Model) -> None:
+        super().__init__(operations, model)
+        self._puts = _Strings(str(one.input[2]) for one in operations if one.input[0] == "put")
+        self._appends = _Strings(str(one.input[2]) for one in operations if one.input[0] == "append")
+        self._seen: set[str] = set()
+        reads = {one.output: one for one in operations if one.input[0] == "get"}
+        self._unwritten = [read for text, read in reads.items() if not self._split(text)]
+        self.operations = [
+            one for one in operations if one.outcome is Outcome.OK or str(one.input[2]) in self._seen
+        ]
+
+    def unwritten_read(self) -> Refutation | None:
+        """See ``Analysis``."""
+        for read in self._unwritten:
+            return Refutation(f"no operation could have written {show(read.output)}", (), read)
+        return None
+
+    def group(self, write: Operation) -> Hashable:
+        """See ``Analysis``: the value of a put. Appends set nothing."""
+        return write.input[2] if write.input[0] == "put" else None
+
+    def sources(self, observation: Operation) -> Iterable[Hashable]:
+        """See ``Analysis``: the puts with which the string begins."""
+        return self._puts.at(observation.output, 0) if isinstance(observation.output, str) else ()
+
+    def _split(self, text: Hashable) -> bool:
+        """Return whether a put or the initial value, then appends, can make a text. Records the pieces."""
+        if not isinstance(text, str):
+            return text == self.model.initial
+        initial = str(self.model.initial or "")
+        pieces = self._puts.at(text, 0) + ([initial] if text.startswith(initial) else [])
+        self._seen.update(pieces)
+        reached = {len(piece) for piece in pieces}
+        waiting = list(reached)
+        while waiting:
+            start = waiting.pop()
+            for piece in self._appends.at(text, start):
+                self._seen.add(piece)
+                if (end := start + len(piece)) not in reached:
+                    reached.add(end)
+                    waiting.append(end)
+        return len(text) in reached

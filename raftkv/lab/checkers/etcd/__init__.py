@@ -1,0 +1,1 @@
+"""Checkers for etcd's watches, leases, locks and elections."""

@@ -1,0 +1,200 @@
+"""Checks a history of invocations and completions: registers, stores, lists, banks, sets and counters."""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from itertools import combinations
+from typing import Any
+
+from raftkv.lab.checkers import assumptions
+from raftkv.lab.checkers.bank import check_bank
+from raftkv.lab.checkers.counter import check_counter
+from raftkv.lab.checkers.elle.list_append import check_list_append, is_serializable
+from raftkv.lab.checkers.formats.detect import is_null_read, make_model, read_operations
+from raftkv.lab.checkers.formats.event_log import EventLog, Order, read_events
+from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET, Records
+from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
+from raftkv.lab.checkers.linearizability.check import MAX_STEPS, check
+from raftkv.lab.checkers.report import NOTHING_TO_CHECK, Examined, Given, Report, count_outcomes
+from raftkv.lab.checkers.sets import check_set, count_set
+from raftkv.lab.checkers.values import show, show_name
+from raftkv.lab.checkers.verdict import Validity, Verdict, one_of_each
+
+STEPS_PER_OPERATION = 50
+"""Search steps that each operation adds to the default budget, so that length alone never spends it."""
+
+
+def report_events(text: str, name: str, given: Given, model: str) -> Report:
+    """Read and check the text of a file called ``name``. Raises ``HistoryError``."""
+    log = read_events(text, model, name)
+    log.check_times(given.order)
+    readings, order = _real_time_orders(log, model, given.order)
+    checked = _apply(readings[0], given)
+    notes = list(assumptions.gaps(log, checked, model))
+    assumed = [
+        *assumptions.of_model(model, checked.header, ignore_nulls=given.ignore_null_reads),
+        order,
+        *assumptions.of_file(log, checked),
+    ]
+    log.events.clear()  # they take more memory than the search does
+    examined, *others = (_examine(records, model, given, name) for records in readings)
+    validity = examined.verdict.validity
+    if log.disorder is not None and others and (timed := others[0].verdict.validity) is not validity:
+        verdicts = f"the history is {validity.value} in line order and {timed.value} by {log.clock}"
+        advice = "give --order lines or --order time to say which is right"
+        raise HistoryError(log.disorder.place, f"{log.disorder.reason}; {verdicts}; {advice}")
+    if validity is Validity.INVALID:
+        flags = _lenient_flags(readings, model, given, name) if given.suggest_flags else ()
+        notes = [*flags, *_type_mismatch(checked, examined.verdict)]
+    return Report(model, examined, count_outcomes(checked.operations), assumed, notes)
+
+
+def _real_time_orders(log: EventLog, model: str, order: Order | None) -> tuple[list[Records], str]:
+    """Return the history in each order that may be the real-time order, and that assumption in words.
+
+    Jepsen's threads take a timestamp before they record an event, so real files have small inversions. Such a
+    file is checked in both orders.
+    """
+
+    def read(order: Order | None) -> Records:
+        operations, keys = read_operations(log, model, order, unique=model in (SET, LIST_APPEND))
+        return Records(operations, log.header, keys)
+
+    by_time = f"the {log.clock} of the events gives the real-time order, on one clock for all processes"
+    if order is not None or log.disorder is None:
+        return [read(order)], by_time if order == "time" else "lines are in real-time order"
+    try:
+        by_lines = read("lines")
+    except HistoryError as error:
+        try:
+            return [read("time")], by_time
+        except HistoryError:
+            raise error from None
+    clock = "indexes" if log.clock == "index" else "timestamps"
+    return [by_lines, read(None)], f"{clock} contradict the line order; both orders give this verdict"
+
+
+def _apply(records: Records, given: Given) -> Records:
+    """Return the history as the options read it."""
+
+    def skipped(operation: Operation) -> bool:
+        return (given.ignore_null_reads and is_null_read(operation)) or (
+            given.ignore_failed_cas and assumptions.is_failed_comparison(operation)
+        )
+
+    operations = [
+        one._replace(output=None, outcome=Outcome.FAIL) if skipped(one) else one for one in records.operations
+    ]
+    return Records(operations, {**records.header, **given.header}, records.keys)
+
+
+def _examine(records: Records, model: str, given: Given, name: str) -> Examined:
+    checked = _apply(records, given)
+    verdict, facts = _check(checked, model, given, f"{name}:1")
+    succeeded = [one for one in records.operations if one.outcome is Outcome.OK]
+    # Jepsen calls a counter workload that only adds valid, and so does ``check_counter``.
+    only_adds = model == COUNTER and all(one.input[0] == "add" for one in records.operations)
+    observed = bool(succeeded) if only_adds else any(map(assumptions.is_observation, succeeded))
+    if verdict.validity is Validity.VALID and not observed:
+        missing = "read" if succeeded else "operation"
+        verdict = Verdict(Validity.UNKNOWN, verdict.steps, f"{NOTHING_TO_CHECK}: no {missing} succeeded")
+        facts = dict.fromkeys(facts)
+    return Examined(verdict, len(records.operations), facts)
+
+
+def _check(records: Records, model: str, given: Given, place: str) -> tuple[Verdict, Mapping[str, Any]]:
+    """Return the verdict and the model's own facts. ``place`` is that of the header."""
+    operations, header, _ = records
+    if model == LIST_APPEND:
+        verdict = check_list_append(operations)
+        strict = verdict.validity is Validity.VALID
+        return verdict, {"serializable": is_serializable(verdict.anomalies), "strict_serializable": strict}
+    if model == BANK:
+        check_one = partial(
+            check_bank,
+            total=_field(header, "total", int, place),
+            accounts=_accounts(header, place),
+            negative_balances=bool(_field(header, "negative_balances", bool, place)),
+        )
+        return _check_each(records, check_one), {}
+    if model == SET:
+        counts: Counter[str] = Counter()
+        for part in records.by_key().values():
+            counts.update(count_set(part))
+        return _check_each(records, check_set), counts
+    if model == COUNTER:
+        initial = _field(header, "initial", int, place) or 0
+        return _check_each(records, partial(check_counter, initial=initial)), {}
+    max_steps = given.max_steps or MAX_STEPS + STEPS_PER_OPERATION * len(operations)
+    return check(operations, make_model(model, header, operations, place), max_steps=max_steps), {}
+
+
+def _field(header: Mapping[str, Any], name: str, kind: type, place: str) -> Any:
+    value = header.get(name)
+    if value is not None and type(value) is not kind:
+        expected = "an integer" if kind is int else "true or false"
+        raise HistoryError(place, f"{name} must be {expected}, not {show(value)}")
+    return value
+
+
+def _accounts(header: Mapping[str, Any], place: str) -> list[str] | None:
+    value = header.get("accounts")
+    if value is None:
+        return None
+    if not isinstance(value, list | tuple) or not all(type(one) in (str, int) for one in value):
+        raise HistoryError(place, f"accounts must be a list of names, not {show(value)}")
+    return [str(one) for one in value]
+
+
+def _check_each(records: Records, check_one: Callable[[list[Operation]], Verdict]) -> Verdict:
+    """Check the history of each key, and return what holds for all of them."""
+    verdicts = {key: check_one(operations) for key, operations in records.by_key().items()}
+    if len(verdicts) == 1:
+        return next(iter(verdicts.values()))
+    steps = sum(one.steps for one in verdicts.values())
+    anomalies = [
+        one._replace(text=f"key {show_name(key)}: {one.text}")
+        for key, verdict in verdicts.items()
+        for one in verdict.anomalies
+    ]
+    for key, verdict in verdicts.items():
+        if verdict.validity is Validity.UNKNOWN and not anomalies:
+            return verdict._replace(steps=steps, reason=f"key {show_name(key)}: {verdict.reason}")
+    return one_of_each(anomalies, steps)
+
+
+def _lenient_flags(readings: list[Records], model: str, given: Given, name: str) -> Iterator[str]:
+    """Yield the fewest flags with which an invalid history is no longer invalid, if there are any."""
+    flags: dict[str, dict[str, Any]] = {}
+    operations, header, _ = readings[0]
+    unsaid = model == "cas-register" and "initial" not in {**header, **given.header}
+    if unsaid and any(map(_sees_zero, operations)):
+        flags["--initial 0"] = {"header": {**given.header, "initial": 0}}
+    if not given.ignore_null_reads and any(map(is_null_read, operations)):
+        flags["--null-reads ignore"] = {"ignore_null_reads": True}
+    if not given.ignore_failed_cas and any(map(assumptions.is_failed_comparison, operations)):
+        flags["--failed-cas ignore"] = {"ignore_failed_cas": True}
+    for chosen in (one for count in range(len(flags)) for one in combinations(flags, count + 1)):
+        lenient = given._replace(**{field: value for one in chosen for field, value in flags[one].items()})
+        verdicts = {_examine(records, model, lenient, name).verdict.validity for records in readings}
+        if verdicts == {Validity.VALID}:
+            yield f"invalid only under the strict reading: with {' '.join(chosen)} the history is valid"
+            return
+        if Validity.INVALID not in verdicts:
+            yield f"the verdict rests on the strict reading: with {' '.join(chosen)} it is unknown"
+            return
+
+
+def _sees_zero(operation: Operation) -> bool:
+    if operation.input[0] == "cas":
+        return operation.input[2] == 0 and operation.outcome is not Outcome.FAIL
+    return operation.input[0] == "read" and operation.output == 0
+
+
+def _type_mismatch(records: Records, verdict: Verdict) -> Iterator[str]:
+    """Yield a note if a refused read differs from a written value only in its type, as "1" does from 1."""
+    written = {str(one.input[-1]): one.input[-1] for one in records.operations if one.input[0] == "write"}
+    for read in verdict.refused:
+        if read.input[0] == "read" and (value := written.get(str(read.output), read.output)) != read.output:
+            yield f"{show(read.output)} was read and {show(value)} was written, which is another type"
+            return

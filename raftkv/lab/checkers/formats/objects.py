@@ -1,0 +1,72 @@
+"""The objects that a text in EDN or JSON has: one after the other, or the members of one array."""
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from raftkv.lab.checkers.formats import edn
+from raftkv.lab.checkers.formats.json_lines import json_error, no_json
+from raftkv.lab.checkers.history import HistoryError
+
+_JSON = re.compile(r'\s*(?P<array>\[)?\s*\{\s*"')
+_BETWEEN = re.compile(r"[\s,]*")
+_FIRST_MAP = re.compile(r"(?:[\s,(\[]|;[^\n]*|\#[\w.:/-]+)*+\{")
+
+
+def has_objects(text: str) -> bool:
+    """Tell whether a text begins with an object, or with an array of them."""
+    return _FIRST_MAP.match(text) is not None
+
+
+def read_objects(text: str, name: str) -> Iterator[tuple[str, Any]]:
+    """Yield the values of a text, each with its place in the file called ``name``.
+
+    Keywords of EDN become strings. Raises ``HistoryError`` for what is neither.
+    """
+    return _json_objects(text, name) if _JSON.match(text) else _edn_objects(text, name)
+
+
+def _json_objects(text: str, name: str) -> Iterator[tuple[str, Any]]:
+    decoder, line, counted = json.JSONDecoder(parse_constant=no_json), 1, 0
+    array = _JSON.match(text)
+    inside = array is not None and array["array"] is not None
+    at = text.index("[") + 1 if inside else 0
+    while (at := _end_of_gap(text, at)) < len(text):
+        line, counted = line + text.count("\n", counted, at), at
+        place = f"{name}:{line}"
+        if inside and text[at] == "]":
+            if text[at + 1 :].strip():
+                raise HistoryError(place, "something follows the end of the array")
+            return
+        try:
+            value, at = decoder.raw_decode(text, at)
+        except (ValueError, RecursionError) as error:
+            raise HistoryError(place, json_error(error)) from None
+        yield place, value
+    if inside:
+        raise HistoryError(f"{name}:{line}", "the text ends before ']'")
+
+
+def _end_of_gap(text: str, at: int) -> int:
+    found = _BETWEEN.match(text, at)
+    return at if found is None else found.end()
+
+
+def _edn_objects(text: str, name: str) -> Iterator[tuple[str, Any]]:
+    try:
+        for line, item in edn.Reader(text).items():
+            yield f"{name}:{line}", without_colons(item)
+    except edn.EdnError as error:
+        raise HistoryError(f"{name}:{error.line}", str(error)) from None
+
+
+def without_colons(value: Any) -> Any:
+    """Return a value with keywords as strings."""
+    if isinstance(value, edn.Keyword):
+        return value[1:]
+    if isinstance(value, tuple):
+        return tuple(map(without_colons, value))
+    if isinstance(value, dict):
+        return {without_colons(key): without_colons(one) for key, one in value.items()}
+    return value

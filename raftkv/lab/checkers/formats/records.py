@@ -1,0 +1,85 @@
+"""Histories of list-append, bank, set and counter, read and written.
+
+They are JSON, lines or one array of objects, with or without the header of ``history/1``; EDN; or Jepsen's
+log. An event has ``process``, ``type`` (invoke, ok, fail or info), ``f`` and ``value``.
+
+============  ====================================================================================
+list-append   ``value`` is a list of ``["append", k, v]`` and ``["r", k, null]``, in an ok with the
+              lists that were read; ``f`` is ``txn`` or left out
+bank          ``transfer`` of ``{"from": a, "to": b, "amount": n}``; ``read`` gives ``{a: balance, ...}``
+set           ``add`` of an element; ``read`` gives a list
+counter       ``add`` of a number; ``read`` gives a number
+============  ====================================================================================
+
+The inputs and outputs of an ``Operation`` are the same as tuples: ``("txn", steps)`` (see ``transactions``),
+``("transfer", a, b, n)``, ``("add", v)``, ``("read",)``. Accounts are strings, and a bank's read gives pairs,
+sorted by account. A read of null has the output None.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
+
+from raftkv.lab.checkers.formats.detect import read_operations
+from raftkv.lab.checkers.formats.event_log import Order, read_events
+from raftkv.lab.checkers.formats.json_writer import event_type, write_events
+from raftkv.lab.checkers.history import Operation
+
+LIST_APPEND, BANK, SET, COUNTER = "list-append", "bank", "set", "counter"
+
+
+class Records(NamedTuple):
+    """A history from a text, and what its header says, if it has one.
+
+    ``keys`` has the key of each operation: there may be many sets, each with a history of its own.
+    """
+
+    operations: list[Operation]
+    header: dict[str, Any]
+    keys: list[Any]
+
+    def by_key(self) -> dict[Any, list[Operation]]:
+        """Return the operations on each key; an empty history is that of one key."""
+        found: dict[Any, list[Operation]] = {} if self.keys else {None: []}
+        for key, operation in zip(self.keys, self.operations, strict=True):
+            found.setdefault(key, []).append(operation)
+        return found
+
+
+def parse_records(text: str, model: str, name: str = "history", *, order: Order | None = None) -> Records:
+    """Read a history of one of these models from the text of a file called ``name``.
+
+    Where timestamps contradict the line order, the timestamps count, unless ``order`` is "lines". Raises
+    ``HistoryError`` with file and line if the text is not such a history.
+    """
+    log = read_events(text, model, name)
+    operations, keys = read_operations(log, model, order)
+    return Records(operations, log.header, keys)
+
+
+def write_records(operations: Sequence[Operation], model: str, **header: Any) -> Iterator[str]:
+    """Yield the lines, without line ends, of a history of one of these models.
+
+    ``header`` is what the model's check needs to know besides, such as ``total`` of a bank. Keys and elements
+    must be what JSON has.
+    """
+    return write_events(
+        operations, {"model": model, **header}, _described_balances if model == BANK else _described
+    )
+
+
+def _described(operation: Operation, *, completed: bool) -> dict[str, Any]:
+    kind = event_type(operation, completed=completed)
+    name, *arguments = operation.input
+    value: Any = arguments[0] if arguments else None
+    if kind == "ok" and name in ("txn", "read"):
+        value = operation.output
+    return {"type": kind, "f": name, "value": value}
+
+
+def _described_balances(operation: Operation, *, completed: bool) -> dict[str, Any]:
+    described = _described(operation, completed=completed)
+    if operation.input[0] == "transfer":
+        described["value"] = dict(zip(("from", "to", "amount"), operation.input[1:], strict=True))
+    elif described["value"] is not None:
+        described["value"] = dict(described["value"])
+    return described

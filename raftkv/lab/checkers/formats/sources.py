@@ -1,0 +1,65 @@
+"""Finds the history files of a run's directory, and reads their text, gzipped or not."""
+
+import gzip
+import io
+import zlib
+from pathlib import Path
+
+from raftkv.lab.checkers.history import HistoryError
+from raftkv.text import decode
+
+MAX_UNPACKED_BYTES = 1 << 30
+"""Bytes that a gzipped file may unpack to. A larger one is refused."""
+
+_JEPSEN_FILES = ("history.edn", "history.jsonl", "history.json", "history.txt", "jepsen.log")
+"""Files that hold the same history, the most complete first."""
+
+
+def find_histories(path: Path, model: str | None = None) -> list[Path]:
+    """Return the file itself, or the histories in the directory of a Jepsen, Maelstrom or chaos run.
+
+    A chaos run has a file for each model, and ``model`` selects one. Raises ``HistoryError`` for none.
+    """
+    if not path.is_dir():
+        return [path]
+    files = {one.name.lower().removesuffix(".gz"): one for one in sorted(path.iterdir(), reverse=True)}
+    if found := [files[name] for name in sorted(files) if Path(name).match(f"history-{model or '*'}.jsonl")]:
+        return found
+    for name in _JEPSEN_FILES:
+        if name in files:
+            return [files[name]]
+    if (path / "latest").is_dir() and not (path / "latest").samefile(path):
+        return find_histories(path / "latest", model)
+    names = ", ".join((*_JEPSEN_FILES, f"history-{model or 'MODEL'}.jsonl"))
+    raise HistoryError(str(path), f"no history in this directory; looked for {names}")
+
+
+def read_text(path: Path) -> str:
+    """Read a file. Raises ``HistoryError`` if it is not text, ``OSError`` if it cannot be read."""
+    return to_text(path.read_bytes(), str(path))
+
+
+def to_text(data: bytes, name: str) -> str:
+    """Unpack and decode the content of a file called ``name``. Raises ``HistoryError``."""
+    if data.startswith(b"\x1f\x8b"):
+        data = _gunzip(data, name)
+    advice = "give a history in EDN or JSON, or Jepsen's log"
+    try:
+        text = decode(data)
+    except ValueError:
+        raise HistoryError(name, f"not a text file in UTF-8, UTF-16 or cp1252; {advice}") from None
+    if "\0" in text[:1000]:
+        raise HistoryError(name, f"not a text file; {advice}")
+    return text
+
+
+def _gunzip(data: bytes, name: str) -> bytes:
+    try:
+        with gzip.GzipFile(fileobj=io.BytesIO(data)) as file:
+            if file.seek(MAX_UNPACKED_BYTES + 1) > MAX_UNPACKED_BYTES:  # measures without keeping the data
+                raise HistoryError(
+                    name, f"unpacks to more than {MAX_UNPACKED_BYTES:,} bytes; split the history"
+                )
+        return gzip.decompress(data)
+    except (OSError, EOFError, zlib.error):
+        raise HistoryError(name, "the gzip data is truncated or corrupt") from None

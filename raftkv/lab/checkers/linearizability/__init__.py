@@ -1,0 +1,1 @@
+"""Linearizability checker and its models."""

@@ -1,0 +1,127 @@
+"""Whether operations could have happened one at a time, in an order real time allows (Herlihy & Wing 1990).
+
+``check`` is the whole interface. It splits a history into independent parts (keys), uses the revisions in
+the answers where the model has them (``revisions``), and searches otherwise (``search``). It is pure: the
+same history gives the same verdict, in the same number of steps, on every machine.
+"""
+
+from collections.abc import Callable, Hashable, Sequence
+
+from raftkv.lab.checkers.analysis import Analysis, Refutation
+from raftkv.lab.checkers.elle.append_analysis import AppendAnalysis
+from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend, Model
+from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
+from raftkv.lab.checkers.linearizability.register_analysis import RegisterAnalysis
+from raftkv.lab.checkers.linearizability.revisions import check_by_revision
+from raftkv.lab.checkers.linearizability.search import Search
+from raftkv.lab.checkers.linearizability.timeline import done_with_results
+from raftkv.lab.checkers.values import show
+from raftkv.lab.checkers.verdict import Validity, Verdict
+
+MAX_STEPS = 2_000_000
+"""Steps for one history unless told otherwise: a second or two."""
+
+FIRST_PORTION = 5_000
+"""Steps that each part gets in the first round; each round gives ``GROWTH`` times more."""
+
+GROWTH = 4
+
+Deadline = Callable[[], bool]
+
+_ANALYSES: dict[type, type[Analysis]] = {CasRegister: RegisterAnalysis, KvAppend: AppendAnalysis}
+"""By exact type: a subclass of a model may behave differently."""
+
+
+def check(
+    history: Sequence[Operation],
+    model: Model,
+    *,
+    max_steps: int = MAX_STEPS,
+    deadline: Deadline | None = None,
+    by_revision: bool = True,
+) -> Verdict:
+    """Say whether the operations could have happened one at a time, each between its call and its answer.
+
+    The verdict is ``UNKNOWN`` when ``max_steps`` are spent, or when ``deadline``, asked between portions of
+    the search, says that the time is up. ``by_revision=False`` leaves the revisions to the search alone,
+    which comes to the same verdict more slowly. Operations need not be sorted. A read of a value that no
+    operation could have written is found before the search, and takes no steps.
+    """
+    operations = relevant(history, model)
+    if type(model) is MvccKv and (refutation := _unwritten_value(operations)):
+        return _refuted(refutation, 0)
+    if by_revision and isinstance(model, MvccKv):
+        verdict = check_by_revision(operations, model, max_steps)
+        if verdict is not None:
+            return verdict
+    parts: dict[Hashable, list[Operation]] = {}
+    for operation in operations:
+        parts.setdefault(model.part(operation), []).append(operation)
+    analyses = [_ANALYSES.get(type(model), Analysis)(part, model) for part in parts.values()]
+    for analysis in analyses:
+        if refutation := analysis.unwritten_read():
+            return _refuted(refutation, 0)
+    return _search_in_turns(analyses, max_steps, deadline)
+
+
+def relevant(history: Sequence[Operation], model: Model) -> list[Operation]:
+    """Leave out what can't matter: definite failures, and reads that nobody saw answered."""
+    return [
+        operation
+        for operation in history
+        if operation.outcome is Outcome.OK
+        or (operation.outcome is Outcome.UNKNOWN and not model.observes(operation))
+    ]
+
+
+def _unwritten_value(operations: Sequence[Operation]) -> Refutation | None:
+    """Find a get of a multi-version store that returned a value which no put has for that key."""
+    written: set[tuple[Hashable, Hashable]] = set()
+    for operation in operations:
+        request = operation.input
+        requests = (*request[2], *request[3]) if request[0] == "txn" else (request,)
+        written.update(one[1:] for one in requests if one[0] == "put")
+    for operation in operations:
+        for request, kv in done_with_results(operation) if operation.outcome is Outcome.OK else ():
+            if request[0] == "get" and kv is not None and (request[1], kv[0]) not in written:
+                reason = f"no operation could have written {show(kv[0])} to {show(request[1])}"
+                return Refutation(reason, (), operation)
+    return None
+
+
+def _refuted(refutation: Refutation, steps: int) -> Verdict:
+    return Verdict(Validity.INVALID, steps, refutation.reason, refutation.placed, (refutation.refused,))
+
+
+def _search_in_turns(analyses: list[Analysis], max_steps: int, deadline: Deadline | None) -> Verdict:
+    """Search all parts in turns with growing portions.
+
+    One part that has no order decides, however hard the others are. A part that outlasts its first portion is
+    scanned for a stale read, which the search proves only by trying every order of the operations before it.
+    """
+    open_searches, portion, left = [(one, Search(one)) for one in analyses], FIRST_PORTION, max_steps
+    while open_searches and left > 0:
+        waiting = []
+        for analysis, search in open_searches:
+            if deadline is not None and deadline():
+                return Verdict(Validity.UNKNOWN, max_steps - left, "the time is up")
+            before = search.steps
+            found = search.run(min(portion, left))
+            left -= search.steps - before
+            if found is False:
+                return _contradiction(search, max_steps - left)
+            if found is None:
+                if portion == FIRST_PORTION and (refutation := analysis.stale_read()):
+                    return _refuted(refutation, max_steps - left)
+                waiting.append((analysis, search))
+        open_searches, portion = waiting, portion * GROWTH
+    if open_searches:
+        return Verdict(Validity.UNKNOWN, max_steps - left, f"no order was found in {max_steps:,} steps")
+    return Verdict(Validity.VALID, max_steps - left)
+
+
+def _contradiction(search: Search, steps: int) -> Verdict:
+    placed, refused = search.dead_end()
+    reason = "no order of all operations gives these answers"
+    return Verdict(Validity.INVALID, steps, reason, placed, refused)

@@ -1,0 +1,134 @@
+"""The models of ``raftkv history check``: by name, what reads a history of the model and checks it."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+
+from raftkv.lab.checkers.etcd.election_checks import check_elections
+from raftkv.lab.checkers.etcd.lease_checks import check_leases
+from raftkv.lab.checkers.etcd.lock_checks import check_locks
+from raftkv.lab.checkers.etcd.watch_checks import check_watches
+from raftkv.lab.checkers.formats.event_checks import report_events
+from raftkv.lab.checkers.formats.objects import has_objects, read_objects
+from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET
+from raftkv.lab.checkers.formats.run_files import read_elections, read_leases, read_locks
+from raftkv.lab.checkers.formats.sources import read_text
+from raftkv.lab.checkers.formats.watch_lines import read_watches
+from raftkv.lab.checkers.history import HistoryError
+from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend
+from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
+from raftkv.lab.checkers.report import NOTHING_TO_CHECK, Counts, Examined, Given, Report, count_outcomes
+from raftkv.lab.checkers.values import show
+from raftkv.lab.checkers.verdict import Validity, Verdict
+
+NOTHING = Given()
+"""The default options."""
+
+_ONE_CLOCK = "the times of all processes are on one clock"
+
+
+def _run_report(model: str, examined: Examined, counts: Counts, assumptions: Sequence[str]) -> Report:
+    if not counts.checked and examined.verdict.validity is Validity.VALID:
+        missing = "no watch received a response" if model == "watch" else "no operation succeeded"
+        examined = examined._replace(verdict=Verdict(Validity.UNKNOWN, 0, f"{NOTHING_TO_CHECK}: {missing}"))
+    return Report(model, examined, counts, assumptions)
+
+
+def _changes(changes: object) -> str:
+    if changes is None:
+        return "there is no list of changes, so results are only compared with each other"
+    return "the list of changes is complete and correct"
+
+
+def _report_watches(text: str, name: str, _given: Given) -> Report:
+    run = read_watches(text, name)
+    checked = sum(bool(one.replies) or one.final for one in run.streams)
+    assumptions = [_changes(run.changes), "only a watch marked final has to reach the last revision"]
+    examined = Examined(check_watches(run), len(run.streams))
+    return _run_report("watch", examined, Counts(checked, len(run.streams) - checked, 0), assumptions)
+
+
+def _report_leases(text: str, name: str, _given: Given) -> Report:
+    run = read_leases(text, name)
+    late = "late expiry is not checked, because the header has no quiet_from"
+    if run.quiet_from is not None:
+        late = f"from {run.quiet_from:g} s on, a lease expires at most {run.grace:g} s late"
+    early = f"a lease expires at most {run.slack:g} s early"
+    in_flight = f"an indeterminate keepalive arrives within {run.in_flight:g} s, or never"
+    assumptions = [_ONE_CLOCK, _changes(run.changes), early, late, in_flight]
+    examined = Examined(check_leases(run), len(run.operations))
+    return _run_report("lease", examined, count_outcomes(run.operations), assumptions)
+
+
+def _report_locks(text: str, name: str, _given: Given) -> Report:
+    run = read_locks(text, name)
+    fencing = "updates are fenced, so holders may overlap" if run.fenced else "holders must not overlap"
+    examined = Examined(check_locks(run), len(run.operations), {"fenced": run.fenced})
+    assumptions = [_ONE_CLOCK, _changes(run.changes), fencing]
+    return _run_report("lock", examined, count_outcomes(run.operations), assumptions)
+
+
+def _report_elections(text: str, name: str, _given: Given) -> Report:
+    run = read_elections(text, name)
+    examined = Examined(check_elections(run), len(run.operations))
+    return _run_report(
+        "election", examined, count_outcomes(run.operations), [_ONE_CLOCK, _changes(run.changes)]
+    )
+
+
+_REPORTS: dict[str, Callable[[str, str, Given], Report]] = {
+    **{
+        model: partial(report_events, model=model)
+        for model in (CasRegister.name, KvAppend.name, MvccKv.name, LIST_APPEND, BANK, SET, COUNTER)
+    },
+    "watch": _report_watches,
+    "lease": _report_leases,
+    "lock": _report_locks,
+    "election": _report_elections,
+}
+
+
+def report_text(text: str, name: str, given: Given, model: str) -> Report:
+    """Check the text of a file called ``name``. Raises ``HistoryError`` if the model cannot read it."""
+    try:
+        return _REPORTS[model](text, name, given)
+    except OverflowError:
+        raise HistoryError(name, "a time or a duration is too large for a floating-point number") from None
+    except HistoryError as error:
+        if error.place.startswith(name):
+            raise
+        raise HistoryError(f"{name}: {error.place}", error.reason) from None
+
+
+def named_model(text: str, name: str) -> str:
+    """Return the model that the header of a history names. Raises ``HistoryError`` if there is none."""
+    if not text.strip():
+        raise HistoryError(name, "the file is empty")
+    place, first = next(read_objects(text, name), (name, None)) if has_objects(text) else (name, None)
+    if not isinstance(first, dict) or "format" not in first or "model" not in first:
+        raise HistoryError(name, f"the file does not name its model; give --model ({', '.join(MODELS)})")
+    if not isinstance(first["model"], str) or first["model"] not in MODELS:
+        raise HistoryError(place, f"there is no model {show(first['model'])}; there are {', '.join(MODELS)}")
+    return first["model"]
+
+
+def _examine(text: str, name: str, given: Given, *, model: str) -> Examined:
+    return report_text(text, name, given, model).examined
+
+
+MODELS: dict[str, Callable[[str, str, Given], Examined]] = {
+    model: partial(_examine, model=model) for model in _REPORTS
+}
+"""All models, in the order of the documentation. Each takes the text of a file, its name, and the options."""
+
+WITH_INITIAL = (CasRegister.name, KvAppend.name, COUNTER)
+"""The models that begin with a value: the header's ``initial``."""
+
+
+def examine_file(path: Path, model: str, given: Given = NOTHING) -> Examined:
+    """Read a file as a history of a model of ``MODELS``, and check it.
+
+    Raises ``HistoryError`` with file and line for what is no such history, ``OSError`` when the file can't
+    be read.
+    """
+    return MODELS[model](read_text(path), str(path), given)

@@ -1,0 +1,93 @@
+"""Refuses histories whose reads return values in another shape than they were written in."""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+from raftkv.lab.checkers.formats.event_log import ClientEvent
+from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
+from raftkv.lab.checkers.values import show
+
+_ADVICE = "a read must return a value in the shape in which it is written"
+
+
+def check_value_shapes(
+    model: str, operations: Sequence[Operation], invocations: Sequence[ClientEvent]
+) -> None:
+    """Raise ``HistoryError`` if the values carry a key or a version that the model would take for data."""
+    if model not in ("cas-register", "set", "list-append"):
+        return
+    written = {value for one in operations for value in _written(one)}
+    if not written:
+        return
+
+    def reads() -> Iterator[tuple[str, Any]]:
+        for event, one in zip(invocations, operations, strict=True):
+            if one.outcome is Outcome.OK and one.output is not None:
+                yield from ((event.place, value) for value in _read(one, model))
+
+    verb = "returns" if model == "cas-register" else "has the element"
+    if all(isinstance(value, tuple) for value in written):
+        longest = max(map(len, written))
+        _check_reads(reads(), lambda value: not isinstance(value, tuple), verb, "lists or maps")
+        _check_reads(
+            reads(), lambda value: isinstance(value, tuple) and len(value) > longest, verb, "fewer parts"
+        )
+        _check_read_arguments(invocations, written)
+    elif not any(isinstance(value, tuple) for value in written):
+        _check_reads(reads(), lambda value: isinstance(value, tuple), verb, "plain values")
+    template = next((one.input[-1] for one in operations if one.input[0] in ("write", "add")), None)
+    if isinstance(template, tuple):
+        _check_filled_nulls(reads(), template, written, verb)
+
+
+def _check_reads(
+    reads: Iterator[tuple[str, Any]], differs: Callable[[Any], bool], verb: str, kind: str
+) -> None:
+    """Refuse a history in which every value read differs in shape from the writes."""
+    first = next(reads, None)
+    if first is not None and differs(first[1]) and all(differs(value) for _, value in reads):
+        place, value = first
+        raise HistoryError(place, f"this read {verb} {show(value)}, but all writes have {kind}; {_ADVICE}")
+
+
+def _check_filled_nulls(
+    reads: Iterator[tuple[str, Any]], template: Any, written: set[Any], verb: str
+) -> None:
+    """Refuse a read of a written value in which the store has filled in the parts that were null."""
+    for place, value in reads:
+        if value not in written and (blank := _with_nulls(value, template)) in written:
+            found = f"this read {verb} {show(value)}, but writes such as {show(blank)} have null"
+            raise HistoryError(place, f"{found}; the model does not know shapes such as [version value]")
+
+
+def _check_read_arguments(invocations: Sequence[ClientEvent], written: set[Any]) -> None:
+    """Refuse a read that is invoked with a key alone. 0 and "" may also be a recorder's default value."""
+    keys = {value[0] for value in written if value}
+    for event in invocations:
+        value = event.value
+        if event.f != "read" or event.key is not None:
+            continue
+        if isinstance(value, str | int | float) and (value or value in keys):
+            found = f"this read is invoked with {show(value)}, which looks like a key"
+            raise HistoryError(event.place, f'{found}; invoke it with [key null], or use the field "key"')
+
+
+def _written(operation: Operation) -> list[Any]:
+    if operation.input[0] == "txn":
+        return [value for name, _, value in operation.input[1] if name == "append"]
+    return [] if operation.input[0] == "read" else [operation.input[-1]]
+
+
+def _read(operation: Operation, model: str) -> Iterator[Any]:
+    output: Any = operation.output
+    if operation.input[0] == "txn":
+        yield from (one for name, _, elements in output if name == "r" for one in elements)
+    elif operation.input[0] == "read":
+        yield from output if model == "set" else [output]
+
+
+def _with_nulls(value: Any, template: Any) -> Any:
+    """Return a value with null wherever the template has null."""
+    if isinstance(value, tuple) and isinstance(template, tuple) and len(value) == len(template):
+        return tuple(map(_with_nulls, value, template))
+    return None if template is None else value

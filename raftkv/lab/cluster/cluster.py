@@ -1,0 +1,552 @@
+"""Start, stop, crash and watch the members of a local cluster."""
+
+import os
+import shutil
+import signal
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from raftkv.client import OutcomeUnknown
+from raftkv.errors import NoLeader, RaftKvError
+from raftkv.lab.cluster import launch, processes
+from raftkv.lab.cluster import layout as layouts
+from raftkv.lab.cluster.clients import Clients
+from raftkv.lab.cluster.errors import (
+    ClusterRunning,
+    DataLost,
+    LocalError,
+    MemberDied,
+    NoCluster,
+    NotHealthy,
+    NotOurs,
+    PortsInUse,
+    WrongArguments,
+    verb,
+)
+from raftkv.lab.cluster.faults import Faults
+from raftkv.lab.cluster.health import ClusterView, closed, look, look_at
+from raftkv.lab.cluster.layout import Layout, MemberPlace
+from raftkv.lab.cluster.lock import exclusive, is_locked
+from raftkv.lab.cluster.membership import Membership
+from raftkv.lab.cluster.ports import free_ports, is_free, owner
+from raftkv.lab.cluster.processes import Process, wait_until
+
+STOP_SECONDS = 5.0
+START_SECONDS = 30.0
+PARTED_SECONDS = 3.0
+"""How long a member gets to find a leader while faults cut links: it may be on the side without one."""
+_LOOK_SECONDS = 2.0
+_LAST_LINES = 15
+_MAX_LOG_BYTES = 16 * 1024 * 1024
+
+Say = Callable[[str], None]
+
+
+def silent(text: str) -> None:
+    """Take a progress line and drop it."""
+
+
+class MemberProcess(NamedTuple):
+    """One member as the system sees it. ``pid`` None = not running; ``uptime`` in seconds."""
+
+    name: str
+    pid: int | None
+    uptime: float | None
+    client_url: str
+    peer_url: str
+    data: Path
+    paused: bool = False
+
+
+class LocalCluster:
+    """The cluster in one folder. Every method may be called from any process at any time.
+
+    ``say`` is told what is done, ``note`` again and again what is waited for, "" when that is over.
+    ``clients`` are those of the user for whom members are asked and changed.
+    """
+
+    def __init__(
+        self, layout: Layout, say: Say = silent, note: Say = silent, clients: Clients | None = None
+    ) -> None:
+        self.layout = layout
+        self.clients = clients or Clients()
+        self._say = say
+        self._note = note
+
+    @classmethod
+    def open(
+        cls, root: Path, say: Say = silent, note: Say = silent, clients: Clients | None = None
+    ) -> "LocalCluster":
+        """Find the cluster in ``root``; raises ``NoCluster``."""
+        return cls(layouts.load(root.resolve()), say, note, clients)
+
+    @classmethod
+    def open_or_create(
+        cls,
+        root: Path,
+        size: int | None = None,
+        ports: Sequence[int] = (),
+        flags: Sequence[str] = (),
+        say: Say = silent,
+        *,
+        note: Say = silent,
+        chaos: bool | None = None,
+        core: str | None = None,
+        core_on: Sequence[str] = (),
+        temporary: bool = False,
+        tls: bool = False,
+    ) -> "LocalCluster":
+        """Find the cluster in ``root``, or lay out a new one there; nothing is started.
+
+        ``ports`` are the client and the peer port of each member in turn, by default etcd's usual
+        ones. ``temporary``: the data is elsewhere, and gone with ``down``. ``tls``: a new cluster speaks
+        TLS, with certificates of its own. Raises ``WrongArguments`` when the
+        cluster that is there is another one; whether its members take faults (``chaos``) and which ``core``
+        they run, all or those of ``core_on``, can be changed while none runs, else ``ClusterRunning``.
+        Raises ``UnknownMember`` for a name in ``core_on`` that none has.
+        """
+        if root.is_symlink() and not root.exists():
+            if not layouts.is_temporary(root.readlink()):
+                raise NotOurs(f"{root} leads to {root.readlink()}, which is not there: is its disk mounted?")
+            root.unlink()  # to a temporary cluster that the system has removed since
+        try:
+            layout = layouts.load(root.resolve())
+        except NoCluster:
+            folder = layouts.temporary_folder() if temporary else root.resolve()
+            layout = layouts.plan(folder, 3 if size is None else size, ports, flags)
+            link = str(root.absolute()) if temporary else ""
+            layout = layout._replace(chaos=bool(chaos), temporary=link)
+            layout = _with_core(layout, core, core_on)
+            layout = _create(layout.with_tls() if tls else layout)
+        _check_same(layout, size, ports, temporary=temporary)
+        if tls and not layout.tls:
+            raise WrongArguments(
+                f"the cluster in {layout.root} began without TLS; to make another one, choose a folder with "
+                f"--data or remove this one: {verb('clean')}"
+            )
+        cluster = cls(layout, say, note)
+        wanted = layout if chaos is None else layout._replace(chaos=chaos)
+        cluster._change_kind(_with_core(wanted, core, core_on))
+        return cluster
+
+    def up(self, seconds: float = START_SECONDS) -> list[str]:
+        """Start the members that do not run and wait until all are well; returns their names.
+
+        Paused ones go on. While faults cut links it is enough that the members answer.
+        Raises ``PortsInUse`` and ``DataLost`` before anything is started, ``MemberDied`` or ``NotHealthy``
+        after what was started here has been ended again.
+        """
+        with exclusive(self.layout.root):
+            for member in self.layout.members:
+                if self.resume(member.name):
+                    self._say(f"{member.name} was paused and goes on")
+            idle = [member for member in self.layout.members if self._process(member) is None]
+            if not idle:
+                return []
+            _check_ports(idle)
+            self._check_data(idle)
+            started: list[MemberPlace] = []
+            try:
+                for member in idle:
+                    started.append(member)
+                    self._start(member)
+                self._say(f"started {_names(idle)}, waiting for a leader")
+                if not self._are_parted(started, seconds):
+                    self._wait(started, lambda: closed(started) or self.look().missing, seconds)
+            except BaseException:
+                self._end(started)
+                raise
+            return [member.name for member in started]
+
+    def down(self) -> list[str]:
+        """Stop all members, keep their data unless it is temporary; returns the names of those that ran."""
+        with exclusive(self.layout.root):
+            running = [member for member in self.layout.members if self._process(member) is not None]
+            self._end(running)
+        if self.layout.temporary:
+            self.clean()
+        return [member.name for member in running]
+
+    def pause(self, name: str) -> int | None:
+        """Let a member stand still (SIGSTOP) until ``resume``; returns its pid, None when it did not run."""
+        member = self.layout.member(name)
+        process = self._process(member)
+        if process is None or not process.send(signal.SIGSTOP):
+            return None
+        if not wait_until(process.is_stopped, STOP_SECONDS):
+            raise LocalError(f"{member.name} (pid {process.pid}) does not stand still after SIGSTOP")
+        return process.pid
+
+    def resume(self, name: str) -> int | None:
+        """Let a paused member go on; returns its pid, None when it was not paused."""
+        process = self._process(self.layout.member(name))
+        if process is None or not process.is_stopped() or not process.send(signal.SIGCONT):
+            return None
+        return process.pid
+
+    def kill(self, name: str) -> int | None:
+        """End a member with SIGKILL, as a crash would; returns its pid, None when it did not run."""
+        member = self.layout.member(name)
+        with exclusive(self.layout.root):
+            process = self._process(member)
+            if process is None:
+                return None
+            process.send(signal.SIGKILL)
+            if not process.wait_gone(STOP_SECONDS):
+                raise LocalError(f"{name} (pid {process.pid}) did not end after SIGKILL")
+            return process.pid
+
+    def stop(self, name: str) -> int | None:
+        """End a member with SIGTERM; returns its pid, None when it did not run."""
+        member = self.layout.member(name)
+        with exclusive(self.layout.root):
+            process = self._process(member)
+            self._end([member])
+            return None if process is None else process.pid
+
+    def restart(self, name: str, seconds: float = START_SECONDS) -> bool:
+        """Stop a member if it runs, start it, and wait for it.
+
+        Returns True once the member is well, False when it runs and has no leader: too few others run, or
+        faults cut it off.
+        """
+        member = self.layout.member(name)
+        with exclusive(self.layout.root):
+            self._check_data([member])
+            self._end([member])
+            _check_ports([member])
+            self._start(member)
+            running = sum(process.pid is not None and not process.paused for process in self.processes())
+            quorum = running > len(self.layout.members) // 2
+            try:
+                if self._are_parted([member], seconds):
+                    return wait_until(lambda: look_at(member, _LOOK_SECONDS).healthy, PARTED_SECONDS, 0.05)
+                self._wait([member], lambda: _why_not_up(member, quorum=quorum), seconds)
+            except MemberDied:
+                self._end([member])
+                raise
+            return quorum
+
+    def transfer(self, name: str) -> str:
+        """Let a member lead, and return who did before. Raises ``NoLeader``, and what the leader refuses."""
+        target, view = self.layout.member(name), self.look()
+        leader = next((member for member in view.members if member.name == view.leader), None)
+        if leader is None:
+            raise NoLeader(f"nobody leads now who could hand over; look at: {verb('status')}")
+        if leader.name != target.name:
+            number = next(member.member_id for member in view.members if member.name == target.name)
+            if not number:
+                raise NotHealthy(
+                    f"{target.name} does not answer, so it can't lead; look at: {verb('status')}"
+                )
+            body = {"targetID": str(number)}
+            self.clients.of([self.layout.member(leader.name)]).post_json(
+                "/v3/maintenance/transfer-leadership", body
+            )
+        return leader.name
+
+    # ---------------------------------------------------------------- members that come and go
+
+    def add(self, ports: Sequence[int] = (), seconds: float = START_SECONDS) -> MemberPlace:
+        """Add a member to the running cluster, start it, and let it vote once it has the log.
+
+        ``ports``: its client and its peer port. When it does not come up it is taken out again.
+        """
+        with exclusive(self.layout.root):
+            before = layouts.load(self.layout.root)
+            member = layouts.next_member(before, ports)
+            if not member.client_port:
+                client, peer = free_ports(2)
+                member = member._replace(client_port=client, peer_port=peer)
+            _check_ports([member])
+            membership = Membership(before.members, self._note, self.clients)
+            try:
+                number = membership.add_learner(member)
+            except OutcomeUnknown:
+                self._forget(membership, member)
+                raise
+            try:
+                self._say(f"added {member.name} without a vote; it starts and gets the log")
+                self._save(before._replace(members=(*before.members, member), changed=True))
+                self._start(member)
+                self._wait([member], lambda: _why_not_up(member, quorum=False), seconds)
+                membership.promote(number)
+                self._wait([member], lambda: _why_not_up(member, quorum=True), seconds)
+            except BaseException:
+                self._forget(membership, member)
+                raise
+            return member
+
+    def remove(self, name: str) -> None:
+        """Take a member out of the running cluster for good, and remove its folder: it is of no more use."""
+        with exclusive(self.layout.root):
+            self.layout = layouts.load(self.layout.root)
+            member = self.layout.member(name)
+            others = [other for other in self.layout.members if other != member]
+            if not others:
+                raise WrongArguments(f"{member.name} is the only member; to end it: {verb('down')}")
+            Membership(others, self._note, self.clients).remove(member)
+            process = self._process(member)
+            if process is not None and not process.wait_gone(STOP_SECONDS):
+                self._end([member])  # it would end by itself, but it did not hear of it
+            self._drop(member)
+
+    def _forget(self, membership: Membership, member: MemberPlace) -> None:
+        """Undo what there is of an addition that failed.
+
+        The member runs meanwhile: once it votes, its vote may be needed for its own removal. Where that
+        fails it stays, with its data, for the same reason.
+        """
+        try:
+            membership.remove(member)
+        except RaftKvError as error:
+            self._say(f"{member.name} may still be in the cluster: {error}; look at: {verb('member list')}")
+            return
+        if member in self.layout.members:
+            self._end([member])
+            self._drop(member)
+
+    def _drop(self, member: MemberPlace) -> None:
+        """Leave a member out of the layout, and remove its folder."""
+        members = tuple(other for other in self.layout.members if other != member)
+        folder = self.layout.folder(member)
+        self._save(self.layout._replace(members=members, changed=True))
+        if folder.exists() and not folder.is_symlink():
+            shutil.rmtree(folder)
+
+    def _save(self, layout: Layout) -> None:
+        layouts.save(layout)
+        self.layout = layout
+
+    # ----------------------------------------------------------------
+
+    def check_stopped(self) -> None:
+        """Raise ``ClusterRunning`` when a member runs."""
+        running = [
+            member
+            for member in self.layout.members
+            if self._process(member) is not None or is_locked(self.layout.data(member) / "member/wal/lock")
+        ]
+        if running:
+            raise ClusterRunning(f"still running: {_names(running)}; stop the cluster first: {verb('down')}")
+
+    def clean(self) -> list[Path]:
+        """Remove the cluster's data; returns what was left because raftkv did not make it.
+
+        Raises ``ClusterRunning`` when a member runs.
+        """
+        root = self.layout.root
+        with exclusive(root):
+            self.check_stopped()
+            for member in self.layout.members:
+                folder = self.layout.folder(member)
+                if folder.is_symlink():
+                    raise NotOurs(
+                        f"{folder} is a symbolic link, which raftkv did not make; nothing was removed"
+                    )
+            for member in self.layout.members:
+                if self.layout.folder(member).exists():
+                    shutil.rmtree(self.layout.folder(member))
+            (root / layouts.MARKER).unlink()
+            self.layout.token_file.unlink(missing_ok=True)
+            if self.layout.tls and self.layout.certs.is_dir() and not self.layout.certs.is_symlink():
+                shutil.rmtree(self.layout.certs)
+            (root / layouts.LOCK).unlink()
+        if self.layout.temporary and Path(self.layout.temporary).is_symlink():
+            Path(self.layout.temporary).unlink()
+        left = sorted(root.iterdir())
+        if not left and self.layout.made_folder:
+            root.rmdir()
+        return left
+
+    def processes(self) -> list[MemberProcess]:
+        """Return which members run."""
+        return [self._member_process(member) for member in self.layout.members]
+
+    def look(self, timeout: float = _LOOK_SECONDS) -> ClusterView:
+        """Ask every member for its state, at most ``timeout`` seconds for each step."""
+        return look(self.layout.members, timeout, self._paused())
+
+    def faults(self) -> Faults:
+        """Return what tells members their faults; raises ``WrongArguments`` without ``--chaos``."""
+        away = [process.name for process in self.processes() if process.paused or process.pid is None]
+        # A port without its member may be anybody's by now, and orders come with a token.
+        return Faults(self.layout, away)
+
+    def _paused(self) -> list[str]:
+        return [process.name for process in self.processes() if process.paused]
+
+    def wait_healthy(self, seconds: float = START_SECONDS) -> ClusterView:
+        """Wait until one leader is followed by all and every member is well; raises ``NotHealthy``."""
+        if not wait_until(lambda: self.look().healthy, seconds, 0.05):
+            raise NotHealthy(self._why_not_healthy(seconds))
+        return self.look()
+
+    def _process(self, member: MemberPlace) -> Process | None:
+        process = processes.load(self.layout.process_file(member))
+        return process if process is not None and process.is_alive() else None
+
+    def _member_process(self, member: MemberPlace) -> MemberProcess:
+        process = self._process(member)
+        pid, uptime = (None, None) if process is None else (process.pid, process.uptime())
+        return MemberProcess(
+            member.name,
+            pid,
+            uptime,
+            member.client_url,
+            member.peer_url,
+            self.layout.data(member),
+            paused=process is not None and process.is_stopped(),
+        )
+
+    def _start(self, member: MemberPlace) -> None:
+        folder = self.layout.folder(member)
+        if folder.is_symlink():
+            raise NotOurs(f"{folder} is a symbolic link, which raftkv did not make")
+        folder.mkdir(mode=0o700, exist_ok=True)
+        log = self.layout.log(member)
+        if log.exists() and log.stat().st_size > _MAX_LOG_BYTES:
+            log.replace(log.with_name("log.1"))
+        if self.layout.chaos:
+            layouts.make_token(self.layout)
+        if self.layout.tls:
+            layouts.make_certificates(self.layout)
+        command, environment = launch.command(self.layout, member), launch.environment(os.environ)
+        with processes.uninterrupted():
+            # A process that was started and not written down could be ended by nobody.
+            process = processes.start(command, log, environment)
+            processes.save(process, self.layout.process_file(member))
+
+    def _check_data(self, members: Sequence[MemberPlace]) -> None:
+        """Refuse to begin a member anew whose data is gone, while others have theirs. Raises DataLost."""
+        layout = self.layout
+        whole = [member for member in layout.members if layout.has_data(member)]
+        for member in members:
+            if whole and member not in whole and layout.answered_file(member).exists():
+                first, gone = whole[0].name, member.name
+                raise DataLost(
+                    f"the data of {gone} is gone from {layout.data(member)}, and an empty member of "
+                    f"that name might vote twice. Start the others ({verb(f'restart {first}')}), take it out "
+                    f"with {verb(f'remove {gone}')}, and add a new one with {verb('add')}"
+                )
+
+    def _wait(self, started: Sequence[MemberPlace], missing: Callable[[], str], seconds: float) -> None:
+        """Wait until nothing is ``missing`` any more, "", and all that were started still run."""
+
+        def settled() -> bool:
+            for member in started:
+                if self._process(member) is None:
+                    raise MemberDied(f"{member.name} ended while it started\n{self._last_lines(member)}")
+            self._note(text := missing())
+            return not text
+
+        try:
+            if not wait_until(settled, seconds, 0.05):
+                raise NotHealthy(self._why_not_healthy(seconds))
+        finally:
+            self._note("")
+        for member in started:
+            self.layout.answered_file(member).touch()
+
+    def _are_parted(self, started: Sequence[MemberPlace], seconds: float) -> bool:
+        """Whether faults cut links of members that were started; these are told so, for they forgot it."""
+        if not self.layout.chaos:
+            return False
+
+        def silent_ones() -> str:
+            return ", ".join(filter(None, (_why_not_up(member, quorum=False) for member in started)))
+
+        self._wait(started, silent_ones, seconds)
+        return self.faults().tell_cuts([member.name for member in started])
+
+    def _change_kind(self, wanted: Layout) -> None:
+        """Let the members be started with faults or without, and with another core; none may run."""
+        if wanted != self.layout:
+            self.check_stopped()
+            with exclusive(self.layout.root):
+                self._save(wanted)
+
+    def _why_not_healthy(self, seconds: float) -> str:
+        view = self.look()
+        lines = [f"  {member.name}: {member.reason}" for member in view.members if member.reason]
+        problem = f"led by {view.leader}" if view.leader else "without a leader"
+        return "\n".join([f"the cluster is {problem} and not healthy after {seconds:g} s", *lines])
+
+    def _last_lines(self, member: MemberPlace) -> str:
+        log = self.layout.log(member)
+        lines = launch.tail(log, _LAST_LINES).lines
+        return "\n".join([f"the end of {log}:", *(f"  {line}" for line in lines)])
+
+    def _end(self, members: Sequence[MemberPlace]) -> None:
+        """SIGTERM to all at once, SIGKILL to those that are still there after the time allowed."""
+        running = {member.name: process for member in members if (process := self._process(member))}
+        for process in running.values():
+            process.send(signal.SIGTERM)
+            process.send(signal.SIGCONT)  # one that is paused would not hear of it
+        wait_until(lambda: not any(process.is_alive() for process in running.values()), STOP_SECONDS)
+        for name, process in running.items():
+            if process.send(signal.SIGKILL):
+                self._say(f"{name} (pid {process.pid}) did not end within {STOP_SECONDS:g} s: killed it")
+                process.wait_gone(STOP_SECONDS)
+
+
+def _why_not_up(member: MemberPlace, *, quorum: bool) -> str:
+    """Return why a member is not well yet, "" when it is; without a ``quorum`` it only has to answer."""
+    view = look_at(member, _LOOK_SECONDS)
+    return f"{member.name}: {view.reason}" if view.reason and (quorum or not view.member_id) else ""
+
+
+def _with_core(layout: Layout, core: str | None, names: Sequence[str]) -> Layout:
+    """Return the layout with another core on these members, on all if none is named; None: as it was."""
+    if core is None:
+        return layout
+    return layout._replace(core=core, core_on=tuple(layout.member(name).name for name in names))
+
+
+def _create(layout: Layout) -> Layout:
+    """Make a cluster's folder, and return the layout in it: another command may have been first."""
+    _check_ports(layout.members)
+    if layout.tls:
+        from raftkv.lab.cluster import certs
+    if layout.temporary:
+        layouts.link_to(layout.root, Path(layout.temporary))
+    layouts.make_folder(layout)
+    with exclusive(layout.root):
+        if not (layout.root / layouts.MARKER).exists():
+            layouts.save(layout)
+        return layouts.load(layout.root)
+
+
+def _check_ports(members: Sequence[MemberPlace]) -> None:
+    taken = [
+        f"port {port} ({member.name}, {use}) is used by {owner(port)}"
+        for member in members
+        for use, port in (("clients", member.client_port), ("peers", member.peer_port))
+        if not is_free(port)
+    ]
+    if taken:
+        raise PortsInUse("\n".join([*taken, "end the owner, or choose other ports with --ports"]))
+
+
+def _check_same(layout: Layout, size: int | None, ports: Sequence[int], *, temporary: bool) -> None:
+    found = tuple(port for member in layout.members for port in (member.client_port, member.peer_port))
+    if size is not None and size != len(layout.members):
+        raise WrongArguments(
+            f"the cluster in {layout.root} has {len(layout.members)} members, not {size}; "
+            f"to make another one, choose a folder with --data or remove this one: {verb('clean')}"
+        )
+    if temporary and not layout.temporary:
+        raise WrongArguments(
+            f"the cluster in {layout.root} is there to stay; to make a temporary one, choose another place "
+            f"with --data or remove this one: {verb('clean')}"
+        )
+    if ports and tuple(ports) != found:
+        raise WrongArguments(
+            f"the cluster in {layout.root} uses the ports {','.join(map(str, found))}; "
+            f"to make another one, choose a folder with --data or remove this one: {verb('clean')}"
+        )
+
+
+def _names(members: Sequence[MemberPlace]) -> str:
+    return ", ".join(member.name for member in members)

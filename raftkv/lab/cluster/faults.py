@@ -1,0 +1,294 @@
+"""Faults between and in the members of a local cluster that runs with ``--chaos``, for who has no event loop.
+
+Each member is told its own part over HTTP (``raftkv.lab.cluster.verbs`` has the documents). What is ordered here
+changes only what it speaks of: a link that is cut stays as slow as it was.
+"""
+
+import json
+from collections.abc import Callable, Collection, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from typing import Any, Final, NamedTuple
+
+from raftkv.client import Unreachable
+from raftkv.errors import RaftKvError
+from raftkv.lab.cluster.errors import LocalError, WrongArguments, verb
+from raftkv.lab.cluster.layout import HOST, Layout, MemberPlace
+from raftkv.lab.faults.spec import LOG, SNAPSHOTS, ClockFault, DiskFault, LinkFault, Orders, encode
+
+PATH: Final = "/raftkv/v1/chaos"
+SECONDS: Final = 3.0
+
+Ends = tuple[str, str]
+"""Names of who sends and who receives."""
+
+Edit = Callable[[LinkFault, str], LinkFault]
+"""Returns what a link is to be like, from what it is like, at the end of the member that is named."""
+
+
+class Told(NamedTuple):
+    """What came of an order: ``silent`` members did not answer, since they are down or paused."""
+
+    silent: tuple[str, ...] = ()
+
+
+class Faults:
+    """The faults of a cluster's members; those known to be ``silent``, by name, are not asked in vain.
+
+    Raises ``WrongArguments`` for a cluster without ``--chaos``.
+    """
+
+    def __init__(self, layout: Layout, silent: Collection[str] = ()) -> None:
+        if not layout.chaos:
+            raise WrongArguments(
+                f"the members of this cluster take no orders to have faults; to start them so that they do: "
+                f"{verb('down')} && {verb('up --chaos')}"
+            )
+        self._members = layout.members
+        self._silent = silent
+        self._token = layout.token_file.read_text(encoding="ascii").strip()
+
+    # ---------------------------------------------------------------- links
+
+    def partition(self, cuts: Collection[Ends]) -> Told:
+        """Cut these links and no others. Both ends are told, so a restart of one does not end it."""
+        return self._relink(lambda link, _: link._replace(cut=(link.source, link.target) in cuts))
+
+    def slow(self, links: Collection[Ends], milliseconds: float) -> Told:
+        """Let what these links carry arrive so much later; 0 ends that."""
+
+        def edit(link: LinkFault, at: str) -> LinkFault:
+            if at != link.source or (link.source, link.target) not in links:
+                return link  # told to the sending end only, or it would be late twice
+            return link._replace(delay_ms=milliseconds, jitter_ms=0.0)
+
+        return self._relink(edit)
+
+    def drop(self, links: Collection[Ends], share: float) -> Told:
+        """Lose this share (0 to 1) of the messages that these links carry; 0 ends that."""
+
+        def edit(link: LinkFault, at: str) -> LinkFault:
+            chosen = at == link.source and (link.source, link.target) in links
+            return link._replace(drop=share) if chosen else link
+
+        return self._relink(edit)
+
+    def tell_cuts(self, names: Collection[str]) -> bool:
+        """Tell members that were started which of their links the others have cut; return whether any is."""
+        looks = self.look()
+        cuts = {
+            (link["from"], link["to"]): link["seconds_left"] or None
+            for name, look in looks.items()
+            if look is not None and name not in names
+            for link in look["links"]
+            if link["cut"] and (link["from"] in names or link["to"] in names)
+        }
+        for member in self._members:
+            own = tuple(
+                LinkFault(*ends, cut=True, seconds=left) for ends, left in cuts.items() if member.name in ends
+            )
+            if own and member.name in names:
+                with suppress(RaftKvError):  # it may have ended again; whoever waits for it will see
+                    self._order(member, Orders(links=own))
+        return bool(cuts)
+
+    def _relink(self, edit: Edit) -> Told:
+        """Edit every link at both of its ends."""
+
+        def tell(member: MemberPlace) -> None:
+            known = {(link["from"], link["to"]): _link(link) for link in self._ask(member)["links"]}
+            wanted = []
+            for other in self._members:
+                for ends in ((member.name, other.name), (other.name, member.name)):
+                    before = known.get(ends, LinkFault(*ends))
+                    after = edit(before, member.name)
+                    if other != member and after != before:
+                        wanted.append(after)
+            if wanted:
+                self._order(member, Orders(links=tuple(wanted)))
+
+        return self._tell_all(tell)
+
+    # ---------------------------------------------------------------- one member
+
+    def clock(self, member: MemberPlace, milliseconds: float) -> None:
+        """Let a member's wall clock be so far ahead; negative: behind; 0: right."""
+        self._order(member, Orders(clock=ClockFault(jump_ms=milliseconds)))
+
+    def disk(self, member: MemberPlace, fault: DiskFault) -> None:
+        """Let a member's disk have this fault. Only its log's syncs fail: after one the member ends."""
+        snapshots = fault._replace(fail_fsyncs=0)
+        self._order(member, Orders(disks={LOG: fault, SNAPSHOTS: snapshots}))
+
+    # ---------------------------------------------------------------- all
+
+    def heal(self) -> Told:
+        """End all faults of all members."""
+        return self._tell_all(lambda member: self._order(member, Orders(heal=True)))
+
+    def look(self) -> dict[str, dict[str, Any] | None]:
+        """Return what each member says of its faults, None for one that does not answer."""
+
+        def ask(member: MemberPlace) -> dict[str, Any] | None:
+            try:
+                return self._ask(member)
+            except RaftKvError:
+                return None
+
+        with ThreadPoolExecutor(len(self._members)) as pool:
+            answers = list(pool.map(ask, self._members))
+        return {member.name: answer for member, answer in zip(self._members, answers, strict=True)}
+
+    def _tell_all(self, tell: Callable[[MemberPlace], object]) -> Told:
+        """Tell all members at once. Raises what one says that refuses, and Unreachable if all are silent."""
+
+        def try_to(member: MemberPlace) -> Unreachable | None:
+            try:
+                tell(member)
+            except Unreachable as error:
+                return error
+            return None
+
+        with ThreadPoolExecutor(len(self._members)) as pool:
+            failures = list(pool.map(try_to, self._members))
+        if None not in failures:
+            raise Unreachable("; ".join(str(failure) for failure in failures))
+        return Told(
+            tuple(member.name for member, failed in zip(self._members, failures, strict=True) if failed)
+        )
+
+    def _ask(self, member: MemberPlace) -> dict[str, Any]:
+        return self._call(member, "GET", b"")
+
+    def _order(self, member: MemberPlace, orders: Orders) -> dict[str, Any]:
+        return self._call(member, "POST", encode(orders))
+
+    def _call(self, member: MemberPlace, method: str, body: bytes) -> dict[str, Any]:
+        if member.name in self._silent:
+            raise Unreachable(f"{member.name} does not answer now")
+        return _call(member, method, body, self._token)
+
+
+def _call(member: MemberPlace, method: str, body: bytes, token: str) -> dict[str, Any]:
+    """Ask a member. Raises Unreachable when it does not answer, LocalError when it refuses."""
+    if member.tls is None:
+        connection = HTTPConnection(HOST, member.client_port, timeout=SECONDS)
+    else:
+        context = member.tls.context()
+        connection = HTTPSConnection(HOST, member.client_port, timeout=SECONDS, context=context)
+    with closing(connection):
+        try:
+            connection.request(method, PATH, body or None, {"Authorization": f"Bearer {token}"})
+            reply = connection.getresponse()
+            answer = json.loads(reply.read())
+        except (OSError, HTTPException) as error:
+            raise Unreachable(f"{member.name} ({member.client_url}) does not answer: {error}") from error
+        except ValueError as error:
+            raise LocalError(f"{member.name} ({member.client_url}): what answers is no JSON") from error
+    if reply.status != 200:
+        reason = answer.get("error", "") if isinstance(answer, dict) else ""
+        raise LocalError(f"{member.name} refuses the order: {reason or reply.status}")
+    document: dict[str, Any] = answer
+    return document
+
+
+def _link(fields: Mapping[str, Any]) -> LinkFault:
+    """Return a link as a member tells it, to be told again."""
+    return LinkFault(
+        fields["from"],
+        fields["to"],
+        fields["cut"],
+        fields["delay_ms"],
+        fields["jitter_ms"],
+        fields["drop"],
+        fields["duplicate"],
+        fields["seconds_left"] or None,
+    )
+
+
+# ---------------------------------------------------------------- words
+
+
+def groups_of(text: str, names: Sequence[str]) -> list[list[str]]:
+    """Read the sides of a partition, ``1|2,3``; one side alone stands against all others.
+
+    Raises ``WrongArguments`` for an unknown or doubled member, and for a side without any.
+    """
+    sides = [[_member(word, names) for word in side.split(",")] for side in text.split("|")]
+    named = [name for side in sides for name in side]
+    if len(set(named)) != len(named):
+        raise WrongArguments(f"partition {text!r}: a member is named twice")
+    if len(sides) == 1:
+        sides.append([name for name in names if name not in named])
+    if not all(sides):
+        raise WrongArguments(f"partition {text!r}: nobody is left for the other side")
+    return sides
+
+
+def cuts_between(sides: Sequence[Sequence[str]], *, oneway: bool) -> set[Ends]:
+    """Return the links between sides; ``oneway``: only those that lead from a side to the ones after it."""
+    return {
+        (source, target)
+        for place, side in enumerate(sides)
+        for other_place, other in enumerate(sides)
+        if (place < other_place if oneway else place != other_place)
+        for source in side
+        for target in other
+    }
+
+
+def links_of(text: str, names: Sequence[str], *, oneway: bool) -> set[Ends]:
+    """Read a link, ``1-2``, in both directions unless ``oneway``; ``1`` alone means all links of n1."""
+    first, dash, second = text.partition("-")
+    source = _member(first, names)
+    targets = [_member(second, names)] if dash else [name for name in names if name != source]
+    if source in targets or not targets:
+        raise WrongArguments(f"{text!r} is no link: a link is between two members, as in 1-2")
+    there = {(source, target) for target in targets}
+    return there if oneway else there | {(target, source) for target in targets}
+
+
+def _member(word: str, names: Sequence[str]) -> str:
+    word = word.strip()
+    for name in names:
+        if word in (name, name[1:]):
+            return name
+    raise WrongArguments(f"there is no member {word!r} in this cluster; its members are {', '.join(names)}")
+
+
+def in_words(looks: Mapping[str, Mapping[str, Any] | None]) -> list[str]:
+    """Return the faults in force, one a text: ``n1-n2 cut``, ``n1>n3 200 ms late``, ``n2 disk full``."""
+    links: dict[Ends, dict[str, None]] = {}
+    found: list[str] = []
+    for name, look in looks.items():
+        for link in look["links"] if look is not None else ():
+            links.setdefault((link["from"], link["to"]), {}).update(dict.fromkeys(_link_words(link)))
+        if look is not None:
+            found += [f"{name} {text}" for text in _own_words(look)]
+    texts = {ends: ", ".join(words) for ends, words in links.items() if words}
+    shown = []
+    for (source, target), text in sorted(texts.items()):
+        if texts.get((target, source)) != text:
+            shown.append(f"{source}>{target} {text}")
+        elif source < target:
+            shown.append(f"{source}-{target} {text}")
+    return shown + found
+
+
+def _link_words(link: Mapping[str, Any]) -> list[str]:
+    if link["cut"]:
+        return ["cut"]
+    words = [f"{link['delay_ms']:g} ms late"] if link["delay_ms"] else []
+    words += [f"loses {link['drop']:.0%}"] if link["drop"] else []
+    return words + ([f"doubles {link['duplicate']:.0%}"] if link["duplicate"] else [])
+
+
+def _own_words(look: Mapping[str, Any]) -> list[str]:
+    disk, clock = look["disk"]["log"], look["clock"]
+    words = ["disk full"] if disk["full"] else []
+    words += [f"disk {disk['slow_fsync_ms']:g} ms slower"] if disk["slow_fsync_ms"] else []
+    words += ["disk about to fail"] if disk["fail_fsyncs"] else []
+    if clock["jump_ms"] or clock["drift_ppm"]:
+        words.append(f"clock {clock['offset_ms'] / 1000:+.1f} s")
+    return words

@@ -1,0 +1,101 @@
+"""Cores by name: for a member's ``--core``, and so that another process can find the same one."""
+
+import functools
+import importlib
+import importlib.util
+import os
+import sys
+import traceback
+from pathlib import Path
+from types import ModuleType
+from typing import cast
+
+import raftkv
+from raftkv.errors import ConfigError
+from raftkv.lab.replay.recorder import CoreMaker
+from raftkv.raft import make_core
+from raftkv.raft.adapter import CONTRACT_PAGE, NEEDS_PARTS, NODE_PARTS, AdaptedMaker, missing_methods
+from raftkv.text import decode
+
+LIBRARIES = tuple(f"{Path(module.__file__ or '').parent}{os.sep}" for module in (raftkv, traceback))
+"""Where the files of raftkv are, and those of Python."""
+
+
+@functools.cache
+def core_named(name: str) -> CoreMaker:
+    """Return the core ``FILE.py:CLASS`` or ``package.module:CLASS``; "" is raftkv's own.
+
+    A core that lacks a part which a node needs is returned inside an adapter that supplies or refuses it.
+
+    Raises ConfigError, also for whatever the file raises when it is run.
+    """
+    if not name:
+        return make_core
+    place, _, wanted = name.rpartition(":")
+    if not place or not wanted:
+        raise ConfigError(f"--core {name}: use FILE.py:CLASS")
+    if place.endswith(".py"):
+        if not Path(place).is_file():
+            raise ConfigError(f"--core {name}: there is no file {place}")
+        try:
+            module = _run_file(Path(place).absolute())
+        except Exception as error:
+            raise ConfigError(f"--core {name}: {in_words(error)}") from error
+    else:
+        try:
+            module = importlib.import_module(place)
+        except ImportError as error:
+            raise ConfigError(f"--core {name}: {error}") from error
+    if not callable(core := getattr(module, wanted, None)):
+        raise ConfigError(f"--core {name}: there is no class {wanted} in {place}")
+    parts = getattr(core, "parts", NODE_PARTS)
+    if not isinstance(parts, frozenset | set | tuple | list):
+        raise ConfigError(f"--core {name}: `parts` must be a class attribute, a frozenset of Part")
+    if problem := _missing(core):
+        raise ConfigError(f"--core {name}: {wanted} {problem}; {CONTRACT_PAGE}")
+    return cast("CoreMaker", core if NODE_PARTS.issubset(parts) else AdaptedMaker(core))
+
+
+def _missing(core: object) -> str:
+    """Return what a core's class lacks of the contract, or ""."""
+    if not isinstance(core, type) or hasattr(core, "__getattr__"):
+        return ""  # the methods of a factory's cores, or of a class that delegates, are not known yet
+    if hasattr(core, "parts"):
+        return missing_methods(core, core.parts)
+    return NEEDS_PARTS if missing_methods(core, NODE_PARTS) else ""
+
+
+def _run_file(path: Path) -> ModuleType:
+    """Run a Python file as a module, in any encoding that ``learn check`` accepts."""
+    data = path.read_bytes()
+    try:
+        source = importlib.util.decode_source(data)  # honours an encoding that the file declares
+    except (SyntaxError, UnicodeDecodeError):
+        source = decode(data)
+    module = ModuleType(path.stem)
+    module.__file__ = str(path)
+    sys.modules.setdefault(path.stem, module)  # dataclasses look up string annotations there
+    try:
+        exec(compile(source, str(path), "exec", dont_inherit=True), vars(module))  # noqa: S102 (--core asks for it)
+    finally:
+        if sys.modules[path.stem] is module:
+            del sys.modules[path.stem]
+    return module
+
+
+def in_words(error: BaseException) -> str:
+    """Return an exception in a line, with the last place outside of raftkv that it came through, if any.
+
+    So who brings a core of their own is told which line of it was under way.
+    """
+    said = f"{type(error).__name__}: {error}".removesuffix(": ")
+    frames = [frame for frame in traceback.extract_tb(error.__traceback__) if _is_foreign(frame.filename)]
+    return (
+        f"{said} (at {Path(frames[-1].filename).name}:{frames[-1].lineno} {frames[-1].name})"
+        if frames
+        else said
+    )
+
+
+def _is_foreign(file: str) -> bool:
+    return file.endswith(".py") and not file.startswith(LIBRARIES) and "site-packages" not in file

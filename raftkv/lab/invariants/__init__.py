@@ -1,0 +1,1 @@
+"""Raft's safety invariants, checked after every step of a core."""

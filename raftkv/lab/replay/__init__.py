@@ -1,0 +1,1 @@
+"""Recording and replay of all inputs to a consensus core."""

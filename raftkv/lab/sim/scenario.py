@@ -1,0 +1,364 @@
+"""A scenario: everything about a run that is not left to chance, as data and as text.
+
+::
+
+    # raftkv scenario 1
+    nodes 3
+    seed 42
+    option lease-reads true
+    network 1ms..30ms loss 2% duplicate 1% reorder
+    disk 0.5ms..4ms
+    beyond repair
+    at 3.2 crash n1 sectors
+    at 4.1 start n1
+    at 5 cut n1>n2 n2>n1 for 2.5
+    at 5.25 c1 via n2 put k1 v17
+    at 5.5 c2 via n1 get k1
+    heal at 24 with n1 n2 others deaf
+
+``beyond repair`` lets disks be damaged on any number of members: where too few of them can start, nobody has
+to serve; whoever serves must still not be wrong. Without the line a majority always keeps a whole disk.
+
+A line ``workload bank`` says what clients are about; without one it is keys and revisions (``kv``).
+
+A line ``at TIME WHAT...`` is a fault, or an operation of a client when it begins with one. Times are
+seconds on the simulated clock, durations too, unless they have a unit (``500ms``, ``1m30s``). Letter case
+matters only in the keys and values of operations.
+
+The seed feeds the draws that are left (election timeouts, delays within their bounds, which sectors
+survive); two runs of one scenario are the same, bit for bit.
+``raftkv.lab.sim.search.generate`` makes a scenario from a seed, ``raftkv.lab.sim.search.shrink`` makes it shorter.
+"""
+
+import math
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cache
+from itertools import takewhile
+from typing import NamedTuple
+
+from raftkv.errors import ConfigError
+from raftkv.lab.sim.network import CALM, Conditions
+from raftkv.text.durations import parse_duration
+
+FORMAT = "# raftkv scenario 1"
+
+SAFETY_END = 24.0
+"""When the safety phase of a scenario without a ``heal`` line ends."""
+
+USUAL_WORKLOAD = "kv"
+"""What clients do in a scenario without a line that says it."""
+
+_CLIENT = re.compile(r"c[1-9][0-9]*")
+_MEMBER = re.compile(r"n[1-9][0-9]*")
+
+
+class Fault(NamedTuple):
+    """One fault. ``words`` are its arguments; ``seconds`` how long it lasts, 0 = until something ends it."""
+
+    at: float
+    kind: str
+    words: tuple[str, ...] = ()
+    seconds: float = 0.0
+
+
+class Operation(NamedTuple):
+    """One request of a client: ``words`` is what to do, ``via`` the member that is asked."""
+
+    at: float
+    client: str
+    via: str
+    words: tuple[str, ...]
+
+
+OTHERS = ("off", "cut", "deaf", "mute")
+"""What becomes of who is not healed: switched off, or up and cut off; nothing reaches a deaf one."""
+
+OFF = OTHERS[0]
+
+
+class Heal(NamedTuple):
+    """The end of the safety phase: the core members are healed for good, all others are left to rot.
+
+    ``others``: how, one of ``OTHERS``.
+    """
+
+    at: float
+    core: tuple[str, ...]
+    others: str = OFF
+
+
+class DiskSpeed(NamedTuple):
+    """Seconds that a sync takes, drawn between the two."""
+
+    shortest: float = 0.001
+    longest: float = 0.001
+
+
+FAST = DiskSpeed()
+
+
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """A run; see the module's text. ``options`` go to every member's configuration.
+
+    ``partitions``: which kind of partition a cut begins, "" = it is a further one of the same. It is for who
+    counts what happened; the text of a scenario does not have it, and there a cut is a cut.
+
+    ``lines``: for error messages, the line of each fault, operation and setting that was parsed from text.
+    """
+
+    nodes: int = 3
+    seed: int = 0
+    options: Mapping[str, str] = field(default_factory=dict)
+    network: Conditions = CALM
+    disk: DiskSpeed = FAST
+    faults: tuple[Fault, ...] = ()
+    operations: tuple[Operation, ...] = ()
+    heal: Heal | None = None
+    beyond_repair: bool = False
+    workload: str = USUAL_WORKLOAD
+    partitions: Mapping[Fault, str] = field(default_factory=dict, compare=False)
+    lines: Mapping[object, int] = field(default_factory=dict, compare=False, repr=False)
+
+    def error_at(self, item: object, cause: str) -> ConfigError:
+        """Return an error about a fault, an operation or a setting that names its line, if it has one."""
+        return ConfigError(f"line {self.lines[item]}: {cause}" if item in self.lines else cause)
+
+    @property
+    def members(self) -> tuple[str, ...]:
+        """Names of the members the cluster begins with."""
+        return tuple(f"n{number}" for number in range(1, self.nodes + 1))
+
+
+@cache
+def member_number(name: str) -> int:
+    """Return 3 for ``n3``; raises ConfigError."""
+    if not _MEMBER.fullmatch(name):
+        raise ConfigError(f"{name!r} is no member: use n1, n2 ...")
+    return int(name[1:])
+
+
+def parse_links(words: tuple[str, ...]) -> list[tuple[int, int]]:
+    """Return the links in ``n1>n2 n2>n1``; raises ConfigError."""
+    links = []
+    for word in words:
+        source, arrow, target = word.partition(">")
+        if not arrow:
+            raise ConfigError(f"{word!r} is no link: use n1>n2")
+        links.append((member_number(source), member_number(target)))
+    return links
+
+
+# ---------------------------------------------------------------- to text
+
+
+def format_scenario(scenario: Scenario) -> str:
+    """Return the text of a scenario; ``parse_scenario`` reads it back."""
+    lines = [FORMAT, f"nodes {scenario.nodes}", f"seed {scenario.seed}"]
+    if scenario.workload != USUAL_WORKLOAD:
+        lines.append(f"workload {scenario.workload}")
+    lines += [f"option {name} {value}" for name, value in sorted(scenario.options.items())]
+    if scenario.network != CALM:
+        lines.append(_format_network(scenario.network))
+    if scenario.disk != FAST:
+        lines.append(f"disk {_milliseconds(*scenario.disk)}")
+    if scenario.beyond_repair:
+        lines.append("beyond repair")
+    timed: list[Fault | Operation] = [*scenario.faults, *scenario.operations]
+    lines += [_format_timed(one) for one in sorted(timed, key=lambda one: one.at)]
+    if scenario.heal is not None:
+        lines.append(_format_heal(scenario.heal))
+    return "\n".join(lines) + "\n"
+
+
+def _format_heal(heal: Heal) -> str:
+    others = f" others {heal.others}" if heal.others != OFF else ""
+    return f"heal at {_number(heal.at)} with {' '.join(heal.core)}{others}"
+
+
+def _format_network(network: Conditions) -> str:
+    parts = [f"network {_milliseconds(network.shortest, network.longest)}"]
+    if network.loss:
+        parts.append(f"loss {_number(network.loss * 100)}%")
+    if network.duplication:
+        parts.append(f"duplicate {_number(network.duplication * 100)}%")
+    if network.reordering:
+        parts.append("reorder")
+    return " ".join(parts)
+
+
+def _format_timed(one: Fault | Operation) -> str:
+    words = " ".join(one.words)
+    if isinstance(one, Operation):
+        return f"at {_number(one.at)} {one.client} via {one.via} {words}"
+    lasting = f" for {_number(one.seconds)}" if one.seconds else ""
+    return f"at {_number(one.at)} {one.kind} {words}".rstrip() + lasting
+
+
+def _milliseconds(shortest: float, longest: float) -> str:
+    return f"{_number(shortest * 1000)}ms..{_number(longest * 1000)}ms"
+
+
+def _number(value: float) -> str:
+    """Return a number with at most six decimals: draws are rounded to that, so nothing is lost."""
+    return f"{value:.6f}".rstrip("0").rstrip(".")
+
+
+# ---------------------------------------------------------------- from text
+
+
+def parse_scenario(text: str) -> Scenario:
+    """Read a scenario. Raises ConfigError with the line that makes no sense."""
+    lines = text.splitlines()
+    top = takewhile(lambda line: line.lstrip()[:1] in ("", "#"), lines)
+    if not any(line.lower().replace("#", "# ").split() == FORMAT.split() for line in top):
+        raise ConfigError(f"not a scenario: the first line has to be {FORMAT!r}")
+    scenario = Scenario()
+    operations: list[Operation] = []
+    faults: list[Fault] = []
+    places: dict[object, int] = {}
+    for number, line in enumerate(lines, start=1):
+        words = _words_of(line)
+        if not words:
+            continue
+        try:
+            if words[0] != "at":
+                scenario = _take_line(scenario, words)
+                places[" ".join(words[:2]) if words[0] == "option" else words[0]] = number
+                continue
+            if isinstance(timed := _timed(words), Operation):
+                operations.append(timed)
+            else:
+                faults.append(timed)
+            places[timed] = number
+        except ConfigError as error:
+            raise ConfigError(f"line {number}: {line.strip()[:200]!r}: {error}") from error
+    return replace(scenario, operations=tuple(operations), faults=tuple(faults), lines=places)
+
+
+def _words_of(line: str) -> list[str]:
+    """Split a line into lower-case words; the arguments of a client's operation keep their case."""
+    words = line.partition("#")[0].split()
+    end = 6 if len(words) > 3 and words[3].lower() == "via" else len(words)
+    return [word.lower() for word in words[:end]] + words[end:]
+
+
+def _take_line(scenario: Scenario, words: list[str]) -> Scenario:
+    match words:
+        case ["nodes", number]:
+            return replace(scenario, nodes=_whole_number(number))
+        case ["seed", number]:
+            return replace(scenario, seed=_whole_number(number))
+        case ["workload", name]:
+            return replace(scenario, workload=name)
+        case ["option", name, value]:
+            return replace(scenario, options={**scenario.options, name: value})
+        case ["network", bounds, *rest]:
+            return replace(scenario, network=conditions_in([bounds, *rest]))
+        case ["disk", bounds]:
+            return replace(scenario, disk=DiskSpeed(*_parse_milliseconds(bounds)))
+        case ["beyond", "repair"]:
+            return replace(scenario, beyond_repair=True)
+        case ["heal", "at", at, "with", *who]:
+            return replace(scenario, heal=_heal_of(seconds_in(at), who))
+    raise ConfigError(
+        "no such line; use nodes N, seed N, workload NAME, option NAME VALUE, network 1ms..30ms, "
+        "disk 1ms..4ms, beyond repair, at TIME ..., or heal at TIME with MEMBERS"
+    )
+
+
+def _heal_of(at: float, who: list[str]) -> Heal:
+    match who:
+        case [*core, "others", others]:
+            if others not in OTHERS:
+                raise ConfigError(f"others are {', '.join(OTHERS)}")
+            return Heal(at, tuple(core), others)
+    return Heal(at, tuple(who))
+
+
+def _timed(words: list[str]) -> Operation | Fault:
+    match words:
+        case ["at", at, client, "via", via, *what] if _CLIENT.fullmatch(client) and what:
+            member_number(via)
+            return Operation(seconds_in(at), client, via, tuple(what))
+        case ["at", at, kind, *arguments]:
+            seconds = 0.0
+            if "for" in arguments:
+                place = arguments.index("for")
+                seconds = seconds_in(" ".join(arguments[place + 1 :]))
+                del arguments[place:]
+            if kind == "jump" and len(arguments) > 1:  # the simulator reads its distance as seconds
+                arguments[1:] = [_in_seconds(" ".join(arguments[1:]))]
+            return Fault(seconds_in(at), kind, tuple(arguments), seconds)
+    raise ConfigError("no such line; use at TIME FAULT ..., or at TIME c1 via n1 OPERATION ...")
+
+
+def seconds_in(text: str) -> float:
+    """Return the seconds in ``2.5``, ``500ms`` or ``1m30s``; raises ConfigError."""
+    seconds = math.inf if text == "inf" else parse_duration(text, signed=True)
+    if seconds is None:
+        raise ConfigError(f"{text!r} is not a time: use 2.5, 500ms or 1m30s")
+    return seconds
+
+
+def _in_seconds(text: str) -> str:
+    """Return a duration as a bare number of seconds; one that has no unit stays as it is written."""
+    seconds = seconds_in(text)
+    return text if re.fullmatch(r"[-+.\de_]+", text) else _number(seconds)
+
+
+def _whole_number(text: str) -> int:
+    try:
+        return int(text)
+    except ValueError:
+        raise ConfigError(f"{text!r} is not a whole number") from None
+
+
+def conditions_in(words: Sequence[str]) -> Conditions:
+    """Return the conditions in ``1ms..30ms loss 2% duplicate 1% reorder``; raises ConfigError."""
+    bounds, *rest = words
+    shortest, longest = _parse_milliseconds(bounds)
+    network = Conditions(shortest, longest)
+    left = iter(rest)
+    for word in left:
+        match word:
+            case "loss":
+                network = replace(network, loss=_parse_percent(next(left, "")))
+            case "duplicate":
+                network = replace(network, duplication=_parse_percent(next(left, "")))
+            case "reorder":
+                network = replace(network, reordering=True)
+            case _:
+                raise ConfigError(f"{word!r} says nothing about a network")
+    return network
+
+
+def _parse_milliseconds(bounds: str) -> tuple[float, float]:
+    shortest, dots, longest = bounds.partition("..")
+    if not (dots and shortest[-1:].isalpha() and longest[-1:].isalpha()):
+        raise ConfigError(f"{bounds!r}: use 1ms..30ms")
+    return milliseconds(shortest), milliseconds(longest)
+
+
+def milliseconds(text: str) -> float:
+    """Return the seconds in ``30ms`` or ``1s``; a bare number is milliseconds. Raises ConfigError."""
+    seconds = parse_duration(text, bare="ms")
+    if seconds is None:
+        raise ConfigError(f"{text!r}: use milliseconds, as 30ms")
+    return _rounded(seconds)
+
+
+def _parse_percent(text: str) -> float:
+    try:
+        percent = float(text[:-1]) if text.endswith("%") else math.nan
+    except ValueError:
+        percent = math.nan
+    if math.isnan(percent):
+        raise ConfigError(f"{text!r}: use a percentage, as 2%")
+    return _rounded(percent / 100)
+
+
+def _rounded(value: float) -> float:
+    return round(value, 9)

@@ -1,0 +1,147 @@
+"""Reader for scenario files. It checks what people get wrong by hand, before the run starts."""
+
+import math
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from random import Random
+
+from raftkv.errors import ConfigError
+from raftkv.lab.sim import damage
+from raftkv.lab.sim.members import SIZES
+from raftkv.lab.sim.scenario import (
+    Fault,
+    Scenario,
+    conditions_in,
+    member_number,
+    milliseconds,
+    parse_links,
+    parse_scenario,
+    seconds_in,
+)
+from raftkv.lab.sim.world import OPTIONS, OUTCOMES
+from raftkv.lab.workloads import make
+from raftkv.text import TextError, decode
+from raftkv.text.durations import whole_duration
+
+MAX_BYTES = 64 * 1024 * 1024
+"""A larger file is refused."""
+
+MAX_NODES = 100
+"""A scenario that starts with more members is refused."""
+
+_SWITCH_VALUES = {
+    **dict.fromkeys(("true", "yes", "on", "1"), "true"),
+    **dict.fromkeys(("false", "no", "off", "0"), "false"),
+}
+
+_Argument = tuple[str, Callable[[str], object]]
+"""An argument of a fault: its name in the usage line, and a check that raises ConfigError."""
+
+
+def _one_of(choices: Collection[str]) -> _Argument:
+    def check(word: str) -> None:
+        if word not in choices:
+            raise ConfigError(f"{word!r} is not one of {', '.join(choices)}")
+
+    return "|".join(choices), check
+
+
+def _factor(word: str) -> None:
+    try:
+        valid = 0 <= float(word) < math.inf
+    except ValueError:
+        valid = False
+    if not valid:
+        raise ConfigError(f"{word!r} is not a factor such as 1.5")
+
+
+_MEMBER: _Argument = ("MEMBER", member_number)
+_MEMBER_OR_LEADER: _Argument = ("MEMBER|leader", lambda word: word == "leader" or member_number(word))
+_FILE = _one_of(("wal", "snapshot"))
+_ARGUMENTS: dict[str, Sequence[_Argument]] = {
+    **dict.fromkeys(("kill", "start", "pause", "full-disk", "disk-error"), (_MEMBER,)),
+    **dict.fromkeys(("transfer", "snapshot", "add", "promote"), (_MEMBER,)),
+    **dict.fromkeys(("slow-disk", "drift"), (_MEMBER, ("FACTOR", _factor))),
+    "crash": (_MEMBER, _one_of(OUTCOMES)),
+    "leader-crash": (_one_of(OUTCOMES),),
+    "leader-cut": (_one_of(("out", "in", "both", "one")),),
+    "coups": (_one_of(("out", "in", "both")), ("DURATION", milliseconds)),
+    "weather": (("1ms..30ms", str),),
+    "rot": (_MEMBER, _FILE),
+    "damage": (_MEMBER, _FILE, _one_of(damage.WAYS)),
+    "jump": (_MEMBER, ("DURATION", seconds_in)),
+    **dict.fromkeys(("wipe", "copy-disk", "rollback"), (_MEMBER,)),
+    **dict.fromkeys(("remove", "hung-disk"), (_MEMBER_OR_LEADER,)),
+}
+"""The required arguments of each kind of fault."""
+
+
+def read_scenario(path: Path) -> Scenario:
+    """Return the scenario in a file. Raises OSError, and ConfigError with the line and the cause."""
+    with path.open("rb") as file:
+        data = file.read(MAX_BYTES + 1)
+    if len(data) > MAX_BYTES:
+        raise ConfigError(f"not a scenario: the file is larger than {MAX_BYTES >> 20} MiB")
+    try:
+        scenario = parse_scenario(decode(data))
+    except TextError as error:
+        raise ConfigError(str(error)) from None
+    with _at(scenario, "nodes"):
+        if not 1 <= scenario.nodes <= MAX_NODES:
+            raise ConfigError(f"nodes must be from 1 to {MAX_NODES}")
+    with _at(scenario, "workload"):
+        make(scenario.workload, clients=1, random=Random(0))
+    for fault in scenario.faults:
+        with _at(scenario, fault):
+            _check_fault(fault)
+    with _at(scenario, "heal"):
+        for name in scenario.heal.core if scenario.heal else ():
+            member_number(name)
+    options = {}
+    for name, value in scenario.options.items():
+        with _at(scenario, f"option {name}"):
+            options[name] = _option_value(name, value)
+    return replace(scenario, options=options)
+
+
+@contextmanager
+def _at(scenario: Scenario, item: object) -> Iterator[None]:
+    try:
+        yield
+    except ConfigError as error:
+        raise scenario.error_at(item, str(error)) from None
+
+
+def _check_fault(fault: Fault) -> None:
+    arguments = _ARGUMENTS.get(fault.kind, ())
+    surplus = fault.kind == "damage" and len(fault.words) > len(arguments)
+    if len(fault.words) < len(arguments) or surplus:
+        raise ConfigError(f"use: at TIME {fault.kind} {' '.join(name for name, _ in arguments)}")
+    for word, (_, check) in zip(fault.words, arguments, strict=False):
+        check(word)
+    if fault.kind == "cut":
+        parse_links(fault.words)
+    elif fault.kind == "weather":
+        conditions_in(fault.words)
+    elif fault.kind == "drift" and not float(fault.words[1]):
+        raise ConfigError("the factor of a drift must be above 0")
+
+
+def _option_value(name: str, value: str) -> str:
+    """Return the value of an option in the form that the simulator reads."""
+    if name not in OPTIONS and name not in SIZES:
+        raise ConfigError(f"there is no option {name!r}; there are {', '.join([*OPTIONS, *SIZES])}")
+    if OPTIONS.get(name) is bool or name in SIZES[3:]:
+        if value not in _SWITCH_VALUES:
+            raise ConfigError(f"option {name} must be true or false")
+        return _SWITCH_VALUES[value]
+    if name in ("heartbeat-interval", "election-timeout"):
+        if not (duration := whole_duration(value, "ms")):
+            raise ConfigError(f"option {name} must be whole milliseconds above 0, as 100, 100ms or 1s")
+        return str(duration)
+    try:
+        return str(int(value))
+    except ValueError:
+        raise ConfigError(f"option {name} must be a whole number") from None

@@ -1,0 +1,1 @@
+"""Search for failing seeds: scenario generation, campaigns and shrinking."""

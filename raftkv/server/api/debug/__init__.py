@@ -1,0 +1,1 @@
+"""raftkv's own endpoints under ``/raftkv/v1/``, and the live page."""

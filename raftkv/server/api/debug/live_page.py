@@ -1,0 +1,86 @@
+"""``/raftkv/v1/live``: what is new about this member, ten times a second at most, as server-sent events.
+
+However many look, each frame is made once. Who joins gets one with all there is first. Nothing is done while
+nobody looks.
+"""
+
+import asyncio
+import json
+from typing import Any
+
+from aiohttp import web
+
+from raftkv.server.api.debug.live_frames import LiveFrames
+from raftkv.server.api.debug.own_json import refused
+from raftkv.server.api.http import replies, streams
+from raftkv.server.api.http.cors import may_look
+from raftkv.server.api.ops.health import Query
+
+FRAME_SECONDS = 0.1
+
+MOST_VIEWERS = 64
+
+MOST_WAITING = 50
+"""Frames that wait for a slow viewer; then its stream ends, and it may begin anew."""
+
+
+class LivePage:
+    """Sends frames of one member to everybody who looks."""
+
+    def __init__(self, frames: LiveFrames) -> None:
+        self._frames = frames
+        self._viewers: list[asyncio.Queue[bytes]] = []
+        self._timer: asyncio.TimerHandle | None = None
+
+    async def __call__(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
+        """Send frames until the client goes away, is too slow, or may look no more."""
+        if len(self._viewers) >= MOST_VIEWERS:
+            return refused(429, f"{MOST_VIEWERS} pages are looking at this member")
+        reply, is_allowed = replies.event_stream(), may_look.get()
+        waiting: asyncio.Queue[bytes] = asyncio.Queue(MOST_WAITING)
+        self._join(waiting)
+        try:
+            await reply.prepare(request)
+            while not waiting.full():
+                frame = await waiting.get()
+                if not is_allowed():
+                    break
+                await streams.write_chunk(request, reply.write, frame)
+        except streams.ClientGone:
+            streams.drop(request)
+        finally:
+            self._leave(waiting)
+        return reply
+
+    def _join(self, waiting: asyncio.Queue[bytes]) -> None:
+        if not self._viewers:
+            self._frames.start()
+            self._wait()
+        waiting.put_nowait(_event(self._frames.whole()))
+        self._viewers.append(waiting)
+
+    def _leave(self, waiting: asyncio.Queue[bytes]) -> None:
+        self._viewers.remove(waiting)
+        if not self._viewers and self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+            self._frames.stop()
+
+    def _wait(self) -> None:
+        """Look again at the next tenth of a second: members of one machine then look at the same moments."""
+        loop = asyncio.get_running_loop()
+        self._timer = loop.call_at((loop.time() // FRAME_SECONDS + 1) * FRAME_SECONDS, self._look)
+
+    def _look(self) -> None:
+        self._wait()
+        frame = self._frames.next()
+        if frame is None:
+            return
+        event = _event(frame)
+        for waiting in self._viewers:
+            if not waiting.full():
+                waiting.put_nowait(event)
+
+
+def _event(frame: dict[str, Any]) -> bytes:
+    return b"data: %s\n\n" % json.dumps(frame, separators=(",", ":")).encode()

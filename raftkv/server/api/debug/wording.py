@@ -1,0 +1,255 @@
+"""Short texts for what happens in a member, as ``raftkv.viewer`` shows it: state, messages, entries, events.
+
+Where a text names a member, ``name`` gives its name for its id, "" for nobody.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from raftkv.errors import FormatTooNew, PeerProtocolError
+from raftkv.raft import Entry, EntryKind, Message, Status, decode_configuration
+from raftkv.raft.messages import (
+    AppendEntries,
+    AppendEntriesReply,
+    ForwardProposals,
+    Heartbeat,
+    HeartbeatReply,
+    InstallSnapshot,
+    PreVoteReply,
+    ReadIndex,
+    ReadIndexReply,
+    RequestPreVote,
+    RequestVote,
+    RequestVoteReply,
+    TimeoutNow,
+)
+from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+from raftkv.schema.lease import LeaseGrantRequest
+from raftkv.server.state.commands import PublishMember, decode_command
+from raftkv.trace import (
+    Event,
+    LeaderChanged,
+    LogTruncated,
+    PeerDown,
+    PeerUp,
+    RoleChanged,
+    SlowStep,
+    SnapshotInstalled,
+    SnapshotTaken,
+    VoteCast,
+)
+
+NameOf = Callable[[int], str]
+
+MOST_CHARACTERS = 80
+"""Longer texts end in three dots."""
+
+MOST_COMMANDS = 4
+"""Commands of one message that are told."""
+
+MOST_ENTRY_BYTES = 16 * 1024
+"""A larger entry is not looked into."""
+
+KINDS: Mapping[int, str] = {
+    EntryKind.COMMAND: "command",
+    EntryKind.CONFIGURATION: "configuration",
+    EntryKind.NOOP: "no-op",
+}
+
+
+def shortened(text: str, most: int = MOST_CHARACTERS) -> str:
+    """Return the text, or its begin."""
+    return text if len(text) <= most else text[: most - 3] + "..."
+
+
+def state_of(status: Status, name: NameOf) -> dict[str, Any]:
+    """Return the values of ``set`` in a document's steps that a core tells."""
+    return {
+        "role": status.role.value,
+        "term": status.term,
+        "vote": name(status.vote),
+        "leader": name(status.leader),
+        "commit": status.commit_index,
+        "applied": status.applied_index,
+        "durable": status.durable_index,
+        "first": status.log.first_index,
+        "last": status.log.last_index,
+        "snapshot": status.snapshot.index if status.snapshot is not None else 0,
+    }
+
+
+# ---------------------------------------------------------------- messages
+
+
+def message_text(message: Message) -> str:
+    """Return what a message says beside its type, source and target."""
+    return f"term {message.term}{_content(message)}"
+
+
+def _content(message: Message) -> str:
+    match message:
+        case RequestPreVote() | RequestVote():
+            return f", log ends at {message.last_log_index} of term {message.last_log_term}"
+        case PreVoteReply() | RequestVoteReply():
+            return ", granted" if message.granted else ", refused"
+        case AppendEntries() | AppendEntriesReply() | InstallSnapshot():
+            return _replication(message)
+        case _:
+            return _confirmation(message)
+
+
+def _replication(message: AppendEntries | AppendEntriesReply | InstallSnapshot) -> str:
+    match message:
+        case AppendEntries():
+            what = f"{_range(message.entries)} after" if message.entries else "nothing new after"
+            return f", {what} {message.prev_index} of term {message.prev_term}, commit {message.commit}"
+        case AppendEntriesReply(success=True):
+            return f", equal up to {message.index}"
+        case AppendEntriesReply():
+            hint = f"{message.hint_index} of term {message.hint_term}"
+            return f", no match at {message.index}, perhaps at {hint}"
+        case InstallSnapshot():
+            return f", snapshot at {message.snapshot.index} of term {message.snapshot.term}"
+
+
+def _confirmation(message: Message) -> str:
+    match message:
+        case Heartbeat():
+            return f", commit {message.commit}, round {message.round}"
+        case HeartbeatReply():
+            return f", round {message.round}"
+        case ForwardProposals():
+            told = "; ".join(_command(one) for one in message.commands[:MOST_COMMANDS])
+            more = len(message.commands) - MOST_COMMANDS
+            return f", {shortened(told)}" + (f" and {more} more" if more > 0 else "")
+        case ReadIndex():
+            return f", {len(message.contexts)} reads"
+        case ReadIndexReply():
+            return f", {len(message.contexts)} reads at {message.index}"
+        case _:
+            return ""
+
+
+def message_weight(message: Message) -> int:
+    """Return how much a message matters, as ``raftkv.viewer`` has it."""
+    if isinstance(message, Heartbeat | HeartbeatReply):
+        return 0
+    elections = RequestPreVote | PreVoteReply | RequestVote | RequestVoteReply | TimeoutNow | InstallSnapshot
+    return 2 if isinstance(message, elections) else 1
+
+
+def _range(entries: tuple[Entry, ...]) -> str:
+    first, last = entries[0].index, entries[-1].index
+    return f"entry {first}" if first == last else f"entries {first} to {last}"
+
+
+# ---------------------------------------------------------------- entries
+
+
+def entry_row(entry: Entry, name: NameOf) -> list[Any]:
+    """Return an entry as the documents have it: index, term, kind, text."""
+    size = len(entry.data)
+    text = entry_text(entry, name) if size <= MOST_ENTRY_BYTES else f"{size} bytes"
+    return [entry.index, entry.term, KINDS.get(entry.kind, str(entry.kind)), text]
+
+
+def entry_text(entry: Entry, name: NameOf) -> str:
+    """Return what an entry does, in short."""
+    if entry.kind == EntryKind.CONFIGURATION:
+        return _configuration(entry.data, name)
+    return shortened(_command(entry.data)) if entry.kind == EntryKind.COMMAND else ""
+
+
+def _configuration(data: bytes, name: NameOf) -> str:
+    voters, learners, removed = decode_configuration(data)[0]
+    parts = [("voters", voters), ("learners", learners), ("removed", removed)]
+    return ", ".join(f"{what} {' '.join(map(name, who))}" for what, who in parts if who)
+
+
+def _command(data: bytes) -> str:
+    try:
+        return _request(decode_command(data).request)
+    except (FormatTooNew, PeerProtocolError, TypeError, ValueError):
+        return f"{len(data)} bytes"
+
+
+def _request(request: Any) -> str:
+    match request:
+        case PutRequest():
+            return f"put {_text(request.key)} {_text(request.value)}"
+        case DeleteRangeRequest():
+            return f"delete {_text(request.key)}"
+        case RangeRequest():
+            return f"get {_text(request.key)}"
+        case CompactionRequest():
+            return f"compact {request.revision}"
+        case PublishMember():
+            return f"publish {request.name}"
+        case LeaseGrantRequest():
+            return f"grant a lease of {request.TTL} s"
+        case TxnRequest():
+            wanted = " and ".join(f"{_text(one.key)}@{one.mod_revision}" for one in request.compare)
+            then = ", ".join(
+                _request(one.request_range or one.request_put or one.request_delete_range)
+                for one in request.success
+            )
+            return f"if {wanted}: {then}" if wanted else then
+    return type(request).__name__
+
+
+def _text(data: bytes) -> str:
+    # no character has more than four bytes, so what is cut off here would not be shown
+    return data[: 4 * MOST_CHARACTERS].decode("utf-8", "backslashreplace")
+
+
+# ---------------------------------------------------------------- events
+
+
+def event_weight(event: Event) -> int:
+    """Return how much an event matters, as ``raftkv.viewer`` has it."""
+    return 1 if isinstance(event, PeerUp | PeerDown | SlowStep | VoteCast) else 2
+
+
+def event_state(event: Event, own: str, name: NameOf) -> dict[str, Any]:
+    """Return the values of ``set`` in a document's steps that an event of the member ``own`` tells."""
+    match event:
+        case RoleChanged():
+            also = {"candidate": {"vote": own}, "leader": {"leader": own}}
+            return {"role": event.role, "term": event.term, **also.get(event.role, {})}
+        case VoteCast(granted=True, pre_vote=False):
+            return {"vote": name(event.candidate), "term": event.term}
+        case LeaderChanged():
+            return {"leader": name(event.leader), "term": event.term}
+        case LogTruncated():
+            return {"last": event.index - 1}
+        case SnapshotTaken():
+            return {"snapshot": event.snapshot_index, "first": event.first_index}
+        case _:
+            return {}
+
+
+def event_rule(event: Event) -> str:
+    """Return the rule of Raft that is behind an event, and where it is written; "" for none."""
+    match event:
+        case RoleChanged():
+            return _ROLE_RULES[event.role]
+        case VoteCast(pre_vote=True):
+            return "A pre-vote binds nobody, and is refused while a leader is heard (thesis §9.6)."
+        case VoteCast():
+            return "One vote a term, and only for a log that is as complete as its own (thesis §3.6.1)."
+        case LogTruncated():
+            return "Where logs differ, the leader's log holds (thesis §3.5)."
+        case SnapshotTaken():
+            return "Each member takes snapshots on its own, of what is committed (thesis §5.1)."
+        case SnapshotInstalled():
+            return "Who lacks what the leader's log no longer has gets its snapshot (thesis §5.3)."
+        case _:
+            return ""
+
+
+_ROLE_RULES = {
+    "follower": "It heard a leader or a higher term (thesis §3.4), or reached no majority (thesis §6.2).",
+    "pre-candidate": "Without a leader it asks first whether it could win, in no new term (thesis §9.6).",
+    "candidate": "It begins a new term, votes for itself and asks all others (thesis §3.4).",
+    "leader": "A majority voted for it, and each member votes once a term (thesis §3.4).",
+}

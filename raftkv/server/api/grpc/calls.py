@@ -1,0 +1,281 @@
+"""Calls that come over HTTP/2: the same services as behind the JSON gateway, with messages in protobuf.
+
+What a client is told about a failure follows grpc-go 1.38, which etcd 3.5.1 is built with.
+"""
+
+import asyncio
+from collections.abc import AsyncGenerator, Iterable, Iterator
+from contextlib import aclosing
+from functools import partial
+from itertools import chain
+from typing import Any, Final
+
+from raftkv.errors import InvalidRequest, RaftKvError
+from raftkv.schema import protobuf
+from raftkv.schema.auth import AuthenticateRequest
+from raftkv.schema.health import HealthCheckRequest
+from raftkv.schema.watch import WatchRequest
+from raftkv.server.api.call_metrics import PATHS, VERSION_HEADER, Call, is_member_full
+from raftkv.server.api.call_options import CallOptions, address_of, check_begins, options_of
+from raftkv.server.api.grpc import replies
+from raftkv.server.api.grpc.headers import Headers
+from raftkv.server.api.grpc.message_reader import ENCODINGS, Inbox, Packed, prefix, unpacked
+from raftkv.server.api.grpc.receivers import Nobody, StreamCall, UnaryCall
+from raftkv.server.api.grpc.sender import Sender
+from raftkv.server.api.grpc.stream import Begin, Receiver, Stream
+from raftkv.server.api.grpc.watch_messages import WatchMessages
+from raftkv.server.api.http import streams
+from raftkv.server.api.http.body import Budgets, Decoding
+from raftkv.server.api.http.gateway import PARTS_PER_OPERATION
+from raftkv.server.api.routes import SMALL_RANGE, AnyRoute, DuplexRoute, Route, Routes, StreamRoute, pairs_in
+from raftkv.server.api.status import (
+    EXHAUSTED_CODE,
+    INTERNAL_CODE,
+    UNIMPLEMENTED_CODE,
+    CallFailed,
+    Status,
+    unavailable,
+)
+from raftkv.server.node.node import Node
+from raftkv.server.runtime.scheduler import Slices
+from raftkv.server.service import health
+from raftkv.server.service.guard import FOR_ALL
+from raftkv.server.service.limits import MESSAGE_OVERHEAD_BYTES
+from raftkv.server.service.principal import asking
+
+RECIPES: Final = {
+    "/v3/lock/lock": ("v3lockpb.Lock", "Lock"),
+    "/v3/lock/unlock": ("v3lockpb.Lock", "Unlock"),
+    "/v3/election/campaign": ("v3electionpb.Election", "Campaign"),
+    "/v3/election/proclaim": ("v3electionpb.Election", "Proclaim"),
+    "/v3/election/leader": ("v3electionpb.Election", "Leader"),
+    "/v3/election/observe": ("v3electionpb.Election", "Observe"),
+    "/v3/election/resign": ("v3electionpb.Election", "Resign"),
+}
+METADATA: Final = {
+    "grpc-timeout": "Grpc-Timeout",
+    "hasleader": "Grpc-Metadata-hasleader",
+    "token": "Grpc-Metadata-token",
+    "authorization": "Authorization",
+    "client-api-version": VERSION_HEADER,
+}
+UNMARSHAL: Final = "failed to unmarshal the received message"
+HEALTH: Final = "grpc.health.v1.Health"
+CONTENT_TYPE: Final = "application/grpc"
+
+NOT_READING: Final = unavailable("raftkv: the client did not read its stream in time")
+
+BACKOFF_SECONDS: Final = 0.1
+"""Delay before a stream ends at a limit: etcd's Go client 3.5.1 opens the next one without any backoff."""
+
+
+class GrpcCalls:
+    """The calls of one member. ``budgets`` bound unfinished messages."""
+
+    def __init__(self, node: Node, routes: Routes, budgets: Budgets) -> None:
+        self._node = node
+        self._routes = routes
+        self._budgets = budgets
+        self._limit = node.config.max_request_bytes + MESSAGE_OVERHEAD_BYTES
+        self._patience = node.config.max_write_seconds
+        self._max_parts = max(protobuf.MAX_PARTS, PARTS_PER_OPERATION * node.config.max_txn_ops)
+        self._decoding = Decoding(node.slices, budgets.calls, self._max_parts)
+        self._watch = WatchMessages(lambda: node.machine.store, self._limit)
+        paths = {**PATHS, **RECIPES}
+        self.methods: dict[str, AnyRoute] = {
+            f"/{service}/{name}": routes.by_path[path]
+            for path, (service, name) in paths.items()
+            if path in routes.by_path
+        }
+        counts = routes.calls.methods
+        self.methods[f"/{HEALTH}/Check"] = Route(HealthCheckRequest, health.check, counts[HEALTH, "Check"])
+        self.methods[f"/{HEALTH}/Watch"] = StreamRoute(
+            HealthCheckRequest, health.watch, counts[HEALTH, "Watch"]
+        )
+        self._services = {path.split("/")[1] for path in self.methods}
+
+    def begin(self, headers: Headers, name: str | None = None) -> Begin:
+        """Return what begins a call with these headers on a stream, any number of times.
+
+        ``name``: whose certificate the client has shown.
+        """
+        route = self.methods.get(headers.get(":path", ""))
+        if route is None:
+            return _refusing(self._unknown(headers.get(":path", "")))
+        encoding = headers.get("grpc-encoding", "")
+        if encoding not in ENCODINGS:
+            text = f'grpc: Decompressor is not installed for grpc-encoding "{encoding}"'
+            return _refusing(Status(UNIMPLEMENTED_CODE, 501, text))
+        try:
+            options = _options_of(headers)
+        except InvalidRequest as error:
+            return _refusing(Status(INTERNAL_CODE, 500, f"malformed grpc-timeout: {error}"))
+        if self._node.config.client_cert_auth:
+            options = options._replace(name=name)
+        inbox = partial(Inbox, limit=self._limit, encoding=encoding)
+        if isinstance(route, Route):
+            held = partial(inbox, budget=self._budgets.calls)
+            return partial(UnaryCall, held, partial(self._unary, route, options))
+        held = partial(inbox, budget=self._budgets.streams)
+        return partial(StreamCall, held, partial(self._stream, route, options))
+
+    def _unknown(self, path: str) -> Status:
+        service, slash, name = path.removeprefix("/").rpartition("/")
+        if not slash:
+            return Status(EXHAUSTED_CODE, 429, f'malformed method name: "{path}"')
+        if service not in self._services:
+            return Status(UNIMPLEMENTED_CODE, 501, f"unknown service {service}")
+        return Status(UNIMPLEMENTED_CODE, 501, f"unknown method {name} for service {service}")
+
+    # ---------------------------------------------------------------- one response
+
+    async def _unary(
+        self, route: Route, options: CallOptions, stream: Stream, data: bytes | RaftKvError
+    ) -> None:
+        """Answer a call with one request, or with what is wrong with that."""
+        try:
+            request = await self._decode(route, data, stream)
+            is_short = self._decoding.was_short
+        except RaftKvError as error:
+            stream.end(replies.refusal(self._routes.calls.refuse(error)))
+            return
+        with self._routes.calls.begin(route.counts, options.headers) as call:
+            call.receive(len(data))  # type: ignore[arg-type]  # it was decoded
+            if route.request is AuthenticateRequest:
+                options = options._replace(address=address_of(stream.transport))
+            try:
+                response = await self._routes.answer(route, request, options)
+            except (RaftKvError, TimeoutError) as error:
+                stream.end(replies.refusal(call.refuse(error)))
+                return
+            if pairs_in(response) <= SMALL_RANGE:
+                if is_short:
+                    self._node.slices.notice()
+                message = protobuf.encode(response)
+                call.answer(len(message))
+                if stream.answer(replies.HEAD, prefix(len(message)) + message, replies.OK):
+                    return
+                size, pieces = len(message), iter((message,))
+            else:
+                size, pieces = await _in_pieces(response, self._node.slices)
+                call.answer(size)
+            stream.begin(replies.HEAD)
+            await stream.send(chain((prefix(size),), pieces), self._patience, self._node.slices.next)
+            stream.end(replies.OK)
+
+    async def _decode(self, route: AnyRoute, data: bytes | RaftKvError, stream: Stream) -> Any:
+        """Return the request in a message."""
+        if isinstance(data, RaftKvError):
+            raise data
+        try:
+            if isinstance(data, Packed):  # it may become a thousand times as long
+                await self._decoding.turn(len(data), stream.holding_back)
+                return protobuf.decode(route.request, unpacked(data, self._limit), self._max_parts)
+            return await self._decoding.read(protobuf.decode, route.request, data, stream.holding_back)
+        except InvalidRequest as error:
+            what = "error unmarshalling request:" if isinstance(route, Route) else UNMARSHAL
+            raise CallFailed(f"grpc: {what} {error}", INTERNAL_CODE) from None
+
+    # ---------------------------------------------------------------- many responses
+
+    async def _stream(
+        self, route: StreamRoute | DuplexRoute, options: CallOptions, stream: Stream, inbox: Inbox
+    ) -> None:
+        """Answer a call with many responses; they begin while requests still come."""
+        with self._routes.calls.begin(route.counts, options.headers, stream=True) as call:
+            sender = Sender(stream, call, None if route.request is WatchRequest else self._patience)
+            requests = self._requests(route, inbox, stream, call)
+            try:
+                check_begins(options.seconds)
+                caller, options = await self._routes.caller_of(
+                    options._replace(token="") if route.request in FOR_ALL else options
+                )
+                limit = streams.limited(
+                    self._node, options.seconds, stream.transport, needs_leader=options.needs_leader
+                )
+                responses = self._responses(route, requests)
+                with asking(caller):
+                    async with aclosing(requests), limit, aclosing(responses):
+                        async for response in responses:
+                            await sender.send(self._messages(response))
+            except (RaftKvError, TimeoutError) as error:
+                if is_member_full(error):
+                    inbox.close()
+                    await asyncio.sleep(BACKOFF_SECONDS)
+                sender.end(call.interrupt(error))
+            except streams.ClientGone:
+                sender.end(call.fail(NOT_READING))
+            else:
+                sender.end(None)
+
+    async def _responses(
+        self, route: StreamRoute | DuplexRoute, requests: AsyncGenerator[Any, None]
+    ) -> AsyncGenerator[Any, None]:
+        if isinstance(route, DuplexRoute):
+            async with aclosing(route.call(requests)) as responses:
+                async for response in responses:
+                    yield response
+            return
+        request = await anext(requests, None)
+        if request is None:
+            raise CallFailed("EOF")
+        self._routes.check(request)
+        async with aclosing(route.call(request)) as responses:
+            async for response in responses:
+                yield response
+
+    async def _requests(
+        self, route: AnyRoute, inbox: Inbox, stream: Stream, call: Call
+    ) -> AsyncGenerator[Any, None]:
+        """Yield the requests as they come. Raises what is wrong with one."""
+        while True:
+            data = inbox.next()
+            if data is None:
+                if inbox.is_over:
+                    return
+                await inbox.wait()
+                continue
+            request = await self._decode(route, data, stream)
+            call.receive(len(data))
+            yield request
+
+    def _messages(self, response: Any) -> Iterable[list[bytes] | None]:
+        if isinstance(response, list):
+            return self._watch.messages(response)
+        return ([protobuf.encode(response)],)
+
+
+async def _in_pieces(response: Any, slices: Slices) -> tuple[int, Iterator[bytes]]:
+    """Return the size of a long response, and what encodes it while it is sent."""
+    sizes: dict[int, int] = {}
+    steps = protobuf.size_in_steps(response, sizes)
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            return end.value, protobuf.pieces_of(response, sizes)
+        await slices.next()
+
+
+def _refusing(status: Status) -> Begin:
+    headers = replies.refusal(status)
+
+    def refuse(stream: Stream) -> Receiver:
+        stream.end(headers)
+        return Nobody()
+
+    return refuse
+
+
+def is_grpc(headers: Headers) -> bool:
+    """Whether a request over HTTP/2 is a gRPC call."""
+    content_type = headers.get("content-type", "") if headers.get(":method") == "POST" else ""
+    return content_type == CONTENT_TYPE or content_type.startswith((f"{CONTENT_TYPE}+", f"{CONTENT_TYPE};"))
+
+
+def _options_of(headers: Headers) -> CallOptions:
+    """Return what the headers say; the JSON gateway has other names for the same."""
+    options = options_of({name: headers[ours] for ours, name in METADATA.items() if ours in headers})
+    if options.seconds is None and headers.get("grpc-timeout"):
+        return options._replace(seconds=0.0)  # over already; it means none in the gateway only
+    return options

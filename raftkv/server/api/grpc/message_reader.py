@@ -1,0 +1,198 @@
+"""The messages of one stream: each has a flag and its length before it (gRPC over HTTP/2, "Requests")."""
+
+import asyncio
+import zlib
+from collections import deque
+from typing import Final
+
+from raftkv.errors import MessageTooLarge, MessageTooSlow, RaftKvError
+from raftkv.server.api.grpc.stream import Stream
+from raftkv.server.api.http.body import BodyBudget
+from raftkv.server.api.status import EXHAUSTED_CODE, INTERNAL_CODE, CallFailed
+
+PREFIX_BYTES: Final = 5
+QUEUED_BYTES: Final = 64 * 1024
+"""Messages that wait to be taken; with more of them the client has to wait."""
+
+MESSAGE_COST: Final = 64
+"""What a message takes in memory beside its bytes: empty ones must not be free."""
+
+IDENTITY, GZIP = "identity", "gzip"
+ENCODINGS: Final = ("", IDENTITY, GZIP)
+"""What a client may compress requests with, as in etcd; answers are not compressed, and it takes them."""
+
+WITH_HEAD: Final = 16 + zlib.MAX_WBITS
+"""Tells zlib that it is gzip's format."""
+
+
+def prefix(size: int) -> bytes:
+    """Return what stands before a message of ``size`` bytes."""
+    return b"\0" + size.to_bytes(4)
+
+
+def is_whole(data: bytes) -> bool:
+    """Whether this is one message, not compressed, and nothing else."""
+    return data[0] == 0 and int.from_bytes(data[1:PREFIX_BYTES]) == len(data) - PREFIX_BYTES
+
+
+def unpacked(data: bytes, limit: int) -> bytes:
+    """Return what was compressed. Raises CallFailed for more than ``limit`` bytes, and for nonsense."""
+    unpacking = zlib.decompressobj(WITH_HEAD)
+    try:
+        found = unpacking.decompress(data, limit + 1)
+    except zlib.error as error:
+        raise CallFailed(f"grpc: failed to decompress the received message {error}", INTERNAL_CODE) from None
+    if not unpacking.eof and len(found) <= limit:
+        raise CallFailed("grpc: failed to decompress the received message unexpected EOF", INTERNAL_CODE)
+    if len(found) > limit:
+        text = f"grpc: received message after decompression larger than max ({len(found)} vs. {limit})"
+        raise CallFailed(text, EXHAUSTED_CODE)
+    return found
+
+
+class Packed(bytes):
+    """A message that is still compressed: it may become a thousand times as long for whoever decodes it."""
+
+
+class Inbox:
+    """The messages that have come and were not taken yet; at most ``limit`` bytes each."""
+
+    def __init__(self, stream: Stream, *, limit: int, budget: BodyBudget, encoding: str) -> None:
+        self._stream = stream
+        self._limit = limit
+        self._budget = budget
+        self._encoding = encoding
+        self._partial = bytearray()
+        self._queue: deque[bytes] = deque()
+        self._queued = self._owed = self._held = 0
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_over = False
+        self._error: RaftKvError | None = None
+        self._waiting: asyncio.Future[None] | None = None
+
+    def data_received(self, data: bytes) -> None:
+        """Take bytes of messages."""
+        if self._error is not None:
+            return
+        self._owed += len(data)
+        try:
+            if self._partial:
+                self._partial += data
+                del self._partial[: self._take(self._partial)]
+            elif taken := self._take(data):
+                self._partial += data[taken:]
+            else:
+                self._partial += data
+            self._hold(len(self._partial) + self._queued)
+            self._watch_time()
+        except RaftKvError as error:
+            self._give_up(error)
+        self._let_more_come()
+        self._wake()
+
+    def _take(self, data: bytes | bytearray) -> int:
+        """Queue the messages that are complete, and return where the rest begins."""
+        position = 0
+        while len(data) - position >= PREFIX_BYTES:
+            start = position + PREFIX_BYTES
+            size = int.from_bytes(data[position + 1 : start])
+            if size > self._limit:
+                raise MessageTooLarge(size, self._limit)
+            if start + size > len(data):
+                break
+            message, is_packed = bytes(data[start : start + size]), data[position]
+            self._queue.append(self._packed(message) if is_packed else message)
+            self._queued += len(self._queue[-1]) + MESSAGE_COST
+            position = start + size
+        return position
+
+    def _packed(self, message: bytes) -> Packed:
+        if self._encoding != GZIP:
+            raise CallFailed("grpc: compressed flag set with identity or empty encoding", INTERNAL_CODE)
+        return Packed(message)
+
+    def _hold(self, size: int) -> None:
+        """Count what is held in the budget of all connections."""
+        size = self._budget.counted(size)
+        if size == self._held:
+            return
+        self._budget.held -= self._held
+        self._held = 0
+        self._budget.take(size)
+        self._held = size
+
+    def _watch_time(self) -> None:
+        """Let a message that was begun be complete in time: it takes of what all connections have."""
+        if not self._partial:
+            self._stop_timer()
+        elif self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(self._budget.seconds, self._end_late)
+
+    def _end_late(self) -> None:
+        """End a call whose client takes too long for a message."""
+        self._give_up(MessageTooSlow())
+        self._hold(self._queued)
+        self._stream.receiver.ended()  # who waits for a whole request, and not for ``next``, looks again
+
+    def _stop_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _give_up(self, error: RaftKvError) -> None:
+        """Take nothing more; who asks for the next message is told why."""
+        self._error = error
+        self._partial.clear()
+        self._stop_timer()
+        self._wake()
+
+    def _let_more_come(self) -> None:
+        if self._queued < QUEUED_BYTES and self._owed:
+            self._stream.taken(self._owed)
+            self._owed = 0
+
+    def ended(self) -> None:
+        """Take note that no more comes."""
+        self._is_over = True
+        if self._partial and self._error is None:
+            self._give_up(CallFailed("unexpected EOF", INTERNAL_CODE))
+        self._wake()
+
+    def release(self) -> None:
+        """Drop what is held: nobody takes it any more."""
+        self._budget.held -= self._held
+        self._held = 0
+        self._queue.clear()
+        self._partial.clear()
+        self._stop_timer()
+
+    def close(self) -> None:
+        """Drop what is held, and all that still comes."""
+        self._give_up(self._error or CallFailed("the stream has ended"))
+        self.release()
+
+    def next(self) -> bytes | None:
+        """Return the next message if it is there. Raises what is wrong with the one after the last."""
+        if self._queue:
+            message = self._queue.popleft()
+            self._queued -= len(message) + MESSAGE_COST
+            self._hold(len(self._partial) + self._queued)
+            self._let_more_come()
+            return message
+        if self._error is not None:
+            raise self._error
+        return None
+
+    @property
+    def is_over(self) -> bool:
+        """Whether nothing more can come."""
+        return self._is_over
+
+    async def wait(self) -> None:
+        """Return when something has come, or the end."""
+        self._waiting = asyncio.get_running_loop().create_future()
+        await self._waiting
+
+    def _wake(self) -> None:
+        if self._waiting is not None and not self._waiting.done():
+            self._waiting.set_result(None)

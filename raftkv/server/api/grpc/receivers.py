@@ -1,0 +1,150 @@
+"""Who takes what comes on a stream: a call of one request, one of many, or nobody."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Coroutine
+from functools import partial
+from typing import Any
+
+from raftkv.errors import RaftKvError
+from raftkv.server.api.grpc import replies
+from raftkv.server.api.grpc.frames import ErrorCode
+from raftkv.server.api.grpc.message_reader import PREFIX_BYTES, Inbox, is_whole
+from raftkv.server.api.grpc.stream import Stream
+from raftkv.server.api.http.streams import ClientGone
+from raftkv.server.api.status import CallFailed, Status
+
+_log = logging.getLogger("raftkv.server.api")
+
+Answer = Callable[[], Coroutine[Any, Any, None]]
+
+
+class Nobody:
+    """Takes what comes on a stream that was refused."""
+
+    def data_received(self, data: bytes) -> None:
+        """See ``Receiver``."""
+
+    def ended(self) -> None:
+        """See ``Receiver``."""
+
+    def lost(self) -> None:
+        """See ``Receiver``."""
+
+    def interrupt(self, status: Status) -> None:
+        """See ``Receiver``."""
+
+
+class UnaryCall:
+    """A call with one request: ``answer`` gets it when it is there, or what is wrong with it."""
+
+    __slots__ = ("_answer", "_inbox", "_make_inbox", "_stream", "_task")
+
+    def __init__(
+        self,
+        inbox: Callable[[Stream], Inbox],
+        answer: Callable[[Stream, bytes | RaftKvError], Coroutine[Any, Any, None]],
+        stream: Stream,
+    ) -> None:
+        self._stream = stream
+        self._answer = answer
+        self._make_inbox = inbox
+        self._inbox: Inbox | None = None
+        self._task: asyncio.Task[None] | None = None
+
+    def data_received(self, data: bytes) -> None:
+        """See ``Receiver``."""
+        if self._task is not None:
+            return  # what follows the request is nobody's
+        if self._inbox is None:
+            if is_whole(data):  # as most are
+                self._begin(data[PREFIX_BYTES:])
+                return
+            self._inbox = self._make_inbox(self._stream)
+        self._inbox.data_received(data)
+        self._take(self._inbox)
+
+    def ended(self) -> None:
+        """See ``Receiver``."""
+        if self._task is None:
+            if self._inbox is not None:
+                self._take(self._inbox)
+            if self._task is None:
+                self._begin(CallFailed("unexpected EOF"))
+
+    def lost(self) -> None:
+        """See ``Receiver``."""
+        if self._inbox is not None:
+            self._inbox.release()
+        if self._task is not None:
+            self._task.cancel()
+
+    def interrupt(self, status: Status) -> None:
+        """See ``Receiver``."""
+        self.lost()
+        _fail(self._stream, status)
+
+    def _take(self, inbox: Inbox) -> None:
+        request: bytes | RaftKvError | None
+        try:
+            request = inbox.next()
+        except RaftKvError as error:
+            request = error
+        if request is not None:
+            self._begin(request)
+
+    def _begin(self, request: bytes | RaftKvError) -> None:
+        if self._inbox is not None:
+            self._inbox.release()
+        self._task = _start(partial(self._answer, self._stream, request), self._stream)
+
+
+class StreamCall:
+    """A call that goes on while requests come: ``answer`` takes them out of the inbox."""
+
+    def __init__(
+        self,
+        inbox: Callable[[Stream], Inbox],
+        answer: Callable[[Stream, Inbox], Coroutine[Any, Any, None]],
+        stream: Stream,
+    ) -> None:
+        self._stream = stream
+        self._inbox = inbox(stream)
+        self._task = _start(partial(answer, stream, self._inbox), stream)
+        self._task.add_done_callback(lambda _: self._inbox.release())
+
+    def data_received(self, data: bytes) -> None:
+        """See ``Receiver``."""
+        self._inbox.data_received(data)
+
+    def ended(self) -> None:
+        """See ``Receiver``."""
+        self._inbox.ended()
+
+    def lost(self) -> None:
+        """See ``Receiver``."""
+        self._task.cancel()
+
+    def interrupt(self, status: Status) -> None:
+        """See ``Receiver``."""
+        self.lost()
+        _fail(self._stream, status)
+
+
+def _fail(stream: Stream, status: Status) -> None:
+    stream.end(replies.trailers(status) if stream.has_begun else replies.refusal(status))
+
+
+def _start(answer: Answer, stream: Stream) -> "asyncio.Task[None]":
+    return asyncio.get_running_loop().create_task(_guarded(answer, stream))
+
+
+async def _guarded(answer: Answer, stream: Stream) -> None:
+    """Let a call end also when its client takes no bytes, or by an own bug."""
+    try:
+        await answer()  # made here: a call that is taken back at once never comes so far
+    except ClientGone:
+        stream.reset(ErrorCode.CANCEL)
+    except Exception:  # noqa: BLE001 - as aiohttp's server: it is told, and others go on
+        _log.exception("Error handling a gRPC call")
+        stream.reset(ErrorCode.INTERNAL_ERROR)

@@ -1,0 +1,66 @@
+"""Replies of watch streams in protobuf: what many watchers are told is encoded once, large ones in steps."""
+
+from collections.abc import Callable, Generator
+
+from raftkv.schema import protobuf
+from raftkv.schema.watch import Event, WatchResponse
+from raftkv.server.api.http.watch_json import KEPT_BYTES, event_parts
+from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
+from raftkv.server.state.mvcc.store import Store
+
+EVENTS_TAG = protobuf.varint(11 << 3 | protobuf.LENGTH)
+"""Events are the last field of a WatchResponse: they can be put behind the rest."""
+
+Messages = Generator[list[bytes] | None, None, None]
+"""Yields messages, each in pieces, and None to let others run."""
+
+
+class WatchMessages:
+    """Encodes replies; a piece of one that is cut stays below ``limit`` bytes."""
+
+    def __init__(self, store: Callable[[], Store], limit: int) -> None:
+        self._store = store
+        self._limit = limit
+
+    def messages(self, replies: list[WatchReply]) -> Messages:
+        """Yield the messages of ``replies``."""
+        for reply in replies:
+            changes = reply.changes
+            if changes is None:
+                yield [protobuf.encode(reply.response)]
+            elif reply.fragment:
+                yield from self._fragments(reply)
+            elif (events := changes.messages.get(reply.prev_kv)) is not None:
+                yield [protobuf.encode(reply.response), events]
+            else:
+                pieces: list[bytes] = []
+                for part in event_parts(reply.events(self._store)):
+                    if pieces:
+                        yield None
+                    pieces.append(b"".join(map(_encode, part)))
+                if len(pieces) == 1 and len(pieces[0]) <= KEPT_BYTES:
+                    changes.messages[reply.prev_kv] = pieces[0]
+                yield [protobuf.encode(reply.response), *pieces]
+
+    def _fragments(self, reply: WatchReply) -> Messages:
+        """Yield as many messages as are needed, all but the last saying that more follow."""
+        sizes = FragmentSizes(reply.response, self._limit)
+        events: list[bytes] = []
+        for part in event_parts(reply.events(self._store)):
+            for event in part:
+                if not sizes.fits(event):
+                    yield _fragment(reply.response, events, more=True)
+                    events = []
+                events.append(_encode(event))
+            yield None
+        yield _fragment(reply.response, events, more=False)
+
+
+def _encode(event: Event) -> bytes:
+    data = protobuf.encode(event)
+    return EVENTS_TAG + protobuf.varint(len(data)) + data
+
+
+def _fragment(response: WatchResponse, events: list[bytes], *, more: bool) -> list[bytes]:
+    response.fragment = more
+    return [protobuf.encode(response), *events]

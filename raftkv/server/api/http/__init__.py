@@ -1,0 +1,1 @@
+"""etcd's JSON gateway over HTTP/1.1."""

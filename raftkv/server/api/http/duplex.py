@@ -1,0 +1,256 @@
+"""Calls with many requests and many responses: both go on at the same time, over HTTP/1.1 or a WebSocket.
+
+Over HTTP the requests are the JSON values of the body, and the responses begin while it still comes. Over
+a WebSocket each message holds requests and each response is a message, as etcd's own proxy does it.
+"""
+
+import asyncio
+import logging
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
+from contextlib import aclosing
+from functools import partial
+from typing import Any
+
+from aiohttp import WSMsgType, web
+
+from raftkv.errors import InvalidRequest, MessageTooSlow, RaftKvError
+from raftkv.schema import json_codec
+from raftkv.server.api.call_metrics import Call, Calls
+from raftkv.server.api.call_options import CallOptions, check_begins
+from raftkv.server.api.http import replies, streams
+from raftkv.server.api.http.body import BodyBudget, BodyTooSlow, Unfinished, body_values
+from raftkv.server.api.http.json_stream import JsonValues
+from raftkv.server.api.routes import DuplexRoute
+from raftkv.server.api.status import CANCELED, UNKNOWN_CODE, Status
+from raftkv.server.node.node import Node
+from raftkv.server.service.principal import Caller, asking
+
+BEARER = "Bearer"
+"""The sub-protocol that a WebSocket client names to send its token as the next one."""
+
+# it warns of clients that name other sub-protocols: no event of this member's
+logging.getLogger("aiohttp.websocket").setLevel(logging.ERROR)
+
+CLOSE_SECONDS = 1.0
+"""How long a WebSocket client may take to say good-bye as well."""
+
+
+Encode = Callable[[Any], Iterable[bytes]]
+"""Gives the text of a response in pieces: lines, each of them one ``{"result":...}``.
+
+An empty piece is a moment to let others run, and none holds the end of one line and the beginning of another.
+"""
+
+
+def is_upgrade(request: web.BaseRequest) -> bool:
+    """Whether a client asks for a WebSocket."""
+    return request.headers.get("Upgrade", "").lower() == "websocket"
+
+
+def _bearer(request: web.BaseRequest) -> str:
+    """Return the token of a WebSocket client that can set no headers: ``Bearer`` and it as sub-protocols."""
+    name, _, token = request.headers.get("Sec-WebSocket-Protocol", "").partition(",")
+    return token.strip() if name.strip() == BEARER else ""
+
+
+class Undecodable(Exception):
+    """The first request of a stream is nonsense; the text says why."""
+
+
+class DuplexCalls:
+    """Answers such calls. Requests take at most ``limit`` bytes each."""
+
+    def __init__(
+        self,
+        node: Node,
+        calls: Calls,
+        budget: BodyBudget,
+        *,
+        limit: int,
+        message_limit: int,
+        max_parts: int,
+        encoders: Mapping[type, Encode],
+        options_of: Callable[[web.BaseRequest], CallOptions],
+        caller_of: Callable[[CallOptions], Awaitable[tuple[Caller, CallOptions]]],
+    ) -> None:
+        """Of ``encoders``, by the class of request, are those for responses that are no messages."""
+        self._node = node
+        self._calls = calls
+        self._budget = budget
+        self._limit = limit
+        self._message_limit = message_limit
+        self._max_parts = max_parts
+        self._encoders = encoders
+        self._options_of = options_of
+        self._caller_of = caller_of
+
+    async def answer(self, request: web.BaseRequest, route: DuplexRoute) -> web.StreamResponse:
+        """Answer one call. Raises RaftKvError, TimeoutError and BodyTooSlow if it failed before it began."""
+        upgrade = is_upgrade(request)
+        if request.method != ("GET" if upgrade else "POST"):
+            return replies.not_allowed()
+        options = self._options_of(request)
+        check_begins(options.seconds)
+        token = options.token or (_bearer(request) if upgrade else "")
+        caller, options = await self._caller_of(options._replace(token=token))
+        limit = streams.limited(
+            self._node, options.seconds, request.transport, needs_leader=options.needs_leader
+        )
+        with self._calls.begin(route.counts, request.headers, stream=True) as call, asking(caller):
+            if upgrade:
+                return await self._serve_socket(request, route, limit, call)
+            return await self._serve_body(request, route, limit, call)
+
+    async def _serve_body(
+        self, request: web.BaseRequest, route: DuplexRoute, limit: streams.Limit, call: Call
+    ) -> web.StreamResponse:
+        """Take the requests of a body, and answer them while it still comes."""
+        values = body_values(request, self._limit, self._message_limit, self._budget)
+        try:
+            async with aclosing(values):
+                responses = self._responses(route, values, call)
+                return await streams.answer_stream(
+                    request, responses, limit, call, self._encode(route), patient=True
+                )
+        except Undecodable as error:
+            return replies.error(call.fail(Status(UNKNOWN_CODE, 500, str(error))))
+
+    async def _responses(
+        self, route: DuplexRoute, values: AsyncGenerator[bytes, None], call: Call
+    ) -> AsyncGenerator[Any, None]:
+        """Yield the responses to the requests in ``values``; raises Undecodable for the first of these."""
+        try:
+            value = await anext(values, None)
+            first = None if value is None else self._decode(route, value, call)
+        except InvalidRequest as error:
+            raise Undecodable(str(error)) from None
+        requests = self._requests(route, first, values, call)
+        async with aclosing(requests), aclosing(route.call(requests)) as responses:
+            async for response in responses:
+                yield response
+
+    async def _requests(
+        self, route: DuplexRoute, first: Any, values: AsyncGenerator[bytes, None], call: Call
+    ) -> AsyncGenerator[Any, None]:
+        """Yield the requests; one that can't be decoded is the end of them, and the responses go on."""
+        if first is None:
+            return
+        yield first
+        try:
+            async for value in values:
+                yield self._decode(route, value, call)
+        except InvalidRequest:
+            return
+        except BodyTooSlow:
+            self._calls.refuse(MessageTooSlow())
+
+    def _encode(self, route: DuplexRoute) -> Encode:
+        return self._encoders.get(route.request, streams.one_line)
+
+    def _decode(self, route: DuplexRoute, value: bytes, call: Call) -> Any:
+        request: Any = json_codec.decode(route.request, value, self._max_parts)
+        call.receive(len(value))
+        return request
+
+    async def _serve_socket(
+        self, request: web.BaseRequest, route: DuplexRoute, limit: streams.Limit, call: Call
+    ) -> web.StreamResponse:
+        """Let a WebSocket client send requests and take responses, one a message."""
+        socket = web.WebSocketResponse(
+            timeout=CLOSE_SECONDS,
+            protocols=(BEARER,),
+            autoping=False,
+            compress=False,
+            max_msg_size=self._limit,
+        )
+        try:
+            await socket.prepare(request)
+        except web.HTTPException:
+            return replies.text_error(400, "Bad Request", **{"Sec-WebSocket-Version": "13"})
+        transport = request.transport
+        try:
+            last = await self._talk(socket, route, limit, call)
+            if last is not None:
+                await streams.write_chunk(request, partial(socket.send_frame, opcode=WSMsgType.TEXT), last)
+            await streams.write_chunk(request, lambda _: socket.close(), b"")
+        except (streams.ClientGone, ConnectionError):
+            call.fail(CANCELED)
+            streams.drop(request)
+        except asyncio.CancelledError:
+            streams.drop_later(request, transport)
+            raise
+        return socket
+
+    async def _talk(
+        self, socket: web.WebSocketResponse, route: DuplexRoute, limit: streams.Limit, call: Call
+    ) -> bytes | None:
+        """Send responses until the call ends; return the text of what it failed with. Raises ClientGone."""
+        encode = self._encode(route)
+        try:
+            async with limit as end:
+                values = self._messages(socket, end)
+                async with aclosing(values), aclosing(self._responses(route, values, call)) as responses:
+                    async for response in responses:
+                        await _send_messages(socket, encode(response), call)
+        except Undecodable as error:
+            return replies.error_body(call.fail(Status(UNKNOWN_CODE, 500, str(error))))
+        except (RaftKvError, TimeoutError) as error:
+            return streams.error_body(call.interrupt(error))
+        return None
+
+    async def _messages(
+        self, socket: web.WebSocketResponse, end: Callable[[Exception], None]
+    ) -> AsyncGenerator[bytes, None]:
+        """Yield the JSON values of a client's messages; when it has gone, or is too slow, the call ends."""
+        values, unfinished = JsonValues(), Unfinished(self._limit, self._message_limit, self._budget)
+        try:
+            while (data := await _next_message(socket, unfinished.deadline)) is not None:
+                # etcd's proxy ends each message with a newline, so a number is complete with its message
+                values.feed(data + b"\n")
+                while (value := values.next()) is not None:
+                    yield value
+                    unfinished.completed()
+                unfinished.note(values.held)
+            end(streams.ClientGone())
+        except BodyTooSlow:
+            self._calls.refuse(MessageTooSlow())
+            end(streams.ClientGone())
+        finally:
+            unfinished.release()
+
+
+async def _next_message(socket: web.WebSocketResponse, deadline: float | None) -> bytes | None:
+    """Return what a client sends next, None if it has gone. Raises BodyTooSlow at the ``deadline``."""
+    try:
+        async with asyncio.timeout_at(deadline):
+            while True:
+                # messages that came together are there at once: let others run between them
+                await asyncio.sleep(0)
+                message = await socket.receive()
+                match message.type:
+                    case WSMsgType.PING:
+                        await socket.pong(message.data)
+                    case WSMsgType.PONG:
+                        pass
+                    case WSMsgType.TEXT | WSMsgType.BINARY:
+                        data: str | bytes = message.data
+                        return data.encode() if isinstance(data, str) else data
+                    case _:
+                        return None
+    except TimeoutError:
+        raise BodyTooSlow from None
+
+
+async def _send_messages(socket: web.WebSocketResponse, pieces: Iterable[bytes], call: Call) -> None:
+    """Send text that comes in pieces, each line as one message."""
+    line: list[bytes] = []
+    for piece in pieces:
+        line.append(piece)
+        call.answer_line(piece)
+        if piece.endswith(b"\n"):
+            await socket.send_frame(b"".join(line).rstrip(b"\n"), WSMsgType.TEXT)
+            line.clear()
+        elif not piece:
+            await asyncio.sleep(0)
+    # a client that reads fast never makes the write wait: let others run all the same
+    await asyncio.sleep(0)

@@ -1,0 +1,276 @@
+"""etcd's JSON gateway: one POST with a request message in JSON, answered by one or many messages.
+
+Behaviour follows grpc-gateway v1.16 as etcd 3.5.1 runs it.
+"""
+
+import re
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import aclosing
+from dataclasses import dataclass
+from functools import partial
+from itertools import chain
+from typing import Any, NamedTuple
+
+from aiohttp import web
+
+from raftkv.errors import InvalidRequest, MessageTooSlow, RaftKvError
+from raftkv.schema import json_codec
+from raftkv.schema.auth import AuthenticateRequest
+from raftkv.schema.json_decode import MAX_PARTS
+from raftkv.schema.watch import WatchRequest
+from raftkv.server.api.call_metrics import VERSION_HEADER, Call
+from raftkv.server.api.call_options import CallOptions, address_of, check_begins, options_of
+from raftkv.server.api.http import replies, streams
+from raftkv.server.api.http.body import BodyTooSlow, Budgets, Decoding, read_body
+from raftkv.server.api.http.duplex import DuplexCalls, is_upgrade
+from raftkv.server.api.http.fast_path import RequestHead
+from raftkv.server.api.http.watch_json import WatchText
+from raftkv.server.api.routes import SMALL_RANGE, AnyRoute, DuplexRoute, Route, Routes, StreamRoute, pairs_in
+from raftkv.server.api.status import DEADLINE_EXCEEDED, UNKNOWN_CODE, Status
+from raftkv.server.node.node import Node
+from raftkv.server.runtime.scheduler import Slices, give_way
+from raftkv.server.service.limits import MESSAGE_OVERHEAD_BYTES
+from raftkv.server.service.principal import asking
+from raftkv.tls.x509 import common_name
+
+OFTEN_CALLED = frozenset(
+    {"/v3/kv/range", "/v3/kv/put", "/v3/kv/deleterange", "/v3/kv/txn", "/v3/lease/keepalive"}
+)
+"""Paths whose heads are worth remembering."""
+
+ONE_REQUEST = re.compile(rb"[ \t\r\n]*\{[^][{}]{0,200}\}[ \t\r\n]*")
+"""The body of a stream that is surely one short request: no other bracket, not even in a string."""
+
+PARTS_PER_OPERATION = 16
+"""Members and elements that one operation of a txn may have in JSON."""
+
+
+@dataclass(slots=True)
+class Answer:
+    """What a call is answered with; ``more`` follows ``body`` where a response is too long for one piece.
+
+    Each piece of that is made in a ``turn``. ``is_line``: ``body`` is all there is to a stream.
+    """
+
+    status: int
+    body: bytes
+    more: Iterator[bytes] | None = None
+    turn: Callable[[], Awaitable[None]] = give_way
+    is_line: bool = False
+
+
+class KnownCall(NamedTuple):
+    """What answers the requests of one head: ``answer`` takes the body, if it is of this ``form``.
+
+    ``origin`` is the one that the replies name, None for none.
+    """
+
+    answer: Callable[[bytes], Awaitable[Answer]]
+    origin: str | None
+    form: re.Pattern[bytes] | None = None
+
+
+class JsonGateway:
+    """The calls under ``/v3/``. ``budgets`` bound unfinished bodies."""
+
+    def __init__(self, node: Node, routes: Routes, budgets: Budgets) -> None:
+        self.routes = routes.by_path
+        self._node = node
+        self._calls = routes.calls
+        self._routes = routes
+        self._bodies = budgets.calls
+        self._message_limit = node.config.max_request_bytes + MESSAGE_OVERHEAD_BYTES
+        # base64 makes four bytes of three; the rest is room for names, escapes and white space
+        self._body_limit = 2 * self._message_limit
+        max_parts = max(MAX_PARTS, PARTS_PER_OPERATION * node.config.max_txn_ops)
+        self._decoding = Decoding(node.slices, budgets.calls, max_parts)
+        watch_text = WatchText(lambda: node.machine.store, self._message_limit)
+        self._duplex = DuplexCalls(
+            node,
+            self._calls,
+            budgets.streams,
+            limit=self._body_limit,
+            message_limit=self._message_limit,
+            max_parts=max_parts,
+            encoders={WatchRequest: watch_text.lines},
+            options_of=self.options_of,
+            caller_of=routes.caller_of,
+        )
+
+    async def handle(self, request: web.BaseRequest, route: AnyRoute) -> web.StreamResponse:
+        """Answer one call."""
+        if isinstance(route, StreamRoute) and is_upgrade(request):
+            route = DuplexRoute(route.request, self._answer_first(route), counts=route.counts)
+        if request.method != "POST" and not isinstance(route, DuplexRoute):
+            return replies.not_allowed()
+        if isinstance(route, Route):
+            return await self._unary(request, route)
+        try:
+            if isinstance(route, DuplexRoute):
+                return await self._duplex.answer(request, route)
+            options = self.options_of(request)
+            caller, options = await self._routes.caller_of(options)
+            body = await read_body(request, self._body_limit, self._message_limit, self._bodies)
+            message: Any = await self._decoding.read(json_codec.decode, route.request, body)
+        except (RaftKvError, TimeoutError) as error:
+            return replies.error(self._calls.refuse(error))
+        except BodyTooSlow:
+            self._calls.refuse(MessageTooSlow())
+            return replies.bare_error(408, "Request Timeout")
+        with self._calls.begin(route.counts, request.headers, stream=True) as call, asking(caller):
+            call.receive(len(body))
+            return await self._stream(request, route, message, options, call)
+
+    def options_of(self, request: web.BaseRequest) -> CallOptions:
+        """Return what a client says about a call, and who it is by its certificate. Raises InvalidRequest.
+
+        A browser shows its user's certificate for whatever a page asks, so by that a page is nobody.
+        """
+        options = options_of(request.headers)
+        if not self._node.config.client_cert_auth or "Origin" in request.headers:
+            return options
+        certificate = None if request.transport is None else request.transport.get_extra_info("peercert")
+        return options._replace(name=common_name(certificate)) if certificate else options
+
+    def known_call(self, head: RequestHead, origin: str | None) -> KnownCall | None:
+        """Return what answers a POST with a head that may come often, None for a rare one."""
+        route = self.routes.get(head.raw_path) if head.raw_path in OFTEN_CALLED else None
+        if route is None:
+            return None
+        try:
+            options = options_of(head.headers)
+        except RaftKvError:
+            return None
+        if self._node.config.client_cert_auth and not options.token:
+            return None  # who asks is told by the connection's certificate
+        version = head.headers.get(VERSION_HEADER, "")
+        options = options._replace(headers={VERSION_HEADER: version} if version else {})
+        if isinstance(route, Route):
+            return KnownCall(partial(self._answer, route, options), origin)
+        if options.needs_leader:
+            return None  # a stream ends when the leader is lost, not only if there is none
+        assert isinstance(route, DuplexRoute), "the other streams go on"
+        return KnownCall(partial(self._answer_once, route, options), origin, ONE_REQUEST)
+
+    def _answer_first(self, route: StreamRoute) -> Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]:
+        """Return a call of one request as one of a stream of them, of which the first is answered."""
+
+        async def answer(messages: AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
+            async for message in messages:
+                self._routes.check(message)
+                async with aclosing(route.call(message)) as responses:
+                    async for response in responses:
+                        yield response
+                return
+
+        return answer
+
+    async def _unary(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+        try:
+            options = self.options_of(request)
+            if route.request is AuthenticateRequest:
+                options = options._replace(address=address_of(request.transport))
+            body = await read_body(request, self._body_limit, self._message_limit, self._bodies)
+        except RaftKvError as error:
+            return replies.error(self._calls.refuse(error))
+        except BodyTooSlow:
+            self._calls.refuse(MessageTooSlow())
+            return replies.bare_error(408, "Request Timeout")
+        return await _reply(request, await self._answer(route, options, body))
+
+    async def _answer(self, route: Route, options: CallOptions, body: bytes) -> Answer:
+        """Answer a call whose whole body is here."""
+        try:
+            message: Any = await self._decoding.read(json_codec.decode, route.request, body)
+            is_short = self._decoding.was_short
+        except RaftKvError as error:
+            return _failed(self._calls.refuse(error))
+        with self._calls.begin(route.counts, options.headers) as call:
+            call.receive(len(body))
+            try:
+                response = await self._routes.answer(route, message, options)
+            except (RaftKvError, TimeoutError) as error:
+                return _failed(call.refuse(error))
+            return _encode(response, call, self._node.slices, is_short=is_short)
+
+    async def _answer_once(self, route: DuplexRoute, options: CallOptions, body: bytes) -> Answer:
+        """Answer a stream of one request, which is here, as ``DuplexCalls`` does."""
+        assert route.once is not None, f"a {route.request.__name__} has no answer of its own"
+        try:
+            check_begins(options.seconds)
+            caller, options = await self._routes.caller_of(options)
+        except (RaftKvError, TimeoutError) as error:
+            return _failed(self._calls.refuse(error))
+        with self._calls.begin(route.counts, options.headers, stream=True) as call, asking(caller):
+            try:
+                message: Any = json_codec.decode(route.request, body)
+            except InvalidRequest as error:
+                return _failed(call.fail(Status(UNKNOWN_CODE, 500, str(error))))
+            call.receive(len(body.strip()))
+            try:
+                response = await self._routes.carry_out(route.once, message, options)
+            except (RaftKvError, TimeoutError) as error:
+                status = call.refuse(error)
+                return Answer(status.http, streams.error_body(status))
+            line = b"".join(streams.one_line(response))
+            call.answer_line(line)
+            return Answer(200, line, is_line=True)
+
+    async def _stream(
+        self, request: web.BaseRequest, route: StreamRoute, message: Any, options: CallOptions, call: Call
+    ) -> web.StreamResponse:
+        try:
+            check_begins(options.seconds)
+            self._routes.check(message)
+        except TimeoutError:
+            return replies.error(call.fail(DEADLINE_EXCEEDED))
+        except RaftKvError as error:
+            return streams.refused(call.refuse(error))
+        limit = streams.limited(
+            self._node, options.seconds, request.transport, needs_leader=options.needs_leader
+        )
+        return await streams.answer_stream(request, route.call(message), limit, call)
+
+
+def _failed(status: Status) -> Answer:
+    return Answer(status.http, replies.error_body(status))
+
+
+def _encode(response: Any, call: Call, slices: Slices, *, is_short: bool) -> Answer:
+    """Return the answer to a request; where both are short, this was a small call."""
+    if pairs_in(response) <= SMALL_RANGE:
+        if is_short:
+            slices.notice()
+        body = json_codec.encode(response)
+        call.answer(len(body))
+        return Answer(200, body)
+    chunks = json_codec.encode_chunks(response)
+    first = next(chunks)
+    call.answer(len(first))
+    second = next(chunks, None)
+    return Answer(
+        200, first, None if second is None else _counted(chain((second,), chunks), call), slices.next
+    )
+
+
+def _counted(chunks: Iterator[bytes], call: Call) -> Iterator[bytes]:
+    for chunk in chunks:
+        call.answer_more(len(chunk))
+        yield chunk
+
+
+async def _reply(request: web.BaseRequest, answer: Answer) -> web.StreamResponse:
+    if answer.status != 200:
+        return replies.failed(answer.status, answer.body)
+    if answer.more is None:
+        return replies.message(answer.body)
+    reply = replies.message_stream()
+    await reply.prepare(request)
+    try:
+        await streams.write_chunk(request, reply.write, answer.body)
+        for chunk in answer.more:
+            await streams.write_chunk(request, reply.write, chunk)
+            await answer.turn()
+    except streams.ClientGone:
+        streams.drop(request)
+    return reply

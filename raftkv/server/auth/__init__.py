@@ -1,0 +1,1 @@
+"""Authentication: tokens, logins and the principal of a request."""

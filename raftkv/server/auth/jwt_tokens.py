@@ -1,0 +1,124 @@
+"""Signed tokens (JWT, RFC 7519) with etcd's claims and options: no member has to remember them.
+
+A token says whose it is, up to when, and of which revision of the auth store. Whatever changes about users
+makes all older ones useless, so a client logs in again.
+"""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final
+
+from raftkv.errors import ConfigError, InvalidAuthToken, TokensNotMadeHere
+from raftkv.server.auth.jwt_options import JwtOptions
+from raftkv.server.auth.tokens import Grant
+from raftkv.server.state.auth.store import Asker
+
+SIGNATURE_ONLY: Final[Any] = {
+    f"verify_{claim}": False for claim in ("exp", "nbf", "iat", "aud", "iss", "sub", "jti")
+}
+"""Times are looked at here, by this member's clock; etcd looks at no other claim."""
+
+KEPT: Final = 10_000
+"""Tokens that are known to be well signed: to look at one takes as long as a put."""
+
+LONGEST_KEPT: Final = 2048
+"""Letters of these. PyJWT up to 2.12 overlooks what is no base64, so that any user can make long ones of its
+own that are as well signed; if all were kept they would fill the memory."""
+
+
+class JwtTokens:
+    """See ``Tokens``. ``now`` tells the seconds since 1970."""
+
+    def __init__(self, options: JwtOptions, now: Callable[[], float]) -> None:
+        """Read the keys. Raises ConfigError."""
+        try:
+            import jwt  # only where it is asked for: it takes time, and brings a package in C
+        except ImportError:
+            raise ConfigError(
+                "--auth-token jwt needs PyJWT; install it with: pip install 'raftkv[jwt]'"
+            ) from None
+        self._jwt = jwt
+        self._options = options
+        self._now = now
+        self._private, self._public = self._read_keys()
+        self._known: dict[str, tuple[Asker, float]] = {}
+
+    async def make(self, user: str, revision: int, grant: Grant) -> str:
+        """See ``Tokens``. Raises TokensNotMadeHere without a private key."""
+        if self._private is None:
+            raise TokensNotMadeHere
+        ends = int(self._now() + self._options.ttl)
+        claims = {"username": user, "revision": revision, "exp": ends}
+        return self._jwt.encode(claims, self._private, self._options.method)
+
+    def asker_of(self, token: str, revision: int) -> Asker:
+        """See ``Tokens``. Who asks has the revision of the token: an older one is refused by who is asked."""
+        known = self._known.get(token)
+        if known is None:
+            known = self._read(token)
+            if len(self._known) >= KEPT:
+                self._known.clear()
+            if len(token) <= LONGEST_KEPT:
+                self._known[token] = known
+        asker, ends = known
+        if ends <= self._now():
+            raise InvalidAuthToken
+        return asker
+
+    def is_to_come(self, token: str) -> bool:
+        """See ``Tokens``: all that there is to know is in it."""
+        return False
+
+    def tick(self) -> None:
+        """See ``Tokens``: they end by themselves."""
+
+    def _read(self, token: str) -> tuple[Asker, float]:
+        """Return whose a token is, and when it ends. Raises InvalidAuthToken."""
+        try:
+            claims = self._jwt.decode(
+                token, self._public, algorithms=[self._options.method], options=SIGNATURE_ONLY
+            )
+        except (self._jwt.PyJWTError, ValueError, RecursionError):  # the last: a head of many brackets
+            raise InvalidAuthToken from None
+        match claims:
+            case {"username": str(user), "revision": int(revision)} if revision > 0:
+                ends, begins = claims.get("exp", float("inf")), claims.get("nbf", 0)
+                if (
+                    isinstance(ends, int | float)
+                    and isinstance(begins, int | float)
+                    and begins <= self._now()
+                ):
+                    return Asker(user, revision), ends
+        raise InvalidAuthToken
+
+    def _read_keys(self) -> tuple[Any, Any]:
+        """Return what signs, None for nothing, and what a signature is looked at with."""
+        method, public, private, _ = self._options
+        try:
+            algorithm = self._jwt.get_algorithm_by_name(method)
+        except NotImplementedError:
+            raise ConfigError(f"--auth-token: {method} needs more: pip install 'raftkv[jwt]'") from None
+        keys = {name: self._read_key(algorithm, name, path) for name, path in _given(public, private)}
+        signs, looks = keys.get("priv-key"), keys.get("pub-key")
+        if method.startswith("HS"):
+            return signs, signs
+        own = None if signs is None else signs.public_key()
+        if own is not None and looks is not None and own != looks:
+            raise ConfigError("--auth-token: pub-key is not that of priv-key")
+        return signs, own or looks
+
+    def _read_key(self, algorithm: Any, name: str, path: str) -> Any:
+        try:
+            key = algorithm.prepare_key(Path(path).read_bytes())
+        except OSError as error:
+            raise ConfigError(f"--auth-token: {name} {path}: {error.strerror or error}") from error
+        except (self._jwt.PyJWTError, ValueError, TypeError) as error:
+            raise ConfigError(f"--auth-token: {name} {path} is no key for {self._options.method}") from error
+        is_private = isinstance(key, bytes) or hasattr(key, "public_key")
+        if is_private is not (name == "priv-key"):
+            raise ConfigError(f"--auth-token: {path} is no {name}")
+        return key
+
+
+def _given(public: str, private: str) -> list[tuple[str, str]]:
+    return [(name, path) for name, path in (("pub-key", public), ("priv-key", private)) if path]

@@ -1,0 +1,165 @@
+"""Backups: a file that holds all data of a cluster, and a new cluster made from it.
+
+A backup file is a snapshot, byte for byte as in a member's folder, zeros up to a whole sector, and the
+SHA-256 of all that: so it is what ``/v3/maintenance/snapshot`` streams, one piece after the other. Members,
+request ids and Raft's own numbers are those of the cluster that was; a restored cluster begins with new ones.
+"""
+
+import json
+import os
+from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack, closing
+from hashlib import sha256
+from pathlib import Path
+from typing import NamedTuple
+from zlib import crc32
+
+from raftkv.errors import BackupNotSealed, SnapshotDamaged
+from raftkv.server.config import Config
+from raftkv.server.datadir.bootstrap import bootstrap_members, write_new_cluster
+from raftkv.server.datadir.layout import DataDir, create_force_guard
+from raftkv.server.datadir.offline import replay_log
+from raftkv.server.service.maintenance import SECTOR_BYTES
+from raftkv.server.state.cut import MachineCut
+from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.machine import Machine
+from raftkv.server.storage.disk import FileDisk
+from raftkv.server.storage.records import Metadata
+from raftkv.server.storage.snapshot_format import Block, SnapshotDecoder, SnapshotEncoder, SnapshotMeta
+from raftkv.server.storage.wal import LOCK_NAME
+
+SEAL_BYTES = 32
+"""The SHA-256 at the end."""
+
+_READ_BYTES = 1 << 20
+
+
+class Backup(NamedTuple):
+    """Description of a backup file. ``size``: bytes of the snapshot; ``checksum``: its CRC-32.
+
+    ``digest`` is the snapshot's SHA-256, which identifies it with or without the seal.
+    """
+
+    meta: SnapshotMeta
+    size: int
+    checksum: int
+    sealed: bool
+    digest: bytes
+
+
+def read_backup(path: Path, take: Callable[[Block], object]) -> Backup:
+    """Read and verify a backup file, handing every block to ``take``: nothing counts before the end.
+
+    A snapshot copied from a member's folder lacks the seal, and is one as well. Raises SnapshotDamaged,
+    FormatTooNew, OSError.
+    """
+    decoder = SnapshotDecoder(str(path), padding=SECTOR_BYTES - 1)
+    hashed, checksum, size = sha256(), 0, 0
+    with path.open("rb") as file:
+        body = file.seek(0, os.SEEK_END) - SEAL_BYTES
+        file.seek(0)
+        while size < body and (data := file.read(min(_READ_BYTES, body - size))):
+            size += len(data)
+            hashed.update(data)
+            for block in decoder.feed(data):
+                take(block)
+            checksum = crc32(_without_padding(data, size, decoder), checksum)
+        tail = file.read(SEAL_BYTES)
+    sealed = bool(decoder.checksum)
+    if sealed and tail != hashed.digest():
+        raise SnapshotDamaged(str(path), size, "the SHA-256 at its end is wrong")
+    if not sealed:
+        for block in decoder.feed(tail):
+            take(block)
+        checksum = crc32(_without_padding(tail, size + len(tail), decoder), checksum)
+    decoder.finish()
+    assert decoder.meta is not None, "a snapshot that ended has begun"
+    return Backup(decoder.meta, decoder.offset, checksum, sealed, decoder.checksum)
+
+
+def _without_padding(data: bytes, size: int, decoder: SnapshotDecoder) -> bytes:
+    """Return what of ``data``, the last of ``size`` bytes that were read, belongs to the snapshot."""
+    return data[: max(0, len(data) - (size - decoder.offset))] if decoder.checksum else data
+
+
+def load_backup(path: Path, *, skip_hash_check: bool = False) -> Machine:
+    """Return a state machine with a backup's content. Raises as ``open_backup``."""
+    return open_backup(path, skip_hash_check=skip_hash_check)[0]
+
+
+def open_backup(path: Path, *, skip_hash_check: bool = False) -> tuple[Machine, Backup]:
+    """Return a state machine with a backup's content, and the backup's description.
+
+    Raises what ``read_backup`` does, BackupNotSealed for a missing seal unless ``skip_hash_check``, and
+    PeerProtocolError for content that no snapshot of this version holds.
+    """
+    loader = MachineLoader()
+    backup = read_backup(path, lambda block: loader.add(*block))
+    if not (backup.sealed or skip_hash_check):
+        raise BackupNotSealed(
+            f"{path}: the SHA-256 at its end is missing. It was cut short, or copied from a member's folder: "
+            f"such a file has none and is taken with --skip-hash-check"
+        )
+    while loader.finish_step():
+        continue
+    machine = Machine()
+    machine.adopt(loader)
+    return machine, backup
+
+
+async def restore(machine: Machine, config: Config, backup_digest: bytes, bump_revision: int = 0) -> None:
+    """Make the data directory of one member of a new cluster, with the content of ``machine``.
+
+    The members are those of ``--initial-cluster``. The cluster id depends on the backup, the revision bump,
+    and the members' names, peer URLs and token. So only members that begin with the same state share an id,
+    and all others refuse each other.
+
+    The member appears atomically. Raises ConfigError if the directory is not vacant, and StorageError.
+    """
+    config.check_initial_cluster()
+    members = bootstrap_members(config)
+    own = next(member for member in members if member.name == config.name)
+    origin = [backup_digest.hex(), bump_revision, [(member.name, member.id) for member in members]]
+    cluster_id = int.from_bytes(sha256(json.dumps(origin).encode()).digest()[:8], "big")
+    if bump_revision:
+        machine.store.bump_revision(bump_revision)
+    directory = DataDir(config.data_folder)
+    metadata = Metadata(cluster_id, own.id, own.name)
+    async with AsyncExitStack() as stack:
+        disk = FileDisk()
+        stack.push_async_callback(disk.close)
+        await stack.enter_async_context(directory.restoring(disk))
+        if len(members) > 1:  # --force-new-cluster, left set from an earlier attempt, would split them up
+            await create_force_guard(disk, directory.draft)
+        await write_new_cluster(disk, directory.draft, machine, members, metadata, index=1, term=1)
+        await directory.install_draft(disk)
+
+
+async def save_stopped_member(directory: DataDir, write: Callable[[bytes], object]) -> None:
+    """Write a backup of a stopped member, with every entry of its log. The directory is only read.
+
+    Raises DataDirInUse if the member is running, and what ``replay_log`` raises.
+    """
+    async with AsyncExitStack() as stack:
+        disk = FileDisk(writable=False)
+        stack.push_async_callback(disk.close)
+        if LOCK_NAME in await disk.list(directory.wal):  # a copy of a directory may lack it
+            lock = await disk.lock(f"{directory.wal}/{LOCK_NAME}")
+            stack.push_async_callback(lock.release)
+        machine, metadata, last, _ = await replay_log(disk, directory)
+    hashed = sha256()
+    with closing(machine.cut()) as cut:
+        meta = SnapshotMeta(metadata.cluster_id, last, cut.revision, cut.compact_revision, cut.keys)
+        for piece in _padded_snapshot(SnapshotEncoder(meta), cut):
+            hashed.update(piece)
+            write(piece)
+    write(hashed.digest())
+
+
+def _padded_snapshot(encoder: SnapshotEncoder, cut: MachineCut) -> Iterator[bytes]:
+    """Yield the bytes of a snapshot, then zeros up to a whole sector."""
+    yield encoder.begin()
+    for block in cut.blocks():
+        yield encoder.block(Block(*block))
+    yield encoder.end()
+    yield bytes(-encoder.size % SECTOR_BYTES)

@@ -1,0 +1,90 @@
+"""The event log: one line of text or JSON for each event of a member."""
+
+import json
+from collections.abc import Callable, Mapping
+from datetime import UTC, datetime
+from typing import TextIO
+
+from raftkv.server.config import LOG_LEVELS, Config
+from raftkv.server.logs.sink import LogSink
+from raftkv.trace import (
+    CertificateRefused,
+    DiskStalled,
+    Event,
+    FaultsAllowed,
+    FaultSet,
+    FlagMismatch,
+    LogTruncated,
+    LooseEnd,
+    NewClusterForced,
+    OpenToAll,
+    PeerDown,
+    PeerLostEntries,
+    PeerRefused,
+    RecordEnded,
+    SlowStep,
+    SnapshotDamaged,
+    SnapshotFailed,
+    Stopped,
+    TornTailCut,
+    VoteCast,
+    describe,
+)
+
+LEVEL_OF: Mapping[type, str] = {
+    VoteCast: "debug",
+    OpenToAll: "warning",
+    CertificateRefused: "warning",
+    FaultsAllowed: "warning",
+    FaultSet: "warning",
+    FlagMismatch: "warning",
+    LogTruncated: "warning",
+    LooseEnd: "error",
+    NewClusterForced: "warning",
+    PeerDown: "warning",
+    PeerLostEntries: "warning",
+    PeerRefused: "warning",
+    DiskStalled: "warning",
+    SnapshotDamaged: "error",
+    SnapshotFailed: "warning",
+    RecordEnded: "warning",
+    SlowStep: "warning",
+    TornTailCut: "warning",
+}
+"""Levels other than info."""
+
+
+class EventLog:
+    """Writes events as log lines: one readable line each, as text or as JSON, to standard error."""
+
+    def __init__(self, config: Config, stream: TextIO | LogSink) -> None:
+        self._name = config.name
+        self._json = config.log_format == "json"
+        self._threshold = LOG_LEVELS.index(config.log_level)
+        self._stream = stream
+        self._failed_writes = 0
+        self.member_names: Callable[[], Mapping[int, str]] = dict
+        self.now: Callable[[], datetime] = lambda: datetime.now(UTC)
+
+    def emit(self, event: Event) -> None:
+        """Write an event, if its level is wanted. A line that cannot be written is dropped and counted."""
+        failed = isinstance(event, Stopped) and event.failed
+        level = "error" if failed else LEVEL_OF.get(type(event), "info")
+        if LOG_LEVELS.index(level) < self._threshold:
+            return
+        names = self.member_names()
+        text = describe(event, lambda member: names.get(member) or f"{member:x}")
+        at = self.now().isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        if self._json:
+            fields = {"ts": at, "level": level, "member": self._name, "event": type(event).__name__}
+            line = json.dumps({**fields, "msg": text, **event._asdict()})
+        else:
+            line = f"{at} {level:<7} {self._name}: {text}"
+        try:
+            print(line, file=self._stream, flush=True)
+        except (OSError, ValueError):  # ValueError: the stream is closed, or cannot encode the line
+            self._failed_writes += 1
+
+    def dropped_lines(self) -> int:
+        """Return how many lines were lost because the stream failed or did not keep up."""
+        return self._failed_writes + (self._stream.dropped_lines if isinstance(self._stream, LogSink) else 0)

@@ -1,0 +1,451 @@
+"""One member, put together: the only place that names concrete classes.
+
+``build`` reads from top to bottom: open the data directory (``raftkv.server.datadir``), make the state machine
+and the core from it, then the node with its transport, then what clients see. ``run`` is
+``raftkv serve``: it adds the process around it (signals, the event loop, log lines, exit code).
+"""
+
+import asyncio
+import gc
+import os
+import resource
+import signal
+import sys
+import time
+import traceback
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack
+from functools import partial
+from pathlib import Path
+from random import SystemRandom
+from ssl import SSLContext
+from typing import Any, NamedTuple
+from urllib.parse import urlsplit
+
+from raftkv.errors import ConfigError, MemberRemoved, RaftKvError
+from raftkv.lab.core_loader import core_named, in_words
+from raftkv.lab.faults.hooks import AsItIs, WithFaults, surroundings
+from raftkv.lab.faults.page import is_local_url
+from raftkv.lab.faults.spec import LOG, SNAPSHOTS
+from raftkv.raft import Consensus
+from raftkv.server import api
+from raftkv.server.api.debug.message_tap import ShownTransport
+from raftkv.server.auth.jwt_options import options_of
+from raftkv.server.auth.jwt_tokens import JwtTokens
+from raftkv.server.config import Config
+from raftkv.server.datadir.bootstrap import bootstrap_members
+from raftkv.server.datadir.identity import check_identity, update_peer_urls
+from raftkv.server.datadir.layout import DataDir
+from raftkv.server.datadir.opening import check_flags, open_log
+from raftkv.server.logs.events import EventLog
+from raftkv.server.logs.sink import nonblocking_stderr
+from raftkv.server.node.node import Identity, Node
+from raftkv.server.node.snapshots.restore import Restored, restore
+from raftkv.server.peer.transport import PeerTransport
+from raftkv.server.runtime.event_bus import Listeners
+from raftkv.server.service.downgrade import CLUSTER_VERSION
+from raftkv.server.service.maintenance import ETCD_VERSION
+from raftkv.server.storage.disk import FileDisk
+from raftkv.server.storage.records import Metadata
+from raftkv.server.storage.snapshots import SnapshotFolder
+from raftkv.server.storage.wal import Recovered
+from raftkv.tls.config import Both, Side
+from raftkv.tls.contexts import Context
+from raftkv.tls.reload import Renewed
+from raftkv.trace import Emit, FlagMismatch, LooseEnd, OpenToAll, Started, Stopped
+
+__all__ = ["EventLog", "Server", "build", "run"]
+
+GC_THRESHOLDS = (5_000, 10, 1_600)
+"""Young collections so small that none takes long (the second youngest looks at 50,000 objects, in 4 ms), and
+few full ones: requests leave little cyclic garbage, and values, most of the memory, can't be part of any.
+With collections five times as frequent a txn took a quarter more of the processor."""
+
+MAX_OPEN_FILES = 65_536
+"""Connections, segments and all else that this process may hold open."""
+
+RECORD_BUFFER = 256 * 1024
+"""Bytes of a record that wait for the next tick; more are written at once."""
+
+HAND_OVER_SECONDS = 0.5
+"""How long a leader that stops may take to hand its leadership over."""
+
+STOP_SECONDS = 0.5
+"""How long requests under way may take to finish when the member stops, and then to be cancelled."""
+
+
+class Server:
+    """A running member. Made by ``build``."""
+
+    def __init__(self, config: Config, log: EventLog) -> None:
+        self.config = config
+        self.log = log
+        self.resources = AsyncExitStack()
+        self._stop = asyncio.Event()
+        self._own_bug: AssertionError | None = None
+        self.client_tls: Callable[[], SSLContext] | None = None
+        self.new_peer_urls: tuple[str, ...] = ()
+        """Peer URLs that replace the recorded ones before clients are served; empty to keep those."""
+        self.node: Node
+        self.transport: PeerTransport
+        self.clients: api.ClientPort
+        self.watched: api.ClientPort
+
+    def stop(self) -> None:
+        """Let ``run`` end in good order."""
+        self._stop.set()
+
+    async def run(self) -> None:
+        """Serve until ``stop`` is called. Raises what makes the node fail."""
+        node = asyncio.create_task(self.node.run(), name="node")
+        stopping = asyncio.create_task(self._stop.wait(), name="stop")
+        try:
+            await self.watched.start(
+                self.config.listen_metrics_urls, "listen-metrics-urls", tls=self.client_tls
+            )
+            if await self._unless_over(self._ready(), node, stopping):
+                await self.clients.start(self.config.listen_client_urls, tls=self.client_tls)
+                if not self.config.force_new_cluster:
+                    DataDir(self.config.data_folder).remove_force_guard()
+                self.log.emit(self._started())
+                self._warn()
+                await asyncio.wait({node, stopping}, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            stopping.cancel()
+            if not node.done():
+                await self.node.hand_over(HAND_OVER_SECONDS)
+            await self.clients.stop(STOP_SECONDS)
+            await self.watched.stop(0.0)
+            node.cancel()
+            await asyncio.wait({node})
+            await self.resources.aclose()
+        if not node.cancelled():
+            node.result()
+        if self._own_bug is not None:
+            raise self._own_bug
+
+    def on_loose_end(self, context: Mapping[str, Any]) -> None:
+        """Take an error that nobody awaits: an own bug stops the member, all else is only told."""
+        error = context.get("exception")
+        self.log.emit(LooseEnd(f"{context.get('message')}: {error!r}"))
+        if isinstance(error, AssertionError) and _is_ours(error):
+            self._own_bug = error
+            self.stop()
+
+    async def _ready(self) -> None:
+        """Return when clients may be served; a ``member add`` must already see this member's new address."""
+        await self.node.ready()
+        if self.new_peer_urls and not await update_peer_urls(self.node, self.new_peer_urls):
+            self.log.emit(
+                FlagMismatch("the new peer address could not be recorded in time; run raftkv member update")
+            )
+
+    async def _unless_over(self, wanted: Coroutine[Any, Any, None], *over: "asyncio.Task[Any]") -> bool:
+        """Await ``wanted``, and raise what it does; return False when one of ``over`` is done first."""
+        task = asyncio.create_task(wanted)
+        await asyncio.wait({task, *over}, return_when=asyncio.FIRST_COMPLETED)
+        if task.done():
+            task.result()
+            return True
+        task.cancel()
+        return False
+
+    def _warn(self) -> None:
+        """Say so when anybody on the network may read and write everything, as a client or as a member."""
+        open_urls = [url for url in self.config.listen_client_urls if not is_local_url(url)]
+        asks = self.node.machine.auth.enabled or self.config.client_side.asks_all
+        is_guarded = asks and all(url.startswith("https:") for url in open_urls)
+        if open_urls and not is_guarded:
+            self.log.emit(OpenToAll(",".join(open_urls)))
+        peer_urls = [url for url in self.config.listen_peer_urls if not is_local_url(url)]
+        if peer_urls and not self.config.peer_side.asks_all:
+            self.log.emit(OpenToAll(",".join(peer_urls), "members"))
+
+    def _started(self) -> Started:
+        status = self.node.status()
+        return Started(
+            self.config.name,
+            self.node.member_id,
+            self.node.cluster_id,
+            status.term,
+            status.log.last_index,
+            ",".join(self.config.listen_client_urls),
+        )
+
+
+async def build(config: Config, log: EventLog) -> Server:
+    """Put a member together from its configuration and its data folder.
+
+    Raises StorageError (the folder can't be used, or is another member's) and ConfigError. Nothing is
+    sent to anybody before ``Server.run``.
+    """
+    check_flags(config)
+    DataDir(config.data_folder).check_startable()  # before --auto-tls writes certificates into it
+    around = surroundings(config, time.time, SystemRandom())
+    log.now = around.now
+    events = Listeners(log.emit, around.now)
+    tls = read_certificates(config, events.emit)
+    async with AsyncExitStack() as resources:
+        disk = around.disk(LOG, FileDisk())
+        resources.push_async_callback(disk.close)
+        wal, recovered = await open_log(config, disk, resources, tls.peers, events.emit, **around.log_size)
+        if recovered.torn is not None:
+            log.emit(recovered.torn)
+        metadata = recovered.metadata
+        folder = await open_snapshots(config, around, resources)
+        restored = await restore(wal, recovered, folder, events.emit)
+        server = Server(config, log)
+        server.new_peer_urls = check_identity(config, recovered, restored, events.emit)
+        machine = restored.machine
+        named = {member.id: member.name for member in bootstrap_members(config)}
+        log.member_names = lambda: named | {m.id: m.name for m in machine.membership.members() if m.name}
+        core = build_core(config, recovered, restored, events.emit, resources)
+        server.client_tls = tls.clients
+        server.transport = build_transport(server, metadata, events.emit, tls.peers)
+        resources.push_async_callback(server.transport.close)
+        identity = Identity(metadata.member_id, metadata.cluster_id, recovered.boot, time.time_ns() // 1000)
+        shown = ShownTransport(around.transport(server.transport, metadata.member_id))
+        server.node = Node(
+            config,
+            identity,
+            core=core,
+            wal=wal,
+            restored=restored,
+            transport=shown,
+            emit=events.emit,
+            stopwatch=time.perf_counter,
+        )
+        server.node.tally.dropped_log_lines = log.dropped_lines
+        choose_tokens(server.node, around.time)
+        pages = around.routes(server.node, lambda: names_of(server.node, named), events.emit)
+        live = api.LiveFrames(server.node, events, shown, time.perf_counter, around.time)
+        server.clients, server.watched = api.build_both(
+            server.node, around.time, events, server.transport.traffic, pages, live=live
+        )
+        try:
+            await server.transport.listen(config.listen_peer_urls)
+        except OSError as error:
+            urls = ",".join(config.listen_peer_urls)
+            raise ConfigError(f"--listen-peer-urls {urls}: {error.strerror or error}") from error
+        server.resources = resources.pop_all()
+    return server
+
+
+def choose_tokens(node: Node, now: Callable[[], float]) -> None:
+    """Let a node give out signed tokens where ``--auth-token`` wants them. Raises ConfigError."""
+    signed = options_of(node.config.auth_token)
+    if signed is not None:
+        node.tokens = JwtTokens(signed, now)
+
+
+def build_transport(
+    server: Server, metadata: Metadata, emit: Emit, tls: Callable[[], Both] | None
+) -> PeerTransport:
+    """Make the way to the other members; it asks the node of ``server`` once that is there."""
+    return PeerTransport(
+        metadata.member_id,
+        metadata.cluster_id,
+        emit,
+        SystemRandom(),
+        members=lambda: tuple(server.node.members()),
+        voters=lambda: server.node.status().configuration.voters,
+        version=lambda: {"etcdserver": ETCD_VERSION, "etcdcluster": CLUSTER_VERSION},
+        urls=lambda: peer_urls(server.node),
+        cluster_level=lambda: server.node.cluster_level,
+        tls=tls,
+    )
+
+
+class Certificates(NamedTuple):
+    """What is needed for https, as the files are now: with clients and with members; None: not spoken."""
+
+    clients: Callable[[], Context] | None
+    peers: Callable[[], Both] | None
+
+
+def read_certificates(config: Config, emit: Emit) -> Certificates:
+    """Read the files with certificates, or make some. Raises ConfigError."""
+    clients = with_own(config.client_side, config, "client", config.listen_client_urls)
+    peers = with_own(config.peer_side, config, "peer", config.listen_peer_urls)
+    return Certificates(
+        Renewed(clients.server, clients.files.paths(), emit) if clients.serves else None,
+        Renewed(peers.both, peers.files.paths(), emit) if peers.files.paths() else None,
+    )
+
+
+def with_own(side: Side, config: Config, name: str, urls: Sequence[str]) -> Side:
+    """Give a port a certificate that this member makes for itself, if flags want that (``--auto-tls``)."""
+    if not side.auto:
+        return side
+    from raftkv.tls.generate import self_signed
+
+    hosts = sorted({urlsplit(url).hostname or "" for url in urls})
+    folder = Path(config.data_folder) / "fixtures" / name
+    certificate, key = self_signed(folder, hosts, config.self_signed_cert_validity)
+    return side._replace(files=side.files._replace(certificate=certificate, key=key))
+
+
+def peer_urls(node: Node) -> tuple[str, ...]:
+    """Return where the others reach a node: as its log has it, else as it was started."""
+    own = (member.peer_urls for member in node.members() if member.id == node.member_id)
+    return next(own, node.config.initial_advertise_peer_urls)
+
+
+def names_of(node: Node, named: Mapping[int, str]) -> dict[int, str]:
+    """Return the members' names by id: as they said themselves, else as the node was started (``named``)."""
+    members = node.machine.membership.members()
+    return {member.id: member.name or named.get(member.id, "") for member in members} or dict(named)
+
+
+async def open_snapshots(
+    config: Config, around: AsItIs | WithFaults, resources: AsyncExitStack
+) -> SnapshotFolder:
+    """Return the folder of snapshots, on a disk of its own: the log must not wait behind large files."""
+    disk = around.disk(SNAPSHOTS, FileDisk())
+    resources.push_async_callback(disk.close)
+    folder = SnapshotFolder(disk, DataDir(config.data_folder).snap)
+    resources.push_async_callback(folder.close)
+    return folder
+
+
+def build_core(
+    config: Config,
+    recovered: Recovered,
+    restored: Restored,
+    emit: Emit,
+    resources: AsyncExitStack,
+) -> Consensus:
+    """Make the core from what the disk held, with whoever is to look on. Raises ConfigError."""
+    make = core_named(config.core)
+    if config.record_core:
+        from raftkv.lab.replay.file import RecordFile
+        from raftkv.lab.replay.recorder import RecordedCore
+
+        try:
+            # closed with the record
+            opened = open(config.record_core, "xb", RECORD_BUFFER, opener=_open_for_owner)  # noqa: SIM115
+        except FileExistsError as error:
+            raise ConfigError(
+                f"--record-core {config.record_core}: this file is there already, and a record is not "
+                f"written over; move it away or name another file"
+            ) from error
+        except OSError as error:
+            raise ConfigError(f"--record-core {config.record_core}: {error.strerror or error}") from error
+        record = RecordFile(opened, emit)
+        resources.callback(record.close)
+        make = partial(RecordedCore, make, record)
+    core = make(
+        recovered.metadata.member_id,
+        restored.entries,
+        recovered.hard_state,
+        rng=SystemRandom(),
+        snapshot=restored.snapshot,
+        election_ticks=config.election_ticks,
+        lease_reads=config.lease_reads,
+        emit=emit,
+    )
+    if config.check_rules:
+        from raftkv.lab.invariants.checked import CheckedCore
+
+        core = CheckedCore(core, recovered.hard_state, restored.entries, restored.snapshot)
+    return core
+
+
+def _open_for_owner(path: str, flags: int) -> int:
+    """Open a file that nobody else may read, for it holds what clients wrote."""
+    return os.open(path, flags, 0o600)
+
+
+def run(config: Config) -> int:
+    """Run a member in this process until SIGTERM or SIGINT, or until it was removed; return the exit code.
+
+    Raises ConfigError, before anything is written, for flags that a first start cannot use.
+    """
+    check_flags(config)
+    with nonblocking_stderr():
+        log = EventLog(config, sys.stderr)
+        stopped = _run_until_stopped(config, log)
+        log.emit(stopped)
+    return 1 if stopped.failed else 0
+
+
+def _run_until_stopped(config: Config, log: EventLog) -> Stopped:
+    reason, failed = "it was told to", False
+    with asyncio.Runner(loop_factory=loop_factory()) as runner:
+        try:
+            runner.run(_main(config, log))
+        except* MemberRemoved as group:
+            reason = str(next(_leaves(group)))  # as it should: nobody is to start it again
+        except* (RaftKvError, OSError) as group:
+            reason, failed = "; ".join(map(_with_advice, _leaves(group))), True
+        except* KeyboardInterrupt:
+            reason, failed = "interrupted while it started", True
+        except* (Exception, SystemExit) as group:  # noqa: BLE001 - Python's own report could block on stderr
+            reason, failed = _report_bug(config.core, group), True
+    return Stopped(reason, failed)
+
+
+def _with_advice(error: BaseException) -> str:
+    """Return an error's message and its notes as one line."""
+    return ". ".join([str(error), *getattr(error, "__notes__", ())])
+
+
+def _report_bug(core: str, group: BaseExceptionGroup[Any]) -> str:
+    """Print the tracebacks of unexpected errors, and return a one-line summary."""
+    errors = list(_leaves(group))
+    for error in errors:
+        traceback.print_exception(error)
+    origin = f"with the core {Path(core).name}" if core else "internal error"
+    return f"{origin}: {'; '.join(map(in_words, errors))}"
+
+
+async def _main(config: Config, log: EventLog) -> None:
+    loop = asyncio.get_running_loop()
+    _raise_open_files()
+    gc.disable()  # a million keys are loaded without looking at them again and again
+    server = await build(config, log)
+    for number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(number, server.stop)
+    loop.set_exception_handler(lambda _, context: server.on_loose_end(context))
+    # What lives from here on as long as the process does need not be looked at again and again; and
+    # with much data in memory a full collection takes long, so it is to be rare.
+    gc.freeze()
+    gc.set_threshold(*GC_THRESHOLDS)
+    gc.enable()
+    await server.run()
+
+
+def _raise_open_files() -> None:
+    """Allow as many connections as the system does: the soft limit is often far below."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = MAX_OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, MAX_OPEN_FILES)
+    while soft < wanted:
+        try:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+            return
+        except (ValueError, OSError):  # macOS has a maximum below the hard limit that it reports
+            wanted //= 2
+
+
+def _is_ours(error: BaseException) -> bool:
+    """Whether the assertion that failed is one of raftkv's own: a client can trip a library's."""
+    frames = traceback.extract_tb(error.__traceback__)
+    return bool(frames) and Path(frames[-1].filename).is_relative_to(Path(__file__).parents[1])
+
+
+def _leaves(group: BaseExceptionGroup[Any]) -> Iterator[BaseException]:
+    for error in group.exceptions:
+        if isinstance(error, BaseExceptionGroup):
+            yield from _leaves(error)
+        else:
+            yield error
+
+
+def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
+    """Use uvloop where it is installed; asyncio's own loop elsewhere."""
+    try:
+        import uvloop
+    except ImportError:
+        return None
+    factory: Callable[[], asyncio.AbstractEventLoop] = uvloop.new_event_loop
+    return factory

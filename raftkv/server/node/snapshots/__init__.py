@@ -1,0 +1,1 @@
+"""Taking, storing, installing and restoring snapshots."""

@@ -1,0 +1,301 @@
+"""The peer port: streams of the others, snapshots, questions to the node, and /version and /members as etcd.
+
+A stream begins as a request to talk frames instead of HTTP. An answer 101 says that it was taken; after
+that only the peer sends, unless this member has a reason to end the stream, and tells it. A request that
+does not ask for that is an older member's, see ``raftkv.server.peer.older``.
+"""
+
+import asyncio
+import json
+from collections.abc import Callable, Mapping, Sequence
+from ssl import SSLContext
+from typing import Final
+from urllib.parse import urlsplit
+
+from aiohttp import web
+
+from raftkv.errors import PeerProtocolError
+from raftkv.raft.messages import Message
+from raftkv.server.node.transport import Receiver, Standing
+from raftkv.server.peer.bootstrap import CLUSTER_LEVEL_HEADER, ETCD_CLUSTER_HEADER
+from raftkv.server.peer.codec import decode_message
+from raftkv.server.peer.context import Local, Refusals, check_storage
+from raftkv.server.peer.frames import FrameReader
+from raftkv.server.peer.handshake import (
+    STREAM_PATH,
+    UPGRADE,
+    UPGRADE_HEADER,
+    Hello,
+    Refused,
+    check_hello,
+    read_hello,
+)
+from raftkv.server.peer.listener import Listener
+from raftkv.server.peer.older import read_body
+from raftkv.server.peer.ping import PING_PATH, answer_ping
+from raftkv.server.peer.questions import ASK_PATH, QuestionServer
+from raftkv.server.peer.snapshots import SNAPSHOT_PATH, SnapshotServer
+from raftkv.server.runtime.tally import PeerTraffic
+from raftkv.server.state.membership import MemberInfo
+from raftkv.tls.acceptor import Handshakes, accept_no_more
+
+MAX_STREAMS: Final = 64
+"""Streams at a time, one for each member that sends; bounds what strangers can occupy."""
+
+SHUTDOWN_S: Final = 1.0
+UPGRADE_REQUIRED: Final = 426
+_TEXT: Final = {"Content-Type": "text/plain; charset=utf-8"}
+
+Members = Callable[[], Sequence[MemberInfo]]
+Version = Callable[[], Mapping[str, str]]
+
+
+class PeerPort:
+    """The listening side: every peer's stream into this member."""
+
+    def __init__(
+        self, local: Local, members: Members, version: Version, cluster_level: Callable[[], int]
+    ) -> None:
+        self._local = local
+        self._members = members
+        self._version = version
+        self._cluster_level = cluster_level
+        self._refusals = Refusals(local.emit)
+        self._streams: dict[int, asyncio.Task[None]] = {}
+        self._snapshots = SnapshotServer(local, self._refusals)
+        self._questions = QuestionServer(local, self._refusals)
+        self._receiver: Receiver | None = None
+        self._arrived: Callable[[Hello], None] = lambda hello: None
+        self._heard: Callable[[Message], None] = lambda message: None
+        self._left: Callable[[int], None] = lambda peer: None
+        self._listener: Listener | None = None
+        self._handshakes: list[Handshakes[web.RequestHandler]] = []
+        self._servers: list[asyncio.Server] = []
+
+    async def listen(self, urls: Sequence[str]) -> list[str]:
+        """Bind every URL and return them with the ports bound; raises OSError where one is in use."""
+        self._listener = Listener(self._handle, first_request_s=self._local.timing.connect)
+        bound = []
+        for url in urls:
+            parts = urlsplit(url)
+            accept = self._with_tls(self._listener) if parts.scheme == "https" else self._listener
+            server = await asyncio.get_running_loop().create_server(accept, parts.hostname, parts.port or 0)
+            self._servers.append(server)
+            bound.append(f"{parts.scheme}://{parts.hostname}:{server.sockets[0].getsockname()[1]}")
+        return bound
+
+    def _with_tls(self, listener: Listener) -> Handshakes[web.RequestHandler]:
+        """Return what accepts for ``listener`` where all begins with TLS."""
+        handshakes = Handshakes(
+            self._server_context, listener.begin, listener.forget, self._local.timing.connect
+        )
+        self._handshakes.append(handshakes)
+        return handshakes
+
+    def _server_context(self) -> SSLContext:
+        context = None if self._local.tls is None else self._local.tls().server
+        assert context is not None, "https without a certificate is refused before"
+        context.tell = self._refuse_handshake
+        return context
+
+    def _refuse_handshake(self, reason: str) -> None:
+        self._refusals.tell(0, f"no handshake (TLS): {reason}")
+
+    def start(
+        self,
+        receiver: Receiver,
+        arrived: Callable[[Hello], None],
+        heard: Callable[[Message], None],
+        left: Callable[[int], None],
+    ) -> None:
+        """Take streams from now on.
+
+        ``arrived`` is told of each one taken, ``heard`` of each message, ``left`` whose last stream ended.
+        """
+        self._receiver = receiver
+        self._arrived = arrived
+        self._heard = heard
+        self._left = left
+
+    def hears(self, peer: int) -> bool:
+        """Whether a stream of this peer is open."""
+        return peer in self._streams
+
+    def part_with_strangers(self) -> None:
+        """End the streams of those that were guests, and are not any more."""
+        for source, task in self._streams.items():
+            try:
+                self._local.admit(source, self._receiver, Standing.MEMBER, Standing.GUEST)
+            except Refused as refused:
+                self._refusals.tell(refused.peer, refused.reason)
+                task.cancel()
+
+    async def close(self) -> None:
+        """End every stream and stop listening."""
+        self._receiver = None
+        for task in self._streams.values():
+            task.cancel()
+        await accept_no_more(self._servers)
+        for handshakes in self._handshakes:
+            await handshakes.end()
+        if self._listener is not None:
+            self._listener.pre_shutdown()
+            await self._listener.shutdown(SHUTDOWN_S)
+
+    async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        match request.method, request.path:
+            case "POST", path if path == STREAM_PATH:
+                return await self._take_stream(request)
+            case "GET", path if path.startswith(SNAPSHOT_PATH):
+                return await self._snapshots.answer(request, self._receiver)
+            case "POST", path if path == ASK_PATH:
+                return await self._questions.answer(request, self._receiver)
+            case "GET", path if path == PING_PATH:
+                return answer_ping(request, self._local)
+            case "GET", "/version":
+                return _json_answer(dict(self._version()))
+            case "GET", "/members":
+                answer = _json_answer([_member_fields(member) for member in self._members()])
+                answer.headers[ETCD_CLUSTER_HEADER] = f"{self._local.cluster_id:x}"
+                answer.headers[CLUSTER_LEVEL_HEADER] = str(self._cluster_level())
+                return answer
+            case _, path if path in ("/version", "/members", PING_PATH):
+                return web.Response(status=405, text="Method Not Allowed\n", headers={"Allow": "GET"})
+            case _, path if path in (STREAM_PATH, ASK_PATH):
+                return web.Response(status=405, text="Method Not Allowed\n", headers={"Allow": "POST"})
+        if request.path.startswith(SNAPSHOT_PATH):
+            return web.Response(status=405, text="Method Not Allowed\n", headers={"Allow": "GET"})
+        return web.Response(status=404, text="404 page not found\n")
+
+    async def _take_stream(self, request: web.BaseRequest) -> web.StreamResponse:
+        try:
+            hello, receiver = self._greet(request)
+        except Refused as refused:
+            self._refusals.tell(refused.peer, refused.reason)
+            answer = web.Response(status=refused.status, text=refused.reason)
+            if refused.status == UPGRADE_REQUIRED:
+                answer.headers[UPGRADE_HEADER] = UPGRADE[UPGRADE_HEADER]
+            answer.force_close()
+            return answer
+        frames = _Frames(hello, self._deliver, self._local.traffic.of(hello.source))
+        headers = self._local.stream_hello(hello.source, receiver.handshake).headers()
+        if UPGRADE_HEADER in request.headers:
+            response = web.StreamResponse(status=101, headers=headers | UPGRADE)
+            request.protocol.set_parser(frames)  # type: ignore[arg-type]  # as aiohttp's own WebSockets do
+        else:
+            response = web.StreamResponse(headers=headers | _TEXT)
+        response.force_close()
+        if (older := self._streams.get(hello.source)) is not None:
+            older.cancel()  # at once: it must deliver nothing after the new stream is announced
+        receiver.stream_opened(hello.source, hello.introduction)
+        await response.prepare(request)  # now the peer may send
+        body = None if response.status == 101 else asyncio.create_task(read_body(request.content, frames))
+        try:
+            farewell = await self._carry(frames, hello)
+        finally:
+            if body is not None:
+                body.cancel()
+        if farewell:
+            await response.write(farewell.encode())
+        return response
+
+    def _greet(self, request: web.BaseRequest) -> tuple[Hello, Receiver]:
+        """Return the hello of a peer that may send to this member, and the receiver; or raise Refused."""
+        hello = read_hello(request.headers)
+        check_hello(hello, self._local.cluster_id, self._local.member_id)
+        if request.headers.get(UPGRADE_HEADER, UPGRADE[UPGRADE_HEADER]) != UPGRADE[UPGRADE_HEADER]:
+            raise Refused(UPGRADE_REQUIRED, "a stream begins with an upgrade to tcp", hello.source)
+        if self._receiver is not None:
+            check_storage(hello, self._receiver.handshake)
+            self._receiver.handshake.expected_storage(hello.target_storage_id)
+        receiver = self._local.admit(hello.source, self._receiver, Standing.MEMBER, Standing.GUEST)
+        if hello.source not in self._streams and len(self._streams) >= MAX_STREAMS:
+            raise Refused(503, f"{MAX_STREAMS} streams are open already", hello.source)
+        return hello, receiver
+
+    async def _carry(self, frames: "_Frames", hello: Hello) -> str:
+        """Let a stream be this peer's until it ends; return why this member ends it, or ""."""
+        task = asyncio.current_task()
+        assert task is not None
+        if (older := self._streams.get(hello.source)) is not None:
+            older.cancel()  # the peer has a new stream because it has given that one up
+        self._streams[hello.source] = task
+        self._arrived(hello)
+        is_fine = True
+        try:
+            await frames.ended
+        except PeerProtocolError as error:
+            is_fine = False
+            self._refusals.tell(hello.source, str(error))
+            return str(error)
+        finally:
+            if self._streams.get(hello.source) is task:
+                del self._streams[hello.source]
+                self._left(hello.source)
+            if is_fine:
+                self._refusals.forget(hello.source)
+        return ""
+
+    def _deliver(self, message: Message) -> None:
+        if self._receiver is not None:
+            self._heard(message)
+            self._receiver.receive(message)
+
+
+class _Frames:
+    """One stream's bytes, as its connection hands them over once there is no HTTP any more.
+
+    ``ended`` is done when the connection is, and fails with what was wrong: a PeerProtocolError, or an own
+    bug. What comes after that is not looked at.
+    """
+
+    def __init__(self, hello: Hello, deliver: Callable[[Message], None], traffic: PeerTraffic) -> None:
+        self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._hello = hello
+        self._deliver = deliver
+        self._traffic = traffic
+        self._reader = FrameReader()
+
+    def feed_data(self, data: bytes) -> tuple[bool, bytes]:
+        """Deliver the messages that ``data`` completes; aiohttp wants to know whether that was all: never."""
+        if not self.ended.done():
+            try:
+                self._take(data)
+            except Exception as error:  # noqa: BLE001 - raised again by who waits for the end
+                self.ended.set_exception(error)
+        return False, b""
+
+    def feed_eof(self) -> None:
+        """Take note that the connection has ended, maybe in the middle of a frame: the sender knows."""
+        if not self.ended.done():
+            self.ended.set_result(None)
+
+    def _take(self, data: bytes) -> None:
+        self._traffic.received_bytes += len(data)
+        hello = self._hello
+        for payload in self._reader.feed(data):
+            message = decode_message(payload)
+            if message.source != hello.source or message.target != hello.target:
+                raise PeerProtocolError(
+                    f"a message from {message.source:x} to {message.target:x} in the stream from "
+                    f"{hello.source:x} to {hello.target:x}"
+                )
+            self._deliver(message)
+
+
+def _json_answer(value: object) -> web.Response:
+    return web.Response(text=json.dumps(value, separators=(",", ":")) + "\n", content_type="application/json")
+
+
+def _member_fields(member: MemberInfo) -> dict[str, object]:
+    """Return a member as etcd's /members shows it: what is empty or false is left out."""
+    optional = {
+        "isLearner": member.is_learner,
+        "name": member.name,
+        "clientURLs": list(member.client_urls),
+    }
+    return {
+        "id": member.id,
+        "peerURLs": list(member.peer_urls),
+        **{name: value for name, value in optional.items() if value},
+    }

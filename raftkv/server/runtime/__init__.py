@@ -1,0 +1,1 @@
+"""Support for running on one event loop: metrics, scheduling and garbage collection."""

@@ -1,0 +1,242 @@
+"""etcd's Auth service: users, roles and permissions, and tokens for those who know a password.
+
+Changes go through the log, with hashes and never with passwords. Reads wait for a read barrier, where etcd
+makes a log entry of each.
+"""
+
+import asyncio
+import secrets
+import string
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Final, TypeVar
+
+from raftkv.errors import (
+    AuthFailed,
+    AuthNotEnabled,
+    AuthOldRevision,
+    InvalidAuthManagement,
+    PasswordNotWanted,
+    PermissionDenied,
+    RoleNotFound,
+    UserNotFound,
+)
+from raftkv.schema import auth as schema
+from raftkv.schema.kv import ResponseHeader
+from raftkv.server.auth.login_queue import Turns
+from raftkv.server.node.node import Node
+from raftkv.server.service.header import complete
+from raftkv.server.service.principal import address, asker
+from raftkv.server.state.auth.store import Asker, AuthStore
+from raftkv.server.state.commands import GrantToken
+from raftkv.server.state.mvcc.bounds import bounds
+
+T = TypeVar("T")
+
+TOKEN_LETTERS: Final = 16
+HASHED_BYTES: Final = 72
+"""bcrypt looks at no more of a password."""
+
+
+class AuthService:
+    """The auth calls of one member.
+
+    Changes raise RequestError (refused, nothing done), RequestTimedOut (outcome unknown), NotCapable and
+    TooManyRequests (certainly not done).
+    """
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._cost = node.config.bcrypt_cost
+        # one at a time: each takes a core for a twentieth of a second, and who guesses must not take all
+        self._hashing = Turns(node.config.max_waiting_logins)
+        self._nobodys = ""  # a hash for those who are not there, so that they take as long as others
+
+    @property
+    def _auth(self) -> AuthStore:
+        return self._node.machine.auth
+
+    async def enable(self, request: schema.AuthEnableRequest) -> schema.AuthEnableResponse:
+        """Ask for tokens from now on."""
+        return schema.AuthEnableResponse(await self._change(request))
+
+    async def disable(self, request: schema.AuthDisableRequest) -> schema.AuthDisableResponse:
+        """Let everybody do everything again; all tokens end."""
+        return schema.AuthDisableResponse(await self._change(request))
+
+    async def status(self, request: schema.AuthStatusRequest) -> schema.AuthStatusResponse:
+        """Tell whether tokens are asked for."""
+        await self._check_root()
+        return schema.AuthStatusResponse(self._header(), self._auth.enabled, self._auth.revision)
+
+    async def authenticate(self, request: schema.AuthenticateRequest) -> schema.AuthenticateResponse:
+        """Give out a token for a password.
+
+        Raises AuthNotEnabled, AuthFailed, PasswordNotWanted, TooManyLogins.
+        """
+        await self._node.read_barrier()
+        while True:
+            revision = self._auth.revision
+            await self._check_password(request.name, request.password)
+            with suppress(AuthOldRevision):  # the password may have been changed meanwhile
+                token = await self._node.tokens.make(request.name, revision, self._grant)
+                return schema.AuthenticateResponse(self._header(), token)
+
+    async def _grant(self, user: Asker) -> str:
+        """Let all members know a new simple token."""
+        text = "".join(secrets.choice(string.ascii_letters) for _ in range(TOKEN_LETTERS))
+        response: schema.AuthenticateResponse = await self._node.propose(GrantToken(user.user, text), user)
+        return response.token
+
+    async def _check_password(self, name: str, password: str) -> None:
+        if not self._auth.enabled:
+            raise AuthNotEnabled
+        user = self._auth.users.get(name)
+        if user is not None and user.no_password:
+            raise PasswordNotWanted
+        self._nobodys = self._nobodys or await self._hash("")
+        hashed = self._nobodys if user is None else user.hashed
+        async with self._hashing.turn(address(), "" if user is None else name):
+            fits = await _beside(_fits, _cut(password), hashed.encode())
+        if user is None or not fits:
+            raise AuthFailed
+
+    async def user_add(self, request: schema.AuthUserAddRequest) -> schema.AuthUserAddResponse:
+        """Add a user."""
+        await self._check_root()
+        no_password = request.options is not None and request.options.no_password
+        hashed = "" if no_password or not request.name else await self._hash(request.password)
+        logged = schema.AuthUserAddRequest(request.name, "", request.options, hashed)
+        return schema.AuthUserAddResponse(await self._change(logged))
+
+    async def user_get(self, request: schema.AuthUserGetRequest) -> schema.AuthUserGetResponse:
+        """Tell a user's roles: to root, and to that user."""
+        await self._node.read_barrier()
+        try:
+            self._auth.check_root(asker())
+        except PermissionDenied:
+            if request.name != asker().user:
+                raise
+        user = self._auth.users.get(request.name)
+        if user is None:
+            raise UserNotFound
+        return schema.AuthUserGetResponse(self._header(), list(user.roles))
+
+    async def user_delete(self, request: schema.AuthUserDeleteRequest) -> schema.AuthUserDeleteResponse:
+        """Remove a user."""
+        return schema.AuthUserDeleteResponse(await self._change(request))
+
+    async def user_change_password(
+        self, request: schema.AuthUserChangePasswordRequest
+    ) -> schema.AuthUserChangePasswordResponse:
+        """Give a user another password."""
+        await self._check_root()
+        hashed = await self._hash(request.password)
+        logged = schema.AuthUserChangePasswordRequest(request.name, "", hashed)
+        return schema.AuthUserChangePasswordResponse(await self._change(logged))
+
+    async def user_grant_role(
+        self, request: schema.AuthUserGrantRoleRequest
+    ) -> schema.AuthUserGrantRoleResponse:
+        """Give a user a role."""
+        return schema.AuthUserGrantRoleResponse(await self._change(request))
+
+    async def user_revoke_role(
+        self, request: schema.AuthUserRevokeRoleRequest
+    ) -> schema.AuthUserRevokeRoleResponse:
+        """Take a role from a user."""
+        return schema.AuthUserRevokeRoleResponse(await self._change(request))
+
+    async def user_list(self, request: schema.AuthUserListRequest) -> schema.AuthUserListResponse:
+        """List all users."""
+        await self._check_root()
+        return schema.AuthUserListResponse(self._header(), sorted(self._auth.users))
+
+    async def role_add(self, request: schema.AuthRoleAddRequest) -> schema.AuthRoleAddResponse:
+        """Add a role."""
+        return schema.AuthRoleAddResponse(await self._change(request))
+
+    async def role_get(self, request: schema.AuthRoleGetRequest) -> schema.AuthRoleGetResponse:
+        """Tell what a role may do: to root, and to who has it."""
+        await self._node.read_barrier()
+        try:
+            self._auth.check_root(asker())
+        except PermissionDenied:
+            if request.role not in self._auth.users[asker().user].roles:
+                raise
+        if request.role not in self._auth.roles:
+            raise RoleNotFound
+        return schema.AuthRoleGetResponse(self._header(), list(self._auth.roles[request.role]))
+
+    async def role_delete(self, request: schema.AuthRoleDeleteRequest) -> schema.AuthRoleDeleteResponse:
+        """Remove a role."""
+        return schema.AuthRoleDeleteResponse(await self._change(request))
+
+    async def role_list(self, request: schema.AuthRoleListRequest) -> schema.AuthRoleListResponse:
+        """List all roles."""
+        await self._check_root()
+        return schema.AuthRoleListResponse(self._header(), sorted(self._auth.roles))
+
+    async def role_grant_permission(
+        self, request: schema.AuthRoleGrantPermissionRequest
+    ) -> schema.AuthRoleGrantPermissionResponse:
+        """Let a role do more. Raises InvalidAuthManagement for an empty key or an empty range.
+
+        The state machine does not check the range: logs of older versions may hold such a grant.
+        """
+        if request.perm is not None and not _is_valid_range(request.perm):
+            await self._check_root()
+            raise InvalidAuthManagement
+        return schema.AuthRoleGrantPermissionResponse(await self._change(request))
+
+    async def role_revoke_permission(
+        self, request: schema.AuthRoleRevokePermissionRequest
+    ) -> schema.AuthRoleRevokePermissionResponse:
+        """Let a role do less."""
+        return schema.AuthRoleRevokePermissionResponse(await self._change(request))
+
+    async def _change(self, request: Any) -> ResponseHeader:
+        header: ResponseHeader = await self._node.propose(request, asker())
+        complete(header, self._node)
+        return header
+
+    async def _check_root(self) -> None:
+        """Refuse what is for root before it costs anything."""
+        await self._node.read_barrier()
+        self._auth.check_root(asker())
+
+    async def _hash(self, password: str) -> str:
+        """Return a hash, made beside the event loop: it is meant to take long."""
+        async with self._hashing.turn(address(), ""):
+            return await _beside(_hashed, _cut(password), self._cost)
+
+    def _header(self) -> ResponseHeader:
+        header = ResponseHeader(revision=self._node.machine.store.revision)
+        complete(header, self._node)
+        return header
+
+
+def _is_valid_range(permission: schema.Permission) -> bool:
+    start, end = bounds(permission.key, permission.range_end)
+    return bool(start) and (end is None or start < end)
+
+
+def _fits(password: bytes, hashed: bytes) -> bool:
+    import bcrypt  # only where there are users: the simulator runs without packages
+
+    return bcrypt.checkpw(password, hashed)
+
+
+def _hashed(password: bytes, cost: int) -> str:
+    import bcrypt
+
+    return bcrypt.hashpw(password, bcrypt.gensalt(cost)).decode("ascii")
+
+
+async def _beside(call: Callable[..., T], *arguments: Any) -> T:
+    """Let others run while something is worked out that is meant to take long."""
+    return await asyncio.to_thread(call, *arguments)  # noqa: TID251 - it touches nothing of the node
+
+
+def _cut(password: str) -> bytes:
+    return password.encode()[:HASHED_BYTES]

@@ -1,0 +1,75 @@
+"""What a call needs of who makes it, before it is looked at: nothing, a valid token, or the role root.
+
+What depends on keys is checked where they are read, or by the state machine when the entry is applied. Where
+etcd 3.5.1 lets calls through without a token that later versions refuse, they are refused here.
+"""
+
+from typing import Any, Final
+
+from raftkv.schema.auth import AuthenticateRequest
+from raftkv.schema.cluster import (
+    MemberAddRequest,
+    MemberListRequest,
+    MemberPromoteRequest,
+    MemberRemoveRequest,
+    MemberUpdateRequest,
+)
+from raftkv.schema.health import HealthCheckRequest
+from raftkv.schema.kv import CompactionRequest
+from raftkv.schema.lease import (
+    LeaseGrantRequest,
+    LeaseKeepAliveRequest,
+    LeaseLeasesRequest,
+    LeaseTimeToLiveRequest,
+)
+from raftkv.schema.maintenance import (
+    AlarmAction,
+    AlarmRequest,
+    DefragmentRequest,
+    DowngradeRequest,
+    HashKVRequest,
+    HashRequest,
+    MoveLeaderRequest,
+    SnapshotRequest,
+    StatusRequest,
+)
+from raftkv.server.node.node import Node
+from raftkv.server.service.principal import asker
+
+FOR_ALL: Final = (AuthenticateRequest, HealthCheckRequest)
+"""Who asks for a new token may still show the old one, that is over: it is not looked at."""
+
+FOR_ROOT: Final = (
+    MemberAddRequest,
+    MemberRemoveRequest,
+    MemberUpdateRequest,
+    MemberPromoteRequest,
+    DefragmentRequest,
+    HashRequest,
+    HashKVRequest,
+    SnapshotRequest,
+    MoveLeaderRequest,
+    DowngradeRequest,
+    CompactionRequest,
+)
+FOR_USERS: Final = (
+    MemberListRequest,
+    LeaseGrantRequest,
+    LeaseKeepAliveRequest,
+    LeaseLeasesRequest,
+    LeaseTimeToLiveRequest,
+    StatusRequest,
+    AlarmRequest,
+)
+
+
+def check_asker(node: Node, request: Any) -> None:
+    """Raise UserEmpty, AuthOldRevision or PermissionDenied for a call that its asker may not make at all."""
+    auth = node.machine.auth
+    if not auth.enabled:
+        return
+    changes_alarms = isinstance(request, AlarmRequest) and request.action != AlarmAction.GET
+    if isinstance(request, FOR_ROOT) or changes_alarms:
+        auth.check_root(asker())
+    elif isinstance(request, FOR_USERS):
+        auth.check_user(asker())

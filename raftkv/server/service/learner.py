@@ -1,0 +1,22 @@
+"""What a learner answers: the rest of the API is for members that vote."""
+
+from typing import Any
+
+from raftkv.errors import NotSupportedForLearner
+from raftkv.schema.kv import RangeRequest
+from raftkv.schema.maintenance import SnapshotRequest, StatusRequest
+from raftkv.server.node.node import Node
+
+ANSWERED = (StatusRequest, SnapshotRequest)
+"""Requests that a learner answers as any member does."""
+
+
+def check_learner(node: Node, request: Any) -> None:
+    """Raise NotSupportedForLearner if ``node`` is a learner and ``request`` is not for one.
+
+    As in etcd it is one once it has applied its own addition.
+    """
+    if not node.is_learner or isinstance(request, ANSWERED):
+        return
+    if not (isinstance(request, RangeRequest) and request.serializable):
+        raise NotSupportedForLearner(f"{type(request).__name__} on a learner")

@@ -1,0 +1,1 @@
+"""Replicated users, roles and permissions."""

@@ -1,0 +1,141 @@
+"""Which keys somebody may read and write, and what a request needs of that."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
+from typing import Any, NamedTuple
+
+from raftkv.errors import PermissionDenied
+from raftkv.schema.auth import Permission, PermissionType
+from raftkv.schema.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
+from raftkv.schema.lease import LeaseRevokeRequest
+from raftkv.server.state.mvcc.bounds import Bounds, BoundsSet, bounds
+from raftkv.server.state.mvcc.slicing import Sliced, batches
+from raftkv.server.state.mvcc.store import Store
+
+MOST_LEASES = 10_000
+"""Leases of a user that are remembered."""
+
+
+class Ranges(NamedTuple):
+    """What a user may read, and what it may write: the union over its roles.
+
+    ``leases``: up to which revision the keys of a lease were found to be writable, so that a put looks at the
+    new ones only.
+    """
+
+    read: BoundsSet
+    write: BoundsSet
+    leases: dict[int, int]
+
+
+def ranges_of(permissions: Iterable[Permission]) -> Ranges:
+    """Return the union of permissions."""
+    ranges = Ranges(BoundsSet(), BoundsSet(), {})
+    for permission in permissions:
+        keys = bounds(permission.key, permission.range_end)
+        if permission.permType in (PermissionType.READ, PermissionType.READWRITE):
+            ranges.read.add(*keys)
+        if permission.permType in (PermissionType.WRITE, PermissionType.READWRITE):
+            ranges.write.add(*keys)
+    return ranges
+
+
+def check_read(ranges: Ranges, keys: Bounds) -> None:
+    """Raise PermissionDenied unless all these keys may be read."""
+    if not ranges.read.covers(*keys):
+        raise PermissionDenied
+
+
+def check_write(ranges: Ranges, keys: Bounds) -> None:
+    """Raise PermissionDenied unless all these keys may be written."""
+    if not ranges.write.covers(*keys):
+        raise PermissionDenied
+
+
+def check_request(ranges: Ranges, request: Any, store: Store) -> None:
+    """Raise PermissionDenied unless a request needs no more than ``ranges``, as etcd sees it.
+
+    A txn needs what its compares and both its branches need, nested ones too, which etcd 3.5.1 forgets.
+    """
+    match request:
+        case PutRequest():
+            _check_put(ranges, request, store)
+        case DeleteRangeRequest():
+            keys = bounds(request.key, request.range_end)
+            check_write(ranges, keys)
+            if request.prev_kv:
+                check_read(ranges, keys)
+        case RangeRequest():
+            check_read(ranges, bounds(request.key, request.range_end))
+        case TxnRequest():
+            for compare in request.compare:
+                check_read(ranges, bounds(compare.key, compare.range_end))
+            check_operations(ranges, (*request.success, *request.failure), store)
+        case LeaseRevokeRequest():
+            _check_lease(ranges, request.ID, store)
+
+
+def check_operations(ranges: Ranges, operations: Sequence[RequestOp], store: Store) -> None:
+    """Raise PermissionDenied unless all operations of a txn are allowed."""
+    for operation in operations:
+        for request in (
+            operation.request_range,
+            operation.request_put,
+            operation.request_delete_range,
+            operation.request_txn,
+        ):
+            if request is not None:
+                check_request(ranges, request, store)
+
+
+def _check_put(ranges: Ranges, request: PutRequest, store: Store) -> None:
+    keys = bounds(request.key, b"")
+    check_write(ranges, keys)
+    if request.prev_kv:
+        check_read(ranges, keys)
+    # who may end a lease ends its keys: so nobody gets power over those of others by joining them
+    if request.lease:
+        _check_lease(ranges, request.lease, store)
+
+
+def _check_lease(ranges: Ranges, lease: int, store: Store) -> None:
+    """Raise PermissionDenied unless all keys of a lease may be written."""
+    for key in store.table.attached_since(lease, ranges.leases.get(lease, 0)):
+        if key not in ranges.write:
+            raise PermissionDenied
+    _remember(ranges, lease, store.revision)
+
+
+def _remember(ranges: Ranges, lease: int, revision: int) -> None:
+    if len(ranges.leases) >= MOST_LEASES:
+        ranges.leases.clear()
+    ranges.leases[lease] = revision
+
+
+def check_large_leases(ranges: Ranges, request: Any, store: Store, slice_keys: int) -> Sliced[None]:
+    """Check in slices the leases of a request that have many unchecked keys; raises PermissionDenied.
+
+    The result is remembered, so that ``check_request`` is quick afterwards. The store may change meanwhile.
+    """
+    for lease in _leases_of(request):
+        unchecked = store.table.attached_since(lease, ranges.leases.get(lease, 0))
+        if next(islice(unchecked, slice_keys, None), None) is None:
+            continue
+        revision = store.revision
+        for keys in batches(store.table.attachments.unsorted_keys_of(lease), slice_keys):
+            if not all(key in ranges.write for key in keys):
+                raise PermissionDenied
+            yield
+        _remember(ranges, lease, revision)
+
+
+def _leases_of(request: Any) -> Iterator[int]:
+    """Yield the leases whose keys must be writable for a request."""
+    match request:
+        case PutRequest() if request.lease:
+            yield request.lease
+        case LeaseRevokeRequest():
+            yield request.ID
+        case TxnRequest():
+            for operation in (*request.success, *request.failure):
+                yield from _leases_of(operation.request_put or operation.request_txn)

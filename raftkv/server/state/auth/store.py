@@ -1,0 +1,317 @@
+"""Users, roles and what they may do, as in etcd: the same on every member, changed by the log only.
+
+Every change makes the revision grow, and a call that was let in at an older one is refused when it is
+applied. Passwords are here as hashes. Tokens are here too, but in no snapshot: they live some minutes, and
+who loses one asks for another.
+"""
+
+from collections.abc import Callable, Iterable
+from typing import Any, ClassVar, NamedTuple, TypeAlias
+
+from raftkv import errors
+from raftkv.schema.auth import (
+    AuthDisableRequest,
+    AuthEnableRequest,
+    AuthRoleAddRequest,
+    AuthRoleDeleteRequest,
+    AuthRoleGrantPermissionRequest,
+    AuthRoleRevokePermissionRequest,
+    AuthUserAddRequest,
+    AuthUserChangePasswordRequest,
+    AuthUserDeleteRequest,
+    AuthUserGrantRoleRequest,
+    AuthUserRevokeRoleRequest,
+    Permission,
+)
+from raftkv.server.state.auth.permissions import Ranges, ranges_of
+from raftkv.server.state.parts import CopiedDump, nonsense, pack_block, unpack_block
+
+ROOT = "root"
+"""The user without whom nothing is asked for, and the role that may do everything."""
+
+FIRST_REVISION = 1
+
+AuthChange: TypeAlias = (
+    AuthEnableRequest
+    | AuthDisableRequest
+    | AuthUserAddRequest
+    | AuthUserDeleteRequest
+    | AuthUserChangePasswordRequest
+    | AuthUserGrantRoleRequest
+    | AuthUserRevokeRoleRequest
+    | AuthRoleAddRequest
+    | AuthRoleDeleteRequest
+    | AuthRoleGrantPermissionRequest
+    | AuthRoleRevokePermissionRequest
+)
+
+
+class User(NamedTuple):
+    """A user: the hash of its password ("" for one who has none), and its roles in order."""
+
+    hashed: str
+    roles: tuple[str, ...] = ()
+    no_password: bool = False
+
+
+class Asker(NamedTuple):
+    """Who asks for something, and the revision of the auth store at which that was found out."""
+
+    user: str = ""
+    revision: int = 0
+
+
+NOBODY = Asker()
+MEMBER = Asker("\0member")
+"""A member itself: a name that no user can have."""
+
+
+class AuthStore:
+    """The users and roles of a cluster."""
+
+    name: ClassVar[str] = "auth"
+    version: ClassVar[int] = 1
+
+    def __init__(self) -> None:
+        self.enabled = False
+        self.revision = FIRST_REVISION
+        self.users: dict[str, User] = {}
+        self.roles: dict[str, tuple[Permission, ...]] = {}
+        self.tokens: dict[str, str] = {}
+        """Simple tokens and whose they are; how long is for each member's clock."""
+
+        self._ranges: dict[str, Ranges] = {}
+        """What users may do, worked out when it is asked for and until something changes."""
+
+        self._changes: dict[type, Callable[[Any], None]] = {
+            AuthEnableRequest: self._enable,
+            AuthDisableRequest: self._disable,
+            AuthUserAddRequest: self._add_user,
+            AuthUserDeleteRequest: self._delete_user,
+            AuthUserChangePasswordRequest: self._change_password,
+            AuthUserGrantRoleRequest: self._grant_role,
+            AuthUserRevokeRoleRequest: self._revoke_role,
+            AuthRoleAddRequest: self._add_role,
+            AuthRoleDeleteRequest: self._delete_role,
+            AuthRoleGrantPermissionRequest: self._grant_permission,
+            AuthRoleRevokePermissionRequest: self._revoke_permission,
+        }
+
+    # ---------------------------------------------------------------- who may do what
+
+    def check_user(self, asker: Asker) -> None:
+        """Refuse who has shown no valid token, while tokens are wanted.
+
+        Raises UserEmpty, AuthOldRevision, PermissionDenied (the user is gone).
+        """
+        if not self.enabled or asker == MEMBER:
+            return
+        if not asker.revision:
+            raise errors.UserEmpty
+        if asker.revision < self.revision:
+            raise errors.AuthOldRevision
+        if asker.user not in self.users:
+            raise errors.PermissionDenied
+
+    def check_root(self, asker: Asker) -> None:
+        """Refuse who has not the role root. Raises PermissionDenied, and what ``check_user`` raises."""
+        self.check_user(asker)
+        if self.enabled and asker != MEMBER and not self.is_root(asker.user):
+            raise errors.PermissionDenied
+
+    def is_root(self, user: str) -> bool:
+        """Whether a user may do everything."""
+        return user in self.users and ROOT in self.users[user].roles
+
+    def ranges_of(self, asker: Asker) -> Ranges | None:
+        """Return what somebody may read and write, None for everything. Raises as ``check_root``."""
+        self.check_user(asker)
+        if not self.enabled or asker == MEMBER or self.is_root(asker.user):
+            return None
+        if asker.user not in self._ranges:
+            granted = (self.roles.get(role, ()) for role in self.users[asker.user].roles)
+            self._ranges[asker.user] = ranges_of(perm for role in granted for perm in role)
+        return self._ranges[asker.user]
+
+    # ---------------------------------------------------------------- changes
+
+    def change(self, request: AuthChange) -> None:
+        """Carry out a change. Raises RequestError, before anything is changed."""
+        self._changes[type(request)](request)
+
+    def add_token(self, token: str, user: str) -> None:
+        """Let a token stand for a user, unless the user is gone by now."""
+        if user in self.users and self.enabled:
+            self.tokens[token] = user
+
+    def _changed(self) -> None:
+        self.revision += 1
+        self._ranges.clear()
+
+    def _end_tokens(self, user: str) -> None:
+        self.tokens = {token: whose for token, whose in self.tokens.items() if whose != user}
+
+    def _enable(self, request: AuthEnableRequest) -> None:
+        if self.enabled:
+            return
+        if ROOT not in self.users:
+            raise errors.RootUserNotExist
+        if not self.is_root(ROOT):
+            raise errors.RootRoleNotExist
+        self.enabled = True
+
+    def _disable(self, request: AuthDisableRequest) -> None:
+        if self.enabled:
+            self.enabled = False
+            self.tokens = {}
+            self._changed()
+
+    def _add_user(self, request: AuthUserAddRequest) -> None:
+        if not request.name:
+            raise errors.UserEmpty
+        if request.name in self.users:
+            raise errors.UserAlreadyExist
+        no_password = request.options is not None and request.options.no_password
+        self.users[request.name] = User("" if no_password else request.hashedPassword, (), no_password)
+        self._changed()
+
+    def _delete_user(self, request: AuthUserDeleteRequest) -> None:
+        if self.enabled and request.name == ROOT:
+            raise errors.InvalidAuthManagement
+        self._user(request.name)
+        del self.users[request.name]
+        self._end_tokens(request.name)
+        self._changed()
+
+    def _change_password(self, request: AuthUserChangePasswordRequest) -> None:
+        user = self._user(request.name)
+        if not user.no_password:
+            self.users[request.name] = user._replace(hashed=request.hashedPassword)
+        self._end_tokens(request.name)
+        self._changed()
+
+    def _grant_role(self, request: AuthUserGrantRoleRequest) -> None:
+        user = self._user(request.user)
+        if request.role != ROOT:
+            self._role(request.role)
+        if request.role not in user.roles:
+            self.users[request.user] = user._replace(roles=tuple(sorted((*user.roles, request.role))))
+            self._changed()
+
+    def _revoke_role(self, request: AuthUserRevokeRoleRequest) -> None:
+        if self.enabled and request.name == request.role == ROOT:
+            raise errors.InvalidAuthManagement
+        user = self._user(request.name)
+        if request.role not in user.roles:
+            raise errors.RoleNotGranted
+        self._take_role(request.name, request.role)
+        self._changed()
+
+    def _take_role(self, name: str, role: str) -> None:
+        user = self.users[name]
+        self.users[name] = user._replace(roles=tuple(one for one in user.roles if one != role))
+
+    def _add_role(self, request: AuthRoleAddRequest) -> None:
+        if not request.name:
+            raise errors.RoleEmpty
+        if request.name in self.roles:
+            raise errors.RoleAlreadyExist
+        self.roles[request.name] = ()
+        self._changed()
+
+    def _delete_role(self, request: AuthRoleDeleteRequest) -> None:
+        if self.enabled and request.role == ROOT:
+            raise errors.InvalidAuthManagement
+        self._role(request.role)
+        del self.roles[request.role]
+        for name in self.users:
+            self._take_role(name, request.role)
+        self._changed()
+
+    def _grant_permission(self, request: AuthRoleGrantPermissionRequest) -> None:
+        if request.perm is None:
+            raise errors.PermissionNotGiven
+        granted = self._role(request.name)
+        place = request.perm.key, request.perm.range_end
+        others = [perm for perm in granted if (perm.key, perm.range_end) != place]
+        self.roles[request.name] = tuple(sorted((*others, request.perm), key=_place_of))
+        self._changed()
+
+    def _revoke_permission(self, request: AuthRoleRevokePermissionRequest) -> None:
+        granted = self._role(request.role)
+        left = tuple(perm for perm in granted if _place_of(perm) != (request.key, request.range_end))
+        if len(left) == len(granted):
+            raise errors.PermissionNotGranted
+        self.roles[request.role] = left
+        self._changed()
+
+    def _user(self, name: str) -> User:
+        if name not in self.users:
+            raise errors.UserNotFound
+        return self.users[name]
+
+    def _role(self, name: str) -> tuple[Permission, ...]:
+        if name not in self.roles:
+            raise errors.RoleNotFound
+        return self.roles[name]
+
+    # ---------------------------------------------------------------- as a part
+
+    def content(self) -> Iterable[Any]:
+        """See ``Part``."""
+        yield [self.enabled, self.revision]
+        yield from ([name, *user] for name, user in sorted(self.users.items()))
+        yield from ([name, _packed(perms)] for name, perms in sorted(self.roles.items()))
+
+    def dump(self) -> CopiedDump:
+        """See ``Part``: one block, empty while nobody has used any of this."""
+        if self.revision == FIRST_REVISION:
+            return CopiedDump([pack_block()])
+        users = [[name, *user] for name, user in sorted(self.users.items())]
+        roles = [[name, _packed(perms)] for name, perms in sorted(self.roles.items())]
+        return CopiedDump([pack_block(self.enabled, self.revision, users, roles)])
+
+    def load(self, data: bytes) -> None:
+        """See ``Part``."""
+        match unpack_block(data):
+            case (bool(enabled), int(revision), (*users,), (*roles,)) if revision > FIRST_REVISION:
+                self.enabled, self.revision = enabled, revision
+                self.users = dict(map(_loaded_user, users))
+                self.roles = dict(map(_loaded_role, roles))
+            case _:
+                raise nonsense("no users and roles")
+
+    def finish_load(self) -> bool:
+        """See ``Part``: nothing is left to do."""
+        return False
+
+
+def _place_of(perm: Permission) -> tuple[bytes, bytes]:
+    return perm.key, perm.range_end
+
+
+def _packed(perms: Iterable[Permission]) -> list[list[Any]]:
+    return [[perm.permType, perm.key, perm.range_end] for perm in perms]
+
+
+def _loaded_user(fields: Any) -> tuple[str, User]:
+    match fields:
+        case (str(name), str(hashed), (*roles,), bool(no_password)) if all(
+            isinstance(role, str) for role in roles
+        ):
+            return name, User(hashed, tuple(roles), no_password)
+    raise nonsense("no user")
+
+
+def _loaded_role(fields: Any) -> tuple[str, tuple[Permission, ...]]:
+    match fields:
+        case (str(name), (*perms,)):
+            return name, tuple(map(_loaded_permission, perms))
+    raise nonsense("no role")
+
+
+def _loaded_permission(fields: Any) -> Permission:
+    match fields:
+        case (int(kind), bytes(key), bytes(range_end)):
+            return Permission(kind, key, range_end)
+    raise nonsense("no permission")

@@ -1,0 +1,180 @@
+"""Txns: if all compares hold do one list of operations, else the other, in one revision.
+
+Three passes, as in etcd. First every compare, the outer txn's and those of the nested txns on the way,
+is decided on the state before; that fixes the path of branches. Then the operations on the path are
+checked (puts, then ranges), so that a txn fails as a whole or not at all. Only then do they run, in
+order, each seeing what the ones before it wrote.
+
+Compares over ranges, deletions and long lists of operations run in slices (``raftkv.server.state.mvcc.slicing``). A range
+is only opened, and read when all is done: see ``raftkv.server.state.mvcc.open_txn``.
+"""
+
+import operator
+from collections.abc import Callable, Container, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from raftkv import errors
+from raftkv.schema.kv import (
+    Compare,
+    CompareResult,
+    CompareTarget,
+    PutRequest,
+    RequestOp,
+    ResponseHeader,
+    ResponseOp,
+    TxnRequest,
+    TxnResponse,
+)
+from raftkv.server.state.mvcc.bounds import BoundsSet, bounds
+from raftkv.server.state.mvcc.slicing import SLICE_KEYS, Sliced
+from raftkv.server.state.mvcc.version_table import VersionTable, seen_at
+from raftkv.server.state.mvcc.versions import CREATE, LEASE, MOD, VALUE, VERSION, Version
+from raftkv.server.state.mvcc.write_txn import RevisionWriter, check_lease
+
+_MISSING: Version = (0, 0, 0, 0, 0, b"", b"")
+
+_RELATIONS: dict[int, Callable[[Any, Any], bool]] = {
+    CompareResult.EQUAL: operator.eq,
+    CompareResult.NOT_EQUAL: operator.ne,
+    CompareResult.GREATER: operator.gt,
+    CompareResult.LESS: operator.lt,
+}
+
+_TARGETS: dict[int, tuple[int, str]] = {
+    CompareTarget.VERSION: (VERSION, "version"),
+    CompareTarget.CREATE: (CREATE, "create_revision"),
+    CompareTarget.MOD: (MOD, "mod_revision"),
+    CompareTarget.VALUE: (VALUE, "value"),
+    CompareTarget.LEASE: (LEASE, "lease"),
+}
+"""What is compared: a place in a version, and a field of the compare."""
+
+
+def is_read_only(request: TxnRequest) -> bool:
+    """Return whether every operation of both branches is a plain range (a nested txn is not)."""
+    for op in (*request.success, *request.failure):  # noqa: SIM110 - a generator takes thrice as long
+        if op.request_range is None:
+            return False
+    return True
+
+
+def is_serializable(request: TxnRequest) -> bool:
+    """Return whether a read-only txn may be answered from local state: every range allows it."""
+    ranges = [op.request_range for op in (*request.success, *request.failure)]
+    return all(read is not None and read.serializable for read in ranges)
+
+
+@dataclass(slots=True)
+class TxnPlan:
+    """The path a txn takes, decided on the state before it: its branch, and the plans of nested txns."""
+
+    succeeded: bool
+    operations: list[RequestOp]
+    nested: list["TxnPlan"]
+
+    def path(self) -> Iterator[RequestOp]:
+        """Yield the operations that will run, nested ones in their place."""
+        nested = iter(self.nested)
+        for op in self.operations:
+            if op.request_txn is not None:
+                yield from next(nested).path()
+            else:
+                yield op
+
+    def size(self) -> int:
+        """Return how many operations will run."""
+        return sum(1 for _ in self.path()) if self.nested else len(self.operations)
+
+    def check(
+        self, table: VersionTable, leases: Container[int], check_revision: Callable[[int], None]
+    ) -> None:
+        """Raise what any operation of the path would; nothing has run yet.
+
+        Raises KeyNotFound, LeaseNotFound, FutureRevision, Compacted.
+        """
+        path = list(self.path()) if self.nested else self.operations
+        deleted = BoundsSet()
+        for op in path:
+            if op.request_delete_range is not None:
+                deleted.add(*bounds(op.request_delete_range.key, op.request_delete_range.range_end))
+            elif op.request_put is not None:
+                _check_put(table, leases, op.request_put, deleted)
+        for op in path:
+            if op.request_range is not None and op.request_range.revision:
+                check_revision(op.request_range.revision)
+
+    def run(self, writer: RevisionWriter, *, outermost: bool = True) -> Sliced[TxnResponse]:
+        """Run the path's operations; a nested txn's reply has an empty header."""
+        nested = iter(self.nested)
+        responses = []
+        for count, op in enumerate(self.operations, 1):
+            if op.request_range is not None:
+                reply = writer.open_range(op.request_range)
+            elif op.request_put is not None:
+                reply = writer.put_in_txn(op.request_put)
+            elif op.request_delete_range is not None:
+                deleted = yield from writer.delete_range(op.request_delete_range)
+                reply = ResponseOp(response_delete_range=deleted)
+            else:
+                reply = ResponseOp(response_txn=(yield from next(nested).run(writer, outermost=False)))
+                yield
+            responses.append(reply)
+            if count % writer.slice_keys == 0:
+                yield
+        header = ResponseHeader(revision=writer.revision) if outermost else ResponseHeader()
+        return TxnResponse(header, self.succeeded, responses)
+
+
+def plan_txn(
+    table: VersionTable, request: TxnRequest, revision: int, slice_keys: int = SLICE_KEYS
+) -> Sliced[TxnPlan]:
+    """Decide the compares of a txn, and those of the nested txns on its path, as of ``revision``."""
+    succeeded = True
+    for compare in request.compare:
+        if not (yield from holds(table, compare, revision, slice_keys)):
+            succeeded = False
+            break
+    plan = TxnPlan(succeeded, request.success if succeeded else request.failure, [])
+    for op in plan.operations:
+        if op.request_txn is not None:
+            plan.nested.append((yield from plan_txn(table, op.request_txn, revision, slice_keys)))
+    return plan
+
+
+def _check_put(table: VersionTable, leases: Container[int], request: PutRequest, deleted: BoundsSet) -> None:
+    # A key put after its deletion in the same txn exists no more by then.
+    if (request.ignore_value or request.ignore_lease) and (
+        table.live(request.key) is None or request.key in deleted
+    ):
+        raise errors.KeyNotFound
+    check_lease(request.lease, leases)
+
+
+def holds(table: VersionTable, compare: Compare, revision: int, slice_keys: int) -> Sliced[bool]:
+    """Return whether a compare holds for every key of its range; no key counts as one missing key."""
+    if compare.range_end:
+        exists = False
+        for entries in table.batches(*bounds(compare.key, compare.range_end), slice_keys):
+            versions = [version for entry in entries if (version := seen_at(entry, revision)) is not None]
+            yield
+            if not all(holds_for(version, compare) for version in versions):
+                return False
+            exists = exists or bool(versions)
+        if exists:
+            return True
+    elif (entry := table.entries.get(compare.key)) and (version := seen_at(entry, revision)):
+        return holds_for(version, compare)
+    # There is no way to say "no value", so a value compare on a missing key never holds.
+    return compare.target != CompareTarget.VALUE and holds_for(_MISSING, compare)
+
+
+def holds_for(version: Version, compare: Compare) -> bool:
+    """Return whether one version is as a compare asks."""
+    relation, target = _RELATIONS.get(compare.result), _TARGETS.get(compare.target)
+    if relation is None:
+        return True  # etcd lets an unknown result hold
+    if target is None:
+        return relation(0, 0)  # and takes an unknown target for equal
+    place, wanted = target
+    return relation(version[place], getattr(compare, wanted))

@@ -1,0 +1,1 @@
+"""Watchers of the key-value store."""

@@ -1,0 +1,29 @@
+"""Nothing that tests start outlives the process that runs them."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from raftkv.lab.cluster import LocalCluster
+from raftkv.lab.cluster.processes import Process, wait_until
+from tests.cli.command import environment
+
+SECONDS = 60
+
+
+@pytest.mark.e2e
+@pytest.mark.skipif(not sys.platform.startswith("linux"), reason="the guardian looks into /proc")
+def test_members_are_gone_after_the_process_that_ran_the_tests_was_killed(tmp_path: Path) -> None:
+    """One was started as by ``raftkv up``, detached, and one as a child."""
+    command = [sys.executable, "-m", "tests.lab.cluster.worker", str(tmp_path)]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=environment()) as worker:
+        assert worker.stdout is not None
+        started = [Process(pid, began, ()) for pid, began in json.loads(worker.stdout.readline())]
+        assert [process.is_alive() for process in started] == [True, True]
+        worker.kill()
+    assert wait_until(lambda: not any(process.is_alive() for process in started), SECONDS)
+    assert [process.pid for process in LocalCluster.open(tmp_path / "cluster").processes()] == [None]

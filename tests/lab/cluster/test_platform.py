@@ -1,0 +1,262 @@
+"""Fallbacks for Pythons and systems that lack a feature. Each test removes the feature."""
+
+import errno
+import json
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+from types import SimpleNamespace
+
+import pytest
+
+from raftkv.client import http
+from raftkv.lab.cluster import LocalCluster, free_ports, ports, processes
+from raftkv.lab.cluster.processes import wait_until
+from raftkv.server.service import defragment
+from tests import guardian
+from tests.cli.command import SECONDS, environment
+
+REPORT = """
+import json, os, signal, time
+open_files = []
+for descriptor in range(256):
+    try:
+        os.fstat(descriptor)
+        open_files.append(descriptor)
+    except OSError:
+        pass
+print(json.dumps({
+    "leads a session": os.getsid(0) == os.getpid(),
+    "open files": open_files,
+    "blocked signals": list(signal.pthread_sigmask(signal.SIG_BLOCK, [])),
+    "SIGQUIT is ignored": signal.getsignal(signal.SIGQUIT) == signal.SIG_IGN,
+    "variable": os.environ["NAME"],
+}), flush=True)
+time.sleep(120)
+"""
+
+
+def remove_setsid(monkeypatch, tmp_path):
+    posix_spawn = os.posix_spawn
+
+    def without_setsid(*arguments, setsid=False, **options):
+        if setsid:
+            raise NotImplementedError("posix_spawn: setsid unavailable on this platform")
+        return posix_spawn(*arguments, **options)
+
+    monkeypatch.setattr(os, "posix_spawn", without_setsid)
+
+
+def remove_pidfd_open(monkeypatch, tmp_path):
+    monkeypatch.delattr(os, "pidfd_open", raising=False)
+
+
+def remove_pidfd_send_signal(monkeypatch, tmp_path):
+    monkeypatch.delattr(signal, "pidfd_send_signal", raising=False)
+
+
+def filter_pidfd_send_signal(monkeypatch, tmp_path):
+    def filtered(*arguments):
+        raise OSError(errno.ENOSYS, "not implemented")
+
+    monkeypatch.setattr(signal, "pidfd_send_signal", filtered, raising=False)
+
+
+def remove_proc(monkeypatch, tmp_path):
+    monkeypatch.setattr(processes, "_PROC", tmp_path / "missing")
+    monkeypatch.setattr(ports, "_SOCKET_TABLES", tmp_path / "missing")
+
+
+def hide_system_files_of_proc(monkeypatch, tmp_path):
+    """As systemd's ProcSubset=pid does."""
+    read = processes._read_proc
+    monkeypatch.setattr(processes, "_read_proc", lambda name: read(name) if name[0].isdigit() else "")
+
+
+def remove_dev_fd(monkeypatch, tmp_path):
+    listdir = os.listdir
+    monkeypatch.setattr(
+        os, "listdir", lambda path: listdir(tmp_path / "missing" if path == "/dev/fd" else path)
+    )
+
+
+REMOVALS = (
+    remove_setsid,
+    remove_pidfd_open,
+    remove_pidfd_send_signal,
+    filter_pidfd_send_signal,
+    remove_proc,
+    hide_system_files_of_proc,
+    remove_dev_fd,
+)
+
+
+@pytest.mark.parametrize("remove", REMOVALS)
+def test_a_process_is_detached_paused_and_killed(remove, monkeypatch, tmp_path):
+    remove(monkeypatch, tmp_path)
+    log = tmp_path / "log"
+    before = signal.signal(signal.SIGQUIT, signal.SIG_IGN)
+    try:
+        with (tmp_path / "lock").open("w") as lock, processes.uninterrupted():
+            os.set_inheritable(lock.fileno(), True)
+            process = processes.start([sys.executable, "-c", REPORT], log, {"NAME": "value"})
+    finally:
+        signal.signal(signal.SIGQUIT, before)
+    try:
+        assert process.is_alive()
+        assert wait_until(lambda: log.read_text().endswith("\n"), SECONDS)
+        assert json.loads(log.read_text()) == {
+            "leads a session": True,
+            "open files": [0, 1, 2],
+            "blocked signals": [],
+            "SIGQUIT is ignored": False,
+            "variable": "value",
+        }
+        assert (process.uptime() is None) == (remove in (remove_proc, hide_system_files_of_proc))
+        assert not process._replace(started="another process").send(signal.SIGKILL)
+        assert process.send(signal.SIGSTOP)
+        assert wait_until(process.is_stopped, SECONDS)
+    finally:
+        assert process.send(signal.SIGKILL)
+    assert process.wait_gone(SECONDS)
+    assert not process.send(signal.SIGKILL)
+
+
+def test_a_missing_program_raises_the_same_error_without_setsid(monkeypatch, tmp_path):
+    remove_setsid(monkeypatch, tmp_path)
+    with pytest.raises(FileNotFoundError, match="no-such-program"):
+        processes.start([str(tmp_path / "no-such-program")], tmp_path / "log", {})
+
+
+def test_without_proc_a_process_is_recognized_from_another_time_zone(monkeypatch, tmp_path):
+    remove_proc(monkeypatch, tmp_path)
+    monkeypatch.setenv("TZ", "JST-9")
+    process = processes.start([sys.executable, "-c", REPORT], tmp_path / "log", {"NAME": ""})
+    try:
+        local_time = subprocess.check_output(["ps", "-o", "lstart=", "-p", str(process.pid)], text=True)
+        assert process._replace(started=local_time.strip()).is_alive(), "as version 0.1.0 recorded it"
+        monkeypatch.setenv("TZ", "EST5")
+        assert process.is_alive()
+    finally:
+        os.kill(process.pid, signal.SIGKILL)
+        os.waitpid(process.pid, 0)
+
+
+def test_without_proc_and_ps_nothing_is_started(monkeypatch, tmp_path):
+    remove_proc(monkeypatch, tmp_path)
+    monkeypatch.setattr(shutil, "which", lambda *arguments, **options: None)
+    with pytest.raises(OSError, match="mount /proc, or install the command ps"):
+        processes.start([sys.executable, "-c", "pass"], tmp_path / "log", {})
+    assert not (tmp_path / "log").exists()
+
+
+def test_without_proc_the_owner_of_a_port_comes_from_lsof(monkeypatch, tmp_path):
+    remove_proc(monkeypatch, tmp_path)
+    (tmp_path / "lsof").write_text(f"#!/bin/sh\necho {os.getpid()}\n")
+    (tmp_path / "lsof").chmod(0o700)
+    monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
+    (port,) = free_ports(1)
+    assert ports.owner(port).startswith(f"pid {os.getpid()} (")
+    assert ports.holder(port, [os.getpid()]) is None
+
+
+@pytest.mark.e2e
+def test_a_local_cluster_runs_without_any_of_these_features(monkeypatch, tmp_path):
+    for remove in REMOVALS:
+        remove(monkeypatch, tmp_path)
+    cluster = LocalCluster.open_or_create(tmp_path / "cluster", 1, free_ports(2))
+    try:
+        assert cluster.up(SECONDS) == ["n1"]
+        assert cluster.kill("n1") is not None
+        assert cluster.restart("n1", SECONDS)
+    finally:
+        stopped = cluster.down()
+    assert stopped == ["n1"]
+    assert [process.pid for process in cluster.processes()] == [None]
+
+
+def test_the_test_suite_ends_its_processes_without_pidfd(monkeypatch, tmp_path):
+    remove_pidfd_open(monkeypatch, tmp_path)
+    command = [sys.executable, "-c", "print(flush=True); input()"]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, env={"MARK": "mine"}) as child:
+        child.stdout.readline()
+        assert not guardian.end(child.pid, b"MARK=another")
+        assert guardian.end(child.pid, b"MARK=mine")
+        assert child.wait(SECONDS) == -signal.SIGKILL
+
+
+def test_keepalive_is_enabled_when_the_kernel_refuses_its_tuning():
+    class Socket(socket.socket):
+        def setsockopt(self, level, option, value):
+            if level == socket.IPPROTO_TCP:
+                raise OSError(errno.ENOPROTOOPT, "protocol not available")
+            super().setsockopt(level, option, value)
+
+    with Socket() as connection:
+        transport = SimpleNamespace(get_extra_info=lambda name: connection)
+        http._keep_alive(SimpleNamespace(connection=SimpleNamespace(transport=transport)))
+        assert connection.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+
+
+def run_python(code):
+    command = [sys.executable, "-c", code]
+    done = subprocess.run(command, env=environment(), capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def test_a_member_does_not_need_ctypes():
+    code = f"""
+import sys
+sys.modules["_ctypes"] = None
+import raftkv.server.main, {defragment.__name__} as defragment
+defragment._free_memory()
+print("ctypes" in sys.modules)
+"""
+    assert run_python(code) == "False\n"
+
+
+SANDBOX = """
+import json, os, resource
+from raftkv.classroom.grading import box
+
+GIB = 1 << 30
+real_setrlimit, write = resource.setrlimit, os.write
+def setrlimit(limit, values):
+    if {refused}:
+        raise ValueError("current limit exceeds maximum limit")
+    real_setrlimit(limit, values)
+resource.setrlimit = setrlimit
+{before}
+box.lock(print)
+names = "AS", "DATA", "CPU", "NOFILE"
+write(1, json.dumps([resource.getrlimit(getattr(resource, "RLIMIT_" + name))[1] for name in names]).encode())
+"""
+MIB = 1 << 20
+UNLIMITED = -1
+
+
+@pytest.mark.parametrize(
+    ("refused", "before", "address_space", "data", "cpu"),
+    [
+        ("False", "", 400 * MIB, UNLIMITED, 60),
+        ("False", "real_setrlimit(resource.RLIMIT_CPU, (30, 30))", 400 * MIB, UNLIMITED, 30),
+        (
+            "limit == resource.RLIMIT_AS and 0 <= values[0] < 390 * GIB",
+            "",
+            (390 * 1024 + 400) * MIB,
+            UNLIMITED,
+            60,
+        ),
+        ("limit == resource.RLIMIT_AS", "", UNLIMITED, 400 * MIB, 60),
+        ("limit in (resource.RLIMIT_AS, resource.RLIMIT_DATA)", "", UNLIMITED, UNLIMITED, 60),
+    ],
+    ids=["Linux", "lower hard limit", "macOS", "no RLIMIT_AS", "no memory limit"],
+)
+def test_the_grader_sets_the_limits_that_the_system_accepts(refused, before, address_space, data, cpu):
+    limits = json.loads(run_python(SANDBOX.format(refused=refused, before=before)).splitlines()[0])
+    assert limits == [address_space, data, cpu, 0]

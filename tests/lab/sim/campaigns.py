@@ -1,0 +1,107 @@
+"""Many seeds of the program as it is: ``python -m tests.lab.sim.campaigns [--seeds N] [--minutes M] [--jobs N]``.
+
+Goes on where docs/campaigns.md ends for the same sources, until that has ``--seeds`` runs or the time is up,
+and enters each two hundred as soon as they are done. A run that fails is named there and does not end the
+campaign. The exit code is 1 if there was one.
+"""
+
+import argparse
+import os
+import re
+import sys
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+from raftkv.lab.sim.search.campaign import Job, Totals, local_executor, run_seed, run_seeds
+from tests.sources import digest
+
+PAGE = Path(__file__).parents[3] / "docs" / "campaigns.md"
+FIRST = 10_000_000
+"""The first seed; no other run that is on the page had one of these."""
+
+AT_ONCE = 200
+_TABLE = re.compile(r"(\n## One state\n.*?\n\|[-|]+\|\n)((?:\|[^\n]*\n)*)", re.S)
+
+
+class Row(NamedTuple):
+    """What came of the seeds from ``FIRST`` on with some sources; ``hours``: of a core."""
+
+    sources: str
+    runs: int = 0
+    operations: int = 0
+    hours: float = 0.0
+    failed: str = "none"
+
+    def after(self, totals: Totals) -> "Row":
+        """Return the row with what came of more seeds."""
+        failed = [f"{seed}: {check}" for seed, check in sorted(totals.failed.items())]
+        before = [] if self.failed == "none" else [self.failed]
+        return Row(
+            self.sources,
+            self.runs + totals.seeds,
+            self.operations + totals.completed,
+            self.hours + totals.run_seconds / 3600,
+            ", ".join([*before, *failed]) or "none",
+        )
+
+    def __str__(self) -> str:
+        """Return the line of the table."""
+        numbers = f"{self.runs:,} | {self.operations:,} | {self.hours:.2f}"
+        return f"| `{self.sources}` | {numbers} | {self.failed} |\n"
+
+
+def rows_of(page: str) -> list[Row]:
+    """Return what the page has."""
+    table = _TABLE.search(page)
+    assert table is not None, f"{PAGE.name} has no table of one state"
+    rows = []
+    for line in table[2].splitlines():
+        sources, runs, operations, hours, failed = (cell.strip("` ") for cell in line.split("|")[1:-1])
+        rows.append(
+            Row(sources, int(runs.replace(",", "")), int(operations.replace(",", "")), float(hours), failed)
+        )
+    return rows
+
+
+def entered(row: Row, page: str) -> str:
+    """Return the page with a row, in the place of what it had of the same sources."""
+    rows = {one.sources: one for one in (*rows_of(page), row)}
+    return _TABLE.sub(lambda table: table[1] + "".join(map(str, rows.values())), page)
+
+
+def sources_of_a_run() -> str:
+    """Run a seed, and return the digest of all of raftkv that was loaded for that."""
+    run_seed(Job(), 0)
+    modules = [module for name, module in sys.modules.items() if name.partition(".")[0] == "raftkv"]
+    return digest({str(module.__file__) for module in modules})
+
+
+def main(words: list[str]) -> int:
+    """Run seeds, and return the exit code."""
+    parser = argparse.ArgumentParser(prog="python -m tests.lab.sim.campaigns", description=__doc__)
+    parser.add_argument("--seeds", type=int, default=20_000, metavar="N", help="in all (default: 20000)")
+    parser.add_argument("--minutes", type=float, default=60.0, metavar="M", help="at most (default: 60)")
+    parser.add_argument("--jobs", type=int, default=os.cpu_count(), metavar="N", help="seeds run at once")
+    arguments = parser.parse_args(words)
+    end = time.monotonic() + 60 * arguments.minutes
+    sources = sources_of_a_run()
+    row = next(
+        (row for row in rows_of(PAGE.read_text(encoding="utf-8")) if row.sources == sources), Row(sources)
+    )
+    with local_executor(arguments.jobs) as executor:
+        while row.runs < arguments.seeds and time.monotonic() < end:
+            first = FIRST + row.runs
+            seeds = range(first, first + min(AT_ONCE, arguments.seeds - row.runs))
+            totals = Totals()
+            for result in run_seeds(Job(), iter(seeds), executor, arguments.jobs + 1, keep_going=True):
+                totals.add(result)
+            row = row.after(totals)
+            PAGE.write_text(entered(row, PAGE.read_text(encoding="utf-8")), encoding="utf-8")
+            sys.stdout.write(str(row))
+            sys.stdout.flush()
+    return row.failed != "none"
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,94 @@
+"""Scenario files as people write them, and the text of the simulator's failures."""
+
+import pytest
+
+from raftkv.cli.exits import Exit
+from raftkv.cli.main import main
+from raftkv.lab.checkers.history import Operation
+from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
+from raftkv.lab.checkers.verdict import Validity, Verdict
+from raftkv.lab.sim.checks import contradiction
+from raftkv.lab.sim.scenario import FORMAT, format_scenario, parse_scenario
+from raftkv.lab.sim.scenario_file import read_scenario
+from raftkv.lab.sim.search.campaign import Job
+from raftkv.lab.sim.search.generate import PROFILES
+from raftkv.lab.workloads.port import Finding
+
+PLAIN = f"""{FORMAT}
+option lease-reads true
+option election-timeout 2000
+network 1ms..1000ms
+at 0.5 crash n1 all
+at 1 cut n1>n2 for 120
+at 2 jump n2 90
+at 3 c1 via n2 put k1 Köln
+heal at 90 with n1 n2
+"""
+TYPED = """
+# A comment above the header
+#Raftkv Scenario 1
+Option Lease-Reads Yes
+option election-timeout 2s
+
+network 1ms..1s
+AT 500ms CRASH N1 ALL
+at 1s\tcut n1>n2 for 2 min
+at 2 jump n2 1m30s
+at 3 C1 VIA N2 PUT k1 Köln
+heal at 1m30s with n1 n2
+"""
+
+
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+def test_a_scenario_is_read_however_it_was_typed_and_saved(encoding, end, tmp_path):
+    (tmp_path / "s").write_bytes(TYPED.replace("\n", end).encode(encoding))
+    assert read_scenario(tmp_path / "s") == parse_scenario(PLAIN)
+
+
+@pytest.mark.parametrize("profile", PROFILES)
+def test_generated_scenarios_are_valid_files(profile, tmp_path):
+    for seed in range(5):
+        scenario = Job(profile, 3).scenario(seed)
+        (tmp_path / "s").write_text(format_scenario(scenario))
+        assert read_scenario(tmp_path / "s") == scenario
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        ("nodes 0", "nodes must be from 1"),
+        ("workload chess", "there is no workload 'chess'"),
+        ("option colour red", "there is no option 'colour'"),
+        ("option snapshot-count many", "must be a whole number"),
+        ("option lease-reads maybe", "must be true or false"),
+        ("network 1ms..2ms loss x%", "use a percentage"),
+        ("at nan kill n1", "'nan' is not a time"),
+        ("at 0.1 explode n1", "there is no fault 'explode'"),
+        ("at 0.1 crash n1", "use: at TIME crash MEMBER nothing|all|"),
+        ("at 0.1 crash n1 badly", "'badly' is not one of nothing, all"),
+        ("at 0.1 kill n9", "n9 is no member yet"),
+        ("at 0.1 kill n1 for", "is not a time"),
+        ("at 0.1 slow-disk n1 very", "'very' is not a factor"),
+        ("at 0.1 cut n1-n2", "use n1>n2"),
+        ("at 0.1 weather rain", "use 1ms..30ms"),
+        ("at 0.1 c1 via n1 fly k1", "no client can do 'fly k1'"),
+        ("at 0.1 c1 via n1 past", "is missing or not a number"),
+        ("heal at 0 with n1", "to start"),
+        ("heal at 1 with n1,n2", "'n1,n2' is no member"),
+    ],
+)
+def test_a_refusal_names_the_file_the_line_and_the_cause(line, cause, tmp_path, capsys):
+    file = tmp_path / "s.txt"
+    file.write_text(f"{FORMAT}\nheal at 1 with n1 n2 n3\n{line}\n")
+    assert main(["sim", "replay", str(file)]) == Exit.USAGE
+    error = capsys.readouterr().err
+    assert error.startswith(f"raftkv: {file}: line 3: ")
+    assert cause in error
+
+
+def test_a_history_that_is_not_linearizable_is_reported_in_words():
+    read = Operation(3, 1.0, 2.0, ("get", "k1"), (7, None))
+    verdict = Verdict(Validity.INVALID, 9, "no order fits", placed=(read,), refused=(read,))
+    _, seen = contradiction(Finding(MvccKv.name, verdict, 1))
+    assert seen.text == "invalid: no order fits; could not be placed: process 3: get k1 -> [7, nothing] (ok)"

@@ -1,0 +1,97 @@
+"""Where the true order of the writes is known, registers need no long search, and nothing wrong passes."""
+
+from random import Random
+
+from raftkv.lab.checkers import Operation, Outcome, Validity
+from raftkv.lab.checkers.changes import Change
+from raftkv.lab.checkers.linearizability.check import check
+from raftkv.lab.checkers.linearizability.models import CasRegister
+from raftkv.lab.workloads.port import Truth
+from raftkv.lab.workloads.register import RegisterWorkload, narrowed
+
+CLIENTS = 64
+
+
+class World:
+    """One register, which many clients ask at the same moments; what they are told is in a random order."""
+
+    def __init__(self, random: Random) -> None:
+        self._random = random
+        self.history: list[Operation] = []
+        self.changes: list[Change] = []
+        self._value: str | None = None
+        self._seen: dict[int, str | None] = {}
+        for batch in range(4):
+            for client in random.sample(range(CLIENTS), CLIENTS):
+                self._do(client, random.random(), float(batch))
+
+    def truth(self) -> Truth:
+        return Truth(self.changes)
+
+    def _do(self, client: int, chance: float, at: float) -> None:
+        name, value = f"c{client}.{at:g}", self._value
+        if chance < 0.4:
+            self._told(client, at, ("read", "r1"), value)
+        elif chance < 0.6:
+            self._told(client, at, ("write", "r1", name), None)
+            self._write(name)
+        else:
+            old = self._seen.get(client)
+            self._told(client, at, ("cas", "r1", old, name), value == old)
+            if value == old:
+                self._write(name)
+        self._seen[client] = self._value
+
+    def _told(self, client: int, at: float, request: tuple[str | None, ...], output: object) -> None:
+        call = at + self._random.uniform(0, 0.5)
+        self.history.append(Operation(client, call, at + 0.9, request, output, Outcome.OK))
+
+    def _write(self, value: str) -> None:
+        self._value, revision = value, len(self.changes) + 2
+        self.changes.append(Change(revision, b"r1", value.encode(), 2, len(self.changes) + 1, 0))
+
+
+def workload_of(history: list[Operation]) -> RegisterWorkload:
+    workload = RegisterWorkload(CLIENTS)
+    client = workload.client(1)
+    for one in history:
+        client.write_down(one.input, one.call, one.returned or 0.0, one.output, one.outcome)
+    return workload
+
+
+def test_many_clients_at_once_need_no_search_in_the_true_order() -> None:
+    """A false alarm of seed 7002 of the profile register: no order was found in 2,000,000 steps."""
+    for seed in range(20):
+        world = World(Random(seed))
+        verdict = check(narrowed(world.history, world.truth()), CasRegister(), max_steps=20_000)
+        assert verdict.validity is Validity.VALID, (seed, verdict)
+        (finding,) = workload_of(world.history).check(world.truth())
+        assert finding.verdict.validity is Validity.VALID
+
+
+def test_without_the_true_order_some_of_them_do() -> None:
+    worlds = [World(Random(seed)) for seed in range(5)]
+    found = [check(world.history, CasRegister(), max_steps=20_000).validity for world in worlds]
+    assert Validity.UNKNOWN in found and Validity.INVALID not in found
+
+
+def test_no_operation_gets_more_time_than_it_had() -> None:
+    world = World(Random(1))
+    before = {(one.process, int(one.call)): one for one in world.history}
+    for one in narrowed(world.history, world.truth()):
+        whole = before[one.process, int(one.call)]
+        assert one.returned is not None and whole.returned is not None
+        assert whole.call <= one.call <= one.returned <= whole.returned
+        assert (one.input, one.output) == (whole.input, whole.output)
+
+
+def test_a_stale_read_is_refused_all_the_same() -> None:
+    history = [
+        Operation(1, 0.0, 1.0, ("write", "r1", "a"), None, Outcome.OK),
+        Operation(1, 2.0, 3.0, ("write", "r1", "b"), None, Outcome.OK),
+        Operation(2, 4.0, 5.0, ("read", "r1"), "a", Outcome.OK),
+    ]
+    changes = [Change(2, b"r1", b"a", 2, 1, 0), Change(3, b"r1", b"b", 2, 2, 0)]
+    assert narrowed(history, Truth(changes)) == history
+    (finding,) = workload_of(history).check(Truth(changes))
+    assert finding.verdict.validity is Validity.INVALID

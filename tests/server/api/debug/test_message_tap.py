@@ -1,0 +1,64 @@
+"""A transport that shows its messages: to whoever looks, and as long as it looks."""
+
+from collections.abc import Sequence
+from typing import Any, cast
+
+from raftkv.raft import Message
+from raftkv.raft.messages import TimeoutNow
+from raftkv.server.api.debug.message_tap import ShownTransport
+from raftkv.server.node.transport import Receiver, Standing, Transport
+
+
+class Behind:
+    """The transport behind, and the node in front of it."""
+
+    def __init__(self) -> None:
+        self.sent: list[Message] = []
+        self.received: list[Message] = []
+        self.receiver: Any = None
+
+    def start(self, receiver: Receiver) -> None:
+        self.receiver = receiver
+
+    def send(self, messages: Sequence[Message]) -> None:
+        self.sent.extend(messages)
+
+    def receive(self, message: Message) -> None:
+        self.received.append(message)
+
+    handshake = None
+
+    def stream_opened(self, *_: Any) -> None: ...
+
+    def peer_event(self, *_: Any) -> None: ...
+
+    def standing(self, peer: int) -> Standing:
+        return Standing.MEMBER
+
+    async def serve_snapshot(self, *_: Any) -> None: ...
+
+    async def answer(self, question: bytes) -> bytes:
+        return question[::-1]
+
+
+async def test_messages_are_shown_as_long_as_somebody_looks_and_always_pass() -> None:
+    behind = Behind()
+    transport = ShownTransport(cast("Transport", behind))
+    transport.start(cast("Receiver", behind))
+    leaves, arrives = TimeoutNow(1, 2, 3), TimeoutNow(2, 1, 3)
+
+    def pass_both() -> None:
+        transport.send((leaves,))
+        behind.receiver.receive(arrives)
+
+    one: list[Message] = []
+    other: list[Message] = []
+    pass_both()
+    with transport.shown_to(one.append):
+        with transport.shown_to(other.append):
+            pass_both()
+        pass_both()
+    pass_both()
+    assert (one, other) == ([leaves, arrives] * 2, [leaves, arrives])
+    assert (behind.sent, behind.received) == ([leaves] * 4, [arrives] * 4)
+    assert await behind.receiver.answer(b"ab") == b"ba"

@@ -1,0 +1,27 @@
+from collections.abc import AsyncIterator
+
+import pytest
+from grpclib.client import Channel
+
+from raftkv.server import api
+from tests.server.api.grpc.client import connected
+from tests.server.service.fake_node import FakeNode
+
+
+@pytest.fixture
+async def clients(node: FakeNode) -> AsyncIterator[api.ClientPort]:
+    clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
+    await clients.start(["http://127.0.0.1:0"])
+    yield clients
+    await clients.stop()
+
+
+@pytest.fixture
+async def port(clients: api.ClientPort) -> int:
+    return clients.addresses[0][1]
+
+
+@pytest.fixture
+async def channel(port: int) -> AsyncIterator[Channel]:
+    async with connected(port) as channel:
+        yield channel

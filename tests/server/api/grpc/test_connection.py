@@ -1,0 +1,697 @@
+"""HTTP/2 from clients that keep its rules in unusual ways, and from those that break them."""
+
+import asyncio
+import gzip
+from collections.abc import Sequence
+from contextlib import suppress
+
+import pytest
+from h2.events import (
+    ConnectionTerminated,
+    DataReceived,
+    PingAckReceived,
+    ResponseReceived,
+    StreamEnded,
+    StreamReset,
+    TrailersReceived,
+)
+from h2.exceptions import StreamClosedError
+from h2.settings import SettingCodes
+from hypothesis import HealthCheck, given, settings
+from hypothesis import strategies as st
+
+from raftkv.schema import protobuf
+from raftkv.schema.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
+from raftkv.server import api
+from raftkv.server.api.grpc import connection as connection_module
+from raftkv.server.api.grpc import frames
+from raftkv.server.api.grpc.connection import Http2Connection, Room
+from raftkv.server.api.grpc.frames import ErrorCode, Flag, FrameType, Setting, frame
+from raftkv.server.api.grpc.headers import CALL_BYTES
+from raftkv.server.api.grpc.keepalive import MAX_STRIKES, PingRules
+from raftkv.server.api.grpc.receivers import Nobody
+from raftkv.server.api.grpc.stream import Begin, Stream
+from raftkv.server.api.limits import PING_TIMES
+from raftkv.server.config import Config
+from tests.server.api.grpc.raw import HEADERS, RawConnection, answer_to, connected, framed
+from tests.server.service.fake_node import FakeNode
+
+RANGE = [(name, "/etcdserverpb.KV/Range" if name == ":path" else value) for name, value in HEADERS]
+STREAM = Flag.END_HEADERS
+# :method POST, and then nothing: a head that is whole, of a request that is none
+HEAD = b"\x83"
+
+
+def head_of(path: str) -> bytes:
+    """Return a head of gRPC that is the same on every connection."""
+    return b"\x83\x86" + frames.header("content-type", "application/grpc") + frames.header(":path", path)
+
+
+HEADS = {"put": head_of("/etcdserverpb.KV/Put"), "health": head_of("/grpc.health.v1.Health/Watch")}
+
+
+async def put(connection: RawConnection, number: int, message: object) -> PutResponse:
+    """Make a call and return its response."""
+    await connection.call(number, message)
+    return await response_of(connection, number)
+
+
+async def response_of(connection: RawConnection, number: int) -> PutResponse:
+    data, status = b"", ""
+    async with asyncio.timeout(10):
+        async for event in connection.events():
+            match event:
+                case DataReceived(stream_id=stream) if stream == number:
+                    data += event.data
+                    connection.h2.acknowledge_received_data(event.flow_controlled_length, number)
+                case TrailersReceived(stream_id=stream) if stream == number:
+                    status = dict(event.headers)["grpc-status"]
+                case StreamEnded(stream_id=stream) if stream == number:
+                    assert status == "0"
+                    assert int.from_bytes(data[1:5]) == len(data) - 5
+                    return protobuf.decode(PutResponse, data[5:])
+    raise AssertionError("no response")
+
+
+async def test_a_request_may_come_byte_by_byte(port: int) -> None:
+    async with connected(port) as connection:
+        connection.h2.initiate_connection()
+        connection.h2.send_headers(1, HEADERS)
+        connection.h2.send_data(1, framed(PutRequest(b"a")), end_stream=True)
+        for byte in connection.h2.data_to_send():
+            connection.writer.write(bytes((byte,)))
+            await asyncio.sleep(0)
+        response = await response_of(connection, 1)
+        assert response.header is not None
+        assert response.header.revision == 2
+
+
+async def test_a_message_may_come_in_many_padded_frames_and_headers_behind_it(port: int) -> None:
+    async with connected(port) as connection:
+        await connection.begin()
+        connection.h2.send_headers(1, HEADERS, priority_weight=3)
+        for byte in framed(PutRequest(b"a", b"v" * 50)):
+            connection.h2.send_data(1, bytes((byte,)), pad_length=7)
+        connection.h2.send_headers(1, [("more", "x" * 30_000)], end_stream=True)
+        await connection.flush()
+        assert (await response_of(connection, 1)).header is not None
+
+
+async def test_names_said_before_are_understood(port: int) -> None:
+    """The second and third head are a few bytes that name the first, and are looked up."""
+    async with connected(port) as connection:
+        await connection.begin()
+        for number in range(1, 10, 2):
+            response = await put(connection, number, PutRequest(b"a"))
+            assert response.header is not None
+            assert response.header.revision == 2 + number // 2
+        connection.h2.send_headers(11, RANGE, end_stream=False)
+        connection.h2.send_data(11, framed(RangeRequest(b"a")), end_stream=True)
+        await connection.flush()
+        async for event in connection.events():
+            if isinstance(event, DataReceived):
+                assert protobuf.decode(RangeResponse, event.data[5:]).kvs[0].version == 5
+                break
+        assert (await put(connection, 13, PutRequest(b"a"))).header is not None
+
+
+async def test_a_small_window_is_kept_and_a_shrunk_one_too(port: int, node: FakeNode) -> None:
+    await node.propose(PutRequest(b"a", b"v" * 1000))
+    async with connected(port) as connection:
+        await connection.begin()
+        connection.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 10})
+        await connection.call(1, RangeRequest(b"a"), RANGE)
+        size = 0
+        async with asyncio.timeout(10):
+            async for event in connection.events():
+                if isinstance(event, DataReceived):
+                    size += len(event.data)
+                    with suppress(StreamClosedError):  # h2 has seen the end already
+                        connection.h2.increment_flow_control_window(10, 1)
+                    await connection.flush()
+                elif isinstance(event, StreamEnded):
+                    break
+        assert size > 1000
+
+
+@pytest.mark.parametrize("config", [Config(max_write_seconds=0.05)])
+async def test_who_takes_no_bytes_is_given_up(port: int, node: FakeNode) -> None:
+    await node.propose(PutRequest(b"a", b"v" * 100_000))
+    async with connected(port) as connection:
+        await connection.begin()
+        await connection.call(1, RangeRequest(b"a"), RANGE)
+        reset = await connection.until(StreamReset)
+        assert isinstance(reset, StreamReset)
+        assert reset.error_code == ErrorCode.CANCEL
+        connection.h2.increment_flow_control_window(65_535)  # what was sent before counts for all streams
+        assert (await put(connection, 3, PutRequest(b"b"))).header is not None, "others go on"
+    assert node.tally.refused["max-write-seconds"] == 1
+
+
+class FakeTransport(asyncio.Transport):
+    """Takes what is written, and tells how much of it the client has not read."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.written: list[int] = []
+        self.unread = 0
+        self.reads = True
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        self.written.append(len(data))
+
+    def is_closing(self) -> bool:
+        return False
+
+    def get_write_buffer_size(self) -> int:
+        return self.unread
+
+    def pause_reading(self) -> None:
+        self.reads = False
+
+    def resume_reading(self) -> None:
+        self.reads = True
+
+
+def connection_to(transport: FakeTransport, begin: Begin) -> Http2Connection:
+    """Return a connection on which ``begin`` begins all calls, with the largest windows."""
+    connection = Http2Connection(lambda _: begin, lambda _: None, asyncio.get_running_loop().time)
+    connection.connection_made(transport)
+    largest = frames.MAX_WINDOW
+    opening = frames.settings({Setting.INITIAL_WINDOW_SIZE: largest})
+    connection.data_received(frames.PREFACE + opening + frames.window_update(0, largest - 65_535))
+    return connection
+
+
+async def test_a_long_answer_leaves_little_by_little_though_the_client_would_take_all() -> None:
+    transport, streams = FakeTransport(), list[Stream]()
+
+    def begin(stream: Stream) -> Nobody:
+        streams.append(stream)
+        return Nobody()
+
+    connection_to(transport, begin).data_received(frame(FrameType.HEADERS, STREAM, 1, HEAD))
+    await streams[0].send([b"x" * 1_000_000, b"y" * 1_000_000])
+    assert sum(transport.written) > 1_900_000
+    assert max(transport.written) < 100_000
+
+
+@pytest.mark.parametrize("config", [Config(max_write_seconds=0.5)])
+async def test_who_takes_no_bytes_of_one_answer_is_given_up_though_others_go_on(
+    port: int, node: FakeNode
+) -> None:
+    await node.propose(PutRequest(b"a", b"v" * 100_000))
+    async with connected(port) as connection:
+        await connection.begin()
+        connection.h2.increment_flow_control_window(1_000_000)
+        await connection.call(1, RangeRequest(b"a"), RANGE)
+
+        async def widen() -> None:
+            while True:
+                connection.writer.write(frames.window_update(frames.CONNECTION, 1))
+                await asyncio.sleep(0.05)
+
+        widening = asyncio.create_task(widen())
+        assert await connection.until(StreamReset)
+        widening.cancel()
+
+
+async def test_what_many_frames_change_for_all_streams_is_done_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    woken: list[int] = []
+    monkeypatch.setattr(Stream, "wake", lambda stream: woken.append(stream.id))
+    connection = connection_to(FakeTransport(), lambda _: Nobody())
+    heads = [frame(FrameType.HEADERS, STREAM, number, HEAD) for number in (1, 3)]
+    smaller, wider = frames.settings({Setting.INITIAL_WINDOW_SIZE: 1}), frames.window_update(0, 1)
+    await asyncio.sleep(0)
+    connection.window = 0
+    connection.data_received(b"".join(heads) + (smaller + wider) * 100)
+    await asyncio.sleep(0)
+    assert woken == [1, 3]
+
+
+async def test_many_frames_that_come_together_let_others_run() -> None:
+    transport = FakeTransport()
+    connection = connection_to(transport, lambda _: Nobody())
+    numbers = range(1, 2001, 2)
+    connection.data_received(b"".join(frame(FrameType.HEADERS, STREAM, number, HEAD) for number in numbers))
+    opened = [connection.streams]
+    while not transport.reads:
+        await asyncio.sleep(0)
+        opened.append(connection.streams)
+    assert opened == [200, 400, 600, 800, 1000]
+
+
+async def test_of_who_does_not_read_nothing_more_is_taken() -> None:
+    transport = FakeTransport()
+    connection = connection_to(transport, lambda _: Nobody())
+    connection.pause_writing()
+    connection.data_received(frames.settings({}))
+    assert transport.reads, "it may be a little late"
+    transport.unread = 2 << 20
+    connection.data_received(frames.settings({}))
+    assert not transport.reads
+    connection.resume_writing()
+    assert transport.reads
+
+
+async def test_a_stop_lets_calls_end_and_takes_no_more(
+    clients: api.ClientPort, port: int, node: FakeNode
+) -> None:
+    node.hold.clear()
+    async with connected(port) as connection:
+        await connection.begin()
+        await connection.call(1, PutRequest(b"a"))
+        await node.started.wait()
+        stopping = asyncio.create_task(clients.stop(10))
+        ended = await connection.until(ConnectionTerminated)
+        assert isinstance(ended, ConnectionTerminated)
+        assert (ended.error_code, ended.last_stream_id) == (ErrorCode.NO_ERROR, 1)
+        node.hold.set()
+        received = b""
+        async with asyncio.timeout(10):
+            while data := await connection.reader.read(1000):
+                received += data
+        assert b"grpc-status\x010" in received
+        await stopping
+        assert clients.connections == 0
+
+
+@pytest.mark.parametrize("config", [Config(max_message_seconds=0.05)])
+@pytest.mark.parametrize("path", ["/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"])
+async def test_a_message_that_is_begun_and_not_ended_ends_its_call(port: int, path: str) -> None:
+    async with connected(port) as connection:
+        await connection.begin()
+        connection.h2.send_headers(1, [*HEADERS[:2], (":path", path), *HEADERS[3:]])
+        connection.h2.send_data(1, framed(PutRequest(b"a"))[:-1])
+        await connection.flush()
+        answer = await connection.until(ResponseReceived)
+        assert isinstance(answer, ResponseReceived)
+        assert dict(answer.headers)["grpc-message"] == "a message was begun and not ended"
+
+
+HALF = framed(PutRequest(b"a"))[:-1]
+CUT = [("KV/Put", HALF, "2"), ("KV/Put", b"\0", "2"), ("Lease/LeaseKeepAlive", HALF, "13")]
+
+
+@pytest.mark.parametrize(("method", "data", "status"), CUT)
+async def test_half_a_message_is_no_end(port: int, method: str, data: bytes, status: str) -> None:
+    async with connected(port) as connection:
+        await connection.begin()
+        connection.h2.send_headers(1, [*HEADERS[:2], (":path", f"/etcdserverpb.{method}"), *HEADERS[3:]])
+        connection.h2.send_data(1, data, end_stream=True)
+        await connection.flush()
+        answer = await connection.until(ResponseReceived)
+        assert isinstance(answer, ResponseReceived)
+        headers = dict(answer.headers)
+        assert (headers["grpc-status"], headers["grpc-message"]) == (status, "unexpected EOF")
+
+
+async def test_a_call_whose_time_is_over_is_not_begun(port: int, node: FakeNode) -> None:
+    """Go's client sends ``0n`` when the deadline passed on the way out."""
+    async with connected(port) as connection:
+        await connection.begin()
+        await connection.call(1, PutRequest(b"a"), [*HEADERS, ("grpc-timeout", "0n")])
+        answer = await connection.until(ResponseReceived)
+        assert isinstance(answer, ResponseReceived)
+        assert dict(answer.headers).get("grpc-message") == "context deadline exceeded"
+        assert not node.proposed
+
+
+async def test_short_heads_are_remembered_and_long_ones_not() -> None:
+    looked_at: list[int] = []
+
+    def calls(headers: dict[str, str]) -> Begin:
+        looked_at.append(len(headers[":path"]))
+        return lambda _: Nobody()
+
+    connection = Http2Connection(calls, lambda _: None, asyncio.get_running_loop().time)
+    connection.connection_made(FakeTransport())
+    connection.data_received(frames.PREFACE + frames.settings({}))
+    for number, size in enumerate((10, 10, 10_000, 10_000)):
+        head = head_of("/" * size)
+        connection.data_received(frame(FrameType.HEADERS, STREAM, 2 * number + 1, head))
+    assert looked_at == [10, 10_000, 10_000], "what a client says is not to be kept for as long as it stays"
+
+
+async def test_a_refusal_does_not_say_all_that_the_client_said(port: int) -> None:
+    async with connected(port) as connection:
+        await connection.begin()
+        for number in (1, 3):
+            path = "/" + "\N{SNOWMAN}" * 5_000 + "/x"
+            connection.h2.send_headers(number, [*HEADERS[:2], (":path", path), *HEADERS[3:]], end_stream=True)
+            await connection.flush()
+            answer = await connection.until(ResponseReceived)
+            assert isinstance(answer, ResponseReceived)
+            assert dict(answer.headers)["grpc-message"].startswith("unknown service %E2%98%83%E2")
+
+
+def packed(message: bytes) -> bytes:
+    data = gzip.compress(message)
+    return b"\1" + len(data).to_bytes(4) + data
+
+
+PACKED = {
+    "gzip": ("gzip", packed(protobuf.encode(PutRequest(b"a"))), ("0", "")),
+    "too large": (
+        "gzip",
+        packed(bytes(10_000_000)),
+        ("8", "grpc: received message after decompression larger"),
+    ),
+    "none": ("gzip", b"\1\0\0\0\1x", ("13", "grpc: failed to decompress the received message")),
+    "half": ("gzip", b"\1\0\0\0\x0a" + gzip.compress(b"a")[:10], ("13", "grpc: failed to decompress")),
+    "not said": ("identity", packed(b""), ("13", "grpc: compressed flag set with identity")),
+    "unknown": ("br", b"", ("12", 'grpc: Decompressor is not installed for grpc-encoding "br"')),
+}
+
+
+@pytest.mark.parametrize("name", PACKED)
+async def test_requests_may_be_compressed_and_bombs_are_refused(port: int, name: str) -> None:
+    encoding, data, (status, text) = PACKED[name]
+    async with connected(port) as connection:
+        await connection.begin()
+        connection.h2.send_headers(1, [*HEADERS, ("grpc-encoding", encoding)])
+        if data:
+            connection.h2.send_data(1, data, end_stream=True)
+        await connection.flush()
+        answer = await connection.until(TrailersReceived if status == "0" else ResponseReceived)
+        assert isinstance(answer, TrailersReceived | ResponseReceived)
+        headers = dict(answer.headers)
+        assert headers["grpc-status"] == status
+        assert headers["grpc-message"].startswith(text)
+
+
+BAD = {
+    "an oversized frame": (frames.head(16385, 0, 0, 1), ErrorCode.FRAME_SIZE_ERROR),
+    "data of no stream": (frame(FrameType.DATA, 0, 1, b"x"), ErrorCode.PROTOCOL_ERROR),
+    "data of the connection": (frame(FrameType.DATA, 0, 0, b"x"), ErrorCode.PROTOCOL_ERROR),
+    "a server's stream": (frame(FrameType.HEADERS, STREAM, 2, HEAD), ErrorCode.PROTOCOL_ERROR),
+    "headers that are none": (frame(FrameType.HEADERS, STREAM, 1, b"\xff\xff"), ErrorCode.COMPRESSION_ERROR),
+    "padding without an end": (
+        frame(FrameType.HEADERS, STREAM | Flag.PADDED, 1, b"\xff" + HEAD),
+        ErrorCode.PROTOCOL_ERROR,
+    ),
+    "a continuation of nothing": (frame(FrameType.CONTINUATION, STREAM, 1, HEAD), ErrorCode.PROTOCOL_ERROR),
+    "another frame within headers": (
+        frame(FrameType.HEADERS, 0, 1, HEAD) + frame(FrameType.PING, 0, 0, b"12345678"),
+        ErrorCode.PROTOCOL_ERROR,
+    ),
+    "headers without an end": (
+        frame(FrameType.HEADERS, 0, 1, HEAD) + frame(FrameType.CONTINUATION, 0, 1, b"\x83" * 16_000) * 5,
+        ErrorCode.ENHANCE_YOUR_CALM,
+    ),
+    "headers in crumbs": (
+        frame(FrameType.HEADERS, 0, 1, HEAD) + frame(FrameType.CONTINUATION, 0, 1, b"\x83") * 20,
+        ErrorCode.ENHANCE_YOUR_CALM,
+    ),
+    "a stream begun twice": (frame(FrameType.HEADERS, STREAM, 1, HEADS["put"]) * 2, ErrorCode.PROTOCOL_ERROR),
+    "a push": (frame(FrameType.PUSH_PROMISE, 0, 1, b"\0\0\0\2"), ErrorCode.PROTOCOL_ERROR),
+    "a reset of no stream": (frames.reset(1, ErrorCode.CANCEL), ErrorCode.PROTOCOL_ERROR),
+    "a short reset": (frame(FrameType.RST_STREAM, 0, 1, b"x"), ErrorCode.FRAME_SIZE_ERROR),
+    "a short ping": (frame(FrameType.PING, 0, 0, b"x"), ErrorCode.FRAME_SIZE_ERROR),
+    "half a setting": (frame(FrameType.SETTINGS, 0, 0, b"x"), ErrorCode.FRAME_SIZE_ERROR),
+    "settings of a stream": (frame(FrameType.SETTINGS, 0, 1), ErrorCode.PROTOCOL_ERROR),
+    "frames too small": (frames.settings({Setting.MAX_FRAME_SIZE: 1}), ErrorCode.PROTOCOL_ERROR),
+    "a window too large": (
+        frames.settings({Setting.INITIAL_WINDOW_SIZE: 1 << 31}),
+        ErrorCode.FLOW_CONTROL_ERROR,
+    ),
+    "a wider window too large": (frames.window_update(0, (1 << 31) - 1), ErrorCode.FLOW_CONTROL_ERROR),
+    "a wider window by nothing": (frames.window_update(0, 0), ErrorCode.PROTOCOL_ERROR),
+    "a window of no stream": (frames.window_update(1, 5), ErrorCode.PROTOCOL_ERROR),
+    "pings without a pause": (frame(FrameType.PING, 0, 0, b"12345678") * 9, ErrorCode.ENHANCE_YOUR_CALM),
+}
+
+
+@pytest.mark.parametrize("name", BAD)
+async def test_who_breaks_the_rules_is_told_which_and_closed(port: int, name: str) -> None:
+    data, code = BAD[name]
+    assert (await answer_to(port, data))[0] == code
+
+
+async def test_more_data_than_the_window_allows_ends_the_connection(port: int) -> None:
+    head = HEADS["health"]
+    data = frame(FrameType.HEADERS, STREAM, 1, head) + frame(FrameType.DATA, 0, 1, b"\0" * 5 * 3000) * 20
+    code, _ = await answer_to(port, data)
+    assert code == ErrorCode.FLOW_CONTROL_ERROR
+
+
+async def test_calls_begun_and_taken_back_without_end_are_too_many(
+    port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(connection_module, "MAX_RESETS", 20)
+    head = HEADS["put"]
+    calls = b"".join(
+        frame(FrameType.HEADERS, STREAM, number, head) + frames.reset(number, ErrorCode.CANCEL)
+        for number in range(1, 60, 2)
+    )
+    assert (await answer_to(port, calls))[0] == ErrorCode.ENHANCE_YOUR_CALM
+
+
+@pytest.mark.parametrize("method", ["KV/Put", "Watch/Watch"])
+async def test_a_call_taken_back_at_once_leaves_nothing(
+    port: int, node: FakeNode, method: str, recwarn: pytest.WarningsRecorder
+) -> None:
+    async with connected(port) as connection:
+        await connection.begin()
+        connection.h2.send_headers(1, [*HEADERS[:2], (":path", f"/etcdserverpb.{method}"), *HEADERS[3:]])
+        connection.h2.send_data(1, framed(PutRequest(b"a")))
+        connection.h2.reset_stream(1, ErrorCode.CANCEL)
+        await connection.call(3, PutRequest(b"b"))
+        await response_of(connection, 3)
+    assert [put.key for put in node.proposed] == [b"b"]
+    assert not [str(warning.message) for warning in recwarn], "as of a coroutine that nobody awaited"
+
+
+async def test_many_calls_that_went_on_for_long_may_be_taken_back_together(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(connection_module, "MAX_RESETS", 20)
+    connection = connection_to(FakeTransport(), lambda _: Nobody())
+    numbers = range(1, 100, 2)
+    connection.data_received(b"".join(frame(FrameType.HEADERS, STREAM, number, HEAD) for number in numbers))
+    assert connection.streams == 50
+    connection.sweep()
+    connection.data_received(b"".join(frames.reset(number, ErrorCode.CANCEL) for number in numbers))
+    assert connection.streams == 0, "a client that closes its watches keeps its other calls"
+
+
+async def test_more_calls_than_allowed_are_refused_and_may_be_repeated() -> None:
+    node = FakeNode(Config(max_concurrent_streams=2))
+    clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
+    await clients.start(["http://127.0.0.1:0"])
+    node.hold.clear()
+    async with connected(clients.addresses[0][1]) as connection:
+        await connection.begin()
+        for number in (1, 3, 5):
+            await connection.call(number, PutRequest(b"a"))
+        reset = await connection.until(StreamReset)
+        assert isinstance(reset, StreamReset)
+        assert (reset.stream_id, reset.error_code) == (5, ErrorCode.REFUSED_STREAM)
+        node.hold.set()
+    assert node.tally.refused["max-concurrent-streams"] == 1
+    await clients.stop()
+
+
+async def begin_calls(connection: RawConnection, count: int) -> None:
+    """Send heads of calls, and nothing more."""
+    await connection.begin()
+    for number in range(1, 2 * count, 2):
+        connection.h2.send_headers(number, HEADERS)
+    await connection.flush()
+
+
+async def test_calls_that_say_nothing_are_bounded_on_all_connections_together() -> None:
+    """They were on each, and who came with a hundred connections had a million of them."""
+    node = FakeNode(Config(max_calls=40))
+    clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
+    await clients.start(["http://127.0.0.1:0"])
+    port = clients.addresses[0][1]
+    async with connected(port) as first, connected(port) as second, connected(port) as honest:
+        for connection, all_refused in ((first, 20), (second, 50)):
+            await begin_calls(connection, 40)
+            reset = await connection.until(StreamReset)
+            assert isinstance(reset, StreamReset)
+            assert reset.error_code == ErrorCode.REFUSED_STREAM
+            assert node.tally.refused["max-calls"] == all_refused
+        await honest.begin()
+        assert (await put(honest, 1, PutRequest(b"a"))).header.revision == 2
+    async with connected(port) as later:
+        while len(clients._http2) > 1:
+            await asyncio.sleep(0)
+        await begin_calls(later, 20)
+        later.h2.reset_stream(1)
+        assert (await put(later, 41, PutRequest(b"a"))).header.revision == 3
+    assert node.tally.refused["max-calls"] == 50, "calls that are over count no more"
+    await clients.stop()
+
+
+async def test_who_takes_what_is_left_again_and_again_keeps_nobody_out() -> None:
+    """Each connection may have half of the rest, so a dozen could have all calls there are."""
+    room = Room(1000)
+    for _ in range(20):
+        connection = Http2Connection(
+            lambda _: lambda _: Nobody(), lambda _: None, asyncio.get_running_loop().time, room=room
+        )
+        connection.connection_made(FakeTransport())
+        connection.data_received(frames.PREFACE + frames.settings({}))
+        for number in range(1, 1201, 2):
+            connection.data_received(frame(FrameType.HEADERS, STREAM, number, head_of("/")))
+        assert connection.streams >= connection_module.FREE_CALLS
+
+
+async def test_a_call_counts_for_what_its_head_makes_a_member_keep() -> None:
+    """Ten thousand calls that showed long tokens, and said nothing more, took 600 MB."""
+    room = Room(100)
+    connections = []
+    for _ in range(2):
+        connection = Http2Connection(
+            lambda _: lambda _: Nobody(), lambda _: None, asyncio.get_running_loop().time, room=room
+        )
+        connection.connection_made(FakeTransport())
+        connection.data_received(frames.PREFACE + frames.settings({}))
+        connections.append(connection)
+    long, short = head_of("/" * 10 * CALL_BYTES), head_of("/")
+    for number in range(1, 21, 2):
+        connections[0].data_received(frame(FrameType.HEADERS, STREAM, number, long))
+    assert (connections[0].streams, room.left) == (5, 45)
+    for number in range(1, 21, 2):
+        connections[1].data_received(frame(FrameType.HEADERS, STREAM, number, short))
+    assert (connections[1].streams, room.left) == (10, 35)
+    connections[0].data_received(frames.reset(1, ErrorCode.CANCEL))
+    assert room.left == 46
+    for connection in connections:
+        connection.connection_lost(None)
+    assert room.left == 100
+
+
+async def test_pings_are_answered(port: int) -> None:
+    async with connected(port) as connection:
+        await connection.begin()
+        connection.h2.ping(b"12345678")
+        await connection.flush()
+        answer = await connection.until(PingAckReceived)
+        assert isinstance(answer, PingAckReceived)
+        assert answer.ping_data == b"12345678"
+
+
+def test_a_client_is_asked_when_it_is_silent_and_dropped_when_it_stays_so() -> None:
+    now = [0.0]
+    rules = PingRules(lambda: now[0])
+    assert not rules.is_due()
+    now[0] = PING_TIMES.idle
+    assert [rules.is_due(), rules.is_due(), rules.is_dead()] == [True, False, False]
+    now[0] += PING_TIMES.answer + 1
+    assert rules.is_dead()
+    rules.answered()
+    assert not rules.is_dead()
+
+
+def test_pings_are_fair_after_something_was_sent_or_with_a_pause() -> None:
+    now = [0.0]
+    rules = PingRules(lambda: now[0])
+
+    def pings(count: int, pause: float) -> list[bool]:
+        answers = []
+        for _ in range(count):
+            now[0] += pause
+            answers.append(rules.are_too_many(calls=1))
+        return answers
+
+    assert not any(pings(20, PING_TIMES.least))
+    assert pings(MAX_STRIKES + 1, 1) == [False] * MAX_STRIKES + [True]
+    rules.sent()
+    assert pings(1, 0) == [False]
+
+
+@settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@given(
+    pieces=st.lists(
+        st.binary(max_size=40)
+        | st.builds(
+            frame,
+            st.sampled_from(FrameType),
+            st.integers(0, 255),
+            st.sampled_from([0, 1, 2, 3]),
+            st.binary(max_size=40) | st.just(HEAD) | st.just(framed(PutRequest(b"a"))),
+        ),
+        max_size=8,
+    )
+)
+async def test_any_bytes_leave_others_unharmed(clients: api.ClientPort, pieces: Sequence[bytes]) -> None:
+    port = clients.addresses[0][1]
+    async with connected(port) as connection:
+        connection.writer.write(frames.PREFACE + frames.settings({}) + b"".join(pieces))
+        connection.writer.write_eof()
+        async with asyncio.timeout(10):
+            await connection.reader.read()
+    async with connected(port) as connection:
+        await connection.begin()
+        assert (await put(connection, 1, PutRequest(b"a"))).header is not None
+
+
+MUCH = 12
+"""Values of a megabyte: more than the buffers of the system take in."""
+
+
+async def ask_for_much(connection: RawConnection, node: FakeNode) -> None:
+    """Ask for all values, with room for them, and let them wait to be read."""
+    for number in range(MUCH):
+        await node.propose(PutRequest(b"%d" % number, bytes(1 << 20)))
+    connection.h2.initiate_connection()
+    connection.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 64 << 20})
+    connection.h2.increment_flow_control_window(64 << 20)
+    await connection.call(1, RangeRequest(b"\0", b"\0"), RANGE)
+    await connection.until(ResponseReceived)
+
+
+async def test_a_client_may_ask_for_little_while_it_reads_much(port: int, node: FakeNode) -> None:
+    """The usual clients do: they measure the line with pings, and change their windows by it."""
+    async with connected(port) as connection:
+        await ask_for_much(connection, node)
+        connection.h2.ping(b"12345678")
+        connection.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 65 << 20})
+        await connection.flush()
+        size, answered = 0, False
+        async with asyncio.timeout(10):
+            async for event in connection.events():
+                size += len(event.data) if isinstance(event, DataReceived) else 0
+                answered |= isinstance(event, PingAckReceived)
+                if isinstance(event, StreamEnded):
+                    break
+        assert size > (MUCH - 1) << 20  # the beginning was read before
+        assert answered
+
+
+class FullTransport(asyncio.Transport):
+    """Has enough after the first bytes."""
+
+    def __init__(self, connection: Http2Connection) -> None:
+        super().__init__()
+        self.size = 0
+        self._connection = connection
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        self.size += len(data)
+        self._connection.pause_writing()
+
+    def resume_reading(self) -> None:
+        """Nothing comes."""
+
+    def get_write_buffer_size(self) -> int:
+        return 0
+
+
+async def test_an_answer_waits_here_while_the_transport_has_enough() -> None:
+    loop = asyncio.get_running_loop()
+    connection = Http2Connection(lambda _: None, lambda _: None, loop.time)  # type: ignore[arg-type,return-value]
+    transport = FullTransport(connection)
+    connection.connection_made(transport)
+    connection.resume_writing()
+    connection.window = frames.MAX_WINDOW
+    stream = Stream(connection, 1, 1)
+    stream.widen(frames.MAX_WINDOW - connection.first_window)
+    sending = asyncio.create_task(stream.send([bytes(10 << 20)]))
+    for _ in range(10):
+        await asyncio.sleep(0)
+    assert 60_000 < transport.size < 300_000
+    sending.cancel()

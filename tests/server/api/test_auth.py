@@ -1,0 +1,452 @@
+"""Users and tokens as clients meet them; who gets what of all calls is in ``test_auth_matrix``."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from aiohttp import web
+from grpclib.client import UnaryUnaryMethod
+
+from raftkv.client import Client, Refused, SyncClient, Unreachable, WrongAnswer
+from raftkv.errors import InvalidAuthToken, NoLeader
+from raftkv.schema.auth import (
+    AuthDisableRequest,
+    AuthEnableRequest,
+    AuthenticateRequest,
+    AuthenticateResponse,
+    AuthRoleAddRequest,
+    AuthRoleGrantPermissionRequest,
+    AuthRoleRevokePermissionRequest,
+    AuthUserAddRequest,
+    AuthUserChangePasswordRequest,
+    AuthUserGrantRoleRequest,
+    Permission,
+    PermissionType,
+)
+from raftkv.schema.health import HealthCheckRequest, HealthCheckResponse, ServingStatus
+from raftkv.schema.kv import DeleteRangeRequest, PutRequest, RangeRequest
+from raftkv.schema.lease import LeaseLeasesRequest
+from raftkv.server import api
+from raftkv.server.api.call_options import CallOptions, address_of
+from raftkv.server.api.ops.health import Query
+from raftkv.server.api.routes import Route, Routes
+from raftkv.server.config import Config
+from raftkv.server.runtime.event_bus import Listeners
+from raftkv.server.runtime.tally import Traffic
+from raftkv.server.service import LeaseService
+from raftkv.server.service.principal import address, asking
+from raftkv.server.state.auth.store import MEMBER, Asker
+from raftkv.server.state.commands import GrantToken
+from raftkv.trace import discard
+from tests.server.api.grpc.client import connected, streamed
+from tests.server.api.http import call
+from tests.server.api.socket import Socket
+from tests.server.node.loopback import LoopbackCluster
+from tests.server.service.fake_node import FakeNode
+
+SECONDS = 10
+EMPTY, INVALID, DENIED = "user name is empty", "invalid auth token", "permission denied"
+
+
+@pytest.fixture
+async def node() -> FakeNode:
+    return FakeNode(Config(bcrypt_cost=4, max_waiting_logins=20))
+
+
+@pytest.fixture
+async def port(node: FakeNode) -> AsyncIterator[int]:
+    clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
+    await clients.start(["http://127.0.0.1:0"])
+    port = clients.addresses[0][1]
+    for path, body in (
+        ("auth/user/add", {"name": "root", "password": "r"}),
+        ("auth/user/add", {"name": "stranger", "password": "s"}),
+        ("auth/user/grant", {"user": "root", "role": "root"}),
+        ("lease/grant", {"ID": 7, "TTL": 60}),
+        ("kv/put", {"key": "YQ==", "lease": 7}),
+        ("auth/enable", {}),
+    ):
+        await said(port, path, body)
+    yield port
+    await clients.stop()
+
+
+async def said(port: int, path: str, body: dict[str, Any], token: str = "") -> dict[str, Any]:
+    headers = f"Authorization: {token}\r\n" if token else ""
+    reply = await call(port, f"/v3/{path}", json.dumps(body).encode(), headers=headers)
+    found: dict[str, Any] = json.loads(reply.body)
+    return found
+
+
+async def tokens(port: int, node: FakeNode) -> dict[str, str]:
+    """Return a token for each of those who ask."""
+    found = {"nobody": "", "junk": "x.1"}
+    for name, user in (("expired", "root"), ("stranger", "stranger"), ("root", "root")):
+        answer = await said(port, "auth/authenticate", {"name": user, "password": user[0]})
+        found[name] = answer["token"]
+    node.tokens.tick()
+    node.tokens._ends[found["expired"]] = 0.0
+    return found
+
+
+async def test_the_client_of_the_command_line_logs_in_and_again_when_its_token_is_over(
+    port: int, node: FakeNode
+) -> None:
+    client = SyncClient([f"http://127.0.0.1:{port}"], login=("root", "r"))
+    assert await asyncio.to_thread(client.get, b"a") == b""
+    node.machine.auth.tokens.clear()
+    assert (await asyncio.to_thread(client.put, b"a", b"1"))["header"]["revision"] == "3"
+    stranger = SyncClient([f"http://127.0.0.1:{port}"], login=("stranger", "s"))
+    with pytest.raises(Refused, match="permission denied"):
+        await asyncio.to_thread(stranger.get, b"a")
+    with pytest.raises(Refused, match="invalid user ID or password"):
+        await asyncio.to_thread(SyncClient([f"http://127.0.0.1:{port}"], login=("root", "x")).get, b"a")
+
+
+async def test_who_watches_health_may_show_a_token_that_is_over(port: int, node: FakeNode) -> None:
+    shown = await tokens(port, node)
+    async with connected(port) as channel:
+        for token in (shown["junk"], shown["expired"]):
+            async with streamed(channel, "grpc.health.v1.Health/Watch", metadata={"token": token}) as stream:
+                await stream.send_message(HealthCheckRequest(), end=True)
+                assert await stream.recv_message() == HealthCheckResponse(ServingStatus.SERVING)
+                await stream.cancel()
+
+
+async def test_with_a_login_and_without_auth_nothing_is_different(node: FakeNode, port: int) -> None:
+    await node.propose(AuthDisableRequest(), MEMBER)
+    client = SyncClient([f"http://127.0.0.1:{port}"], login=("root", "r"))
+    assert await asyncio.to_thread(client.get, b"a") == b""
+
+
+async def test_the_client_for_asyncio_does_so_too_also_for_its_streams(port: int, node: FakeNode) -> None:
+    async with Client([f"http://127.0.0.1:{port}"], login=("root", "r")) as client:
+        assert (await client.put("a", "1")).revision == 3
+        node.machine.auth.tokens.clear()
+        async with asyncio.timeout(SECONDS):
+            async for event in client.watch("a", start_revision=3):
+                assert event.kv.value == b"1"
+                break
+        node.machine.auth.tokens.clear()
+        found = await client.get("a")
+        assert found is not None
+        assert found.value == b"1"
+
+
+async def waiting_for_a_lock(port: int, node: FakeNode, token: str) -> "asyncio.Task[dict[str, Any]]":
+    """Let one lease hold the lock and another one wait for it."""
+    await said(port, "lease/grant", {"ID": 8, "TTL": 60}, token)
+    await said(port, "lock/lock", {"name": "bA==", "lease": 7}, token)
+    waiting = asyncio.create_task(said(port, "lock/lock", {"name": "bA==", "lease": 8}, token))
+    while not node.tally.watch_streams:
+        await asyncio.sleep(0)
+    return waiting
+
+
+async def test_who_waits_for_a_lock_gets_it_though_users_change(port: int, node: FakeNode) -> None:
+    root = (await tokens(port, node))["root"]
+    async with asyncio.timeout(SECONDS):
+        waiting = await waiting_for_a_lock(port, node, root)
+        await said(port, "auth/user/add", {"name": "new"}, root)
+        await said(port, "lock/unlock", {"key": "bC83"}, root)
+        assert (await waiting)["key"] == "bC84"
+
+
+async def test_who_loses_its_token_while_it_waits_for_a_lock_leaves_nothing_behind(
+    port: int, node: FakeNode
+) -> None:
+    root = (await tokens(port, node))["root"]
+    async with asyncio.timeout(SECONDS):
+        waiting = await waiting_for_a_lock(port, node, root)
+        await node.propose(AuthUserChangePasswordRequest("root", "", "x"), MEMBER)
+        await node.propose(DeleteRangeRequest(b"l/7"), MEMBER)
+        assert (await waiting)["error"]
+    assert node.machine.store.range(RangeRequest(b"l/", b"l0")).kvs == []
+
+
+async def test_a_stream_of_watches_outlasts_changes_of_users_but_not_of_its_own(
+    port: int, node: FakeNode
+) -> None:
+    root = (await tokens(port, node))["root"]
+    socket = await Socket.open(port, "/v3/watch", f"Authorization: {root}\r\n")
+    create = json.dumps({"create_request": {"key": "YQ=="}}).encode()
+    for change, refusal in (
+        (AuthUserAddRequest("new", hashedPassword="x"), None),
+        (AuthUserChangePasswordRequest("root", "", "x"), DENIED),
+    ):
+        await node.propose(change, MEMBER)
+        socket.send(create)
+        reply = json.loads(await socket.text())["result"]
+        assert reply["created"]
+        assert refusal is None or refusal in reply["cancel_reason"]
+        assert reply.get("canceled", False) is (refusal is not None)
+    socket.abort()
+
+
+async def test_who_logs_in_while_its_password_is_changed_gets_no_token_for_the_old_one(
+    port: int, node: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    propose = node.propose
+
+    async def changed_just_before(request: Any, asker: Asker) -> Any:
+        monkeypatch.setattr(node, "propose", propose)
+        hashed = node.machine.auth.users["root"].hashed
+        await propose(AuthUserChangePasswordRequest("stranger", "", hashed), MEMBER)
+        return await propose(request, asker)
+
+    monkeypatch.setattr(node, "propose", changed_just_before)
+    answer = await said(port, "auth/authenticate", {"name": "stranger", "password": "s"})
+    assert "invalid user ID or password" in answer["error"]
+
+
+async def test_calls_of_one_client_at_the_same_time_log_in_once(port: int, node: FakeNode) -> None:
+    async with Client([f"http://127.0.0.1:{port}"], login=("root", "r")) as client:
+        for _ in range(2):
+            node.machine.auth.tokens.clear()
+            await asyncio.gather(*(client.get("a") for _ in range(10)))
+            assert len(node.machine.auth.tokens) == 1
+
+
+async def test_a_write_whose_login_got_no_answer_did_certainly_not_happen() -> None:
+    async def hang_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.close()
+
+    async with await asyncio.start_server(hang_up, "127.0.0.1", 0) as server:
+        url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        async with Client([url], timeout=1, login=("root", "r")) as client:
+            with pytest.raises(Unreachable):
+                await client.put("a", "1")
+        with pytest.raises(Unreachable):
+            await asyncio.to_thread(SyncClient([url], login=("root", "r")).put, b"a", b"1")
+
+
+async def test_no_password_is_hashed_for_who_may_not_add_users(
+    port: int, node: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stranger = (await tokens(port, node))["stranger"]
+    monkeypatch.delattr("bcrypt.hashpw")
+    for path in ("auth/user/add", "auth/user/changepw"):
+        assert EMPTY in (await said(port, path, {"name": "x", "password": "x"}))["error"]
+        assert DENIED in (await said(port, path, {"name": "x", "password": "x"}, stranger))["error"]
+
+
+async def test_the_pages_of_faults_look_at_their_own_token_only(port: int, node: FakeNode) -> None:
+    async def page(request: web.BaseRequest, query: Query) -> web.Response:
+        return web.Response(text=request.headers["Authorization"])
+
+    more = {"/raftkv/v1/chaos": page}
+    clients, _ = api.build_both(node, lambda: 1e9, Listeners(discard, lambda: 0.0), Traffic(), more)  # type: ignore[arg-type]
+    await clients.start(["http://127.0.0.1:0"])
+    other = clients.addresses[0][1]
+    reply = await call(other, "/raftkv/v1/chaos", method="GET", headers="Authorization: Bearer chaos\r\n")
+    assert reply.body == b"Bearer chaos"
+    reply = await call(other, "/raftkv/v1/log", method="GET", headers="Authorization: Bearer chaos\r\n")
+    assert INVALID in reply.body.decode()
+    await clients.stop()
+
+
+async def test_a_watch_ends_when_its_user_may_read_it_no_more(port: int, node: FakeNode) -> None:
+    for request in (
+        AuthRoleAddRequest("r"),
+        AuthRoleGrantPermissionRequest("r", Permission(PermissionType.READ, b"a", b"c")),
+        AuthUserGrantRoleRequest("stranger", "r"),
+    ):
+        await node.propose(request, MEMBER)
+    stranger = (await tokens(port, node))["stranger"]
+    socket = await Socket.open(port, "/v3/watch", f"Authorization: {stranger}\r\n")
+    for key in ("YQ==", "Yg=="):
+        socket.send(json.dumps({"create_request": {"key": key}}).encode())
+        assert json.loads(await socket.text())["result"]["created"]
+    await node.propose(PutRequest(b"a", b"1"), MEMBER)
+    assert json.loads(await socket.text())["result"]["events"]
+    await node.propose(AuthRoleRevokePermissionRequest("r", b"a", b"c"), MEMBER)
+    await node.propose(AuthRoleGrantPermissionRequest("r", Permission(PermissionType.READ, b"b")), MEMBER)
+    await node.propose(PutRequest(b"a", b"secret"), MEMBER)
+    ended = json.loads(await socket.text())["result"]
+    assert ended["canceled"]
+    assert DENIED in ended["cancel_reason"]
+    await node.propose(PutRequest(b"a", b"secret"), MEMBER)
+    await node.propose(PutRequest(b"b", b"2"), MEMBER)
+    assert json.loads(await socket.text())["result"]["events"][0]["kv"]["key"] == "Yg=="
+    socket.abort()
+
+
+async def test_the_client_of_the_command_line_logs_in_for_pages_too(port: int) -> None:
+    client = SyncClient([f"http://127.0.0.1:{port}"], login=("root", "r"))
+    with pytest.raises(WrongAnswer, match="HTTP 404"):  # and not 400, with the reason
+        await asyncio.to_thread(client.get_json, "/raftkv/v1/none")
+
+
+async def test_others_run_while_the_keys_of_a_lease_are_checked(
+    port: int, node: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("raftkv.server.service.lease.CHECKED_AT_ONCE", 10, raising=False)
+    for request in (
+        AuthRoleAddRequest("r"),
+        AuthRoleGrantPermissionRequest("r", Permission(PermissionType.READ, b"a", b"c")),
+        AuthUserGrantRoleRequest("stranger", "r"),
+        *(PutRequest(b"a%d" % number, b"", 7) for number in range(100)),
+    ):
+        await node.propose(request, MEMBER)
+    who = Asker("stranger", node.machine.auth.revision)
+    turns = 0
+    with asking(lambda: who):
+        listing = asyncio.ensure_future(LeaseService(node).leases(LeaseLeasesRequest()))  # type: ignore[arg-type]
+        while not listing.done():
+            turns += 1
+            await asyncio.sleep(0)
+    assert [lease.ID for lease in (await listing).leases] == [7]
+    assert turns >= 10
+
+
+async def test_wrong_passwords_make_no_login_from_elsewhere_wait(
+    port: int, node: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each look at a password takes long, and there is one at a time."""
+    go_on, looked = asyncio.Event(), []
+
+    async def look(call: Any, *arguments: Any) -> Any:
+        looked.append(address())
+        await go_on.wait()
+        return call(*arguments)
+
+    async def log_in(place: str, password: str) -> None:
+        monkeypatch.setattr("raftkv.server.api.http.gateway.address_of", lambda _: place)
+        before = node.barriers
+        login = asyncio.create_task(said(port, "auth/authenticate", {"name": "root", "password": password}))
+        while node.barriers == before:
+            await asyncio.sleep(0)
+        logins.append(login)
+
+    logins: list[asyncio.Task[dict[str, Any]]] = []
+    await said(port, "auth/authenticate", {"name": "root", "password": "r"})  # the first one takes longer
+    monkeypatch.setattr("raftkv.server.service.auth._beside", look)
+    for _ in range(20):
+        await log_in("10.0.0.1", "x")
+    await log_in("10.0.0.2", "r")
+    go_on.set()
+    *guesses, honest = await asyncio.gather(*logins)
+    assert honest["token"]
+    assert all("invalid user ID or password" in guess["error"] for guess in guesses)
+    assert looked.index("10.0.0.2") == 2, "after the one under way, and one of the other address"
+
+
+async def test_more_logins_than_may_wait_are_refused_and_counted(
+    port: int, node: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    go_on = asyncio.Event()
+
+    async def look(call: Any, *arguments: Any) -> Any:
+        await go_on.wait()
+        return call(*arguments)
+
+    await said(port, "auth/authenticate", {"name": "root", "password": "r"})  # the first one takes longer
+    monkeypatch.setattr("raftkv.server.service.auth._beside", look)
+    most = node.config.max_waiting_logins
+    logins = [
+        asyncio.create_task(said(port, "auth/authenticate", {"name": "root", "password": "r"}))
+        for _ in range(most + 2)
+    ]
+    done, waiting = await asyncio.wait(logins, return_when=asyncio.FIRST_COMPLETED)
+    assert [login.result()["error"] for login in done] == [
+        "raftkv: too many logins of this user are waiting, try again later"
+    ]
+    assert node.tally.refused["max-waiting-logins"] == 1
+    go_on.set()
+    assert all("token" in answer for answer in await asyncio.gather(*waiting))
+
+
+async def test_a_login_is_known_to_come_from_its_clients_address(
+    port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    seen = []
+    monkeypatch.setattr("raftkv.server.service.auth.address", lambda: seen.append(address()) or address())
+    await said(port, "auth/authenticate", {"name": "root", "password": "r"})
+    async with connected(port) as channel:
+        method = UnaryUnaryMethod(
+            channel, "/etcdserverpb.Auth/Authenticate", AuthenticateRequest, AuthenticateResponse
+        )
+        assert (await method(AuthenticateRequest("root", "r"))).token
+    assert set(seen) == {"127.0.0.1"}
+
+
+@pytest.mark.parametrize(
+    ("peer", "found"),
+    [
+        (("10.1.2.3", 4), "10.1.2.3"),
+        (("::ffff:10.1.2.3", 4, 0, 0), "10.1.2.3"),
+        (("2001:db8:1:2:3::4", 4, 0, 0), "2001:db8:1:2::/64"),
+        (("fe80::1%eth0", 4, 0, 2), "fe80::/64"),
+        ("", ""),
+    ],
+)
+def test_an_address_is_what_a_client_has_one_of(peer: Any, found: str) -> None:
+    class Connected(asyncio.BaseTransport):
+        def get_extra_info(self, name: str, default: Any = None) -> Any:
+            return peer
+
+    assert address_of(Connected()) == found
+
+
+async def test_a_token_is_good_at_a_member_that_has_not_heard_of_it(tmp_path: Path) -> None:
+    async with LoopbackCluster(tmp_path) as cluster:
+        leader = await cluster.leader()
+        node, behind = cluster.node(leader), leader % 3 + 1
+        for request in (
+            AuthUserAddRequest("root", hashedPassword="r"),
+            AuthUserGrantRoleRequest("root", "root"),
+            AuthEnableRequest(),
+        ):
+            await node.propose(request, MEMBER)
+        await cluster.converged()
+        cluster.network.isolate(behind)
+        token = (
+            await node.propose(GrantToken("root", "abc"), Asker("root", node.machine.auth.revision))
+        ).token
+        routes = Routes(cluster.node(behind), lambda: 0.0)
+        read = routes.by_path["/v3/kv/range"]
+        assert isinstance(read, Route)
+        options = CallOptions(None, needs_leader=False, token=token, headers={})
+        soon = options._replace(seconds=0.01)
+        with pytest.raises(TimeoutError):  # and not what the member says that has waited for its own time
+            await routes.answer(read, RangeRequest(b"a"), soon)
+        with pytest.raises(TimeoutError):  # nor does a stream wait for longer
+            await routes.caller_of(soon)
+        while cluster.node(behind).has_leader:
+            await asyncio.sleep(0.01)
+        with pytest.raises(NoLeader):
+            await routes.caller_of(options._replace(needs_leader=True))
+        asked = asyncio.create_task(routes.caller_of(options._replace(seconds=60.0)))
+        await asyncio.sleep(0)
+        cluster.network.heal()
+        caller, left = await asked
+        assert caller().user == "root"
+        assert left.seconds is not None
+        assert 0 < left.seconds < 60  # and not as many again for what comes next
+        for invented in ("abc.999999999", f"abc.{'9' * 99}", "abc."):
+            with pytest.raises(InvalidAuthToken):
+                await routes.caller_of(options._replace(token=invented))
+
+
+async def test_a_page_waits_for_a_token_that_its_member_has_not_heard_of(port: int, node: FakeNode) -> None:
+    token = f"abc.{node.applied_index + 1}"
+    node.hold.clear()
+    node.started.clear()
+    headers = f"Authorization: {token}\r\n"
+    asked = asyncio.create_task(call(port, "/raftkv/v1/none", method="GET", headers=headers))
+    async with asyncio.timeout(SECONDS):
+        await node.started.wait()
+    node.hold.set()  # which wakes the page when the member has heard of the token
+    granted = await node.propose(GrantToken("root", "abc"), Asker("root", node.machine.auth.revision))
+    assert granted.token == token
+    assert (await asked).status == "HTTP/1.1 404 Not Found"  # and not 400
+    node.fail_barrier = NoLeader()
+    refused = await call(port, "/raftkv/v1/none", method="GET", headers="Authorization: abc.99999\r\n")
+    assert (refused.status, json.loads(refused.body)) == (
+        "HTTP/1.1 503 Service Unavailable",
+        {"error": "etcdserver: no leader"},
+    )

@@ -1,0 +1,128 @@
+"""Every call and page of the API by everybody, over HTTP and gRPC, with both kinds of tokens: no holes."""
+
+import asyncio
+import json
+from itertools import product
+from pathlib import Path
+
+import pytest
+
+from raftkv.schema.auth import AuthRoleGrantPermissionRequest, Permission, PermissionType
+from raftkv.server.api import Gateway
+from raftkv.server.api.gateway import METRICS
+from raftkv.server.api.routes import Route
+from tests.docs.security import MATRIX, PAGE, parts_of
+from tests.lab.faults.running import configs, running
+from tests.server.api import auth_matrix, http
+from tests.server.api.auth_matrix import DENIED, GRPC, NEEDS, ONE_ANSWER, OPEN, PROTOCOLS, WHO, needs_of
+from tests.server.api.auth_member import SIGNED, SIMPLE, member, served
+
+PATHS = asyncio.run(auth_matrix.all_paths())
+
+
+@pytest.mark.parametrize("path", PATHS)
+async def test_everybody_gets_what_is_theirs_and_nothing_else(path: str) -> None:
+    for over, tokens in product(PROTOCOLS, (SIMPLE, SIGNED)):
+        cells = await auth_matrix.cells(path, over, tokens)
+        assert [cell.who for cell in cells] == list(WHO)
+        assert not [cell for cell in cells if cell.is_hole]
+
+
+R, W, RW = PermissionType.READ, PermissionType.WRITE, PermissionType.READWRITE
+A, Z = {"key": "YQ=="}, {"key": "eg=="}
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "enough"),
+    [
+        ("kv/range", A, {R, RW}),
+        ("kv/range", {**A, "range_end": "AA=="}, set()),
+        ("kv/put", A, {W, RW}),
+        ("kv/put", {**A, "prev_kv": True}, {RW}),
+        ("kv/put", {**Z, "lease": 7}, {W, RW}),
+        ("kv/deleterange", A, {W, RW}),
+        ("kv/deleterange", {**A, "prev_kv": True}, {RW}),
+        ("kv/txn", {"compare": [A]}, {R, RW}),
+        ("kv/txn", {"failure": [{"request_put": {**A, "prev_kv": True}}]}, {RW}),
+        ("kv/txn", {"failure": [{"request_put": {**Z, "lease": 7}}]}, {W, RW}),
+        ("kv/txn", {"failure": [{"request_delete_range": {**A, "prev_kv": True}}]}, {RW}),
+        ("kv/txn", {"failure": [{"request_txn": {"success": [{"request_range": A}]}}]}, {R, RW}),
+        ("lease/keepalive", {"ID": 7}, {W, RW}),
+        ("lease/revoke", {"ID": 7}, {W, RW}),
+        ("lease/timetolive", {"ID": 7, "keys": True}, {R, RW}),
+        ("lease/leases", {}, {R, RW}),
+        ("maintenance/alarm", {"action": "DEACTIVATE"}, set()),
+        ("auth/user/get", {"name": "ann"}, {R, W, RW}),
+        ("auth/user/get", {"name": "root"}, set()),
+        ("auth/role/get", {"role": "a"}, {R, W, RW}),
+        ("auth/user/changepw", {"name": "ann", "password": "x"}, set()),
+        ("auth/role/grant", {"name": "a", "perm": {}}, set()),
+    ],
+)
+async def test_which_permission_each_form_of_a_request_needs(path, body, enough):
+    """The table has one request per call, and users with all permissions or none. Ann may always write z."""
+    allowed = set()
+    for kind in (R, W, RW):
+        async with member() as here:
+            for permission in (Permission(kind, b"a", b"b"), Permission(RW, b"z")):
+                await here.tell(AuthRoleGrantPermissionRequest("a", permission))
+            token = f"Authorization: {here.token_of('ann')}\r\n"
+            reply = await http.call(here.port, f"/v3/{path}", json.dumps(body).encode(), headers=token)
+        if " 200 " in reply.status:
+            allowed.add(kind)
+        else:
+            assert DENIED in reply.body.decode()
+    assert allowed == enough
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_valid"),
+    [
+        ({}, False),
+        ({"range_end": "AA=="}, False),
+        ({**A, "range_end": "YQ=="}, False),
+        ({**Z, "range_end": "YQ=="}, False),
+        (A, True),
+        ({**A, "range_end": "eg=="}, True),
+        ({"key": "AA==", "range_end": "AA=="}, True),
+    ],
+)
+async def test_a_permission_needs_a_key_and_a_range_that_is_not_empty(keys, is_valid):
+    async with member() as here:
+        token = f"Authorization: {here.token_of('root')}\r\n"
+        body = json.dumps({"name": "a", "perm": keys}).encode()
+        reply = await http.call(here.port, "/v3/auth/role/grant", body, headers=token)
+        assert len(here.node.machine.auth.roles["a"]) == 1 + is_valid
+    assert json.loads(reply.body).get("error") == (
+        None if is_valid else "etcdserver: invalid auth management"
+    )
+
+
+def test_what_calls_need_is_said_of_calls_that_there_are() -> None:
+    assert NEEDS.keys() <= set(PATHS)
+
+
+async def test_all_that_a_member_serves_is_in_the_table(tmp_path: Path) -> None:
+    """A new call or page is in it at once or fails here; it fails there if it is open and nobody said so."""
+    async with running(configs(tmp_path)) as [started]:
+        handle = started.server.clients._handler
+        gateway = getattr(handle, "__self__", None)
+        assert isinstance(gateway, Gateway)
+        assert served(gateway) == set(PATHS)
+        watched = {METRICS, *gateway._watched}
+    assert {needs_of(path) for path in watched} == {OPEN}, "--listen-metrics-urls asks for no token"
+
+
+def test_the_page_has_the_summary_of_the_table() -> None:
+    cells = [cell for row in auth_matrix.rows_of(PATHS) for cell in auth_matrix.empty_cells(*row)]
+    page = parts_of(PAGE.read_text(encoding="utf-8"))
+    assert page[MATRIX] == "\n".join(auth_matrix.summary(cells)), (
+        "python -m tests.server.api.auth_matrix --write"
+    )
+
+
+async def test_only_calls_with_one_answer_are_listed_as_such() -> None:
+    async with member() as here:
+        streams = {path for path, call in here.calls.items() if not isinstance(call, Route)}
+    last = WHO[-1]
+    assert not {path for path in streams if auth_matrix.reason_of(path, GRPC, last) == ONE_ANSWER}

@@ -1,0 +1,282 @@
+"""Requests that bypass aiohttp's server: which do, and that nobody can tell."""
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import pytest
+
+from raftkv.server import api
+from raftkv.server.api.http import fast_path as known_heads
+from raftkv.server.api.http.connection import HttpConnection
+from raftkv.server.api.http.fast_path import LONGEST_BODY, LONGEST_HEAD, KnownHeads, RequestHead
+from raftkv.server.api.listener import ClientPort
+from raftkv.server.config import Config
+from tests.server.api.http import encode, parse
+from tests.server.service.fake_node import FakeNode
+
+PUT = encode("/v3/kv/put", b'{"key":"YQ=="}')
+MANY = 400
+"""Keys of 300 bytes: more than one chunk of a reply."""
+
+
+@pytest.fixture
+async def clients(node: FakeNode) -> AsyncIterator[ClientPort]:
+    clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
+    await clients.start(["http://127.0.0.1:0"])
+    yield clients
+    await clients.stop()
+
+
+class Client:
+    """One connection."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self.reader = reader
+        self.writer = writer
+
+    @classmethod
+    async def connect(cls, clients: ClientPort) -> "Client":
+        return cls(*await asyncio.open_connection("127.0.0.1", clients.addresses[0][1]))
+
+    async def answer(self) -> tuple[str, bytes]:
+        """Return status line and body of the next reply, which has a length."""
+        head = await self.reader.readuntil(b"\r\n\r\n")
+        reply = parse(head)
+        (length,) = [line for line in reply.headers if line.startswith("Content-Length: ")]
+        return reply.status, await self.reader.readexactly(int(length.removeprefix("Content-Length: ")))
+
+
+@pytest.fixture
+async def client(clients: ClientPort) -> AsyncIterator[Client]:
+    client = await Client.connect(clients)
+    async with asyncio.timeout(20):
+        yield client
+    client.writer.close()
+    await client.writer.wait_closed()
+
+
+# ---------------------------------------------------------------- which heads are known
+
+
+def heads(found: list[str]) -> KnownHeads:
+    def find_call(head: RequestHead) -> str | None:
+        found.append(head.raw_path)
+        return head.raw_path if head.raw_path == "/v3/kv/put" else None
+
+    return KnownHeads(b"POST /v3/kv/", find_call)
+
+
+async def test_a_head_is_looked_at_once_whatever_the_length_of_its_body() -> None:
+    looked_at: list[str] = []
+    known = heads(looked_at)
+    for body in (b"{}", b'{"key":"YQ=="}', b"x" * 5000):
+        data = encode("/v3/kv/put", body) + b"what follows"
+        begun = known.find(data)
+        assert begun is not None
+        assert (begun.call, begun.is_last, data[begun.start : begun.end]) == ("/v3/kv/put", False, body)
+    assert looked_at == ["/v3/kv/put"]
+
+
+async def test_what_the_body_says_about_its_length_does_not_count() -> None:
+    data = b"POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\n\r\n\r\nContent-Length: 2\r\n\r\n{}"
+    assert heads([]).find(data) is None
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        PUT[:40],
+        PUT.replace(b"POST", b"PUT"),
+        PUT.replace(b"HTTP/1.1", b"HTTP/1.0"),
+        PUT.replace(b"Host: localhost\r\n", b""),
+        PUT.replace(b"Host: localhost\r\n", b"Host x\r\n"),
+        PUT.replace(b"Host: localhost", b"Host: localhost\r\nContent-Length: 14"),
+        PUT.replace(b"Host: localhost", b"Host: localhost\r\nContent-Length: 15"),
+        PUT.replace(b"Host: localhost", b"Host: localhost\r\nTransfer-Encoding: chunked"),
+        PUT.replace(b"Host: localhost", b"Host: localhost\r\nExpect: 100-continue"),
+        PUT.replace(b"Host: localhost", b"Host: localhost\r\nConnection: upgrade\r\nUpgrade: websocket"),
+        PUT.replace(b"Host: localhost", b"X: " + b"y" * LONGEST_HEAD),
+        PUT.replace(b"put", b"range"),
+        PUT.replace(b"put", b"put?x"),
+        encode("/v3/kv/put", b"x" * (LONGEST_BODY + 1)),
+        encode("/v3/kv/put", b"{}").replace(b"Length: 2", b"Length: -2"),
+        encode("/v3/kv/put", b"{}").replace(b"Length: 2", b"Length: 2, 2"),
+        encode("/v3/kv/put", b"{}").replace(b"\r\n", b"\n"),
+    ],
+)
+async def test_everything_unusual_is_left_to_the_server(data: bytes) -> None:
+    assert heads([]).find(data) is None
+
+
+async def test_strangers_can_not_fill_the_memory_with_heads(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(known_heads, "MOST_HEADS", 3)
+    looked_at: list[str] = []
+    known = heads(looked_at)
+    for number in (1, 2, 3, 4, 4, 3, 2, 1):
+        known.find(encode("/v3/kv/put", b"{}", headers=f"X: {number}\r\n"))
+    assert len(looked_at) == 5, "the oldest gave way, and was looked at again"
+
+
+# ---------------------------------------------------------------- on a connection
+
+
+async def test_requests_sent_ahead_are_answered_in_their_order(client: Client) -> None:
+    health = encode("/health", method="GET")
+    client.writer.write(PUT + PUT + health + PUT + PUT)
+    bodies = [(await client.answer())[1] for _ in range(5)]
+    assert [body.partition(b'"revision":')[2][:3] for body in bodies] == [b'"2"', b'"3"', b"", b'"4"', b'"5"']
+
+
+async def test_a_request_that_comes_while_another_waits_is_answered_after_it(
+    client: Client, node: FakeNode
+) -> None:
+    node.hold.clear()
+    client.writer.write(PUT)
+    await node.started.wait()
+    client.writer.write(encode("/health", method="GET"))
+    client.writer.write(PUT)
+    await asyncio.sleep(0.05)
+    node.hold.set()
+    bodies = [(await client.answer())[1] for _ in range(3)]
+    assert [b'"revision":"2"' in bodies[0], b"health" in bodies[1], b'"revision":"3"' in bodies[2]] == [
+        True
+    ] * 3
+
+
+@pytest.mark.parametrize("cut", [10, len(PUT) - 14, len(PUT) - 13, len(PUT) - 1])
+async def test_a_request_may_come_in_pieces(client: Client, cut: int) -> None:
+    for _ in range(3):
+        client.writer.write(PUT[:cut])
+        await asyncio.sleep(0.01)
+        client.writer.write(PUT[cut:])
+        assert (await client.answer())[0] == "HTTP/1.1 200 OK"
+
+
+@pytest.mark.parametrize("config", [Config(max_message_seconds=0.01)])
+async def test_a_body_that_does_not_come_is_given_up(client: Client) -> None:
+    client.writer.write(PUT)
+    await client.answer()
+    client.writer.write(PUT[:-5])
+    assert (await client.answer())[0] == "HTTP/1.1 408 Request Timeout"
+
+
+async def test_a_long_reply_comes_in_chunks_and_the_connection_goes_on(
+    client: Client, node: FakeNode
+) -> None:
+    for number in range(MANY):
+        client.writer.write(
+            encode("/v3/kv/put", b'{"key":"%s","value":"%s"}' % (b"%04d" % number, b"QUJD" * 100))
+        )
+        await client.answer()
+    client.writer.write(encode("/v3/kv/range", b'{"key":"AA==","range_end":"AA=="}') + PUT)
+    head = parse(await client.reader.readuntil(b"\r\n\r\n"))
+    assert "Transfer-Encoding: chunked" in head.headers
+    body = b""
+    while size := int(await client.reader.readline(), 16):
+        body += await client.reader.readexactly(size)
+        assert await client.reader.readline() == b"\r\n"
+    assert await client.reader.readline() == b"\r\n"
+    assert body.count(b'"create_revision"') == MANY
+    assert body.endswith(b'"count":"%d"}' % MANY)
+    assert (await client.answer())[0] == "HTTP/1.1 200 OK"
+
+
+async def test_keepalives_are_answered_alike_whoever_takes_them(client: Client) -> None:
+    """One request is answered without aiohttp's server, two of one body are not."""
+    for requests in (1, 2, 1):
+        client.writer.write(encode("/v3/lease/keepalive", b'{"ID":"7"}\n' * requests))
+        head = parse(await client.reader.readuntil(b"\r\n\r\n"))
+        assert "Transfer-Encoding: chunked" in head.headers
+        answers = await client.reader.readuntil(b"\r\n0\r\n\r\n")
+        assert answers.count(b'"ID":"7"}}\n') == requests
+    client.writer.write(PUT)
+    assert (await client.answer())[0] == "HTTP/1.1 200 OK"
+
+
+async def test_a_keepalive_is_answered_while_the_next_one_still_comes(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(HttpConnection, "sweep", lambda *_: None)
+    one = b'{"ID":"7"}'
+    request = encode("/v3/lease/keepalive", one * 2)
+    client.writer.write(request[: -len(one)])
+    async with asyncio.timeout(10):
+        assert b'"ID":"7"}}\n' in await client.reader.readuntil(b"}}\n")
+    client.writer.write(one)
+    assert b'"ID":"7"}}\n' in await client.reader.readuntil(b"\r\n0\r\n\r\n")
+
+
+async def test_a_keepalive_that_needs_a_leader_ends_when_there_is_none(
+    client: Client, node: FakeNode
+) -> None:
+    node.hold.clear()
+    client.writer.write(
+        encode("/v3/lease/keepalive", b'{"ID":"7"}', headers="Grpc-Metadata-hasleader: true\r\n")
+    )
+    await node.started.wait()
+    for now in (0.0, 3.0):
+        node.streams.tick(now, has_leader=False)
+    async with asyncio.timeout(10):
+        status, body = await client.answer()
+    assert status == "HTTP/1.1 503 Service Unavailable"
+    assert b"etcdserver: no leader" in body
+
+
+async def test_a_client_that_hangs_up_ends_its_call(
+    clients: ClientPort, client: Client, node: FakeNode
+) -> None:
+    node.hold.clear()
+    client.writer.write(PUT)
+    await node.started.wait()
+    client.writer.transport.abort()
+    while clients.connections:
+        await asyncio.sleep(0.001)
+    node.hold.set()
+    other = await Client.connect(clients)
+    other.writer.write(PUT)
+    assert (await other.answer())[0] == "HTTP/1.1 200 OK"
+    other.writer.close()
+
+
+async def test_a_call_under_way_is_answered_before_the_port_closes(node: FakeNode) -> None:
+    clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
+    await clients.start(["http://127.0.0.1:0"])
+    client = await Client.connect(clients)
+    node.hold.clear()
+    client.writer.write(PUT)
+    await node.started.wait()
+    stopping = asyncio.create_task(clients.stop(5.0))
+    await asyncio.sleep(0.01)
+    node.hold.set()
+    assert b'"revision":"2"' in (await client.answer())[1]
+    async with asyncio.timeout(3):
+        await stopping
+    assert await client.reader.read() == b""
+    client.writer.close()
+
+
+async def test_an_own_bug_is_answered_and_closes_the_connection(
+    client: Client, node: FakeNode, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def broken(*request: object) -> None:
+        raise AssertionError("an own bug")
+
+    monkeypatch.setattr(node, "propose", broken)
+    client.writer.write(PUT)
+    assert (await client.answer())[0] == "HTTP/1.1 500 Internal Server Error"
+    assert await client.reader.read() == b""
+    assert "an own bug" in caplog.text
+
+
+async def test_a_client_that_sends_far_ahead_is_held_up(clients: ClientPort, client: Client) -> None:
+    """Answers are small and requests many: what was not answered yet must not pile up here."""
+    sent = 0
+    request = encode("/v3/kv/range", b'{"key":"YQ=="}')
+    client.writer.transport.set_write_buffer_limits(high=0)
+    while client.writer.transport.get_write_buffer_size() == 0 and sent < 64 * 1024 * 1024:
+        client.writer.write(request * 5000)
+        sent += 5000 * len(request)
+        await asyncio.sleep(0)
+    (connection,) = clients._http.connections  # type: ignore[union-attr]
+    assert len(connection._held) <= 1024 * 1024  # type: ignore[attr-defined]
+    client.writer.transport.abort()

@@ -1,0 +1,192 @@
+"""What one client may take of a member, so that others get what they need."""
+
+from collections.abc import AsyncIterator
+from contextlib import suppress
+
+import pytest
+from grpclib import GRPCError, Status
+from h2.events import DataReceived, RemoteSettingsChanged, ResponseReceived, TrailersReceived
+from h2.settings import SettingCodes
+
+from raftkv.cli.admin.flags import FLAGS
+from raftkv.errors import (
+    MessageTooLarge,
+    TooManyBackups,
+    TooManyLeases,
+    TooManyLogins,
+    TooManyRequests,
+    TooManyStreams,
+    TooManyWrites,
+)
+from raftkv.schema.kv import PutRequest
+from raftkv.schema.lease import LeaseGrantRequest
+from raftkv.schema.watch import WatchCreateRequest, WatchRequest, WatchResponse
+from raftkv.server import api
+from raftkv.server.api.status import status_of
+from raftkv.server.config import Config
+from raftkv.server.runtime.limits import LIMITS
+from raftkv.server.runtime.streams import OpenStreams
+from raftkv.server.service import LeaseService
+from tests.cli.command import ROOT
+from tests.server.api.grpc import client
+from tests.server.api.grpc.raw import HEADERS, RawConnection, connected, framed
+from tests.server.api.http import call
+from tests.server.service.fake_node import FakeNode
+
+BUDGET = 300_000
+WATCH = [*HEADERS[:2], (":path", "/etcdserverpb.Watch/Watch"), *HEADERS[3:]]
+
+
+@pytest.fixture
+async def port(node: FakeNode) -> AsyncIterator[int]:
+    """A client port where little is enough to fill what is kept for requests."""
+    node.config = Config(max_unfinished_bytes=BUDGET, max_stream_bytes=BUDGET)
+    clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
+    await clients.start(["http://127.0.0.1:0"])
+    yield clients.addresses[0][1]
+    await clients.stop()
+
+
+async def fill(connection: RawConnection, *numbers: int) -> None:
+    """Open watch streams that read nothing, and send as much on them as may be sent."""
+    await connection.begin()
+    connection.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 0})
+    data = framed(WatchRequest(WatchCreateRequest(b"k" * 300))) * 800
+    for number in numbers:
+        connection.h2.send_headers(number, WATCH)
+        await connection.flush()
+    await connection.until(RemoteSettingsChanged)
+    for number in numbers:
+        for start in range(0, len(data), 16_000):
+            connection.h2.send_data(number, data[start : start + 16_000])
+        await connection.flush()
+
+
+async def test_watch_streams_that_read_nothing_take_nothing_from_the_requests_of_others(
+    port: int, node: FakeNode
+) -> None:
+    async with connected(port) as hostile, client.connected(port) as honest:
+        await fill(hostile, 1, 3, 5)
+        await hostile.until(ResponseReceived)  # one of them was too much, and is over
+        await client.call(honest, "etcdserverpb.KV/Put", PutRequest(b"a", b"v" * 200_000))
+        async with client.duplex(honest, "etcdserverpb.Watch/Watch") as stream:
+            await stream.send_message(WatchRequest(WatchCreateRequest(b"a")))
+            answer = await stream.recv_message()
+            assert isinstance(answer, WatchResponse)
+            assert answer.created
+            await stream.cancel()
+
+
+async def test_more_streams_than_allowed_are_refused_whatever_they_come_over() -> None:
+    node = FakeNode(Config(max_streams=1))
+    clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
+    await clients.start(["http://127.0.0.1:0"])
+    port = clients.addresses[0][1]
+    create = WatchRequest(WatchCreateRequest(b"a"))
+    async with client.connected(port) as channel, client.duplex(channel, "etcdserverpb.Watch/Watch") as first:
+        await first.send_message(create)
+        assert await first.recv_message()
+        with pytest.raises(GRPCError, match="too many streams are open") as refused:
+            async with client.duplex(channel, "etcdserverpb.Watch/Watch") as second:
+                await second.send_message(create)
+                await second.recv_message()
+        assert refused.value.status is Status.UNAVAILABLE
+        reply = await call(port, "/v3/watch", b'{"create_request":{"key":"YQ=="}}')
+        assert "429" in reply.status
+        await first.cancel()
+    assert node.tally.refused["max-streams"] == 2
+    await clients.stop()
+
+
+async def test_who_has_more_than_half_of_all_streams_makes_room_for_others() -> None:
+    """One client with two connections could keep everybody else from watching."""
+    node = FakeNode(Config(max_streams=4))
+    clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
+    await clients.start(["http://127.0.0.1:0"])
+    async with connected(clients.addresses[0][1]) as connection:
+        await connection.begin()
+        for number in (1, 3, 5, 7):
+            connection.h2.send_headers(number, WATCH)
+            connection.h2.send_data(number, framed(WatchRequest(WatchCreateRequest(b"a"))))
+            await connection.flush()
+            assert await connection.until(DataReceived)
+        for newest in (7, 5):
+            node.streams.add(lambda _, number=newest: None, address="192.0.2.1")
+            end = await connection.until(TrailersReceived)
+            assert isinstance(end, TrailersReceived)
+            assert (end.stream_id, dict(end.headers)["grpc-status"]) == (newest, "14")
+        with pytest.raises(TooManyStreams):
+            node.streams.add(lambda _: None, address="192.0.2.1")
+        assert len(node.streams) == 4
+    assert node.tally.refused["max-streams"] == 2
+    await clients.stop()
+
+
+@pytest.mark.parametrize(("most", "kept"), [(1, 1), (2, 1), (5, 3), (6, 3)])
+def test_nobody_has_to_give_up_half_of_all_streams(most: int, kept: int) -> None:
+    streams, ended = OpenStreams(1.0, most), list[int]()
+    for number in range(most):
+        streams.add(lambda _, number=number: ended.append(number), address="a")
+    with pytest.raises(TooManyStreams):
+        streams.add(lambda _: None, address="a")
+    for address in ["b", "c"] * most:
+        with suppress(TooManyStreams):
+            streams.add(lambda _: None, address=address)
+    assert ended == list(range(most))[: kept - 1 : -1]
+    assert len(streams) == most
+
+
+def rows() -> dict[str, list[str]]:
+    """Return the table of limits in the documentation by its first column, without the marks of code."""
+    text = (ROOT / "docs/limits.md").read_text(encoding="utf-8")
+    lines = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| `")]
+    return {cells[0].strip("`").removeprefix("--"): cells for cells in lines}
+
+
+def test_the_page_of_limits_has_all_there_are_with_their_defaults_and_errors() -> None:
+    flags = {flag.name: flag.default for flag in FLAGS}
+    table = rows()
+    assert list(table) == [limit.name for limit in LIMITS]
+    for limit in LIMITS:
+        name, default, _, outcome = table[limit.name]
+        assert name == f"`--{limit.name}`"
+        assert default == f"`{flags[limit.name]}`"
+        for kind in limit.refusals:
+            error = MessageTooLarge(2, 1) if kind is MessageTooLarge else kind()
+            assert f'"{status_of(error).text.partition(" (")[0]}"' in outcome
+
+
+async def test_more_leases_than_allowed_are_refused() -> None:
+    leases = LeaseService(FakeNode(Config(max_leases=1)))  # type: ignore[arg-type]
+    await leases.grant(LeaseGrantRequest(60))
+    with pytest.raises(TooManyLeases):
+        await leases.grant(LeaseGrantRequest(60))
+
+
+async def test_what_many_want_at_once_is_refused_by_the_name_of_its_limit(node: FakeNode) -> None:
+    clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
+    await clients.start(["http://127.0.0.1:0"])
+    kinds = TooManyRequests, TooManyWrites, TooManyBackups, TooManyLogins
+    for error in kinds:
+        node.fail_propose = error()
+        reply = await call(clients.addresses[0][1], "/v3/kv/put", b'{"key":"YQ=="}')
+        assert status_of(error()).text.encode() in reply.body
+    await clients.stop()
+    names = "max-uncommitted-bytes", "max-pending-writes", "max-backups", "max-waiting-logins"
+    assert {name: count for name, count in node.tally.refused.items() if count} == dict.fromkeys(names, 1)
+
+
+async def test_what_is_too_large_or_too_much_is_counted(node: FakeNode) -> None:
+    clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
+    await clients.start(["http://127.0.0.1:0"])
+    port = clients.addresses[0][1]
+    await call(port, "/v3/kv/put", b'{"key":"YQ==","value":"' + b"a" * 2_200_000 + b'"}')
+    await call(
+        port, "/v3/kv/txn", b'{"success":[' + b",".join([b'{"request_put":{"key":"YQ=="}}'] * 129) + b"]}"
+    )
+    async with client.connected(port) as channel:
+        with pytest.raises(GRPCError):
+            await client.call(channel, "etcdserverpb.KV/Put", PutRequest(b"a", b"v" * 1_600_000))
+    await clients.stop()
+    refused = {name: count for name, count in node.tally.refused.items() if count}
+    assert refused == {"max-request-bytes": 2, "max-txn-ops": 1}

@@ -1,0 +1,85 @@
+"""The document at /openapi.json: a valid one, and of all that is there."""
+
+import json
+from dataclasses import fields
+from typing import Any, get_type_hints
+
+import pytest
+
+from raftkv.errors import RaftKvError
+from raftkv.schema.kv import KeyValue, PutResponse, RangeResponse, RequestOp, ResponseHeader
+from raftkv.server import api
+from raftkv.server.api.openapi import PAGES, document, response_of
+from raftkv.server.api.routes import DuplexRoute, Route, Routes
+from raftkv.server.runtime.event_bus import Listeners
+from tests.server.api.http import call
+from tests.server.service.fake_node import FakeNode
+
+
+@pytest.fixture
+async def routes(node: FakeNode) -> Routes:
+    return Routes(node, lambda: 1e9)  # type: ignore[arg-type]
+
+
+async def test_the_document_is_valid_and_has_every_call(routes: Routes, port: int) -> None:
+    from openapi_spec_validator import validate  # loading it takes a third of the time to load all tests
+
+    reply = await call(port, "/openapi.json", method="GET")
+    assert "Content-Type: application/json" in reply.headers
+    told = json.loads(reply.body)
+    assert told == document(routes.by_path)
+    validate(told)
+    calls = {path for path, methods in told["paths"].items() if "post" in methods}
+    assert calls == routes.by_path.keys()
+
+
+async def test_every_page_is_in_the_document(node: FakeNode) -> None:
+    gateway = api.Gateway(node, lambda: 1e9, Listeners(print, lambda: 0.0), live=object())  # type: ignore[arg-type]
+    there = {*gateway._pages.routes, *gateway._more}
+    checks = {path for path in there if path.startswith(("/livez/", "/readyz/"))}
+    assert there - checks | {"/livez/{check}", "/readyz/{check}"} == PAGES.keys()
+
+
+async def test_responses_are_what_the_services_return(routes: Routes) -> None:
+    """Where a call says what it returns, that is the class that the document names."""
+    told = 0
+    for path, route in routes.by_path.items():
+        if isinstance(route, Route):
+            returned = get_type_hints(getattr(route.call, "__func__", route.call)).get("return")
+            if isinstance(returned, type) and returned is not Any:
+                assert returned is response_of(route.request), path
+                told += 1
+    assert told > 30
+
+
+async def test_a_field_is_described_as_it_is_written(routes: Routes) -> None:
+    told: dict[str, Any] = document(routes.by_path)["components"]["schemas"]
+    pair = told[KeyValue.__name__]["properties"]
+    assert list(pair) == [field.name for field in fields(KeyValue)]
+    assert pair["key"] == {"type": "string", "format": "byte"}
+    assert pair["lease"] == {"type": "string", "format": "int64"}
+    assert told[RequestOp.__name__]["maxProperties"] == 1
+    assert "maxProperties" not in told[ResponseHeader.__name__]
+    response = told[RangeResponse.__name__]["properties"]["kvs"]
+    assert response == {"type": "array", "items": {"$ref": "#/components/schemas/KeyValue"}}
+    assert {"$ref": "#/components/schemas/KeyValue"} in told[PutResponse.__name__]["properties"].values()
+
+
+async def test_what_is_a_stream_is_called_one(routes: Routes) -> None:
+    paths = document(routes.by_path)["paths"]
+    for path, route in routes.by_path.items():
+        told = paths[path]["post"]
+        assert told["responses"]["200"]["description"].startswith("A stream") != isinstance(route, Route)
+        assert ("description" in told["requestBody"]) == isinstance(route, DuplexRoute)
+
+
+async def test_every_status_with_which_a_call_fails_is_there(routes: Routes) -> None:
+    from raftkv.server.api.status import status_of
+
+    answers = document(routes.by_path)["paths"]["/v3/kv/put"]["post"]["responses"]
+    waiting = [RaftKvError]
+    while waiting:
+        cls = waiting.pop()
+        waiting += cls.__subclasses__()
+        if cls.__init__ is Exception.__init__:
+            assert str(status_of(cls()).http) in answers, cls

@@ -1,0 +1,164 @@
+"""Who asks for much waits for turns, in which nothing else is behind it."""
+
+import asyncio
+import gzip
+import json
+from collections.abc import AsyncIterator
+from contextlib import nullcontext
+
+import pytest
+from h2.events import StreamEnded
+
+from raftkv.errors import TooManyRequests
+from raftkv.schema import protobuf
+from raftkv.schema.kv import PutRequest, RequestOp, TxnRequest
+from raftkv.server import api
+from raftkv.server.api.http.body import SHORT_BYTES, SHORT_PARTS, WAITING_COST, BodyBudget, Decoding
+from raftkv.server.runtime.scheduler import Slices
+from tests.server.api.grpc import raw
+from tests.server.api.http import call
+from tests.server.service.fake_node import FakeNode
+
+TXN = [*raw.HEADERS[:2], (":path", "/etcdserverpb.KV/Txn"), *raw.HEADERS[3:]]
+PUT = b'{"key": "YQ=="}'
+LONG = json.dumps({"success": [{"requestPut": {"key": f"YQ{number:02d}"}} for number in range(60)]}).encode()
+
+
+class Held(Slices):
+    """Turns that come when the test says so."""
+
+    def __init__(self) -> None:
+        super().__init__(asyncio.get_running_loop())
+        self.waiting: list[asyncio.Future[None]] = []
+        self.small = 0
+
+    def notice(self) -> None:
+        self.small += 1
+
+    def turn(self) -> asyncio.Future[None]:
+        self.waiting.append(asyncio.get_running_loop().create_future())
+        return self.waiting[-1]
+
+    async def asked(self, count: int) -> None:
+        """Return when so many wait."""
+        async with asyncio.timeout(60):
+            while len(self.waiting) < count:
+                await asyncio.sleep(0.001)
+
+    def give(self) -> None:
+        self.waiting.pop(0).set_result(None)
+
+
+@pytest.fixture
+async def held() -> Held:
+    return Held()
+
+
+@pytest.fixture
+async def port(held: Held) -> AsyncIterator[int]:
+    node = FakeNode()
+    node.slices = held
+    clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
+    await clients.start(["http://127.0.0.1:0"])
+    yield clients.addresses[0][1]
+    await clients.stop()
+
+
+async def test_long_requests_are_decoded_one_after_the_other_and_short_ones_at_once(
+    held: Held, port: int
+) -> None:
+    tasks = [asyncio.create_task(call(port, "/v3/kv/txn", LONG)) for _ in range(3)]
+    await held.asked(3)
+    assert (await call(port, "/v3/kv/put", PUT)).status == "HTTP/1.1 200 OK"
+    for left in (2, 1, 0):
+        held.give()
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        tasks = [task for task in tasks if not task.done()]
+        assert len(tasks) == left
+
+
+async def test_a_page_of_keys_waits_for_nobody_and_is_no_small_call(held: Held, port: int) -> None:
+    """Long work rests while there are small calls: what was one itself would rest for its own sake."""
+    for number in range(150):
+        key = f"YQ{number:02x}"
+        assert (await call(port, "/v3/kv/put", b'{"key": "%s"}' % key.encode())).status == "HTTP/1.1 200 OK"
+    assert held.small == 150
+    async with asyncio.timeout(60):
+        page = await call(port, "/v3/kv/range", b'{"key": "AA==", "range_end": "AA==", "limit": "100"}')
+    assert page.body.count(b'"mod_revision"') == 100
+    assert (held.small, held.waiting) == (150, [])
+    await call(port, "/v3/kv/range", PUT)
+    assert held.small == 151
+
+
+async def test_what_is_large_by_its_values_only_waits_for_nobody(held: Held, port: int) -> None:
+    body = json.dumps({"key": "YQ==", "value": "QUJD" * (SHORT_BYTES // 4 - 100)}).encode()
+    assert (await call(port, "/v3/kv/put", body)).status == "HTTP/1.1 200 OK"
+    async with raw.connected(port) as connection:
+        await connection.begin()
+        await connection.call(1, PutRequest(b"a", bytes(16_000)))
+        assert isinstance(await connection.until(StreamEnded), StreamEnded)
+    assert not held.waiting
+
+
+@pytest.mark.parametrize("body", [b"[" * (SHORT_PARTS + 1), b'{"key": "' + b"A" * SHORT_BYTES], ids=len)
+async def test_what_takes_long_to_refuse_waits_too(held: Held, port: int, body: bytes) -> None:
+    task = asyncio.create_task(call(port, "/v3/kv/put", body))
+    await held.asked(1)
+    held.give()
+    assert (await task).status == "HTTP/1.1 400 Bad Request"
+
+
+async def test_a_compressed_message_is_not_unpacked_before_its_turn(held: Held, port: int) -> None:
+    data = gzip.compress(protobuf.encode(PutRequest(b"a", bytes(1_000_000))))
+    async with raw.connected(port) as connection:
+        await connection.begin()
+        for number in range(1, 21, 2):
+            connection.h2.send_headers(number, [*raw.HEADERS, ("grpc-encoding", "gzip")])
+            connection.h2.send_data(number, b"\1" + len(data).to_bytes(4) + data, end_stream=True)
+        await connection.flush()
+        await held.asked(10)
+
+
+async def test_who_has_a_long_call_over_http_2_sends_no_more_before_its_turn(held: Held, port: int) -> None:
+    put = RequestOp(request_put=PutRequest(b"a"))
+    async with raw.connected(port) as long, raw.connected(port) as short:
+        for connection in (long, short):
+            await connection.begin()
+        await long.call(1, TxnRequest(success=[put] * 100), TXN)
+        await held.asked(1)
+        await long.call(3, PutRequest(b"a"))
+        await short.call(1, PutRequest(b"a"))
+        assert isinstance(await short.until(StreamEnded), StreamEnded)
+        held.give()
+        ended: list[int] = []
+        async with asyncio.timeout(60):
+            async for event in long.events():
+                ended += [event.stream_id] if isinstance(event, StreamEnded) else []
+                if len(ended) == 2:
+                    break
+        assert ended == [1, 3]
+
+
+async def test_of_a_large_body_only_so_much_is_read_in_a_turn(held: Held, port: int) -> None:
+    _, writer = await asyncio.open_connection("127.0.0.1", port)
+    writer.write(b"POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000000\r\n\r\n")
+    writer.write(bytes(32 << 20))
+    for _ in range(3):
+        await held.asked(1)
+        assert len(held.waiting) == 1
+        assert writer.transport.get_write_buffer_size() > 0, "it was read without turns"
+        held.give()
+    writer.transport.abort()
+
+
+async def test_what_waits_is_counted_with_unfinished_requests() -> None:
+    held, budget = Held(), BodyBudget(3 * WAITING_COST)
+    decoding = Decoding(held, budget, 1000)
+    first = asyncio.create_task(decoding.turn(WAITING_COST, nullcontext))
+    await held.asked(1)
+    with pytest.raises(TooManyRequests):
+        await decoding.turn(WAITING_COST, nullcontext)
+    held.give()
+    await first
+    assert budget.held == 0

@@ -1,0 +1,162 @@
+"""Signed tokens: which are taken, and what their keys may be."""
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import jwt
+import pytest
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    PublicFormat,
+)
+
+from raftkv.errors import ConfigError, InvalidAuthToken, TokensNotMadeHere
+from raftkv.server.auth.jwt_options import options_of
+from raftkv.server.auth.jwt_tokens import JwtTokens
+from raftkv.server.config import Config
+from raftkv.server.state.auth.store import Asker
+
+NOW = 1_000_000.0
+MAKERS: dict[str, Callable[[], Any]] = {
+    "rsa": lambda: rsa.generate_private_key(65537, 2048),
+    "ec": lambda: ec.generate_private_key(ec.SECP256R1()),
+    "ed": ed25519.Ed25519PrivateKey.generate,
+}
+
+
+@pytest.fixture(scope="module")
+def keys(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """A folder with a key pair of each kind, and a secret."""
+    folder = tmp_path_factory.mktemp("keys")
+    for name, make in MAKERS.items():
+        key = make()
+        private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+        public = key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
+        (folder / f"{name}.key").write_bytes(private)
+        (folder / f"{name}.pub").write_bytes(public)
+    (folder / "secret").write_bytes(b"s" * 64 + b"\n")
+    return folder
+
+
+def tokens(flag: str, now: Callable[[], float] = lambda: NOW) -> JwtTokens:
+    options = options_of(flag)
+    assert options is not None
+    return JwtTokens(options, now)
+
+
+async def nobody(asker: Asker) -> str:
+    raise AssertionError("signed tokens are in no log")
+
+
+@pytest.mark.parametrize(
+    ("method", "name"),
+    [("RS256", "rsa"), ("PS512", "rsa"), ("ES256", "ec"), ("EdDSA", "ed"), ("HS256", "")],
+)
+async def test_a_token_is_taken_by_all_who_have_the_key_until_it_ends(
+    keys: Path, method: str, name: str
+) -> None:
+    time = [NOW]
+    private = keys / (f"{name}.key" if name else "secret")
+    flag = f"jwt,sign-method={method},priv-key={private},ttl=1m"
+    token = await tokens(flag).make("ann", 7, nobody)
+    looks = f"jwt,sign-method={method},pub-key={keys / name}.pub" if name else flag
+    other = tokens(looks, lambda: time[0])
+    assert other.asker_of(token, 9) == Asker("ann", 7)
+    time[0] += 59
+    assert other.asker_of(token, 9) == Asker("ann", 7)
+    time[0] += 1
+    for _ in range(2):
+        with pytest.raises(InvalidAuthToken):
+            other.asker_of(token, 9)
+    if name:
+        with pytest.raises(TokensNotMadeHere):
+            await other.make("ann", 7, nobody)
+
+
+GOOD = {"username": "root", "revision": 7, "exp": NOW + 1}
+
+
+@pytest.mark.parametrize(
+    "claims",
+    [
+        {},
+        GOOD | {"exp": NOW},
+        GOOD | {"exp": "never"},
+        GOOD | {"nbf": NOW + 1},
+        GOOD | {"username": 1},
+        GOOD | {"revision": "7"},
+        GOOD | {"username": "\0member", "revision": 0},  # as which members ask
+    ],
+    ids=str,
+)
+def test_claims_that_do_not_hold_are_refused(keys: Path, claims: dict[str, Any]) -> None:
+    secret = (keys / "secret").read_bytes()
+    here = tokens(f"jwt,sign-method=HS256,priv-key={keys / 'secret'}")
+    assert here.asker_of(jwt.encode(GOOD, secret, "HS256"), 7) == Asker("root", 7)
+    with pytest.raises(InvalidAuthToken):
+        here.asker_of(jwt.encode(claims, secret, "HS256"), 7)
+
+
+def test_long_tokens_are_taken_and_not_kept(keys: Path) -> None:
+    """Ten thousand of them, as long as a header may be, took 600 MB."""
+    here = tokens(f"jwt,sign-method=HS256,priv-key={keys / 'secret'}")
+    secret = (keys / "secret").read_bytes()
+    for claims in (GOOD, GOOD | {"more": "x" * 40_000}):
+        assert here.asker_of(jwt.encode(claims, secret, "HS256"), 7) == Asker("root", 7)
+    assert len(here._known) == 1
+
+
+def test_no_other_method_and_no_other_key_signs(keys: Path) -> None:
+    here = tokens(f"jwt,sign-method=RS256,priv-key={keys / 'rsa.key'}")
+    pss = (keys / "rsa.key").read_bytes()
+    brackets = jwt.utils.base64url_encode(b"[" * 40_000).decode()
+    for token in (
+        jwt.encode(GOOD, None, "none"),  # type: ignore[arg-type]
+        jwt.encode(GOOD, b"s" * 64, "HS256"),
+        jwt.encode(GOOD, pss, "PS256"),
+        jwt.encode(GOOD, MAKERS["rsa"](), "RS256"),
+        jwt.encode(GOOD, pss, "RS256")[:-4] + "AAAA",
+        f"{brackets}.{brackets}.AAAA",
+        "x.1",
+        "é.é.é",
+    ):
+        with pytest.raises(InvalidAuthToken):
+            here.asker_of(token, 7)
+
+
+@pytest.mark.parametrize(
+    ("flag", "reason"),
+    [
+        ("basic", "use simple, or jwt"),
+        ("jwt", "sign-method '' is none of"),
+        ("jwt,sign-method=none,priv-key=x", "sign-method 'none'"),
+        ("jwt,sign-method=RS256", "needs priv-key"),
+        ("jwt,sign-method=HS256,pub-key=x", "needs priv-key"),
+        ("jwt,sign-method=RS256,priv-key=x,ttl=soon", "use a duration"),
+        ("jwt,key=x", "'key=x' is none of"),
+    ],
+)
+def test_options_that_cant_work_are_refused_at_once(flag: str, reason: str) -> None:
+    with pytest.raises(ConfigError, match=reason):
+        Config(auth_token=flag)
+
+
+@pytest.mark.parametrize(
+    ("flag", "reason"),
+    [
+        ("jwt,sign-method=RS256,priv-key={keys}/none", "No such file"),
+        ("jwt,sign-method=RS256,priv-key={keys}/ec.key", "is no key for RS256"),
+        ("jwt,sign-method=RS256,priv-key={keys}/rsa.pub", "is no priv-key"),
+        ("jwt,sign-method=RS256,pub-key={keys}/rsa.key", "is no pub-key"),
+        ("jwt,sign-method=RS256,priv-key={keys}/rsa.key,pub-key={keys}/other.pub", "is not that of priv-key"),
+    ],
+)
+def test_keys_that_do_not_fit_are_refused(keys: Path, flag: str, reason: str) -> None:
+    other = MAKERS["rsa"]().public_key()
+    (keys / "other.pub").write_bytes(other.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo))
+    with pytest.raises(ConfigError, match=reason):
+        tokens(flag.format(keys=keys))

@@ -1,0 +1,102 @@
+"""Members that run in the test's event loop."""
+
+import asyncio
+import io
+from contextlib import AsyncExitStack, asynccontextmanager
+
+from raftkv.lab.cluster import free_ports
+from raftkv.schema.kv import PutRequest, RangeRequest
+from raftkv.server.config import Config
+from raftkv.server.main import EventLog, build
+
+TIMEOUT_SECONDS = 40
+
+
+def free_url():
+    return f"http://127.0.0.1:{free_ports(1)[0]}"
+
+
+def at(url):
+    """Return the flags for a peer address."""
+    return {"listen_peer_urls": url, "initial_advertise_peer_urls": url}
+
+
+def plan(directory, size):
+    """Return the flags of each member of a new cluster."""
+    urls = {f"n{number}": free_url() for number in range(1, size + 1)}
+    common = {
+        "initial_cluster": ",".join(f"{name}={url}" for name, url in urls.items()),
+        "heartbeat_interval": "20",
+        "election_timeout": "200",
+    }
+    return [
+        {
+            "name": name,
+            "data_dir": str(directory / name),
+            "listen_client_urls": free_url(),
+            **at(url),
+            **common,
+        }
+        for name, url in urls.items()
+    ]
+
+
+def without(flags, *names):
+    return {name: value for name, value in flags.items() if name not in names}
+
+
+def files(directory):
+    return {path: path.is_file() and path.read_bytes() for path in directory.rglob("*")}
+
+
+async def until(condition):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
+        while not condition():
+            await asyncio.sleep(0.01)
+
+
+class Member:
+    def __init__(self, node, log):
+        self.node, self.log = node, log
+
+    def warnings(self):
+        return [line for line in self.log.getvalue().splitlines() if " warning " in line and "--" in line]
+
+    def peer_urls(self):
+        return sorted(url for member in self.node.members() for url in member.peer_urls)
+
+    def names(self):
+        return sorted(member.name for member in self.node.machine.membership.members())
+
+    async def put(self, key):
+        await self.node.propose(PutRequest(key, b"v"))
+
+    async def keys(self):
+        await self.node.read_barrier()
+        return keys_of(self.node.machine)
+
+
+def keys_of(machine):
+    return [pair.key for pair in machine.store.range(RangeRequest(b"\0", b"\0")).kvs]
+
+
+@asynccontextmanager
+async def running(flags, **changes):
+    """Run a member, and yield it once it serves clients."""
+    config, log = Config.from_flags(flags | changes), io.StringIO()
+    server = await build(config, EventLog(config, log))
+    task = asyncio.create_task(server.run())
+    try:
+        await until(lambda: task.done() or "started as" in log.getvalue())
+        yield Member(server.node, log)
+    finally:
+        server.stop()
+        await task
+
+
+async def run_cluster(cluster, key=b"k"):
+    """Run a cluster until every member has the key and knows all names."""
+    async with AsyncExitStack() as stack:
+        members = [await stack.enter_async_context(running(flags)) for flags in cluster]
+        await members[0].put(key)
+        await until(lambda: all(all(one.names()) and key in keys_of(one.node.machine) for one in members))

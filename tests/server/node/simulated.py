@@ -1,0 +1,53 @@
+"""The loopback cluster over simulated disks: the log and the snapshots of a member on one disk."""
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from functools import wraps
+from pathlib import Path
+from typing import Any
+
+from raftkv.lab.sim.disk import DiskCrashed, SimDisk
+from raftkv.lab.sim.loop import SimLoop
+from raftkv.server.storage.disk import Disk
+from tests.server.node.loopback import LoopbackCluster
+
+
+def on_virtual_time(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
+    """Make a test run in a loop whose clock jumps to the next timer."""
+
+    @wraps(test)
+    def run(*args: Any, **kwargs: Any) -> None:
+        loop = SimLoop()
+        asyncio.set_event_loop(loop)
+        try:
+            loop.run_until_complete(test(*args, **kwargs))
+        finally:
+            asyncio.set_event_loop(None)
+            loop.close()
+
+    return run
+
+
+class SimulatedCluster(LoopbackCluster):
+    """Members whose disks can be crashed, filled and damaged."""
+
+    segment_bytes = 1 << 16
+
+    def __init__(self, size: int = 3, **settings: int) -> None:
+        super().__init__(Path("data"), size, **settings)
+        self.disks = {member: SimDisk(seed=member) for member in self.ids}
+
+    def open_disk(self, member: int) -> Disk:
+        return self.disks[member]
+
+    async def crash(self, member: int) -> None:
+        """End a member whose disk is gone: nothing it still does has an effect."""
+        running = self.running.pop(member)
+        with suppress(DiskCrashed):
+            await running.end()
+        running.reason()  # it is known
+
+    def used(self, member: int) -> int:
+        """Return the bytes that the files of a member's disk take."""
+        return sum(len(inode.live) for inode in self.disks[member].names.values())

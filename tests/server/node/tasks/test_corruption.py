@@ -1,0 +1,87 @@
+"""Members that hold something else than the others are found, and writes stop until somebody has looked."""
+
+import asyncio
+from contextlib import nullcontext
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from raftkv.errors import ClusterCorrupt, DataDiffers
+from raftkv.schema.kv import CompactionRequest, PutRequest
+from raftkv.schema.maintenance import AlarmMember, AlarmType
+from raftkv.server.node.node import Node
+from raftkv.server.node.tasks.corruption import UNCLEAR, Checksum, wrong_ones
+from tests.server.node.loopback import LoopbackCluster
+
+
+def rot(node: Node) -> None:
+    """Let a member store something else from now on than it is told."""
+    store = node.machine.store
+    put = store.put
+    store.put = lambda request: put(replace(request, value=b"rotten"))  # type: ignore[method-assign]
+
+
+async def alarms(cluster: LoopbackCluster, member: int = 1) -> list[AlarmMember]:
+    async with asyncio.timeout(30):
+        while not (found := cluster.node(member).machine.alarms.raised(AlarmType.CORRUPT)):
+            await asyncio.sleep(0.01)
+    return found
+
+
+async def test_a_member_that_differs_is_named_and_nothing_is_written_any_more(tmp_path: Path) -> None:
+    async with LoopbackCluster(tmp_path, experimental_corrupt_check_time="50ms") as cluster:
+        leader = await cluster.leader()
+        rotten = next(member for member in cluster.ids if member != leader)
+        await cluster.node(leader).propose(PutRequest(b"a", b"1"))
+        rot(cluster.node(rotten))
+        await cluster.node(leader).propose(PutRequest(b"b", b"1"))
+        assert [alarm.memberID for alarm in await alarms(cluster)] == [rotten]
+        with pytest.raises(ClusterCorrupt):
+            await cluster.node(leader).propose(PutRequest(b"c", b"1"))
+
+
+async def test_writes_and_compactions_are_no_difference(tmp_path: Path) -> None:
+    async with LoopbackCluster(tmp_path, experimental_corrupt_check_time="10ms") as cluster:
+        leader = cluster.node(await cluster.leader())
+        for number in range(200):
+            answer = await leader.propose(PutRequest(b"%d" % (number % 7), b"x" * number))
+            if number % 20 == 10:
+                await leader.propose(CompactionRequest(answer.header.revision - 5))
+        checksums = await leader._corruption.checksums()
+        assert len(checksums) > 1
+        assert wrong_ones(checksums) == []
+        assert leader.machine.alarms.raised() == []
+
+
+A, B, OLDER = Checksum(5, 1), Checksum(5, 2), Checksum(4, 9)
+
+
+@pytest.mark.parametrize(
+    ("checksums", "wrong"),
+    [
+        ({}, []),
+        ({1: A}, []),
+        ({1: A, 2: A, 3: A}, []),
+        ({1: A, 2: B, 3: A}, [2]),
+        ({1: B, 2: A, 3: A}, [1]),
+        ({1: A, 2: B}, [UNCLEAR]),
+        ({1: A, 2: A, 3: B, 4: B}, [UNCLEAR]),
+        ({1: A, 2: A, 3: OLDER}, []),
+        ({1: A, 2: A, 3: A, 4: B, 5: Checksum(5, 3)}, [4, 5]),
+    ],
+)
+def test_who_is_wrong_is_told_by_the_majority(checksums: dict[int, Checksum], wrong: list[int]) -> None:
+    assert wrong_ones(checksums) == wrong
+
+
+async def test_a_member_that_differs_refuses_to_serve_and_no_other(tmp_path: Path) -> None:
+    async with LoopbackCluster(tmp_path, experimental_initial_corrupt_check=True) as cluster:
+        leader = await cluster.leader()
+        rotten = next(member for member in cluster.ids if member != leader)
+        rot(cluster.node(rotten))
+        await cluster.node(leader).propose(PutRequest(b"a", b"1"))
+        for member in cluster.ids:
+            expected = pytest.raises(DataDiffers, match="hashkv") if member == rotten else nullcontext()
+            with expected:
+                await cluster.node(member).ready()

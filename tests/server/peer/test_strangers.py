@@ -1,0 +1,127 @@
+"""A stranger at the peer port of a real member: he knows its address, and so the ids that /members tells.
+
+He says to be a member that there is not. Who says to be one that there is gets in, unless certificates are
+asked for: see SECURITY.md.
+"""
+
+import asyncio
+import io
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import aiohttp
+
+from raftkv.lab.cluster import free_ports
+from raftkv.raft import Entry, EntryKind, Message
+from raftkv.raft.messages import AppendEntries, ForwardProposals, Heartbeat, RemovedNotice, RequestVote
+from raftkv.schema.auth import AuthDisableRequest
+from raftkv.schema.kv import PutRequest
+from raftkv.server.config import Config
+from raftkv.server.main import EventLog, Server, build
+from raftkv.server.node.questions import HashAt, encode_question
+from raftkv.server.peer.codec import encode_message
+from raftkv.server.peer.frames import frame_header
+from raftkv.server.peer.handshake import STREAM_PATH, UPGRADE, Hello
+from raftkv.server.peer.questions import ASK_PATH
+from raftkv.server.peer.snapshots import SNAPSHOT_PATH
+from raftkv.server.state.auth.store import MEMBER
+from raftkv.server.state.commands import RequestId, encode_command
+
+NOBODY = 4711
+HIGH = 1000
+
+
+@asynccontextmanager
+async def serving(folder: Path) -> AsyncIterator[tuple[Server, io.StringIO]]:
+    """A member that leads a cluster of its own, and what it logs."""
+    client, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
+    config = Config.from_flags(
+        {
+            "name": "n1",
+            "data_dir": str(folder / "n1"),
+            "listen_client_urls": client,
+            "advertise_client_urls": client,
+            "listen_peer_urls": peer,
+            "initial_advertise_peer_urls": peer,
+            "heartbeat_interval": "10",
+            "election_timeout": "50",
+        }
+    )
+    lines = io.StringIO()
+    server = await build(config, EventLog(config, lines))
+    task = asyncio.create_task(server.run())
+    try:
+        await server.node.propose(PutRequest(key=b"a", value=b"by a client"))
+        yield server, lines
+    finally:
+        server.stop()
+        await task
+
+
+async def who_is_there(url: str) -> Hello:
+    """Return what a stranger says, after all that he can learn by asking."""
+    async with aiohttp.ClientSession() as session, session.get(f"{url}/members") as answer:
+        cluster = int(answer.headers["X-Etcd-Cluster-Id"], 16)
+        return Hello(cluster, NOBODY, (await answer.json())[0]["id"])
+
+
+async def answer_to(url: str, request: str, body: bytes) -> bytes:
+    """Send a request and, without waiting for an answer, a body; return the head of the answer."""
+    host, port = url.removeprefix("http://").split(":")
+    reader, writer = await asyncio.open_connection(host, int(port))
+    try:
+        writer.write(request.encode() + body)
+        return await reader.readuntil(b"\r\n\r\n")
+    finally:
+        writer.transport.abort()
+
+
+def commands(member: int) -> Message:
+    """What the first who tried this sent: it turned auth off, and wrote."""
+    wanted = (AuthDisableRequest(), PutRequest(b"a", b"by a stranger"))
+    data = (encode_command(RequestId(NOBODY, 1, i), one, MEMBER) for i, one in enumerate(wanted, 1))
+    return ForwardProposals(NOBODY, member, 2, tuple(data))
+
+
+def entries(member: int) -> Message:
+    data = encode_command(RequestId(NOBODY, 1, 1), PutRequest(b"a", b"by a stranger"), MEMBER)
+    return AppendEntries(NOBODY, member, HIGH, 1, 1, (Entry(HIGH, 2, EntryKind.COMMAND, data),), 2)
+
+
+async def test_no_message_of_a_stranger_has_an_effect(tmp_path: Path) -> None:
+    async with serving(tmp_path) as (server, lines):
+        url = server.config.listen_peer_urls[0]
+        hello, before = await who_is_there(url), server.node.status()
+        head = "".join(f"{name}: {value}\r\n" for name, value in (hello.headers() | UPGRADE).items())
+        member = hello.target
+        for message in (
+            commands(member),
+            entries(member),
+            RequestVote(NOBODY, member, HIGH, HIGH, HIGH, transfer=True),
+            Heartbeat(NOBODY, member, HIGH, 0, 1),
+            RemovedNotice(NOBODY, member, HIGH),
+        ):
+            payload = encode_message(message)
+            frame = frame_header(len(payload)) + payload
+            answer = await answer_to(url, f"POST {STREAM_PATH} HTTP/1.1\r\nHost: x\r\n{head}\r\n", frame)
+            assert answer.startswith(b"HTTP/1.1 403 "), message
+        await server.node.propose(PutRequest(key=b"b", value=b"v"))  # it still leads, and in its term
+        after = server.node.status()
+        assert (after.term, after.vote, after.role) == (before.term, before.vote, before.role)
+        assert server.node.machine.store.revision == 3
+        reason = f"peer {NOBODY:x} is no member of this cluster that member {member:x} knows"
+        assert lines.getvalue().count(reason) == 1
+
+
+async def test_no_question_of_a_stranger_is_answered(tmp_path: Path) -> None:
+    async with serving(tmp_path) as (server, lines):
+        url = server.config.listen_peer_urls[0]
+        hello = await who_is_there(url)
+        question = encode_question(HashAt(2))
+        for line, body in ((f"GET {SNAPSHOT_PATH}1-1?offset=0", b""), (f"POST {ASK_PATH}", question)):
+            headers = hello.headers() | {"Content-Length": str(len(body))}
+            head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+            answer = await answer_to(url, f"{line} HTTP/1.1\r\nHost: x\r\n{head}\r\n", body)
+            assert answer.startswith(b"HTTP/1.1 403 "), line
+        assert f"refused: peer {NOBODY:x} is no member" in lines.getvalue()

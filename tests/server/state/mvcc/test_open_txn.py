@@ -1,0 +1,73 @@
+"""What a txn reads is read later, and yet as it was then. The store's model has all of it at random."""
+
+import pytest
+
+from raftkv.schema.kv import CompactionRequest, PutRequest, RequestOp, ResponseOp, TxnRequest
+from raftkv.server.state.mvcc.open_txn import LEAST_KEYS, OpenTxn
+from raftkv.server.state.mvcc.store import Store
+from tests.server.state.requests import EVERYTHING, delete, nested, put, read, store_with
+
+
+def opened(store: Store, request: TxnRequest) -> OpenTxn:
+    txn = store.open_txn(request)
+    assert isinstance(txn, OpenTxn)
+    return txn
+
+
+def finished(txn: OpenTxn, budget: int = 1) -> list[dict[bytes, bytes]]:
+    """Read all in small steps, and return the pairs of each range."""
+    with txn:
+        while not txn.step(budget):
+            pass
+        ranges = [reply.response_range for reply in txn.response.responses]
+        return [{kv.key: kv.value for kv in one.kvs} for one in ranges if one is not None]
+
+
+def test_a_range_sees_its_place_in_the_txn_whatever_follows() -> None:
+    store = store_with(b"a", b"b")
+    txn = opened(store, TxnRequest(success=[put(b"x"), read(**EVERYTHING), put(b"a", b"2"), read(b"a")]))
+    store.put(PutRequest(b"a", b"3"))
+    store.put(PutRequest(b"c", b"3"))
+    store.compact(CompactionRequest(store.revision))
+    for _ in range(100):
+        store.compact_step(100)
+    assert finished(txn) == [{b"a": b"a", b"b": b"b", b"x": b"v"}, {b"a": b"2"}]
+    assert not store.compact_step(100), "it is still kept"
+
+
+@pytest.mark.parametrize(
+    "operation", [put(b"a"), delete(b"a"), nested([put(b"a")])], ids=["put", "delete", "txn"]
+)
+def test_a_txn_without_ranges_is_answered_at_once(operation: RequestOp) -> None:
+    store = store_with(b"a")
+    assert not isinstance(store.open_txn(TxnRequest(success=[operation])), OpenTxn)
+
+
+def test_nothing_is_kept_for_a_txn_that_nobody_waits_for() -> None:
+    store = store_with(b"a")
+    response = store.open_txn(TxnRequest(success=[put(b"b"), read(**EVERYTHING)]), is_awaited=False)
+    assert not isinstance(response, OpenTxn)
+    assert (store.readers, store.revision, store.counts.ranges) == (0, 3, 1)
+    assert response.responses == [ResponseOp(), ResponseOp()]
+
+
+def test_a_txn_does_the_same_whether_or_not_somebody_waits() -> None:
+    request = TxnRequest(success=[put(b"z"), delete(b"a"), put(b"b", b"2"), read(b"b"), put(b"c")])
+    asked, other = store_with(b"a", b"b"), store_with(b"a", b"b")
+    asked.txn(request)
+    other.open_txn(request, is_awaited=False)
+    assert list(other.content()) == list(asked.content())
+    assert (other.counts.puts, other.size_bytes) == (asked.counts.puts, asked.size_bytes)
+
+
+@pytest.mark.parametrize(
+    "options", [{}, {"sort_target": 4, "sort_order": 2}, {"min_mod_revision": 500}], ids=str
+)
+def test_a_step_looks_at_no_more_keys_than_it_may(options: dict[str, int]) -> None:
+    store = store_with(*(b"%04d" % number for number in range(300)))
+    txn = opened(store, TxnRequest(success=[put(b"x"), *(read(**EVERYTHING, **options) for _ in range(9))]))
+    steps = 1
+    while not txn.step(100):
+        steps += 1
+    txn.close()
+    assert steps >= 9 * 300 // (100 + LEAST_KEYS)

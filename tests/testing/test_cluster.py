@@ -1,0 +1,116 @@
+"""``raftkv.testing``: clusters for other people's tests, and that nothing of them is left."""
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from raftkv.client import NoAnswer
+from raftkv.lab.cluster.processes import wait_until
+from raftkv.testing import LocalCluster
+from tests.test_docs import ROOT, blocks
+
+SECONDS = 40
+
+FAILS = """
+
+@pytest.mark.raftkv_cluster(1)
+def test_that_fails(raftkv_cluster):
+    assert not raftkv_cluster.urls
+"""
+
+LEAVES_A_CLUSTER = """
+import os, signal, sys
+from raftkv.testing import LocalCluster
+
+cluster = LocalCluster(1)
+cluster.open()
+print(cluster._folder, *(process.pid for process in cluster._cluster.processes()), flush=True)
+os.kill(os.getpid(), signal.SIGKILL)
+"""
+
+
+@pytest.mark.e2e
+def test_the_fixture_of_the_documentation_works_in_somebody_s_tests(tmp_path: Path) -> None:
+    example = blocks(ROOT / "docs" / "local-cluster.md")[-1][1]
+    assert "raftkv_cluster" in example
+    (tmp_path / "test_mine.py").write_text(f"{example}{FAILS}")
+    plugins = ["-p", "raftkv.testing.plugin", "-p", "pytest_asyncio.plugin"]
+    done = subprocess.run(
+        [
+            sys.executable,
+            "-m",
+            "pytest",
+            *plugins,
+            "--strict-markers",
+            "-p",
+            "no:cacheprovider",
+            "test_mine.py",
+        ],
+        cwd=tmp_path,
+        env={**os.environ, "PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
+        capture_output=True,
+        text=True,
+        timeout=SECONDS,
+        check=False,
+    )
+    assert "2 passed" in done.stdout, done.stdout
+    assert "1 failed" in done.stdout
+    assert "- raftkv n1 -" in done.stdout, "a failed test shows what the members wrote"
+    assert "n1: started as n1" in done.stdout
+
+
+@pytest.mark.e2e
+def test_members_end_with_the_test_s_process_whatever_ends_it() -> None:
+    done = subprocess.run(
+        [sys.executable, "-c", LEAVES_A_CLUSTER],
+        env={**os.environ, "PYTHONPATH": str(ROOT)},
+        capture_output=True,
+        text=True,
+        timeout=SECONDS,
+        check=False,
+    )
+    assert done.returncode == -signal.SIGKILL, done.stderr
+    folder, pid = done.stdout.split()
+    assert wait_until(lambda: not Path(folder).exists() and not Path(f"/proc/{pid}").exists(), SECONDS)
+
+
+@pytest.mark.e2e
+async def test_a_paused_leader_is_replaced_and_a_cut_one_answers_no_linearizable_read() -> None:
+    async with LocalCluster(3) as cluster:
+        first = await cluster.leader()
+        await cluster.pause(first)
+        second = await cluster.leader()
+        assert second != first
+        await cluster.resume(first)
+        await cluster.wait_healthy()
+
+        await cluster.partition(second)
+        third = await cluster.leader()
+        assert third != second
+        async with cluster.client(third) as client:
+            await client.put("k", "v")
+        async with cluster.client(second, timeout=0.5) as client:
+            assert await client.get("k", serializable=True) is None
+            with pytest.raises(NoAnswer):
+                await client.get("k")
+        await cluster.heal()
+        await cluster.wait_healthy()
+
+
+@pytest.mark.e2e
+async def test_a_cluster_that_nobody_waits_for_any_more_ends_its_members() -> None:
+    cluster = LocalCluster(1)
+    opening = asyncio.create_task(cluster.__aenter__())
+    while cluster._cluster is None:
+        await asyncio.sleep(0.01)
+    opening.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await opening
+    assert cluster._cluster is None
+    assert cluster._folder is not None
+    assert not cluster._folder.exists()
