@@ -93,7 +93,7 @@ async def test_three_members_are_replayed_through_a_change_of_leader(
 
 async def test_a_record_is_not_written_over(make_config: Callable[..., Config], tmp_path: Path) -> None:
     (tmp_path / "record").write_bytes(b"of a crash")
-    with pytest.raises(ConfigError, match=r"--record-core .*record: this file is there already"):
+    with pytest.raises(ConfigError, match=r"--record-core .*record: the file exists"):
         await start(make_config(record_core=str(tmp_path / "record")))
     assert (tmp_path / "record").read_bytes() == b"of a crash"
 

@@ -7,15 +7,16 @@ cluster's from those of its initial members, as in etcd, so that equal flags giv
 import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from ipaddress import ip_address
 from math import ceil
 from typing import Any
 from urllib.parse import urlsplit
 
 from raftkv.errors import ConfigError
 from raftkv.server.auth.jwt_options import options_of
-from raftkv.server.node.tasks.auto_compaction import duration_of, policy_of
+from raftkv.server.compaction_policy import policy_of
 from raftkv.server.state.dedup import WINDOW
-from raftkv.text.durations import whole_duration
+from raftkv.text.durations import parse_duration, whole_duration
 from raftkv.tls.config import Side
 from raftkv.tls.contexts import Allowed, Files
 from raftkv.tls.suites import check as check_suites
@@ -269,6 +270,11 @@ class Config:
         return cls(**values)
 
     @property
+    def needs_lab(self) -> bool:
+        """Whether an option is set that only the hooks of ``raftkv.lab.member`` implement."""
+        return bool(self.chaos or self.core or self.check_rules or self.record_core)
+
+    @property
     def data_folder(self) -> str:
         """Where this member keeps its data: ``--data-dir``, by default NAME.raftkv."""
         return self.data_dir or f"{self.name}.raftkv"
@@ -281,13 +287,13 @@ class Config:
     @property
     def progress_interval(self) -> float:
         """Seconds between two progress notifications of a watch; at least 0.1, as in etcd."""
-        seconds = duration_of(self.experimental_watch_progress_notify_interval)
+        seconds = parse_duration(self.experimental_watch_progress_notify_interval)
         return max(seconds or 0.0, SHORTEST_PROGRESS_INTERVAL)
 
     @property
     def corrupt_check_interval(self) -> float:
         """Seconds between two comparisons of what all members hold; 0 = none."""
-        return duration_of(self.experimental_corrupt_check_time) or 0.0
+        return parse_duration(self.experimental_corrupt_check_time) or 0.0
 
     @property
     def election_ticks(self) -> int:
@@ -321,17 +327,17 @@ class Config:
             ("interval", self.grpc_keepalive_interval),
             ("timeout", self.grpc_keepalive_timeout),
         ):
-            if not duration_of(text):
+            if not parse_duration(text):
                 raise ConfigError(f"--grpc-keepalive-{flag} {text!r}: use a duration such as 20s")
 
     def _check_progress_interval(self) -> None:
-        if duration_of(self.experimental_corrupt_check_time) is None:
+        if parse_duration(self.experimental_corrupt_check_time) is None:
             raise ConfigError(
                 f"--experimental-corrupt-check-time {self.experimental_corrupt_check_time!r}: "
                 f"use a duration such as 1h, or 0s"
             )
         interval = self.experimental_watch_progress_notify_interval
-        if not duration_of(interval):
+        if not parse_duration(interval):
             raise ConfigError(
                 f"--experimental-watch-progress-notify-interval {interval!r}: use a duration such as 10m"
             )
@@ -527,3 +533,18 @@ def cluster_id(member_ids: Iterable[int]) -> int:
     """Return the cluster's id: SHA-1 of the sorted ids of its initial members, first 8 bytes."""
     packed = b"".join(member.to_bytes(8, "big") for member in sorted(member_ids))
     return int.from_bytes(hashlib.sha1(packed, usedforsecurity=False).digest()[:8], "big")
+
+
+def is_loopback(host: str) -> bool:
+    """Whether a name or address is always of this machine itself."""
+    try:
+        address = ip_address(host)
+    except ValueError:
+        return host.lower() == "localhost"
+    mapped = getattr(address, "ipv4_mapped", None)
+    return (mapped or address).is_loopback
+
+
+def is_local_url(url: str) -> bool:
+    """Whether only this machine can reach what listens on a URL."""
+    return is_loopback(urlsplit(url).hostname or "")

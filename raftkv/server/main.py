@@ -7,7 +7,6 @@ and the core from it, then the node with its transport, then what clients see. `
 
 import asyncio
 import gc
-import os
 import resource
 import signal
 import sys
@@ -15,7 +14,6 @@ import time
 import traceback
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack
-from functools import partial
 from pathlib import Path
 from random import SystemRandom
 from ssl import SSLContext
@@ -23,20 +21,17 @@ from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from raftkv.errors import ConfigError, MemberRemoved, RaftKvError
-from raftkv.lab.core_loader import core_named, in_words
-from raftkv.lab.faults.hooks import AsItIs, WithFaults, surroundings
-from raftkv.lab.faults.page import is_local_url
-from raftkv.lab.faults.spec import LOG, SNAPSHOTS
 from raftkv.raft import Consensus
 from raftkv.server import api
 from raftkv.server.api.debug.message_tap import ShownTransport
 from raftkv.server.auth.jwt_options import options_of
 from raftkv.server.auth.jwt_tokens import JwtTokens
-from raftkv.server.config import Config
+from raftkv.server.config import Config, is_local_url
 from raftkv.server.datadir.bootstrap import bootstrap_members
 from raftkv.server.datadir.identity import check_identity, update_peer_urls
 from raftkv.server.datadir.layout import DataDir
 from raftkv.server.datadir.opening import check_flags, open_log
+from raftkv.server.hooks import LOG, SNAPSHOTS, Hooks
 from raftkv.server.logs.events import EventLog
 from raftkv.server.logs.sink import nonblocking_stderr
 from raftkv.server.node.node import Identity, Node
@@ -63,9 +58,6 @@ With collections five times as frequent a txn took a quarter more of the process
 
 MAX_OPEN_FILES = 65_536
 """Connections, segments and all else that this process may hold open."""
-
-RECORD_BUFFER = 256 * 1024
-"""Bytes of a record that wait for the next tick; more are written at once."""
 
 HAND_OVER_SECONDS = 0.5
 """How long a leader that stops may take to hand its leadership over."""
@@ -173,38 +165,43 @@ class Server:
         )
 
 
-async def build(config: Config, log: EventLog) -> Server:
+async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) -> Server:
     """Put a member together from its configuration and its data folder.
 
     Raises StorageError (the folder can't be used, or is another member's) and ConfigError. Nothing is
     sent to anybody before ``Server.run``.
     """
+    assert make_hooks is not Hooks or not config.needs_lab, "use raftkv.lab.member for these options"
     check_flags(config)
     DataDir(config.data_folder).check_startable()  # before --auto-tls writes certificates into it
-    around = surroundings(config, time.time, SystemRandom())
-    log.now = around.now
-    events = Listeners(log.emit, around.now)
+    hooks = make_hooks(config)
+    log.now = hooks.now
+    events = Listeners(log.emit, hooks.now)
     tls = read_certificates(config, events.emit)
     async with AsyncExitStack() as resources:
-        disk = around.disk(LOG, FileDisk())
+        disk = hooks.disk(LOG, FileDisk())
         resources.push_async_callback(disk.close)
-        wal, recovered = await open_log(config, disk, resources, tls.peers, events.emit, **around.log_size)
+        wal, recovered = await open_log(
+            config, disk, resources, tls.peers, events.emit, segment_bytes=hooks.segment_bytes
+        )
         if recovered.torn is not None:
             log.emit(recovered.torn)
         metadata = recovered.metadata
-        folder = await open_snapshots(config, around, resources)
+        folder = await open_snapshots(config, hooks, resources)
         restored = await restore(wal, recovered, folder, events.emit)
         server = Server(config, log)
         server.new_peer_urls = check_identity(config, recovered, restored, events.emit)
         machine = restored.machine
         named = {member.id: member.name for member in bootstrap_members(config)}
         log.member_names = lambda: named | {m.id: m.name for m in machine.membership.members() if m.name}
-        core = build_core(config, recovered, restored, events.emit, resources)
+        core = build_core(
+            hooks.core_factory(events.emit, resources), config, recovered, restored, events.emit
+        )
         server.client_tls = tls.clients
         server.transport = build_transport(server, metadata, events.emit, tls.peers)
         resources.push_async_callback(server.transport.close)
         identity = Identity(metadata.member_id, metadata.cluster_id, recovered.boot, time.time_ns() // 1000)
-        shown = ShownTransport(around.transport(server.transport, metadata.member_id))
+        shown = ShownTransport(hooks.transport(server.transport, metadata.member_id))
         server.node = Node(
             config,
             identity,
@@ -216,11 +213,11 @@ async def build(config: Config, log: EventLog) -> Server:
             stopwatch=time.perf_counter,
         )
         server.node.tally.dropped_log_lines = log.dropped_lines
-        choose_tokens(server.node, around.time)
-        pages = around.routes(server.node, lambda: names_of(server.node, named), events.emit)
-        live = api.LiveFrames(server.node, events, shown, time.perf_counter, around.time)
+        choose_tokens(server.node, hooks.time)
+        pages = hooks.routes(server.node, lambda: names_of(server.node, named), events.emit)
+        live = api.LiveFrames(server.node, events, shown, time.perf_counter, hooks.time)
         server.clients, server.watched = api.build_both(
-            server.node, around.time, events, server.transport.traffic, pages, live=live
+            server.node, hooks.time, events, server.transport.traffic, pages, live=live
         )
         try:
             await server.transport.listen(config.listen_peer_urls)
@@ -297,11 +294,9 @@ def names_of(node: Node, named: Mapping[int, str]) -> dict[int, str]:
     return {member.id: member.name or named.get(member.id, "") for member in members} or dict(named)
 
 
-async def open_snapshots(
-    config: Config, around: AsItIs | WithFaults, resources: AsyncExitStack
-) -> SnapshotFolder:
+async def open_snapshots(config: Config, hooks: Hooks, resources: AsyncExitStack) -> SnapshotFolder:
     """Return the folder of snapshots, on a disk of its own: the log must not wait behind large files."""
-    disk = around.disk(SNAPSHOTS, FileDisk())
+    disk = hooks.disk(SNAPSHOTS, FileDisk())
     resources.push_async_callback(disk.close)
     folder = SnapshotFolder(disk, DataDir(config.data_folder).snap)
     resources.push_async_callback(folder.close)
@@ -309,32 +304,14 @@ async def open_snapshots(
 
 
 def build_core(
+    make: Callable[..., Consensus],
     config: Config,
     recovered: Recovered,
     restored: Restored,
     emit: Emit,
-    resources: AsyncExitStack,
 ) -> Consensus:
-    """Make the core from what the disk held, with whoever is to look on. Raises ConfigError."""
-    make = core_named(config.core)
-    if config.record_core:
-        from raftkv.lab.replay.file import RecordFile
-        from raftkv.lab.replay.recorder import RecordedCore
-
-        try:
-            # closed with the record
-            opened = open(config.record_core, "xb", RECORD_BUFFER, opener=_open_for_owner)  # noqa: SIM115
-        except FileExistsError as error:
-            raise ConfigError(
-                f"--record-core {config.record_core}: this file is there already, and a record is not "
-                f"written over; move it away or name another file"
-            ) from error
-        except OSError as error:
-            raise ConfigError(f"--record-core {config.record_core}: {error.strerror or error}") from error
-        record = RecordFile(opened, emit)
-        resources.callback(record.close)
-        make = partial(RecordedCore, make, record)
-    core = make(
+    """Build the consensus core from the state recovered from disk."""
+    return make(
         recovered.metadata.member_id,
         restored.entries,
         recovered.hard_state,
@@ -344,19 +321,9 @@ def build_core(
         lease_reads=config.lease_reads,
         emit=emit,
     )
-    if config.check_rules:
-        from raftkv.lab.invariants.checked import CheckedCore
-
-        core = CheckedCore(core, recovered.hard_state, restored.entries, restored.snapshot)
-    return core
 
 
-def _open_for_owner(path: str, flags: int) -> int:
-    """Open a file that nobody else may read, for it holds what clients wrote."""
-    return os.open(path, flags, 0o600)
-
-
-def run(config: Config) -> int:
+def run(config: Config, make_hooks: type[Hooks] = Hooks) -> int:
     """Run a member in this process until SIGTERM or SIGINT, or until it was removed; return the exit code.
 
     Raises ConfigError, before anything is written, for flags that a first start cannot use.
@@ -364,16 +331,16 @@ def run(config: Config) -> int:
     check_flags(config)
     with nonblocking_stderr():
         log = EventLog(config, sys.stderr)
-        stopped = _run_until_stopped(config, log)
+        stopped = _run_until_stopped(config, log, make_hooks)
         log.emit(stopped)
     return 1 if stopped.failed else 0
 
 
-def _run_until_stopped(config: Config, log: EventLog) -> Stopped:
+def _run_until_stopped(config: Config, log: EventLog, make_hooks: type[Hooks]) -> Stopped:
     reason, failed = "it was told to", False
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         try:
-            runner.run(_main(config, log))
+            runner.run(_main(config, log, make_hooks))
         except* MemberRemoved as group:
             reason = str(next(_leaves(group)))  # as it should: nobody is to start it again
         except* (RaftKvError, OSError) as group:
@@ -381,7 +348,10 @@ def _run_until_stopped(config: Config, log: EventLog) -> Stopped:
         except* KeyboardInterrupt:
             reason, failed = "interrupted while it started", True
         except* (Exception, SystemExit) as group:  # noqa: BLE001 - Python's own report could block on stderr
-            reason, failed = _report_bug(config.core, group), True
+            errors = list(_leaves(group))
+            for error in errors:
+                traceback.print_exception(error)
+            reason, failed = make_hooks.describe_bugs(config, errors), True
     return Stopped(reason, failed)
 
 
@@ -390,20 +360,11 @@ def _with_advice(error: BaseException) -> str:
     return ". ".join([str(error), *getattr(error, "__notes__", ())])
 
 
-def _report_bug(core: str, group: BaseExceptionGroup[Any]) -> str:
-    """Print the tracebacks of unexpected errors, and return a one-line summary."""
-    errors = list(_leaves(group))
-    for error in errors:
-        traceback.print_exception(error)
-    origin = f"with the core {Path(core).name}" if core else "internal error"
-    return f"{origin}: {'; '.join(map(in_words, errors))}"
-
-
-async def _main(config: Config, log: EventLog) -> None:
+async def _main(config: Config, log: EventLog, make_hooks: type[Hooks]) -> None:
     loop = asyncio.get_running_loop()
     _raise_open_files()
     gc.disable()  # a million keys are loaded without looking at them again and again
-    server = await build(config, log)
+    server = await build(config, log, make_hooks)
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, server.stop)
     loop.set_exception_handler(lambda _, context: server.on_loose_end(context))

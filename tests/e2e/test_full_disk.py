@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from raftkv.lab.cluster import free_ports
+from raftkv.lab.member import build
 from raftkv.server import main as server_module
 from raftkv.server.config import Config
-from raftkv.server.main import EventLog, Server, build
+from raftkv.server.main import EventLog, Server
 from raftkv.server.storage.wal import Wal
 from tests.e2e.full_disk import NAMES, tell
 from tests.e2e.limited_disk import Volume

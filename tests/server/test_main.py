@@ -13,8 +13,9 @@ import pytest
 
 from raftkv.errors import ConfigError, DataDirInUse, DataDirMismatch, StorageError
 from raftkv.lab.cluster import free_ports
+from raftkv.lab.member import build
 from raftkv.server.config import Config
-from raftkv.server.main import EventLog, Server, build
+from raftkv.server.main import EventLog, Server
 from raftkv.trace import RoleChanged, Stopped, TornTailCut, VoteCast
 
 

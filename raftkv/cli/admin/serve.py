@@ -40,4 +40,9 @@ def _serve(arguments: argparse.Namespace) -> int:
         os.environ["SSL_CERT_FILE"] = found
     from raftkv.server.config import Config
 
-    return main.run(Config.from_flags(given))
+    config = Config.from_flags(given)
+    if config.needs_lab:
+        from raftkv.lab import member
+
+        return member.run(config)
+    return main.run(config)

@@ -508,7 +508,7 @@ def _create(layout: Layout) -> Layout:
     """Make a cluster's folder, and return the layout in it: another command may have been first."""
     _check_ports(layout.members)
     if layout.tls:
-        from raftkv.lab.cluster import certs
+        from raftkv.lab.cluster import certs  # noqa: F401 - fails early if cryptography is missing
     if layout.temporary:
         layouts.link_to(layout.root, Path(layout.temporary))
     layouts.make_folder(layout)

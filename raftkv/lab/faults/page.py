@@ -1,6 +1,5 @@
 """``/raftkv/v1/chaos``: who may ask, and what they are answered; docs/api.md has the shapes."""
 
-from ipaddress import ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -16,13 +15,12 @@ from raftkv.server.api.http import replies
 from raftkv.server.api.http.body import BodyBudget, BodyTooSlow, read_body
 from raftkv.server.api.http.cors import host_of
 from raftkv.server.api.ops.health import Page, Query
+from raftkv.server.config import is_loopback
 from raftkv.server.node.node import Node
 
 MOST_BYTES: Final = 64 * 1024
 BUDGET_BYTES: Final = 1024 * 1024
 """Unfinished bodies of all who have the token together."""
-
-LOCALHOST: Final = "localhost"
 
 
 class FaultPages:
@@ -122,21 +120,6 @@ def _stranger(request: web.BaseRequest) -> str | None:
     if not is_loopback(host_of(request)):
         return "call this member by an address of this machine, such as 127.0.0.1"
     return None
-
-
-def is_loopback(host: str) -> bool:
-    """Whether a name or address is always of this machine itself."""
-    try:
-        address = ip_address(host)
-    except ValueError:
-        return host.lower() == LOCALHOST
-    mapped = getattr(address, "ipv4_mapped", None)
-    return (mapped or address).is_loopback
-
-
-def is_local_url(url: str) -> bool:
-    """Whether only this machine can reach what listens on a URL."""
-    return is_loopback(urlsplit(url).hostname or "")
 
 
 def _hidden(response: web.Response) -> web.Response:

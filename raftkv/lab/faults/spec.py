@@ -20,7 +20,7 @@ from typing import Any, Final, NamedTuple
 
 from raftkv.errors import InvalidRequest
 
-LOG, SNAPSHOTS = "log", "snapshots"
+LOG, SNAPSHOTS = "log", "snapshots"  # as in server.hooks, which is too slow to import here
 DISKS: Final = (LOG, SNAPSHOTS)
 
 MOST_SECONDS: Final = 3600.0

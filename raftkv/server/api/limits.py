@@ -4,9 +4,9 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from raftkv.server.config import Config
-from raftkv.server.node.tasks.auto_compaction import duration_of
 from raftkv.server.runtime.scheduler import Slices
 from raftkv.server.runtime.tally import Tally
+from raftkv.text.durations import parse_duration
 
 
 class PingTimes(NamedTuple):
@@ -54,7 +54,7 @@ def limits_of(config: Config, tally: Tally, slices: Slices) -> ConnectionLimits:
         config.max_connections,
         config.max_concurrent_streams,
         config.max_header_bytes,
-        PingTimes(*(duration_of(time) or 0.0 for time in times)),
+        PingTimes(*(parse_duration(time) or 0.0 for time in times)),
         tally.refuse,
         slices,
         config.max_header_seconds,

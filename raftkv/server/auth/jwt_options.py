@@ -3,7 +3,7 @@
 from typing import Final, NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.server.node.tasks.auto_compaction import duration_of
+from raftkv.text.durations import parse_duration
 
 SIMPLE: Final = "simple"
 METHODS: Final = (
@@ -40,7 +40,7 @@ def options_of(text: str) -> JwtOptions | None:
         raise ConfigError(f"--auth-token: sign-method {method!r} is none of {', '.join(METHODS)}")
     if not (private or (public and not method.startswith("HS"))):
         raise ConfigError("--auth-token jwt needs priv-key=FILE, or pub-key=FILE to take others' tokens only")
-    seconds = duration_of(ttl)
+    seconds = parse_duration(ttl)
     if not seconds:
         raise ConfigError(f"--auth-token: ttl {ttl!r}: use a duration such as 5m")
     return JwtOptions(method, public, private, seconds)

@@ -43,6 +43,7 @@ from raftkv.raft import (
 )
 from raftkv.raft.messages import ForwardProposals, InstallSnapshot, ReadIndex
 from raftkv.server.auth.tokens import SimpleTokens, Tokens
+from raftkv.server.compaction_policy import policy_of
 from raftkv.server.config import Config
 from raftkv.server.node.addresses import AddressBook
 from raftkv.server.node.bell import Bell
@@ -57,7 +58,7 @@ from raftkv.server.node.snapshots.installer import Arrived, Installer, needs_fil
 from raftkv.server.node.snapshots.restore import Restored
 from raftkv.server.node.snapshots.snapshotter import Backup, Snapshotter
 from raftkv.server.node.standing import Standings
-from raftkv.server.node.tasks.auto_compaction import compact_automatically, policy_of
+from raftkv.server.node.tasks.auto_compaction import compact_automatically
 from raftkv.server.node.tasks.cluster_version import ClusterLevel
 from raftkv.server.node.tasks.corruption import CorruptionCheck
 from raftkv.server.node.tasks.expiry import Expiry

@@ -12,9 +12,10 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.runner import Clock, State
 from raftkv.lab.chaos.system import Can, Effect, FaultRecord, NodeState
 from raftkv.lab.cluster import free_ports
+from raftkv.lab.member import build
 from raftkv.schema.maintenance import StatusRequest, StatusResponse
 from raftkv.server.config import Config
-from raftkv.server.main import EventLog, Server, build
+from raftkv.server.main import EventLog, Server
 
 
 class InProcess:

@@ -13,9 +13,10 @@ import aiohttp
 from raftkv.lab.cluster.ports import free_ports
 from raftkv.lab.cluster.verbs import FaultVerbs
 from raftkv.lab.faults.spec import LinkFault, Orders
+from raftkv.lab.member import build
 from raftkv.raft import Role
 from raftkv.server.config import Config
-from raftkv.server.main import EventLog, Server, build
+from raftkv.server.main import EventLog, Server
 
 TOKEN = "0123456789abcdef-of-the-tests"
 SECONDS = 60.0

@@ -15,9 +15,10 @@ from raftkv.lab.cluster.verbs import FaultVerbs, VerbRefused
 from raftkv.lab.faults import page
 from raftkv.lab.faults.page import is_loopback
 from raftkv.lab.faults.spec import ClockFault, DiskFault, LinkFault, Orders
+from raftkv.lab.member import build
 from raftkv.server.api.http import connection
 from raftkv.server.config import Config
-from raftkv.server.main import EventLog, build
+from raftkv.server.main import EventLog
 from raftkv.server.storage.disk import FileDisk
 from tests.lab.faults.running import TOKEN, Member, configs, running, token_file, until
 from tests.server.api.http import exchange, parse

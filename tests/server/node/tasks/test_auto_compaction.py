@@ -8,13 +8,13 @@ import pytest
 
 from raftkv.errors import Compacted, ConfigError, NodeStopped, RequestTimedOut
 from raftkv.schema.kv import CompactionRequest
-from raftkv.server.node.tasks.auto_compaction import (
+from raftkv.server.compaction_policy import (
     ByRevision,
     Periodic,
     Policy,
-    compact_automatically,
     policy_of,
 )
+from raftkv.server.node.tasks.auto_compaction import compact_automatically
 
 MINUTE = 60.0
 HOUR = 60 * MINUTE

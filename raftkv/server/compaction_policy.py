@@ -1,0 +1,111 @@
+"""Policies for automatic compaction: ``--auto-compaction-mode`` and ``--auto-compaction-retention``."""
+
+import re
+from collections import deque
+from typing import Protocol
+
+from raftkv.errors import ConfigError
+from raftkv.text.durations import parse_duration
+
+HOUR = 3600.0
+PAUSES = 10
+"""The periodic policy looks ten times in a retention, or in an hour if that is shorter."""
+
+SHORTEST = 1.0
+LONGEST = 10 * 365 * 24 * HOUR
+
+REVISION_PAUSE = 300.0
+"""Seconds between two looks of the policy by revisions."""
+
+
+class Policy(Protocol):
+    """When to compact, and to which revision. ``pause``: seconds between ``begin`` and ``due``."""
+
+    pause: float
+
+    def begin(self, revision: int) -> None:
+        """Take note of the current revision before a pause."""
+
+    def due(self, revision: int) -> int | None:
+        """Return, after a pause, the revision to compact to now; None = not now."""
+
+    def done(self) -> None:
+        """Take note that the compaction that was due is done, also when it had been done before."""
+
+
+class Periodic:
+    """Keeps the history of the last ``retention`` seconds.
+
+    The first compaction comes after one retention, the next ones after a retention or an hour, whichever
+    is shorter; one that failed is tried again after the next pause.
+    """
+
+    def __init__(self, retention: float) -> None:
+        self.pause = min(retention, HOUR) / PAUSES
+        kept = round(retention / self.pause)
+        self._revisions: deque[int] = deque(maxlen=kept + 1)
+        self._pauses_left = kept
+
+    def begin(self, revision: int) -> None:
+        """See ``Policy``."""
+        self._revisions.append(revision)
+
+    def due(self, revision: int) -> int | None:
+        """See ``Policy``; the revision is the one of a retention ago."""
+        self._pauses_left = max(0, self._pauses_left - 1)
+        return self._revisions[0] if self._pauses_left == 0 else None
+
+    def done(self) -> None:
+        """See ``Policy``."""
+        self._pauses_left = PAUSES
+
+
+class ByRevision:
+    """Keeps the last ``retention`` revisions."""
+
+    def __init__(self, retention: int) -> None:
+        self.pause = REVISION_PAUSE
+        self._retention = retention
+        self._wanted = 0
+        self._done = 0
+
+    def begin(self, revision: int) -> None:
+        """See ``Policy``; nothing needs to be known before the pause."""
+
+    def due(self, revision: int) -> int | None:
+        """See ``Policy``."""
+        self._wanted = revision - self._retention
+        return self._wanted if self._wanted > 0 and self._wanted != self._done else None
+
+    def done(self) -> None:
+        """See ``Policy``."""
+        self._done = self._wanted
+
+
+def policy_of(mode: str, retention: str) -> Policy | None:
+    """Return the policy that the two flags ask for, None when it is off (retention 0).
+
+    A retention is a number of revisions, or of hours in mode ``periodic``, where it may also be a
+    duration such as ``30m`` or ``1h30m``. Raises ConfigError.
+    """
+    if mode not in ("periodic", "revision"):
+        raise ConfigError(f"--auto-compaction-mode {mode!r}: use periodic or revision")
+    if mode == "revision":
+        if not re.fullmatch(r"[0-9]{1,18}", retention):
+            raise ConfigError(
+                f"--auto-compaction-retention {retention!r}: in mode revision it is a whole number"
+            )
+        return ByRevision(int(retention)) if int(retention) else None
+    seconds = _seconds(retention)
+    return Periodic(seconds) if seconds else None
+
+
+def _seconds(retention: str) -> float:
+    seconds = parse_duration(retention, bare="h")
+    if seconds is None:
+        raise ConfigError(
+            f"--auto-compaction-retention {retention!r}: use hours (12) or a duration such as 30m or 1h30m"
+        )
+    if seconds and not SHORTEST <= seconds <= LONGEST:
+        raise ConfigError(f"--auto-compaction-retention {retention!r}: use 1s to {LONGEST // HOUR:.0f} hours")
+    return seconds
