@@ -1,94 +1,96 @@
-"""The one small tree of typed errors.
+"""The hierarchy of raftkv's exceptions.
 
 ::
 
     RaftKvError
-    ├── ConfigError                 a flag or a combination of flags makes no sense
+    ├── ConfigError                 a flag, or a combination of flags, is invalid
     ├── NodeStopped                 the node is shutting down
-    ├── ProposalDropped             certainly not appended, so it may be retried
+    ├── ProposalDropped             not appended to any log, so it is safe to retry
     │   ├── NoLeader
     │   ├── NotLeader
     │   ├── LeaderMoving
-    │   ├── ChangeRefused           not now; later it may do
+    │   ├── ChangeRefused           a configuration change is not allowed now
     │   │   └── LearnerNotReady
     │   ├── BadTransferee
     │   ├── NotCapable
     │   └── TooManyRequests
-    ├── MemberRemoved               this member is no longer of the cluster, for good
+    ├── MemberRemoved               this member was permanently removed from the cluster
     ├── MemberRefused               the cluster does not accept this member's data directory
     ├── LogsDiverged                a peer contradicts what this member knows to be committed
-    ├── RequestTimedOut             outcome unknown: it may have happened, or still happen
+    ├── RequestTimedOut             the outcome is unknown: the request may still take effect
     │   └── TransferTimedOut
-    ├── StorageError                a fault of the disk or of what is on it
+    ├── StorageError                the disk failed, or its content is invalid
     │   ├── StorageCorrupt
-    │   │   └── SnapshotDamaged     an older snapshot may do
+    │   │   └── SnapshotDamaged     an older snapshot may still be usable
     │   ├── NoSpace
     │   ├── DataDirInUse
     │   ├── DataDirMismatch
-    │   ├── DataDiffers             this member holds something else than the others
+    │   ├── DataDiffers             this member's data differs from that of the others
     │   ├── BackupNotSealed
     │   └── FormatTooNew
-    ├── PeerProtocolError           a peer sent what no peer of this cluster and version sends
-    ├── PeerUnavailable             a peer did not answer a request; later it may
+    ├── PeerProtocolError           a peer sent an invalid message
+    ├── PeerUnavailable             a peer did not answer a request
     ├── SnapshotGone                a peer no longer has the snapshot that it offered
-    └── RequestError                a client's fault, or an alarm's; the store is unchanged
+    └── RequestError                a client's request was rejected; the store is unchanged
         └── EmptyKey, KeyNotFound, Compacted ... one class for each of etcd's errors
 
-An own bug is none of these: it is a failed ``assert``, and the node stops. The mapping of an error to
-a status code and to etcd's text is in ``raftkv.server.api.status`` and nowhere else.
+A bug in raftkv is none of these: it is a failed ``assert``, which stops the member.
+``raftkv.server.api.status`` maps each error to a status code and to etcd's message.
 """
 
 
 class RaftKvError(Exception):
-    """Root of everything raftkv raises on purpose."""
+    """Base class of all exceptions that raftkv raises deliberately."""
 
 
 class ConfigError(RaftKvError):
-    """The configuration can't work; the text names the flag, its value and what to do."""
+    """The configuration is invalid. The message names the flag, its value and the remedy."""
 
 
 class NodeStopped(RaftKvError):
-    """The node is shutting down and takes no more requests."""
+    """The node is shutting down and accepts no more requests."""
 
 
 class ProposalDropped(RaftKvError):
-    """The proposal certainly was not appended to any log: retrying it is safe."""
+    """The proposal was not appended to any log, so it is safe to retry."""
 
 
 class NoLeader(ProposalDropped):
-    """No leader is known to this member."""
+    """This member does not know a leader."""
 
 
 class NotLeader(ProposalDropped):
-    """Only a leader can do this; ``leader`` is the one known, 0 = none."""
+    """The operation needs the leader. ``leader`` is the id of the known leader, or 0."""
 
     def __init__(self, leader: int) -> None:
-        super().__init__(f"this member does not lead; the leader is {leader:x}" if leader else "no leader")
+        super().__init__(
+            f"this member is not the leader; the leader is {leader:x}" if leader else "no leader"
+        )
         self.leader = leader
 
 
 class LeaderMoving(ProposalDropped):
-    """Leadership is being handed over; whoever leads next can be asked."""
+    """A leadership transfer is in progress. Retry at the next leader."""
 
 
 class ChangeRefused(ProposalDropped):
-    """The change of the members is not possible, or not now; the text says why."""
+    """The configuration change is not allowed, or not yet. The message gives the reason."""
 
 
 class LearnerNotReady(ChangeRefused):
-    """A learner may not vote yet: it does not hold enough of the leader's log."""
+    """The learner cannot be promoted yet, because its log is too far behind the leader's."""
 
 
 class BadTransferee(ProposalDropped):
-    """Leadership can only be handed to a voter."""
+    """The target of a leadership transfer is not a voter."""
 
 
 class NotCapable(ProposalDropped):
-    """Some member is of a version that does not know this."""
+    """A member runs a version that does not support this request."""
 
 
 class MemberRemoved(RaftKvError):
-    """This member was removed from the cluster; its data folder is of no more use."""
+    """This member was removed from the cluster. Its data directory cannot be used again."""
 
 
 class MemberRefused(RaftKvError):
@@ -113,45 +115,45 @@ class LogsDiverged(RaftKvError, AssertionError):
 
 
 class TooManyRequests(ProposalDropped):
-    """More work is waiting than the bounded queues take."""
+    """A bounded queue is full."""
 
 
 class TooManyWrites(TooManyRequests):
-    """As many writes of clients are under way on this member as ``--max-pending-writes`` allows."""
+    """This member has ``--max-pending-writes`` client writes in flight."""
 
 
 class TooManyCallBytes(TooManyRequests):
-    """Unfinished requests take as much of this member as ``--max-unfinished-bytes`` allows."""
+    """Partly received requests use ``--max-unfinished-bytes`` on this member."""
 
 
 class TooManyStreamBytes(TooManyRequests):
-    """Requests on streams take as much of this member as ``--max-stream-bytes`` allows."""
+    """Requests buffered on streams use ``--max-stream-bytes`` on this member."""
 
 
 class TooManyBackups(TooManyRequests):
-    """As many backups are being sent as ``--max-backups`` allows."""
+    """This member is already sending ``--max-backups`` backups."""
 
 
 class RequestTimedOut(RaftKvError):
-    """The answer did not come in time. The outcome is *unknown*, never "failed"."""
+    """The request timed out. Its outcome is *unknown*: it may have taken effect, or may still do so."""
 
 
 class TransferTimedOut(RequestTimedOut):
-    """The member that was to lead did not take over in time; it may still do so."""
+    """The target of a leadership transfer did not become leader in time. It may still do so."""
 
 
 class StorageError(RaftKvError):
-    """A fault of the disk, or of what was found on it."""
+    """The disk failed, or its content is invalid."""
 
 
 class StorageCorrupt(StorageError):
-    """Data that was proven durable is damaged; starting would lose acknowledged writes."""
+    """Data that had been synced is corrupt. Starting would lose acknowledged writes."""
 
     advice = (
-        "What follows had been made durable, so cutting it off could lose acknowledged writes. Keep a copy "
-        "of the data directory. If the other members have a quorum, replace this one (raftkv member remove, "
-        "member add, then start it empty); otherwise restore a backup: an old one, or one of another "
-        "member (raftkv snapshot save)."
+        "Later records had been synced, so truncating the log here could lose acknowledged writes. Keep a "
+        "copy of the data directory. If the other members have a quorum, replace this one (raftkv member "
+        "remove, member add, then start it empty); otherwise restore a backup, either an old one or one "
+        "taken from another member (raftkv snapshot save)."
     )
 
     def __init__(self, path: str, offset: int, reason: str) -> None:
@@ -162,17 +164,17 @@ class StorageCorrupt(StorageError):
 
 
 class SnapshotDamaged(StorageCorrupt):
-    """A snapshot is not, byte for byte, the one that was written; nothing of it may be used."""
+    """A snapshot file is corrupt. No part of it may be used."""
 
     advice = "No part of this snapshot is used. An older one, another member or a backup has the data."
 
 
 class NoSpace(StorageError):
-    """No room could be reserved for more log; nothing was promised and nothing is lost."""
+    """Disk space for the log could not be reserved. Nothing was acknowledged, so nothing is lost."""
 
 
 class DataDirInUse(StorageError):
-    """Another process holds the data folder."""
+    """Another process has locked the data directory."""
 
 
 class DataDirMismatch(StorageError):
@@ -180,39 +182,39 @@ class DataDirMismatch(StorageError):
 
 
 class DataDiffers(StorageError):
-    """This member holds something else than most others do, or nobody can tell who is in the right."""
+    """This member's data differs from the majority's, or the members disagree and there is no majority."""
 
 
 class BackupNotSealed(StorageError):
-    """A backup file lacks the checksum at its end: it was cut short there, or is no backup but a snapshot."""
+    """A backup file lacks its final checksum: it is truncated, or it is a plain snapshot file."""
 
 
 class FormatTooNew(StorageError):
-    """The data folder was written by a newer raftkv; the text names the version needed."""
+    """The data was written by a newer raftkv. The message names the version that is needed."""
 
 
 class PeerProtocolError(RaftKvError):
-    """A peer sent something that no peer of this cluster and version sends."""
+    """A peer sent a message that is invalid for this cluster and protocol version."""
 
 
 class PeerUnavailable(RaftKvError):
-    """A peer could not be asked, or did not answer as it should; asking later may help."""
+    """A peer was unreachable or gave no valid response. A retry may succeed."""
 
 
 class SnapshotGone(RaftKvError):
-    """A peer has no snapshot file of this index and term (any more)."""
+    """The peer has no snapshot file with this index and term."""
 
 
 class RequestError(RaftKvError):
-    """A client's fault: the request is refused and the store is unchanged."""
+    """A client's request was rejected. The store is unchanged."""
 
 
 class InvalidRequest(RequestError):
-    """The request can't be decoded; the text says what is wrong with it."""
+    """The request cannot be decoded. The message gives the reason."""
 
 
 class EmptyKey(RequestError):
-    """A key is empty where one is needed."""
+    """A required key is empty."""
 
 
 class KeyNotFound(RequestError):
@@ -228,19 +230,19 @@ class LeaseProvided(RequestError):
 
 
 class LeaseNotFound(RequestError):
-    """The lease is not there."""
+    """The lease does not exist."""
 
 
 class LeaseExists(RequestError):
-    """The id wished for a lease is in use."""
+    """The requested lease id is in use."""
 
 
 class TooManyLeases(RequestError):
-    """There are as many leases as ``--max-leases`` allows."""
+    """The cluster already has ``--max-leases`` leases."""
 
 
 class LeaseTtlTooLarge(RequestError):
-    """More seconds are wished for a lease than 9,000,000,000."""
+    """The requested TTL exceeds 9,000,000,000 seconds."""
 
 
 class TooManyOps(RequestError):
@@ -260,7 +262,7 @@ class RequestTooLarge(RequestError):
 
 
 class MessageTooLarge(RequestError):
-    """The encoded request is larger than any server takes; ``size`` and ``limit`` in bytes."""
+    """The encoded request exceeds the server's limit. ``size`` and ``limit`` are in bytes."""
 
     def __init__(self, size: int, limit: int) -> None:
         super().__init__(f"{size} vs. {limit} bytes")
@@ -269,43 +271,43 @@ class MessageTooLarge(RequestError):
 
 
 class TooManyStreams(RequestError):
-    """As many streams are open on this member as ``--max-streams`` allows."""
+    """This member already has ``--max-streams`` open streams."""
 
 
 class MessageTooSlow(RequestError):
-    """A request was begun, and did not come whole in time."""
+    """A request was not received completely within the timeout."""
 
 
 class Compacted(RequestError):
-    """The revision wanted is below (or, for a compaction, at or below) the compact revision."""
+    """The requested revision is below the compact revision (for a compaction: at or below it)."""
 
 
 class FutureRevision(RequestError):
-    """The revision wanted is above the current one."""
+    """The requested revision is above the current one."""
 
 
 class QuotaExceeded(RequestError):
-    """The data would pass ``--quota-backend-bytes``, or the alarm NOSPACE of some member is raised."""
+    """The data would exceed ``--quota-backend-bytes``, or a member has raised the NOSPACE alarm."""
 
 
 class ClusterCorrupt(RequestError):
-    """The alarm CORRUPT of some member is raised: nothing may be written."""
+    """A member has raised the CORRUPT alarm, so writes are rejected."""
 
 
 class WrongVersionFormat(RequestError):
-    """What should be a version of a cluster, like 3.4 or 3.4.0, is none."""
+    """A cluster version does not have the form 3.4 or 3.4.0."""
 
 
 class InvalidDowngradeTarget(RequestError):
-    """A cluster can go back by one minor version only."""
+    """The downgrade target is not exactly one minor version below the cluster version."""
 
 
 class NoDowngrade(RequestError):
-    """There is no downgrade under way that could be given up."""
+    """There is no downgrade in progress to cancel."""
 
 
 class DowngradeImpossible(RequestError):
-    """There is no older version that reads what this cluster stores."""
+    """No older version can read this cluster's data."""
 
 
 class UnknownService(RequestError):
@@ -313,23 +315,23 @@ class UnknownService(RequestError):
 
 
 class UnknownAction(RequestError):
-    """A downgrade call asks for what is no action."""
+    """A downgrade request has an unknown action."""
 
 
 class MemberBadURLs(RequestError):
-    """No peer URL was given for a member, or one at which no member can be reached."""
+    """A member's peer URLs are missing or invalid."""
 
 
 class PeerURLExist(RequestError):
-    """A peer URL is that of another member."""
+    """Another member already has this peer URL."""
 
 
 class MemberExist(RequestError):
-    """A member of this id is in the cluster already."""
+    """The cluster already has a member with this id."""
 
 
 class MemberNotFound(RequestError):
-    """No member of this id is in the cluster (any more)."""
+    """The cluster has no member with this id."""
 
 
 class MemberNotLearner(RequestError):
@@ -337,103 +339,103 @@ class MemberNotLearner(RequestError):
 
 
 class TooManyLearners(RequestError):
-    """There is a learner already, and one is the limit."""
+    """The cluster already has a learner, and only one is allowed."""
 
 
 class MemberNotEnoughStarted(RequestError):
-    """With this change no majority of the voters would be of members that have been started."""
+    """After this change, the voters that have been started would not form a quorum."""
 
 
 class UnhealthyCluster(RequestError):
-    """Too few voters are connected, or not for long enough, to change the members safely."""
+    """Too few voters have been connected long enough to change the membership safely."""
 
 
 class NotSupportedForLearner(RequestError):
-    """A learner answers nothing but its status, serializable ranges and backups."""
+    """A learner serves only status requests, serializable ranges and backups."""
 
 
 class SessionExpired(RequestError):
-    """The lease ended while its holder waited for a lock."""
+    """The lease expired while its holder waited for a lock."""
 
 
 class ElectionNoLeader(RequestError):
-    """Nobody leads this election."""
+    """The election has no leader."""
 
 
 class ElectionNotLeader(RequestError):
-    """Who says to lead this election does not, or no more."""
+    """The caller is not the current leader of the election."""
 
 
 class LeaderKeyMissing(RequestError):
-    """A call on behalf of an election's leader does not name it."""
+    """An election request lacks the leader key."""
 
 
 class UserEmpty(RequestError):
-    """A call without a token, where tokens are wanted; or a user without a name."""
+    """Authentication is enabled and the request has no token, or a user name is empty."""
 
 
 class AuthOldRevision(RequestError):
-    """Users, roles or permissions have changed since the token was looked at, or made."""
+    """Users, roles or permissions changed after the token was issued or verified."""
 
 
 class PermissionDenied(RequestError):
-    """The user may not do this."""
+    """The user lacks the permission for this request."""
 
 
 class AuthFailed(RequestError):
-    """There is no such user, or its password is another one."""
+    """The user does not exist, or the password is wrong."""
 
 
 class TooManyLogins(RequestError):
-    """Too many logins of one user wait that come from the same address."""
+    """Too many logins for one user from one address are queued."""
 
 
 class PasswordNotWanted(RequestError):
-    """A user without a password was given one."""
+    """A password was given for a user that was created without one."""
 
 
 class AuthNotEnabled(RequestError):
-    """A token is asked for, and none is wanted."""
+    """A login was attempted while authentication is disabled."""
 
 
 class InvalidAuthToken(RequestError):
-    """A token that was never given out, or is over."""
+    """The token is unknown or has expired."""
 
 
 class TokensNotMadeHere(RequestError):
-    """This member has the key to look at signed tokens, and not the one to make them."""
+    """This member has the public key to verify signed tokens, but no private key to issue them."""
 
 
 class InvalidAuthManagement(RequestError):
-    """The change would leave nobody who may change anything."""
+    """The change would leave the cluster without an administrator."""
 
 
 class RootUserNotExist(RequestError):
-    """Tokens can't be wanted without a user root."""
+    """Authentication cannot be enabled without the user root."""
 
 
 class RootRoleNotExist(RequestError):
-    """Tokens can't be wanted before the user root has the role root."""
+    """Authentication cannot be enabled until the user root has the role root."""
 
 
 class UserAlreadyExist(RequestError):
-    """There is a user of this name."""
+    """A user with this name exists."""
 
 
 class UserNotFound(RequestError):
-    """There is no user of this name."""
+    """No user has this name."""
 
 
 class RoleEmpty(RequestError):
-    """A role without a name."""
+    """A role name is empty."""
 
 
 class RoleAlreadyExist(RequestError):
-    """There is a role of this name."""
+    """A role with this name exists."""
 
 
 class RoleNotFound(RequestError):
-    """There is no role of this name."""
+    """No role has this name."""
 
 
 class RoleNotGranted(RequestError):
@@ -441,7 +443,7 @@ class RoleNotGranted(RequestError):
 
 
 class PermissionNotGiven(RequestError):
-    """It was not said what a role is to be allowed."""
+    """A request to grant a permission contains no permission."""
 
 
 class PermissionNotGranted(RequestError):

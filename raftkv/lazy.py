@@ -1,7 +1,4 @@
-"""For packages that import a module of theirs only when something of it is asked for.
-
-Who needs little of such a package, as most commands do, starts faster so.
-"""
+"""Lazy imports for packages, so that a command loads only the submodules that it uses."""
 
 from collections.abc import Callable, Mapping
 from importlib import import_module
@@ -9,7 +6,10 @@ from typing import Any
 
 
 def importing(package: str, places: Mapping[str, str]) -> Callable[[str], Any]:
-    """Return the ``__getattr__`` of a package. ``places``: its module of each name that is offered."""
+    """Return a package's ``__getattr__``.
+
+    ``places`` maps each exported name to the submodule that defines it.
+    """
 
     def find(name: str) -> Any:
         if name not in places:

@@ -1,11 +1,12 @@
-"""Events: the few things worth telling about a run, in one vocabulary.
+"""Events that a member reports, and the recorder of core calls.
 
-Log lines, scenario files, digests and pages are views of these. An event is a small immutable value
-without a time: whoever records it adds the time and the node. ``Emit`` is how a component tells; it
-must not block and must not raise.
+Log lines, simulator digests and the web pages are all derived from these events. An event is a small
+immutable value without a timestamp: the receiver adds the time and the member. Components report events
+through an ``Emit`` function, which must not block or raise. The class names and fields are part of the JSON
+log format.
 
-Beside them, off by default, the recorder: one record for each call of a consensus core, in a bounded
-ring. Its fields are bytes and numbers only; ``raftkv.lab.replay.recorder`` writes and replays them.
+The recorder is off by default. It keeps one record per call of a consensus core in a bounded ring buffer.
+``raftkv.lab.replay`` writes and replays the records.
 """
 
 from collections import deque
@@ -14,7 +15,7 @@ from typing import NamedTuple
 
 
 class Started(NamedTuple):
-    """A member came up. ``log_index`` is the last index recovered from its log."""
+    """The member started. ``log_index`` is the last index recovered from its log."""
 
     name: str
     member_id: int
@@ -25,14 +26,14 @@ class Started(NamedTuple):
 
 
 class Stopped(NamedTuple):
-    """A member ends, with the reason; ``failed``: not because it was told to."""
+    """The member stopped. ``failed`` is true if an error stopped it."""
 
     reason: str
     failed: bool = False
 
 
 class TornTailCut(NamedTuple):
-    """The unfinished last batch of the log was cut at start; it had not been acknowledged."""
+    """Recovery truncated a partly written batch at the end of the WAL. It was never acknowledged."""
 
     segment: str
     offset: int
@@ -47,14 +48,14 @@ class RoleChanged(NamedTuple):
 
 
 class LeaderChanged(NamedTuple):
-    """This member now follows ``leader`` (0 = knows none)."""
+    """This member now follows ``leader``; 0 means that it knows no leader."""
 
     leader: int
     term: int
 
 
 class VoteCast(NamedTuple):
-    """This member answered a request for its vote (thesis §3.4, §9.6 for ``pre_vote``)."""
+    """This member answered a RequestVote (thesis §3.4) or, with ``pre_vote``, a PreVote (thesis §9.6)."""
 
     candidate: int
     term: int
@@ -70,9 +71,9 @@ class LogTruncated(NamedTuple):
 
 
 class SnapshotTaken(NamedTuple):
-    """This member's own snapshot at ``snapshot_index`` counts from now on; ``size`` in bytes.
+    """This member's snapshot at ``snapshot_index`` is durable and registered in the WAL.
 
-    The log in memory begins at ``first_index``.
+    ``size`` is in bytes. The log in memory now starts at ``first_index``.
     """
 
     snapshot_index: int
@@ -82,14 +83,14 @@ class SnapshotTaken(NamedTuple):
 
 
 class SnapshotOffered(NamedTuple):
-    """A leader offers its snapshot, because this member lacks what the leader's log no longer has."""
+    """The leader offered its snapshot, because it has discarded entries that this member needs."""
 
     source: int
     snapshot_index: int
 
 
 class SnapshotInstalled(NamedTuple):
-    """A snapshot of ``size`` bytes from ``source`` took the place of this member's content and log."""
+    """A snapshot of ``size`` bytes from ``source`` replaced this member's state and log."""
 
     source: int
     snapshot_index: int
@@ -97,16 +98,17 @@ class SnapshotInstalled(NamedTuple):
 
 
 class SnapshotFailed(NamedTuple):
-    """A snapshot could not be taken, or not be brought here, and is tried again later."""
+    """Taking or fetching a snapshot failed. It is retried later."""
 
     snapshot_index: int
     reason: str
 
 
 class SnapshotDamaged(NamedTuple):
-    """A snapshot of this member is damaged and was put aside.
+    """A snapshot file of this member is corrupt and was set aside.
 
-    The one at ``fallback_index`` is used in its place; 0: the log from its first entry on; -1: a new one.
+    ``fallback_index`` is the index of the snapshot used instead. 0 means that the log is replayed from its
+    first entry, and -1 that a new snapshot is taken.
     """
 
     path: str
@@ -121,14 +123,14 @@ class PeerUp(NamedTuple):
 
 
 class PeerDown(NamedTuple):
-    """The stream to a peer is lost, with the reason."""
+    """The stream to a peer was lost."""
 
     peer: int
     reason: str
 
 
 class PeerRefused(NamedTuple):
-    """A peer was refused (another cluster, another version, a removed member), with the reason."""
+    """A peer was rejected: it is from another cluster, has another protocol version, or was removed."""
 
     peer: int
     reason: str
@@ -149,22 +151,22 @@ class DiskStalled(NamedTuple):
 
 
 class SlowStep(NamedTuple):
-    """One step held the loop of this member for ``milliseconds``."""
+    """One step blocked this member's event loop for ``milliseconds``."""
 
     step: str
     milliseconds: float
 
 
 class LooseEnd(NamedTuple):
-    """An error that no task of the member awaited."""
+    """An exception was raised in a task or callback that nothing awaits."""
 
     text: str
 
 
 class OpenToAll(NamedTuple):
-    """Other machines can reach this member, and nothing asks who they are. ``urls``: where.
+    """``urls`` are reachable from the network without authentication or TLS.
 
-    ``port``: whose it is, "clients" or "members".
+    ``port`` is "clients" for the client port and "members" for the peer port.
     """
 
     urls: str
@@ -172,27 +174,27 @@ class OpenToAll(NamedTuple):
 
 
 class CertificatesRead(NamedTuple):
-    """Certificates were renewed, and serve from now on. ``paths``: all files that were read again."""
+    """Changed certificate files were reloaded and are now in use. ``paths`` lists the files."""
 
     paths: str
 
 
 class CertificateRefused(NamedTuple):
-    """A file with a certificate is of no use: the ``reason`` names it, and says what to do."""
+    """A certificate file is unusable. ``reason`` names the file and the remedy."""
 
     reason: str
 
 
 class FaultsAllowed(NamedTuple):
-    """This member takes orders to have faults (``--chaos``) from who has the ``token``: where that is."""
+    """Fault injection is enabled (``--chaos``). ``token`` says where the access token comes from."""
 
     token: str
 
 
 class FaultSet(NamedTuple):
-    """This member was told to have a fault at ``place``, or it is over ("it is over"); only with ``--chaos``.
+    """A fault was injected at ``place``, or removed (``fault`` is "it is over"); only with ``--chaos``.
 
-    ``ends``: where it is a link, the names of who sends and who receives.
+    For a link, ``ends`` has the names of the sender and the receiver.
     """
 
     place: str
@@ -201,7 +203,7 @@ class FaultSet(NamedTuple):
 
 
 class RecordEnded(NamedTuple):
-    """The record of this member's core stops after ``records`` calls, with the reason."""
+    """Recording of this member's core stopped after ``records`` calls."""
 
     records: int
     reason: str
@@ -271,7 +273,7 @@ def describe(event: Event, name: Callable[[int], str]) -> str:
         case RoleChanged():
             return f"became {event.role} in term {event.term}"
         case LeaderChanged(leader=0):
-            return f"knows no leader in term {event.term}"
+            return f"has no leader in term {event.term}"
         case LeaderChanged():
             return f"follows {name(event.leader)} in term {event.term}"
         case VoteCast():
@@ -279,11 +281,11 @@ def describe(event: Event, name: Callable[[int], str]) -> str:
             answer = "gave" if event.granted else "refused"
             return f"{answer} {name(event.candidate)} its {what} for term {event.term}"
         case LogTruncated():
-            return f"dropped its entries from {event.index} on: the leader of term {event.term} has others"
+            return f"truncated its log at index {event.index} to match the leader of term {event.term}"
         case FaultsAllowed() | FaultSet() | OpenToAll() | CertificatesRead() | CertificateRefused():
-            return _describe_dangers(event)
+            return _describe_security(event)
         case PeerUp() | PeerDown() | PeerRefused() | SlowStep() | LooseEnd() | RecordEnded():
-            return _describe_surroundings(event, name)
+            return _describe_runtime(event, name)
         case _:
             return _describe_storage(event, name)
 
@@ -291,9 +293,9 @@ def describe(event: Event, name: Callable[[int], str]) -> str:
 def _describe_install(event: SnapshotOffered | SnapshotInstalled, source: str) -> str:
     match event:
         case SnapshotOffered():
-            return f"is too far behind and fetches the snapshot at {event.snapshot_index} of {source}"
+            return f"is too far behind; fetching the snapshot at index {event.snapshot_index} from {source}"
         case SnapshotInstalled():
-            return f"installed the snapshot at {event.snapshot_index} of {source}, {event.size} bytes"
+            return f"installed the snapshot at index {event.snapshot_index} from {source}, {event.size} bytes"
 
 
 _StorageEvent = (
@@ -331,8 +333,8 @@ def _describe_storage(event: _StorageEvent, name: Callable[[int], str]) -> str:
             return f"a write to the log has been in flight for {event.seconds:.1f} s; transferring leadership"
         case TornTailCut():
             return (
-                f"cut an unfinished batch of {event.length} bytes off {event.segment} at {event.offset}; "
-                f"never acknowledged, unless it was damaged later"
+                f"cut an unfinished batch of {event.length} bytes off {event.segment} at {event.offset} "
+                "(a torn tail); it was never acknowledged, unless the disk corrupted it later"
             )
         case SnapshotTaken():
             return (
@@ -340,64 +342,66 @@ def _describe_storage(event: _StorageEvent, name: Callable[[int], str]) -> str:
                 f"log begins at {event.first_index}"
             )
         case SnapshotFailed():
-            return f"the snapshot at {event.snapshot_index} has to be tried again: {event.reason}"
+            return f"the snapshot at index {event.snapshot_index} failed and will be retried: {event.reason}"
         case SnapshotDamaged():
-            others = {-1: "a new snapshot", 0: "the log from its first entry on"}
+            others = {-1: "a new snapshot", 0: "the log from its first entry"}
             instead = others.get(event.fallback_index, f"the snapshot at {event.fallback_index}")
-            return f"{event.path} is damaged ({event.reason}) and was put aside; used instead: {instead}"
+            return f"{event.path} is corrupt ({event.reason}) and was set aside; using {instead} instead"
 
 
-def _describe_surroundings(
+def _describe_runtime(
     event: PeerUp | PeerDown | PeerRefused | SlowStep | LooseEnd | RecordEnded, name: Callable[[int], str]
 ) -> str:
     match event:
         case LooseEnd():
-            return f"an error that nobody awaits: {event.text}"
+            return f"unhandled exception in a background task: {event.text}"
         case RecordEnded():
-            return f"the record of the core ends after {event.records} calls: {event.reason}"
+            return f"recording of the core stopped after {event.records} calls: {event.reason}"
         case SlowStep():
-            return f"the step {event.step} held the loop for {event.milliseconds:.0f} ms"
+            return f"the step {event.step} blocked the event loop for {event.milliseconds:.0f} ms"
         case PeerUp():
             return f"peer {name(event.peer)} is up"
         case PeerDown():
             return f"peer {name(event.peer)} is down: {event.reason}"
         case PeerRefused():
-            return f"{f'peer {name(event.peer)}' if event.peer else 'a stranger'} refused: {event.reason}"
+            return (
+                f"rejected {f'peer {name(event.peer)}' if event.peer else 'an unknown peer'}: {event.reason}"
+            )
 
 
-def _describe_dangers(
+def _describe_security(
     event: FaultsAllowed | FaultSet | OpenToAll | CertificatesRead | CertificateRefused,
 ) -> str:
     match event:
         case CertificatesRead():
-            return f"certificates were renewed: read {event.paths}"
+            return f"reloaded certificates from {event.paths}"
         case CertificateRefused():
-            return f"a certificate is of no use: {event.reason}"
+            return f"a certificate is unusable: {event.reason}"
         case OpenToAll(port="members"):
             return (
-                f"other machines can reach the peer port {event.urls}, and can pretend to be members there: "
-                f"ask for certificates (--peer-trusted-ca-file), or keep it on 127.0.0.1 or a closed network"
+                f"the peer port {event.urls} is open to the network, so any host can act as a member: "
+                "require certificates (--peer-trusted-ca-file), or keep it on 127.0.0.1 or a closed network"
             )
         case OpenToAll():
             return (
-                f"other machines can reach {event.urls}, and nobody is asked who he is: "
-                f"enable auth and use TLS, or listen on 127.0.0.1"
+                f"{event.urls} is reachable from the network without authentication and TLS: "
+                "enable auth and use TLS, or listen on 127.0.0.1"
             )
         case FaultsAllowed():
-            return f"takes orders to have faults (--chaos), for tests only: token of {event.token}"
+            return f"fault injection is enabled (--chaos), for tests only; the token is from {event.token}"
         case FaultSet():
             return f"fault of {event.place}: {event.fault}"
 
 
 def discard(event: Event) -> None:
-    """Take an event and do nothing with it: the default for cores driven by hand."""
+    """Ignore an event. This is the default ``Emit`` of a core."""
 
 
 class Record(NamedTuple):
-    """One call of a core: what went in, chance included, and what came out.
+    """One call of a core: its arguments, its random draws and its effects.
 
-    ``sequence`` counts the calls of all members that share a recorder. ``arguments`` and ``effects`` are
-    msgpack. ``digest`` stands for the member's state after the call.
+    ``sequence`` numbers the calls of all members that share a recorder. ``arguments`` and ``effects`` are
+    encoded with msgpack. ``digest`` is a hash of the member's state after the call.
     """
 
     sequence: int
@@ -410,7 +414,7 @@ class Record(NamedTuple):
 
 
 class Recorder:
-    """The last ``capacity`` records of the members that share it; older ones are given up."""
+    """Ring buffer of the last ``capacity`` records of the members that share it."""
 
     def __init__(self, capacity: int) -> None:
         self._ring: deque[Record] = deque(maxlen=capacity)
@@ -418,7 +422,7 @@ class Recorder:
 
     @property
     def given_up(self) -> int:
-        """How many records the ring has lost."""
+        """Number of old records that the buffer has dropped."""
         return self._next - 1 - len(self._ring)
 
     def add(
@@ -431,10 +435,10 @@ class Recorder:
         effects: bytes,
         digest: bytes,
     ) -> None:
-        """Keep one call as the next record."""
+        """Append a record of one call."""
         self._ring.append(Record(self._next, node_id, call, arguments, tuple(draws), effects, digest))
         self._next += 1
 
     def records(self) -> list[Record]:
-        """Return the records held, in the order of the calls."""
+        """Return the buffered records in call order."""
         return list(self._ring)

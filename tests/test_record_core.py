@@ -44,7 +44,7 @@ async def test_a_member_alone_is_replayed_and_so_is_its_next_start(
     check_replayed(records)
     assert sum(record.call == "propose" for record in records) >= 20
     assert stat.S_IMODE((tmp_path / "first").stat().st_mode) == 0o600
-    assert "record of the core ends" not in running.lines.getvalue()
+    assert "recording of the core stopped" not in running.lines.getvalue()
     again = make_config(
         record_core=str(tmp_path / "second"),
         listen_peer_urls=config.listen_peer_urls[0],

@@ -1,8 +1,8 @@
-"""Backups: a file that holds all data of a cluster, and a new cluster made from it.
+"""Backup files, and restoring a new cluster from one.
 
-A backup file is a snapshot, byte for byte as in a member's folder, zeros up to a whole sector, and the
-SHA-256 of all that: so it is what ``/v3/maintenance/snapshot`` streams, one piece after the other. Members,
-request ids and Raft's own numbers are those of the cluster that was; a restored cluster begins with new ones.
+A backup file is a snapshot file, zero padding up to a whole sector, and the SHA-256 of both (the seal).
+``/v3/maintenance/snapshot`` streams exactly these bytes. The membership, request ids, index and term in it
+belong to the old cluster; a restored cluster starts with new ones.
 """
 
 import json
@@ -29,7 +29,7 @@ from raftkv.server.storage.snapshot_format import Block, SnapshotDecoder, Snapsh
 from raftkv.server.storage.wal import LOCK_NAME
 
 SEAL_BYTES = 32
-"""The SHA-256 at the end."""
+"""Size of the SHA-256 at the end of a backup file."""
 
 _READ_BYTES = 1 << 20
 
@@ -48,10 +48,10 @@ class Backup(NamedTuple):
 
 
 def read_backup(path: Path, take: Callable[[Block], object]) -> Backup:
-    """Read and verify a backup file, handing every block to ``take``: nothing counts before the end.
+    """Read and verify a backup file, passing each block to ``take``.
 
-    A snapshot copied from a member's folder lacks the seal, and is one as well. Raises SnapshotDamaged,
-    FormatTooNew, OSError.
+    The blocks are verified only once this function returns. A snapshot file copied from a data directory is
+    accepted too; it has no seal. Raises SnapshotDamaged, FormatTooNew and OSError.
     """
     decoder = SnapshotDecoder(str(path), padding=SECTOR_BYTES - 1)
     hashed, checksum, size = sha256(), 0, 0
@@ -73,17 +73,17 @@ def read_backup(path: Path, take: Callable[[Block], object]) -> Backup:
             take(block)
         checksum = crc32(_without_padding(tail, size + len(tail), decoder), checksum)
     decoder.finish()
-    assert decoder.meta is not None, "a snapshot that ended has begun"
+    assert decoder.meta is not None, "a complete snapshot has a header"
     return Backup(decoder.meta, decoder.offset, checksum, sealed, decoder.checksum)
 
 
 def _without_padding(data: bytes, size: int, decoder: SnapshotDecoder) -> bytes:
-    """Return what of ``data``, the last of ``size`` bytes that were read, belongs to the snapshot."""
+    """Strip the padding from ``data``, which is the end of the ``size`` bytes read so far."""
     return data[: max(0, len(data) - (size - decoder.offset))] if decoder.checksum else data
 
 
 def load_backup(path: Path, *, skip_hash_check: bool = False) -> Machine:
-    """Return a state machine with a backup's content. Raises as ``open_backup``."""
+    """Return a state machine with a backup's content. Raises the same errors as ``open_backup``."""
     return open_backup(path, skip_hash_check=skip_hash_check)[0]
 
 
@@ -97,8 +97,8 @@ def open_backup(path: Path, *, skip_hash_check: bool = False) -> tuple[Machine, 
     backup = read_backup(path, lambda block: loader.add(*block))
     if not (backup.sealed or skip_hash_check):
         raise BackupNotSealed(
-            f"{path}: the SHA-256 at its end is missing. It was cut short, or copied from a member's folder: "
-            f"such a file has none and is taken with --skip-hash-check"
+            f"{path}: the SHA-256 at its end is missing. The file is truncated, or it is a snapshot "
+            "copied from a data directory; restore such a snapshot with --skip-hash-check"
         )
     while loader.finish_step():
         continue

@@ -1,56 +1,57 @@
-"""A page that shows a run: what each member did and when, who sent what to whom, and every log.
+"""Viewer for a run: each member's steps over time, the messages between members, and their logs.
 
-``render(document)`` returns one self-contained HTML page. It needs nothing but a browser: no server, no
-network. It knows nothing of where the document comes from. The document is plain JSON::
+``render(document)`` returns one self-contained HTML page that needs no server and no network. The viewer does
+not know where a document comes from. A document is plain JSON::
 
     {
       "format": 1,
       "title": "seed 42",
-      "facts": [["nodes", "3"], ...],              what to print below the title, label and text
-      "notes": ["..."],                            what a reader has to know, as what was left out
-      "lanes": ["n1", "n2", ...],                  the members, one lane each
+      "facts": [["nodes", "3"], ...],              label and text, shown below the title
+      "notes": ["..."],                            remarks, for example on what was left out
+      "lanes": ["n1", "n2", ...],                  the members, one swimlane each
       "begin": 0.0, "end": 24.0,                   seconds
-      "entries": [[index, term, kind, text], ...]  of all logs, each distinct one once
+      "entries": [[index, term, kind, text], ...]  each distinct log entry once
       "steps": [...], "messages": [...], "spans": [...], "cuts": [...], "operations": [...],
       "failure": {...} or null,
-      "checked": false                             "?": nothing was checked, so the page says nothing of that
+      "checked": false                             optional: nothing was checked, so no verdict is shown
     }
 
-Times are seconds from the begin of the run. A *lane* is a position in ``lanes``, an *entry* one in
-``entries``, and so on. Keys that are marked "?" may be missing.
+Times are seconds from the start of the run. A *lane* is a position in ``lanes``, an *entry* is a position in
+``entries``, and so on. Keys marked with "?" are optional.
 
 step
-    ``t``, ``lane`` (null: of no member), ``text``; ``weight``? (2: matters by itself, as a change of roles
-    or a crash; 1: usual, and what holds when it is missing; 0: heartbeats); ``message``? (the one that
-    it takes); ``set``? (what is different after it, of ``state`` (up, paused, down), ``role``, ``term``,
-    ``vote`` and ``leader`` (names, "" = nobody), ``commit``, ``applied``, ``durable``, ``first`` (the log
-    begins here), ``snapshot``, ``last`` (indexes)); ``add``? (entries that the log has now, each at its own
-    index, in the place of what was there). Entries below ``first`` and above ``last`` are gone. In order
-    of ``t``, and of what came first within one instant. ``rule``? (text: the rule of Raft that is behind it).
+    ``t``, ``lane`` (null if it concerns no member) and ``text``. ``weight``? is 2 for an important step such
+    as a role change or a crash, 0 for a heartbeat, and 1 by default. ``message``? is the message that the
+    step receives. ``set``? has the fields that changed: ``state`` (up, paused, down), ``role``, ``term``,
+    ``vote`` and ``leader`` (names, or "" for none), and the indexes ``commit``, ``applied``, ``durable``,
+    ``first``, ``snapshot`` and ``last``. ``add``? lists entries that are now in the log, each replacing any
+    entry at its index. Entries below ``first`` and above ``last`` are removed. ``rule``? describes the Raft
+    rule behind the step. Steps are in the order in which they happened.
 message
-    ``from``, ``to`` (lanes), ``kind``, ``text``, ``sent``, ``weight``? as a step's, ``arrived``? or
-    ``lost``? (when; neither: on its way at the end), ``why``? (it was lost). In order of ``sent``.
+    ``from`` and ``to`` (lanes), ``kind``, ``text``, ``sent``, and ``weight``? as for a step. ``arrived``? or
+    ``lost``? is a time; with neither, the message is still in flight at the end. ``why``? gives the reason
+    for a loss. Messages are ordered by ``sent``.
 span
-    ``lane`` (null: all), ``kind``, ``text``, ``begin``, ``end``: a fault that lasts, but for those that a
-    step's ``state`` tells.
+    ``lane`` (null for all), ``kind``, ``text``, ``begin`` and ``end`` of a lasting fault. Crashes and pauses
+    are not spans: a step's ``state`` shows them.
 cut
-    ``from``, ``to``, ``begin``, ``end``: nothing passes from one lane to the other.
+    ``from``, ``to``, ``begin`` and ``end`` of a period in which the link between two lanes is cut.
 operation
-    ``client`` (a name), ``lane`` (who is asked), ``text``, ``begin``, ``end`` (null: never answered),
-    ``outcome`` (ok, fail, unknown, or "" while it is open), ``answer`` (text).
+    ``client`` (a name), ``lane`` (the member that was asked), ``text``, ``begin``, ``end`` (null if never
+    answered), ``outcome`` (ok, fail, unknown, or "" while in flight) and ``answer`` (text).
 failure
-    ``step`` (where), ``check`` (what failed), ``rule`` (a sentence, "" = there is none), ``source`` (of the
-    rule, as a section of the thesis), ``detail`` (what was seen).
+    ``step``, ``check`` (the name of the failed check), ``rule`` (the invariant as a sentence, or ""),
+    ``source`` (for example a section of the thesis) and ``detail`` (what was observed).
 
-A page is at most ``MAX_PAGE_BYTES``. What is too much for that is thinned out, and a note says so.
+A page has at most ``MAX_PAGE_BYTES``. A larger document is thinned out, and a note says so.
 
-``live_page()`` returns the page of a cluster that runs: the same drawing, of a document that it makes itself
-from what the members tell it (``raftkv.server.api.debug.live_frames``).
+``live_page()`` returns the page for a running cluster. It shows the same drawing, and builds its document
+from the frames that the members stream (``raftkv.server.api.debug``).
 """
 
 from typing import Any, NamedTuple
 
-from raftkv.viewer.frame import asset, fill, put_in, source_of, to_json
+from raftkv.viewer.frame import asset, csp_hash, fill, substitute, to_json
 from raftkv.viewer.thin import thinned
 
 __all__ = ["FORMAT", "MAX_PAGE_BYTES", "Document", "LivePageText", "live_page", "render", "to_json"]
@@ -61,16 +62,16 @@ MAX_PAGE_BYTES = 2_000_000
 
 STYLES = ("style.css", "live.css")
 SCRIPTS = ("app.js", "recording.js", "store.js", "faults.js", "live.js")
-"""Of the live page; the first of each are all of a recorded run's."""
+"""Assets of the live page. A recorded run uses only the first style and the first script."""
 
 Document = dict[str, Any]
-"""A document as the module's text has it."""
+"""A document in the format that the module's docstring describes."""
 
 
 def render(document: Document, max_bytes: int = MAX_PAGE_BYTES) -> str:
-    """Return the page for a document, with at most ``max_bytes`` characters, all of them ASCII.
+    """Return the page for a document, as at most ``max_bytes`` ASCII characters.
 
-    Raises ValueError for a document of another format, and when nothing is left to be thinned out.
+    Raises ValueError if the document has another format, or cannot be thinned out enough.
     """
     if document.get("format") != FORMAT:
         raise ValueError(f"the page draws documents of format {FORMAT}, not {document.get('format')!r}")
@@ -84,29 +85,29 @@ def render(document: Document, max_bytes: int = MAX_PAGE_BYTES) -> str:
 
 
 class LivePageText(NamedTuple):
-    """The live page, and the content security policy that it needs, but for whom it may ask."""
+    """The live page and its content security policy, without the ``connect-src`` directive."""
 
     html: bytes
     policy: str
 
 
 def live_page() -> LivePageText:
-    """Return the page of a cluster that runs. It can save pages as ``render`` makes them."""
+    """Return the page for a running cluster. It can save a recording in the form that ``render`` returns."""
     parts = {name: asset(__name__, name) for name in ("drawing.html", *STYLES, *SCRIPTS)}
-    hashes = {"STYLE_HASH": source_of(parts["style.css"]), "SCRIPT_HASH": source_of(parts["app.js"])}
-    frame = to_json({"frame": put_in(_recorded(), hashes)})
+    hashes = {"STYLE_HASH": csp_hash(parts["style.css"]), "SCRIPT_HASH": csp_hash(parts["app.js"])}
+    frame = to_json({"frame": substitute(_recorded(), hashes)})
     styles, scripts = (
-        " ".join(f"'{source_of(parts[name])}'" for name in names) for names in (STYLES, SCRIPTS)
+        " ".join(f"'{csp_hash(parts[name])}'" for name in names) for names in (STYLES, SCRIPTS)
     )
     policy = (
         f"default-src 'none'; style-src {styles}; script-src {scripts}; img-src data:; "
         f"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
     )
     return LivePageText(
-        put_in(asset(__name__, "live.html"), parts | {"FRAME": frame}).encode("ascii"), policy
+        substitute(asset(__name__, "live.html"), parts | {"FRAME": frame}).encode("ascii"), policy
     )
 
 
 def _recorded() -> str:
-    """Return the frame of a page of a recorded run."""
-    return put_in(asset(__name__, "index.html"), {"DRAWING": asset(__name__, "drawing.html")})
+    """Return the HTML template for a recorded run."""
+    return substitute(asset(__name__, "index.html"), {"DRAWING": asset(__name__, "drawing.html")})

@@ -199,6 +199,6 @@ def test_a_token_in_the_environment_is_not_misspelt(command: Command, settings: 
         assert wait_until(lambda: is_healthy(client), SECONDS), serve.text()
         assert "is not known" not in serve.text()
         # a variable that was forgotten somewhere must not go unseen
-        told = "takes orders to have faults (--chaos), for tests only: token of RAFTKV_CHAOS_TOKEN"
+        told = "fault injection is enabled (--chaos), for tests only; the token is from RAFTKV_CHAOS_TOKEN"
         assert f"warning solo: {told}\n" in serve.text()
         assert serve.signal(signal.SIGTERM) == Exit.OK

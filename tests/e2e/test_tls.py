@@ -144,4 +144,4 @@ def test_a_cluster_with_certificates_everywhere_lives_as_others_do(tmp_path: Pat
         assert client_of(certs, new).get(b"k") == b"without n1"
         assert client_of(certs, new).get(b"k29") == b"v"
         assert "installed the snapshot" in new.folder.with_suffix(".log").read_text()
-    assert "certificates were renewed" in places[1].folder.with_suffix(".log").read_text()
+    assert "reloaded certificates" in places[1].folder.with_suffix(".log").read_text()

@@ -259,7 +259,7 @@ async def test_an_own_bug_that_nobody_awaits_stops_the_member(make_config: Calla
     running.server.on_loose_end({"message": "task failed", "exception": raised.value})
     with pytest.raises(AssertionError, match="a gap in the log"):
         await running.task
-    assert "an error that nobody awaits" in running.lines.getvalue()
+    assert "unhandled exception in a background task" in running.lines.getvalue()
 
 
 class _Gap:
@@ -338,7 +338,7 @@ async def test_a_member_that_anybody_can_reach_and_use_says_so(
     while "started as" not in running.lines.getvalue():
         await asyncio.sleep(0.01)
     await running.stop()
-    assert f"warning n1: other machines can reach http://0.0.0.0:{port}, and" in running.lines.getvalue()
+    assert f"warning n1: http://0.0.0.0:{port} is reachable from the network" in running.lines.getvalue()
 
 
 @pytest.mark.parametrize("flags", [{}, {"peer_auto_tls": "true"}])
@@ -356,5 +356,5 @@ async def test_a_peer_port_that_anybody_can_reach_says_so(
     await running.stop()
     warned = [line for line in running.lines.getvalue().splitlines() if " warning " in line]
     assert len(warned) == 1
-    assert f"n1: other machines can reach the peer port {config.listen_peer_urls[1]}, and can" in warned[0]
+    assert f"n1: the peer port {config.listen_peer_urls[1]} is open to the network" in warned[0]
     assert "--peer-trusted-ca-file" in warned[0]

@@ -13,7 +13,7 @@ import pytest
 
 import raftkv
 from raftkv.viewer import MAX_PAGE_BYTES, live_page, render, to_json
-from raftkv.viewer.frame import asset, put_in
+from raftkv.viewer.frame import asset, substitute
 from tests.viewer.documents import evil, long, small
 from tests.viewer.replay import states_after
 
@@ -147,7 +147,7 @@ def test_a_short_run_is_in_full_without_a_note() -> None:
 def test_a_long_run_fits_and_says_what_is_left_out() -> None:
     text = render(long(60))
     assert len(text.encode()) <= MAX_PAGE_BYTES
-    note = r"shown in full from \d+\.\d+ s to \d+\.\d+ s; of the rest, only changes of roles"
+    note = r"shown in full from \d+\.\d+ s to \d+\.\d+ s; of the rest, only role changes"
     assert re.search(note, Page(text).document["notes"][0])
 
 
@@ -160,7 +160,7 @@ def test_the_last_seconds_are_in_full_and_before_there_is_what_matters(
     assert {int(step["t"]) for step in thin["steps"] if step["t"] < since} == set(range(int(since) + 1))
     expected = [step["text"] for step in whole["steps"] if step["t"] >= since]
     kept = [step["text"] for step in thin["steps"] if step["t"] >= since]
-    assert [text for text in kept if text != "what the steps left out had changed"] == expected
+    assert [text for text in kept if text != "changes made by omitted steps"] == expected
 
 
 @pytest.mark.parametrize("max_bytes", [2_000_000, 500_000, 120_000])
@@ -239,4 +239,4 @@ def test_the_live_page_has_what_a_recorded_page_is_made_of() -> None:
     frame = json.loads(text.partition('id="frame">')[2].partition("</script>")[0])["frame"]
     parts = {"TITLE": "a small run", "STYLE": asset("raftkv.viewer", "style.css")}
     parts |= {"SCRIPT": asset("raftkv.viewer", "app.js"), "DATA": to_json(small())}
-    assert put_in(frame, parts) == render(small())
+    assert substitute(frame, parts) == render(small())

@@ -36,7 +36,7 @@ async def test_a_full_disk_for_snapshots_lets_them_fail_and_writes_go_on(tmp_pat
         with pytest.raises(VerbRefused, match=r"503: .*No space left on device") as caught:
             await member.verbs.snapshot()
         assert caught.value.status == 503
-        assert "has to be tried again" in member.log
+        assert "will be retried" in member.log
         assert await member.can_write()
         assert (await member.verbs.heal())["disk"]["snapshots"]["effects"]["refused"] > 0
         taken = await member.verbs.snapshot()
