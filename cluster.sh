@@ -1,17 +1,16 @@
 #!/bin/sh
-# A thin door to raftkv for a fresh clone: needs Python >= 3.11 and nothing else.
-# Makes .venv beside this file on first use, installs raftkv into it, and runs the verb.
-#   ./cluster.sh up | status | logs | kill n1 | restart n1 | partition "1|2,3" | heal | down | demo | --help
-#   ./cluster.sh test [--long]               all checks and all tests; with long campaigns
-#   ./cluster.sh test [arguments for pytest] only these tests
-# "test" also installs missing system packages with apt-get: chromium, npm and etcd-client.
+# Runs raftkv from a fresh clone. Needs only Python >= 3.11.
+# On first use it creates .venv beside this file and installs raftkv into it.
+#   ./cluster.sh SUBCOMMAND ...           the same as raftkv SUBCOMMAND ...; see ./cluster.sh --help
+#   ./cluster.sh test --quick             lint, and the in-process tests of the store
+#   ./cluster.sh test [--long]            all checks and every kind of test; --long adds the long campaigns
+#   ./cluster.sh test PYTEST_ARGUMENTS    only these tests
 set -eu
 
 here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 venv=$here/.venv
 python=$venv/bin/python
-# Images for containers often set this. Each process would then compile all of raftkv anew when it starts,
-# which takes longer than the rest of its start.
+# Container images often set this. Every process would then recompile raftkv, which dominates its start-up.
 unset PYTHONDONTWRITEBYTECODE
 
 say() { printf 'cluster.sh: %s\n' "$*" >&2; }
@@ -27,7 +26,7 @@ find_python() {
 }
 
 make_venv() {
-    # A folder that was moved or copied holds scripts that still call the old place.
+    # The scripts in a moved or copied .venv still point to the old location.
     if fits "$python" && grep -qF "$python" "$venv/bin/pip" 2>/dev/null; then return; fi
     base=$(find_python)
     say "making .venv with $base"
@@ -35,7 +34,7 @@ make_venv() {
         die "$base could not make a virtual environment (on Debian and Ubuntu: apt install python3-venv)."
 }
 
-pip() { # what is done, then pip's arguments; its words are shown only when it fails
+pip() { # a progress message, then pip's arguments; pip's output is shown only if it fails
     say "$1"; shift
     "$python" -m pip --disable-pip-version-check --no-input install --quiet "$@" \
         >"$venv/install.log" 2>&1 && return
@@ -43,10 +42,10 @@ pip() { # what is done, then pip's arguments; its words are shown only when it f
     die "pip could not install it (log: $venv/install.log). Is the package index reachable from here?"
 }
 
-# $1 is "run" or "test". A stamp holds the checksum of what was installed, so that this costs nothing
-# until pyproject.toml or the lock file changes. What a run needs comes in the versions of requirements.txt, and
-# only with the hashes there; setuptools is among it, so that nothing else is fetched to build raftkv, and
-# cryptography, so that `up --tls` and `certs` are one command on a fresh clone too.
+# $1 is "run", or the dependency group "quick" or "test". A stamp file holds the checksum of what was installed,
+# so this does nothing until pyproject.toml or requirements.txt changes. Runtime dependencies are installed only
+# with the versions and hashes in requirements.txt. That file includes setuptools, so that building raftkv
+# fetches nothing else, and cryptography, so that `up --tls` and `certs` work on a fresh clone.
 install() {
     stamp=$venv/.installed-$1
     wanted=$(printf '%s %s' "$(cat "$here/pyproject.toml" "$here/requirements.txt" | cksum)" "$here")
@@ -54,50 +53,46 @@ install() {
     make_venv
     pip "installing what raftkv needs" --require-hashes --requirement "$here/requirements.txt"
     pip "installing raftkv" --no-deps --no-build-isolation --editable "$here"
-    if [ "$1" = test ]; then
-        pip "getting a pip that knows dependency groups" 'pip>=25.1'
-        # Compiled is what the tests import of them, and then: all of it would take longer.
-        pip "installing the tools of the tests" --no-compile --group "$here/pyproject.toml:test"
+    if [ "$1" != run ]; then
+        pip "upgrading pip, for dependency groups" 'pip>=25.1'
+        # Compiling only what the tests import, when they import it, is faster.
+        pip "installing the test tools" --no-compile --group "$here/pyproject.toml:$1"
     fi
-    printf '%s' "$wanted" | tee "$venv/.installed-run" >"$stamp" # the tests need all that a run needs
-}
-
-find_tool() { # a package, and what else will do: some tests need it, and fail without
-    for command in "$@"; do if command -v "$command" >/dev/null; then return; fi; done
-    say "some tests need $1: installing it (log: $venv/$1.log)"
-    { apt-get update && apt-get install -y --no-install-recommends "$1"; } >"$venv/$1.log" 2>&1 ||
-        say "that failed; install the package $1 yourself (on Debian, as root: apt install $1)"
+    printf '%s' "$wanted" | tee "$venv/.installed-run" >"$stamp"
+    if [ "$1" = test ]; then cp "$stamp" "$venv/.installed-quick"; fi # "test" includes "quick"
 }
 
 step() { printf '\n$ %s\n' "$*"; "$@"; }
 
-run_tests() {
-    cd "$here"
-    PATH=$venv/bin:$PATH
-    hung=120 # seconds after which a test shows where it is
-    if [ "$*" = --long ]; then hung=3600; elif [ $# -gt 0 ]; then exec pytest "$@"; fi
-    # Each worker of pytest imports all tests. Here they are compiled once, on a core that the checks leave idle.
+quick_tests() {
+    step ruff check .
+    step ruff format --check .
+    step pytest --quick --quiet --numprocesses auto --maxprocesses 4 --dist worksteal
+}
+
+all_tests() {
+    hung=120 # seconds after which a test prints its stack
+    if [ "$*" = --long ]; then hung=3600; fi
+    # Every pytest worker imports all tests. Compile them once, on the core that the checks leave idle.
     pytest --collect-only --quiet >"$venv/compile.log" 2>&1 &
     compiling=$!
     trap 'kill "$compiling" 2>/dev/null || true' EXIT
     for check in "ruff check ." "ruff format --check ." mypy lint-imports; do step $check; done
-    wait "$compiling" || true # what is wrong there the tests will say
+    wait "$compiling" || true # the real run reports collection errors
     trap - EXIT
-    # What runs beside what: tests/conftest.py
+    # tests/conftest.py decides which tests share a worker.
     step pytest --numprocesses 2 --dist loadgroup --no-loadscope-reorder -o "faulthandler_timeout=$hung" "$@"
 }
 
 if [ "${1-}" = test ]; then
     shift
-    make_venv
-    { # beside pip, which leaves a core idle
-        find_tool chromium google-chrome
-        find_tool npm
-        find_tool etcd-client /usr/bin/etcdctl /usr/local/bin/etcdctl # older than the one in .venv
-    } &
-    install test
-    wait
-    run_tests "$@"
+    cd "$here"
+    PATH=$venv/bin:$PATH
+    case "$*" in
+        --quick) install quick; quick_tests ;;
+        '' | --long) install test; all_tests "$@" ;;
+        *) install test; exec pytest "$@" ;;
+    esac
     exit
 fi
 install run

@@ -1,133 +1,151 @@
-"""Rules of the whole run: how long its campaigns are, and that no test is skipped unnoticed."""
+"""Settings for the whole run: test levels, scheduling on workers, and the accounting of skipped tests."""
 
 import os
-import re
 import signal
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 from tests import guardian
+from tests.programs import SKIP_PREFIX
 
-if "CI" not in os.environ:  # there Hypothesis does the same by itself
+if "CI" not in os.environ:  # in CI, Hypothesis does this by itself
     settings.register_profile("busy", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-    settings.load_profile("busy")  # how long an example takes says something of the machine only
+    settings.load_profile("busy")  # the time that an example takes depends on the machine's load
 
-# Test id -> why it may be skipped. Anything else that skips fails the run when CI=true, so that a test
-# can't vanish unnoticed.
-ALLOWED_SKIPS: dict[str, str] = dict.fromkeys(
-    (
-        "tests/e2e/test_upgrade.py::test_a_rolling_upgrade_under_load_loses_no_acknowledged_write",
-        "tests/e2e/test_upgrade.py::test_a_downgrade_works_or_is_refused_without_loss",
-    ),
-    "they start the released commit from the repository's history, which a shallow checkout lacks",
+TESTS = Path(__file__).parent
+
+QUICK = (
+    "raft",
+    *(f"server/{name}" for name in ("node", "runtime", "service", "state", "storage")),
 )
+"""The directories that ``--quick`` runs, without their tests that are marked ``slow`` or ``long``."""
+
+ALLOWED_SKIP = "git does not have commit"
+"""The only reason to skip a test in CI: the upgrade tests run the release, which a shallow clone lacks."""
 
 PROCESSES = dict.fromkeys(
-    ("lab/chaos", "e2e", "lab/faults", "lab/cluster", "testing", "openapi", "page"), "processes"
-) | {"client": "client"}
-"""What starts clusters of real processes, and the group in which it does so: one after the other, on one
-worker, for they need the machine."""
+    ("lab/chaos", "e2e", "lab/faults", "lab/cluster", "testing", "page"), "processes"
+) | {"client": "client", "openapi": "processes"}
+"""Directories whose tests run clusters of real processes -> their group. A group runs on one worker."""
 
 LAST = ("differential", "test_docs.py", "release", "cli")
-"""What starts some too, and does not mind others beside it. It comes last, in small pieces, for whichever
-worker is free: so both have something to do until the end."""
+"""Tests that start processes too, but tolerate load. They run last, a module at a time, to balance the workers."""
 
-GROUP = re.compile(f"@({'|'.join({*PROCESSES.values()})}|module [\\w.]+)$")
-"""What pytest-xdist puts behind the names of tests that belong on one worker."""
-
-_skipped: set[str] = set()
+_skip_reasons: dict[str, str] = {}
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--long", action="store_true", help="twenty times and more random schedules and seeds")
+def pytest_addoption(parser):
+    parser.addoption("--quick", action="store_true", help="run only the fast in-process tests of the store")
+    parser.addoption("--long", action="store_true", help="add the tests marked long, and try many more seeds")
 
 
-def pytest_configure() -> None:
-    """Let Ctrl-C end what tests start: a run in the background of a script ignores it, and hands that on."""
+def pytest_configure():
+    """Restore SIGINT, which a background job ignores and would pass on to the processes that tests start."""
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Tell pytest-xdist (``--dist loadgroup``) what belongs on one worker, and in which order it comes."""
+def pytest_ignore_collect(collection_path, config):
+    """With ``--quick``, do not even import other tests: their dependencies may not be installed."""
+    if not config.getoption("--quick"):
+        return None
+    directories = [TESTS / name for name in QUICK]
+    wanted = any(
+        collection_path.is_relative_to(one) or one.is_relative_to(collection_path) for one in directories
+    )
+    return None if wanted else True
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config, items):
+    """Deselect the tests of higher levels, then group and order the rest for ``--dist loadgroup``."""
+    excluded = (
+        ("long", "slow") if config.getoption("--quick") else () if config.getoption("--long") else ("long",)
+    )
+    deselected = {item for item in items if any(map(item.get_closest_marker, excluded))}
+    config.hook.pytest_deselected(items=list(deselected))
+    items[:] = sorted((item for item in items if item not in deselected), key=queue_position)
     for item in items:
         if group := group_of(item):
             item.add_marker(pytest.mark.xdist_group(group))
-    items.sort(key=place_in_the_queue)
 
 
-def folder_of(item: pytest.Item) -> str:
-    """Return the folder below this one that a test is in, or its file."""
-    parts = item.path.relative_to(Path(__file__).parent).parts
+def suite_of(item):
+    """Return a test's directory (two levels in ``lab``), or its file if it is directly in ``tests``."""
+    parts = Path(os.path.relpath(item.path, TESTS)).parts
     return "/".join(parts[:2]) if parts[0] == "lab" else parts[0]
 
 
-def group_of(item: pytest.Item) -> str | None:
-    """Return with which others a test runs; None: with none."""
-    folder = folder_of(item)
-    if folder in LAST and folder != item.path.name:
-        return f"module {folder}.{item.path.stem}"
-    return PROCESSES.get(folder)
+def group_of(item):
+    """Return the name of the group of tests that share a worker with this one, or None."""
+    suite = suite_of(item)
+    if suite in LAST and suite != item.path.name:
+        return f"module {suite}.{item.path.stem}"
+    return PROCESSES.get(suite)
 
 
-def place_in_the_queue(item: pytest.Item) -> int:
-    """The longest group comes first, and what fills gaps comes last."""
-    folder = folder_of(item)
-    return LAST.index(folder) + 2 if folder in LAST else int(PROCESSES.get(folder) != "processes")
+def queue_position(item):
+    """Return a sort key that starts the longest group first, and puts ``LAST`` at the end."""
+    suite = suite_of(item)
+    return LAST.index(suite) + 2 if suite in LAST else int(PROCESSES.get(suite) != "processes")
 
 
 @pytest.fixture(scope="session", autouse=True)
-def end_with_parent() -> Iterator[None]:
-    """End what tests have started when this process is killed, as pytest-xdist's workers are now and then."""
+def end_with_parent():
+    """Stop the processes that tests started if this process is killed."""
     with guardian.watching():
         yield
 
 
 @pytest.fixture(scope="session")
-def long(request: pytest.FixtureRequest) -> bool:
-    """Whether campaigns are long: ``--long``."""
+def long(request):
+    """Whether ``--long`` was given."""
     return bool(request.config.getoption("--long"))
 
 
-def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    if report.skipped and not hasattr(report, "wasxfail"):
-        _skipped.add(GROUP.sub("", report.nodeid))
+def pytest_runtest_logreport(report):
+    pytest_collectreport(report)
     if report.failed and "PYTEST_XDIST_WORKER" not in os.environ:
-        # a run that is cut short has said what failed
-        sys.stderr.write(f"\n{report.nodeid}: its {report.when} failed\n")
+        sys.stderr.write(f"\n{report.nodeid}: its {report.when} failed\n")  # in case the run is cut short
 
 
-def pytest_collectreport(report: pytest.CollectReport) -> None:
-    if report.skipped:
-        _skipped.add(report.nodeid)
+def pytest_collectreport(report):
+    if report.skipped and not hasattr(report, "wasxfail"):
+        _skip_reasons[report.nodeid] = report.longrepr[2].removeprefix("Skipped: ")
+
+
+def forbidden_skips():
+    """Return the skipped tests that fail a run in CI."""
+    if os.environ.get("CI") != "true":
+        return []
+    return sorted(test for test, reason in _skip_reasons.items() if not reason.startswith(ALLOWED_SKIP))
 
 
 @pytest.hookimpl(trylast=True)
-def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
-    if os.environ.get("CI") == "true" and exitstatus == 0 and unlisted_skips():
+def pytest_sessionfinish(session, exitstatus):
+    if exitstatus == 0 and forbidden_skips():
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
 
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    unlisted = unlisted_skips()
-    terminalreporter.write_line(f"skipped: {len(_skipped)}, of these not listed: {len(unlisted)}")
-    for test in unlisted:
-        terminalreporter.write_line(f"  not listed in tests/conftest.py: {test}")
-    ran, left_out = (counted(terminalreporter, f"commands {what}") for what in ("run", "skipped"))
+def pytest_terminal_summary(terminalreporter):
+    write = terminalreporter.write_line
+    packages = [
+        one.removeprefix(SKIP_PREFIX) for one in _skip_reasons.values() if one.startswith(SKIP_PREFIX)
+    ]
+    if packages:
+        names = " ".join(sorted(set(packages)))
+        write(f"{len(packages)} skipped for a missing program; on Debian: sudo apt install {names}")
+    for test in forbidden_skips():
+        write(f"a skip is a failure in CI: {test}")
+    ran, skipped = (recorded_sum(terminalreporter, f"commands {what}") for what in ("run", "skipped"))
     if ran:
-        terminalreporter.write_line(f"commands in the documentation: {ran} run, {left_out} skipped")
+        write(f"commands in the documentation: {ran} run, {skipped} skipped")
 
 
-def counted(reporter: pytest.TerminalReporter, name: str) -> int:
-    """Return the sum of what tests recorded under a name."""
+def recorded_sum(reporter, name):
+    """Return the sum of the values that tests recorded as the property ``name``."""
     reports = (report for outcome in ("passed", "failed") for report in reporter.stats.get(outcome, ()))
     return sum(value for report in reports for key, value in report.user_properties if key == name)
-
-
-def unlisted_skips() -> list[str]:
-    """Return the tests that were skipped without being allowed to."""
-    return sorted(_skipped - set(ALLOWED_SKIPS))

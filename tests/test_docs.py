@@ -24,6 +24,7 @@ import pytest
 from raftkv.cli.admin.flags import FLAGS
 from raftkv.lab.cluster import LocalCluster, NoCluster, free_ports
 from raftkv.lab.cluster.layout import DEFAULT_PORTS
+from tests.programs import require
 
 ROOT = Path(__file__).parent.parent
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
@@ -160,6 +161,8 @@ def test_every_session_works_as_written(
 ) -> None:
     ran = 0
     for step in steps(page):
+        if step.text.startswith("curl "):
+            require("curl")
         done = checkout.run(step)
         assert done.returncode == 0, f"{step.text}\n{done.stdout}"
         if step.shown is not None:

@@ -9,6 +9,7 @@ import pytest
 from raftkv.lab.cluster.processes import wait_until
 from tests.cli.command import SECONDS
 from tests.e2e.members import RAFTKV, Place, post, put, revision_of, running, text, wait_healthy
+from tests.programs import require
 
 pytestmark = pytest.mark.e2e
 
@@ -67,7 +68,15 @@ def test_a_backup_leaves_no_file_when_its_client_goes_away(tmp_path: Path) -> No
             put(place, b"%04d" % number, bytes(MIB))
         snapshots = place.folder / "member" / "snap"
         client = subprocess.Popen(
-            ["curl", "-s", "--limit-rate", "100k", place.client_url + "/v3/maintenance/snapshot", "-d", "{}"],
+            [
+                require("curl"),
+                "-s",
+                "--limit-rate",
+                "100k",
+                place.client_url + "/v3/maintenance/snapshot",
+                "-d",
+                "{}",
+            ],
             stdout=subprocess.PIPE,
         )
         with client:

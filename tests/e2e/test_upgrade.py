@@ -42,7 +42,7 @@ def released_code(tmp_path_factory):
     directory = tmp_path_factory.mktemp("released")
     try:
         check_out_release(directory)
-    except subprocess.CalledProcessError as error:  # listed in tests/conftest.py
+    except subprocess.CalledProcessError as error:  # ALLOWED_SKIP in tests/conftest.py
         pytest.skip(f"git does not have commit {RELEASE}: {error.stderr.decode().strip()}")
     return directory
 

@@ -1,6 +1,5 @@
 """One cluster of real processes and one browser for all tests of the live page."""
 
-import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -9,6 +8,7 @@ from playwright.sync_api import Browser, sync_playwright
 
 from raftkv.lab.cluster import LocalCluster, free_ports
 from tests.page.tab import Tab
+from tests.programs import require
 
 CORE = "raftkv.raft.core:Raft"
 
@@ -19,8 +19,7 @@ def browser() -> Iterator[Browser]:
 
     It ends with this folder's tests, for no other event loop can run in this process while it is open.
     """
-    program = shutil.which("chromium") or shutil.which("google-chrome")
-    assert program, "no browser is there: install the package chromium (on Debian: apt install chromium)"
+    program = require("chromium")
     with sync_playwright() as playwright:
         found = playwright.chromium.launch(executable_path=program)
         yield found

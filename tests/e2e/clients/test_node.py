@@ -2,11 +2,12 @@
 
 import json
 import os
-import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
+
+from tests.programs import require
 
 pytestmark = pytest.mark.e2e
 
@@ -14,14 +15,12 @@ SCRIPT = Path(__file__).parent / "etcd3.js"
 PACKAGE = "etcd3@1.1.2"
 STORIES = ("keys", "transactions", "leases", "locks", "elections", "watches", "cluster")
 SECONDS = 60
-MISSING = "node's npm is missing, which brings the client: on Debian and Ubuntu, apt install npm"
 
 
 @pytest.fixture(scope="session")
 def modules(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Where node finds the package."""
-    npm = shutil.which("npm")
-    assert npm, MISSING
+    npm = require("npm")
     folder = tmp_path_factory.mktemp("node")
     command = [npm, "install", "--no-audit", "--no-fund", "--prefix", str(folder), PACKAGE]
     made = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=300, check=False)
