@@ -1,17 +1,17 @@
-"""Checkers of recorded histories: whether a system behaved as its specification says.
+"""Checkers that decide whether a recorded history satisfies a consistency model.
 
-They know nothing of raftkv's servers and hold for any system's histories. In one line::
+They do not depend on raftkv's server, and work for any system's histories::
 
     verdict = check(operations, MvccKv())
 
-An ``Operation`` has its times, its request and its answer in the shape of the model; ``read_history`` reads
-them from files. For transactions, banks, sets and counters there is a function each, ``check_list_append``
-and so on; ``MODELS`` has all models by name. Watches, leases, locks and elections have a run each, a check
-and files of their own::
+An ``Operation`` has its call and return times, and its request and response in the model's shape.
+``read_history`` reads operations from a file. Transactions, banks, sets and counters each have their own
+function, such as ``check_list_append``, and ``MODELS`` lists all models by name. Watches, leases, locks and
+elections each have their own history type, check function and file format::
 
     verdict = check_leases(LeaseRun(operations, changes))
 
-whose rules and shapes of operations stand at the top of their modules.
+The modules in ``etcd`` start with the shapes of these operations and the anomalies that they detect.
 """
 
 from raftkv.lab.checkers.bank import check_bank

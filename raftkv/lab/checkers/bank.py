@@ -1,4 +1,4 @@
-"""Whether a bank's reads of all accounts at once are snapshots: transfers move money and make none."""
+"""Bank checker: every read of all accounts must show the same total, because transfers only move money."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -14,10 +14,10 @@ def check_bank(
     accounts: Sequence[str] | None = None,
     negative_balances: bool = False,
 ) -> Verdict:
-    """Hold each answered read (shape: ``records``) against the total, and each balance against zero.
+    """Check each successful read against the total, and each balance against zero.
 
-    ``total`` and ``accounts`` are those of the first read that saw any, unless given. The verdict is
-    ``UNKNOWN`` when no read was answered. Steps are balances.
+    ``total`` and ``accounts`` default to those of the first read that saw an account. The verdict is
+    ``UNKNOWN`` if no read succeeded. Its steps count balances. ``formats.records`` describes the operations.
     """
     reads = [one for one in history if one.input[0] == "read" and one.outcome is Outcome.OK]
     if not reads:
@@ -38,7 +38,7 @@ def check_bank(
             anomalies += _below_zero(read, balances)
         found = sum(balance or 0 for balance in balances.values())
         if found != total:
-            text = f"{_read(read)} saw {found} in all accounts together, which is not {total}"
+            text = f"{_read(read)} saw a total of {found} instead of {total}"
             anomalies.append(Anomaly("wrong-total", text, (read,)))
     return one_of_each(anomalies, sum(len(_balances(read)) for read in reads))
 
@@ -55,7 +55,7 @@ def _read(read: Operation) -> str:
 def _other_accounts(read: Operation, balances: dict[str, int | None], names: set[str]) -> Iterator[Anomaly]:
     for account in balances:
         if account not in names:
-            text = f"{_read(read)} saw account {account}, which there is not"
+            text = f"{_read(read)} saw account {account}, which does not exist"
             yield Anomaly("unexpected-key", text, (read,))
     for account in sorted(names):
         if balances.get(account) is None:

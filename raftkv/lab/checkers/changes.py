@@ -1,10 +1,10 @@
-"""The true list of changes: what a system itself says that happened, whatever its clients were told."""
+"""The change log: every write that the system itself recorded, independent of what clients were told."""
 
 from typing import NamedTuple
 
 
 class Change(NamedTuple):
-    """One change of one key, as the log of the system has it. ``value`` None: it was deleted."""
+    """One change of one key in the system's change log. ``value`` is None for a deletion."""
 
     revision: int
     key: bytes

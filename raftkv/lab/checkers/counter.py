@@ -1,4 +1,4 @@
-"""Whether reads of a counter are among the values that it can have had."""
+"""Counter checker: each read must lie between the lowest and the highest value that was possible."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -10,17 +10,20 @@ from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict, one_of_each
 
 
 class _Bounds:
-    """What a counter can be at a moment, by the additions that were called and acknowledged until then."""
+    """Bounds on a counter's value, from the additions called and acknowledged so far."""
 
     def __init__(self, initial: int) -> None:
         self.acknowledged = [initial, initial]
-        """The sum of what was added for certain: the positive numbers, the negative ones."""
+        """Sums of the acknowledged additions: the positive ones, and the negative ones."""
         self.called = [initial, initial]
-        """The same of what may have been added."""
+        """The same sums for all additions that were called, which may have taken effect."""
         self.floor = initial
-        """What the counter was once read as, and was added to since. Holds while it only grows."""
+        """An earlier read's value plus the additions acknowledged since.
+
+        A bound only if the counter never shrinks.
+        """
         self.seen: Operation | None = None
-        """The read that the floor comes from."""
+        """The read on which ``floor`` is based."""
 
     def call(self, operation: Operation) -> None:
         self.called[operation.input[1] < 0] += operation.input[1]
@@ -38,12 +41,12 @@ class _Bounds:
 
 
 def check_counter(history: Sequence[Operation], *, initial: int = 0) -> Verdict:
-    """Hold each answered read (shape: ``records``) against what was added before and meanwhile.
+    """Check each successful read against the additions before it and concurrent with it.
 
-    It sees all that was acknowledged before its call, and at most what was called before its answer; while
-    nothing is taken away, never less than a read that was answered before its call. A read of None means
-    "no value": it counts as 0, and is wrong once the counter is known to have a value. Steps are calls and
-    answers.
+    A read must include everything acknowledged before its call, and at most what was called before its
+    return. If no addition is negative, it also must not be lower than a read that returned before its call. A
+    read of None counts as 0, and is an anomaly once the counter is known to have a value. Steps count calls
+    and returns. ``formats.records`` describes the operations.
     """
     moments: list[tuple[float, bool, int]] = []
     for number, operation in enumerate(history):
@@ -84,12 +87,11 @@ def _faults(read: Operation, bounds: tuple[int, int], floor: int, seen: Operatio
     who = f"process {read.process} read {show(read.output)} ({times})"
     low, high = bounds
     if not low <= value <= high:
-        text = f"{who}, but by what was added until then it was between {low} and {high}"
+        text = f"{who}, but the additions up to then allow only values between {low} and {high}"
         return [Anomaly("out-of-bounds", text, (read,))]
     if seen is not None and value < floor:
         text = (
-            f"{who}, but process {seen.process} had read {show(seen.output)} before "
-            f"(answered at {seen.returned}), and with what was added since it was at least {floor}"
+            f"{who}, but process {seen.process} had already read {show(seen.output)} " f"(answered at {seen.returned}), so with later additions the counter was at least {floor}"
         )
         return [Anomaly("non-monotonic", text, (read, seen))]
     return []

@@ -1,14 +1,14 @@
-"""Histories: what clients asked for, when, and what they were told.
+"""Histories: the requests that clients made, their times, and the responses.
 
-An ``Operation`` is one request of one client, from its call to its answer. Its outcome is one of three:
+An ``Operation`` is one request of one client, from its call to its response. It has one of three outcomes:
 
-- ``OK``: it was answered, and the answer is an observation. "Compared unequal" is such an answer.
-- ``FAIL``: it certainly did not take effect, and tells nothing.
-- ``UNKNOWN``: no answer came, or one that leaves the effect open (time-out, lost connection). It may take
-  effect at any moment after its call, even long after the client gave up, or never.
+- ``OK``: it got a response, which is an observation. A failed comparison is such a response.
+- ``FAIL``: it definitely had no effect, and observed nothing.
+- ``UNKNOWN``: it is indeterminate, for example after a timeout or a lost connection. It may take effect at
+  any time after its call, even long after the client gave up, or never.
 
-Jepsen retires the process of an operation without an answer. Other recorders keep using it, and its later
-operations are then concurrent with that one.
+Jepsen retires the process of an indeterminate operation. Other recorders keep using it, and its later
+operations are then concurrent with the indeterminate one.
 """
 
 from collections.abc import Hashable, Iterable
@@ -19,7 +19,7 @@ from raftkv.errors import RaftKvError
 
 
 class HistoryError(RaftKvError):
-    """A history can't be read: ``place`` (file and line) and what is wrong there."""
+    """A history cannot be read. ``place`` is the file and line, and ``reason`` the problem."""
 
     def __init__(self, place: str, reason: str) -> None:
         super().__init__(f"{place}: {reason}")
@@ -56,9 +56,9 @@ class NamedProcess(int):
 class Operation(NamedTuple):
     """One request of one client.
 
-    ``call`` and ``returned`` are on one clock of any unit; operations that touch at one instant count as
-    concurrent. ``returned`` of an unknown outcome is not used. ``input`` is a tuple that starts with the
-    operation's name, ``output`` the answer; their shapes are the model's, and both are hashable.
+    ``call`` and ``returned`` are times on one clock, in any unit. Operations that touch at one instant are
+    concurrent. ``returned`` is ignored if the outcome is unknown. ``input`` is a tuple that starts with the
+    operation's name, and ``output`` is the response. Both are hashable, and the model defines their shapes.
     """
 
     process: int
@@ -70,11 +70,11 @@ class Operation(NamedTuple):
 
 
 class Event(NamedTuple):
-    """One line of a recorded history; ``place`` is for messages.
+    """One line of a recorded history. ``place`` is its location, for messages.
 
-    ``type`` is invoke, ok (answered), fail (no effect, and nothing observed) or info (nobody knows).
-    ``input`` is the request of an invocation, ``output`` the answer in an ok. ``position`` is the time of the
-    event, by default its index in the sequence of events.
+    ``type`` is invoke, ok, fail (no effect, nothing observed) or info (indeterminate). ``input`` is the
+    request of an invocation, and ``output`` the response in an ok. ``position`` is the event's time, by
+    default its index in the sequence of events.
     """
 
     place: str
@@ -101,7 +101,7 @@ def pair_events(events: Iterable[Event]) -> list[Operation]:
                     place, f"process {process} starts an operation while its last one is still open"
                 )
             pending[process] = len(operations)
-            # Until a completion says otherwise, and it may never come.
+            # The outcome is unknown until a completion arrives, which may never happen.
             operations.append(Operation(process, time, None, request, None, Outcome.UNKNOWN))
             continue
         number = pending.pop(process, None)

@@ -1,4 +1,4 @@
-"""The models of ``raftkv history check``: by name, what reads a history of the model and checks it."""
+"""The models of ``raftkv history check`` by name, each with its reader and its checker."""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -126,9 +126,9 @@ WITH_INITIAL = (CasRegister.name, KvAppend.name, COUNTER)
 
 
 def examine_file(path: Path, model: str, given: Given = NOTHING) -> Examined:
-    """Read a file as a history of a model of ``MODELS``, and check it.
+    """Read a file as a history of one of the ``MODELS``, and check it.
 
-    Raises ``HistoryError`` with file and line for what is no such history, ``OSError`` when the file can't
-    be read.
+    Raises ``HistoryError``, with file and line, for malformed input, and ``OSError`` if the file cannot be
+    read.
     """
     return MODELS[model](read_text(path), str(path), given)

@@ -1,4 +1,4 @@
-"""Whether a set that only grows keeps what was added: each element is added once, reads give all of it."""
+"""Set checker: a grow-only set must keep every element. Each is added once, and a read returns them all."""
 
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator, Sequence
@@ -18,19 +18,22 @@ class _Read(NamedTuple):
 
 
 class _Set(NamedTuple):
-    """A history: who added which element, and the answered reads in the order of their calls."""
+    """A set's history: the add of each element, and the successful reads in call order."""
 
     adds: dict[Hashable, Operation]
     reads: list[_Read]
 
 
 def check_set(history: Sequence[Operation]) -> Verdict:
-    """Say whether adds and reads (shape: ``records``) are linearizable, in Jepsen's words where not.
+    """Check that adds and reads are linearizable. Anomalies have Jepsen's names.
 
-    ``lost``: acknowledged or read once, and missed by all later reads; ``stale``: missed by a read called
-    after that, but there later; ``unexpected``: nobody can have added it by then; ``duplicated``: twice in
-    one read. The verdict is ``UNKNOWN`` when no read was answered. Steps are elements of reads. Raises
-    ``HistoryError`` when an element is added twice, not counting adds that failed.
+    - ``lost``: an element was acknowledged or read, and is missing from the last reads.
+    - ``stale``: a later read missed such an element, but it reappeared.
+    - ``unexpected``: a read has an element that cannot have been added by then.
+    - ``duplicated``: a read has an element twice.
+
+    The verdict is ``UNKNOWN`` if no read succeeded. Steps count the elements of reads. Raises
+    ``HistoryError`` if two adds that did not fail have the same element.
     """
     found = _collect(history)
     steps = sum(len(read.elements) for read in found.reads)
@@ -41,7 +44,7 @@ def check_set(history: Sequence[Operation]) -> Verdict:
 
 
 def count_set(history: Sequence[Operation]) -> dict[str, int]:
-    """Return how many adds were acknowledged, came to light by a read only, and were never read."""
+    """Count the adds that were acknowledged, that only a read revealed, and that were never read."""
     read: set[Hashable] = set()
     for operation in history:
         if operation.input[0] == "read" and operation.outcome is Outcome.OK:
@@ -66,7 +69,7 @@ def _collect(history: Sequence[Operation]) -> _Set:
                 continue
             if element in adds and adds[element].outcome is not Outcome.FAIL:
                 place = f"adds called at {adds[element].call} and {operation.call}"
-                raise HistoryError(place, f"both add {show(element)}: nobody can tell the two apart")
+                raise HistoryError(place, f"both add {show(element)}; elements must be unique")
             adds[element] = operation
         elif operation.outcome is Outcome.OK:
             output: Any = operation.output or ()
@@ -74,7 +77,7 @@ def _collect(history: Sequence[Operation]) -> _Set:
     return _Set(adds, sorted(reads, key=lambda read: read.operation.call))
 
 
-def _said(operation: Operation) -> str:
+def _describe(operation: Operation) -> str:
     what = "read" if operation.input[0] == "read" else f"add of {show(operation.input[1])}"
     end = f"answered at {operation.returned}" if operation.outcome is Outcome.OK else "never answered"
     return f"the {what} of process {operation.process} (called at {operation.call}, {end})"
@@ -85,12 +88,12 @@ def _duplicated(found: _Set) -> Iterator[Anomaly]:
         output: Any = read.operation.output or ()
         if len(output) > len(read.elements):
             twice = next(one for one, count in Counter(output).items() if count > 1)
-            yield Anomaly("duplicated", f"{_said(read.operation)} saw {show(twice)} twice", (read.operation,))
+            yield Anomaly("duplicated", f"{_describe(read.operation)} saw {show(twice)} twice", (read.operation,))
             return
 
 
 def _unexpected(found: _Set) -> Iterator[Anomaly]:
-    """Yield elements that were read, but never added, not yet, or by an add that failed."""
+    """Yield reads of elements that were never added, were added later, or whose add failed."""
     checked: set[Hashable] = set()
     for read in sorted(found.reads, key=lambda read: _returned(read.operation)):
         output: Any = read.operation.output or ()
@@ -98,34 +101,34 @@ def _unexpected(found: _Set) -> Iterator[Anomaly]:
         for element in filter(new.__contains__, output):
             add = found.adds.get(element)
             if add is None:
-                text = f"{_said(read.operation)} saw {show(element)}, which nobody added"
+                text = f"{_describe(read.operation)} saw {show(element)}, which nobody added"
                 yield Anomaly("unexpected", text, (read.operation,))
             elif add.outcome is Outcome.FAIL:
-                text = f"{_said(read.operation)} saw {show(element)}, but its add failed"
+                text = f"{_describe(read.operation)} saw {show(element)}, but its add failed"
                 yield Anomaly("unexpected", text, (read.operation, add))
             elif add.call > _returned(read.operation):
-                text = f"{_said(read.operation)} saw {show(element)} before {_said(add)}"
+                text = f"{_describe(read.operation)} saw {show(element)} before {_describe(add)}"
                 yield Anomaly("unexpected", text, (read.operation, add))
         checked |= new
 
 
 def _returned(operation: Operation) -> float:
-    """Return when an operation was answered."""
+    """Return when an operation succeeded, or infinity if it did not."""
     if operation.returned is None or operation.outcome is not Outcome.OK:
         return _NEVER
     return operation.returned
 
 
 def _missed(found: _Set) -> Iterator[Anomaly]:
-    """Yield elements that a read missed though something that was over before its call has them."""
+    """Yield elements that a read missed although an earlier completed operation had added or seen them."""
     known = _first_witnesses(found)
     missed = _last_misses(found, known)
     last_seen = {element: read for read in found.reads for element in read.elements if element in missed}
     for element in (one for one in found.adds if one in missed):
         read, witness, later = missed[element], known[element], last_seen.get(element)
-        text = f"{_said(read.operation)} missed {show(element)}, known since {_said(witness)}"
+        text = f"{_describe(read.operation)} missed {show(element)}, known since {_describe(witness)}"
         if later is not None and later.operation.call > read.operation.call:
-            text += f"; {_said(later.operation)} saw it"
+            text += f"; {_describe(later.operation)} saw it"
             yield Anomaly("stale", text, (read.operation, witness, later.operation))
         else:
             yield Anomaly("lost", f"{text}; no later read saw it", (read.operation, witness))
@@ -159,15 +162,15 @@ def _incomparable(found: _Set) -> Iterator[Anomaly]:
     for less, more in pairwise(sorted(found.reads, key=lambda read: len(read.elements))):
         if not less.elements <= more.elements:
             pair = (less.operation, more.operation)
-            text = f"{_said(pair[0])} and {_said(pair[1])} each saw something that the other did not"
+            text = f"{_describe(pair[0])} and {_describe(pair[1])} each saw something that the other did not"
             yield Anomaly("incompatible-order", text, pair)
             return
 
 
 def _out_of_order(found: _Set) -> Iterator[Anomaly]:
-    """Yield an add that a read saw without another one, which was over before it was called.
+    """Yield an add that a read saw while missing another add that had completed before its call.
 
-    The reads are comparable here, so they tell in which order the elements came.
+    The reads are totally ordered by inclusion here, so they give the order in which the elements appeared.
     """
     seen: set[Hashable] = set()
     numbers = {element: number for number, element in enumerate(found.adds)}
@@ -179,7 +182,7 @@ def _out_of_order(found: _Set) -> Iterator[Anomaly]:
         for add in added:
             if latest is not None and _returned(add) < latest.call:
                 text = (
-                    f"a read saw the later one of {_said(add)} and {_said(latest)}, but not the earlier one"
+                    f"a read saw the later one of {_describe(add)} and {_describe(latest)}, but not the earlier one"
                 )
                 yield Anomaly("out-of-order", text, (add, latest))
                 return

@@ -1,4 +1,4 @@
-"""Shapes of operations and answers, to tell a history from something else before it is checked."""
+"""Type descriptions for requests and responses, used to validate a history before it is checked."""
 
 from typing import Any, NamedTuple, TypeAlias
 
@@ -10,20 +10,20 @@ class Maybe(NamedTuple):
 
 
 class Many(NamedTuple):
-    """A tuple of any length, all of one shape."""
+    """A tuple of any length whose items all have one shape."""
 
     shape: Any
 
 
 Shape: TypeAlias = Any
-"""A type, a tuple of shapes of just that length, ``Maybe`` or ``Many``."""
+"""A type, a tuple of shapes, ``Maybe`` or ``Many``."""
 
 Shapes: TypeAlias = dict[str, tuple[tuple[Shape, ...], Shape]]
-"""Operation -> the shapes of its arguments and of its answer."""
+"""Operation name -> the shapes of its arguments and of its response."""
 
 
 def fits(value: Any, shape: Shape) -> bool:
-    """Tell whether a value has a shape; true is no number here."""
+    """Return whether a value has a shape. A bool does not count as an int."""
     if isinstance(shape, Maybe):
         return value is None or fits(value, shape.shape)
     if isinstance(shape, Many):

@@ -1,4 +1,4 @@
-"""What a check of a history ends with."""
+"""The result of checking a history."""
 
 from collections.abc import Iterable
 from enum import Enum
@@ -16,9 +16,9 @@ class Validity(Enum):
 
 
 class Anomaly(NamedTuple):
-    """One thing that must not be: its ``name`` in the field's words (``G-single``, ``lost``, ``ordered``).
+    """A violation, with its usual name in the field (``G-single``, ``lost``, ``ordered``).
 
-    ``text`` says in sentences what was seen, ``operations`` by which ones, in the order of the text.
+    ``text`` describes what was observed, and ``operations`` are those involved, in the order of the text.
     """
 
     name: str
@@ -27,11 +27,11 @@ class Anomaly(NamedTuple):
 
 
 class Verdict(NamedTuple):
-    """What was found, and in how many steps.
+    """The result of a check, and the number of steps that it took.
 
-    For an invalid history: ``reason``, a sentence; of a linearizability check ``placed``, the longest order
-    that was found for some of the operations, and ``refused``, those that could have come next and contradict
-    it; of the others ``anomalies``, each kind once with its best example.
+    For an invalid history, ``reason`` is a summary. A linearizability check also sets ``placed``, the longest
+    valid order that it found, and ``refused``, the operations that could have come next but contradict it.
+    The other checks set ``anomalies``, with one example of each kind.
     """
 
     validity: Validity
@@ -43,7 +43,7 @@ class Verdict(NamedTuple):
 
 
 def one_of_each(anomalies: Iterable[Anomaly], steps: int) -> Verdict:
-    """Return the verdict on a history with these anomalies: the first of each name, by name."""
+    """Return the verdict for these anomalies, keeping the first of each name, sorted by name."""
     kept: dict[str, Anomaly] = {}
     for one in anomalies:
         kept.setdefault(one.name, one)

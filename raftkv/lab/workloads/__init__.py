@@ -1,4 +1,4 @@
-"""What clients do, in simulations and against real processes, and the check of what they were told."""
+"""Workloads: what clients do in the simulator and in chaos runs, and how their histories are checked."""
 
 from collections.abc import Callable
 from functools import partial
@@ -19,17 +19,17 @@ from raftkv.lab.workloads.register import RegisterWorkload
 from raftkv.lab.workloads.watch import WatchWorkload
 
 _WORKLOADS: dict[str, Callable[[int, Random], Workload]] = {
-    RegisterWorkload.name: RegisterWorkload.drawn,
-    AppendWorkload.name: AppendWorkload.drawn,
-    SetWorkload.name: SetWorkload.drawn,
-    BankWorkload.name: BankWorkload.drawn,
-    CounterWorkload.name: CounterWorkload.drawn,
-    KvWorkload.name: KvWorkload.drawn,
-    WatchWorkload.name: WatchWorkload.drawn,
-    LeaseWorkload.name: LeaseWorkload.drawn,
-    FENCED: LockWorkload.drawn,
-    UNFENCED: partial(LockWorkload.drawn, name=UNFENCED),
-    ElectionWorkload.name: ElectionWorkload.drawn,
+    RegisterWorkload.name: RegisterWorkload.generate,
+    AppendWorkload.name: AppendWorkload.generate,
+    SetWorkload.name: SetWorkload.generate,
+    BankWorkload.name: BankWorkload.generate,
+    CounterWorkload.name: CounterWorkload.generate,
+    KvWorkload.name: KvWorkload.generate,
+    WatchWorkload.name: WatchWorkload.generate,
+    LeaseWorkload.name: LeaseWorkload.generate,
+    FENCED: LockWorkload.generate,
+    UNFENCED: partial(LockWorkload.generate, name=UNFENCED),
+    ElectionWorkload.name: ElectionWorkload.generate,
     MixedWorkload.name: MixedWorkload,
 }
 
@@ -38,10 +38,10 @@ NAMES = tuple(_WORKLOADS)
 
 
 def make(name: str, *, clients: int, random: Random) -> Workload:
-    """Make a workload for so many clients. Raises ConfigError.
+    """Create a workload for this number of clients. Raises ConfigError for an unknown name.
 
-    ``random`` decides on what is left to chance in what they do: how many keys there are, how long values
-    are. The check of what they were told depends on the name alone.
+    ``random`` chooses its parameters, such as the number of keys and the size of values. The check depends
+    only on the name.
     """
     if name not in _WORKLOADS:
         raise ConfigError(f"there is no workload {name!r}; there are {', '.join(NAMES)}")

@@ -1,11 +1,11 @@
-"""Lists that transactions read and append to, all at once (model ``list-append``).
+"""The append workload: transactions that read and append to lists (model ``list-append``).
 
-``txn ITEM...`` is one transaction; an item is ``r:KEY``, read the list, or ``a:KEY:NUMBER``, append a number
-that nobody else appends. A transaction that appends reads its keys first, and then writes the longer lists
-in a txn whose guards say that none of them has changed. If one has, it certainly did nothing; to try again
-is another transaction.
+``txn ITEM...`` is one transaction. An item is ``r:KEY`` to read a list, or ``a:KEY:NUMBER`` to append a
+unique number. A transaction that appends first reads its keys, then writes the longer lists in a txn that
+compares their mod revisions. If the comparison fails, the transaction has definitely failed; a retry is
+another transaction.
 
-A list is left for a new one when it is long, because it is written as a whole.
+A list is stored as one value, so a long list is replaced by a new key.
 """
 
 from collections.abc import Sequence
@@ -22,15 +22,15 @@ from raftkv.lab.workloads.record import Group, Recorder
 
 PREFIX = "a"
 
-LONGEST = 40
-"""Appends drawn for a list before it is left for a new one."""
+MAX_APPENDS_PER_LIST = 40
+"""Appends generated for a list before it is replaced by a new one."""
 
 Items = tuple[tuple[Any, ...], ...]
 """Micro-operations: ("r", key, list or None) and ("append", key, number)."""
 
 
 class Lists:
-    """What a client saw of some lists at one moment: each with its mod_revision."""
+    """A client's snapshot of some lists, each with its mod_revision."""
 
     def __init__(self, keys: Sequence[str], answers: Sequence[Any]) -> None:
         self.revisions: dict[str, int] = {}
@@ -41,7 +41,7 @@ class Lists:
             self._lists[key] = () if kv is None else tuple(map(number_in, kv.value.split()))
 
     def play(self, items: Items) -> tuple[Items, dict[str, str]]:
-        """Return the items with what they read, and the lists that they make longer."""
+        """Return the items with their read results, and the new values of the lists that they append to."""
         lists, longer, done = dict(self._lists), {}, []
         for name, key, number in items:
             if name == "r":
@@ -54,7 +54,7 @@ class Lists:
 
 
 class AppendClient(Recorder):
-    """One client of the lists."""
+    """One client of the append workload."""
 
     async def run(self, words: Words, port: Port) -> Outcome:
         """See ``Client``."""
@@ -67,21 +67,21 @@ class AppendClient(Recorder):
             if isinstance(response, Outcome):
                 return response
             done, _ = Lists(keys, answers_of(read, response)[1]).play(items)
-            return self.write_down(request, begun, port.now(), done, Outcome.OK)
+            return self.record(request, begun, port.now(), done, Outcome.OK)
         try:
             seen = Lists(keys, answers_of(read, await port.call(read))[1])
         except RaftKvError:
-            return Outcome.FAIL  # nothing was sent that changes anything
+            return Outcome.FAIL  # no write was sent
         done, longer = seen.play(items)
-        guards = [unchanged(key, seen.revisions[key]) for key in keys]
-        write = txn(guards, [put(key, value) for key, value in longer.items()])
+        compares = [unchanged(key, seen.revisions[key]) for key in keys]
+        write = txn(compares, [put(key, value) for key, value in longer.items()])
         response = await self.attempt(port, write, request, begun)
         if isinstance(response, Outcome):
             return response
         succeeded, _ = answers_of(write, response)
         if not succeeded:
-            return self.write_down(request, begun, port.now(), None, Outcome.FAIL)
-        return self.write_down(request, begun, port.now(), done, Outcome.OK)
+            return self.record(request, begun, port.now(), None, Outcome.FAIL)
+        return self.record(request, begun, port.now(), done, Outcome.OK)
 
 
 def _items(words: Words) -> Items:
@@ -101,51 +101,51 @@ def _items(words: Words) -> Items:
 
 
 class AppendWorkload(Group[AppendClient]):
-    """Clients of a few lists at a time, whose names begin with ``a``."""
+    """Clients that share a few lists at a time. The keys start with ``a``."""
 
     name = "append"
 
-    def __init__(self, clients: int, *, lists: int = 4, longest_txn: int = 4) -> None:
+    def __init__(self, clients: int, *, lists: int = 4, max_txn_items: int = 4) -> None:
         super().__init__(clients, AppendClient)
-        self._longest_txn = longest_txn
-        self._drawn = 0
+        self._max_txn_items = max_txn_items
+        self._generated = 0
         self._names = [f"{PREFIX}{number}" for number in range(1, lists + 1)]
         self._next = lists + 1
         self._appends = dict.fromkeys(self._names, 0)
 
     @staticmethod
-    def drawn(clients: int, random: Random) -> "AppendWorkload":
-        """Make one with choices of its own."""
-        return AppendWorkload(clients, lists=random.choice((2, 4, 8)), longest_txn=random.choice((2, 4)))
+    def generate(clients: int, random: Random) -> "AppendWorkload":
+        """Create the workload with random parameters."""
+        return AppendWorkload(clients, lists=random.choice((2, 4, 8)), max_txn_items=random.choice((2, 4)))
 
     def draw(self, random: Random, number: int) -> Words:
         """See ``Workload``."""
         reads_only = random.random() < 0.3
         items = []
-        for _ in range(random.randint(1, self._longest_txn)):
+        for _ in range(random.randint(1, self._max_txn_items)):
             place = random.randrange(len(self._names))
             if reads_only or random.random() < 0.4:
                 items.append(f"r:{self._names[place]}")
             else:
-                items.append(f"a:{self._name_to_append(place)}:{self._drawn}")
-                self._drawn += 1
+                items.append(f"a:{self._name_to_append(place)}:{self._generated}")
+                self._generated += 1
         return ("txn", *items)
 
     def _name_to_append(self, place: int) -> str:
-        """Return the list at a place, or the new one that comes after a long one."""
+        """Return the key of the list in a slot, replacing the list first if it is full."""
         name = self._names[place]
-        if self._appends[name] >= LONGEST:
+        if self._appends[name] >= MAX_APPENDS_PER_LIST:
             name = self._names[place] = f"{PREFIX}{self._next}"
             self._next += 1
         self._appends[name] = self._appends.get(name, 0) + 1
         return name
 
     async def prepare(self, port: Port) -> None:
-        """See ``Workload``: begin without lists."""
+        """Delete all lists."""
         await clear(port, PREFIX)
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """See ``Workload``: read what was appended to, some lists at a time."""
+        """Read every list that was used, several per transaction."""
         appended = [one for session in self.sessions for one in session.history]
         keys = dict.fromkeys(item[1] for one in appended for item in one.input[1])
         mine = list(keys)[number % self.clients :: self.clients]
@@ -153,9 +153,9 @@ class AppendWorkload(Group[AppendClient]):
 
     def check(self, truth: Truth | None) -> list[Finding]:
         """See ``Workload``."""
-        history = self.written_down()
+        history = self.operations()
         return [Finding(LIST_APPEND, check_list_append(history), len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
         """See ``Workload``."""
-        return {LIST_APPEND: list(write_records(self.written_down(), LIST_APPEND))}
+        return {LIST_APPEND: list(write_records(self.operations(), LIST_APPEND))}

@@ -1,4 +1,4 @@
-"""Accounts between which money moves, and whose sum is always the same (model ``bank``).
+"""The bank workload: transfers between accounts whose total must stay constant (model ``bank``).
 
 =======================  ==================================================
 ``transfer A B N``       move N from account A to B, if A has that much
@@ -21,7 +21,7 @@ from raftkv.lab.workloads.messages import (
     get,
     get_all,
     number_in,
-    only,
+    expect_type,
     put,
     txn,
     unchanged,
@@ -34,7 +34,7 @@ PREFIX = "b"
 
 ACCOUNTS = 6
 BALANCE = 10
-"""What each account begins with."""
+"""The initial balance of each account."""
 
 TOTAL = ACCOUNTS * BALANCE
 
@@ -56,35 +56,35 @@ class BankClient(Recorder):
         raise ConfigError(f"no client can do {' '.join(words)!r}")
 
     async def _transfer(self, source: str, target: str, amount: int, port: Port) -> Outcome:
-        """Read both accounts, and write both if they are still as they were."""
+        """Read both accounts, then write both unless either has changed."""
         request, begun = ("transfer", source, target, amount), port.now()
         read = txn([], [get(source), get(target)])
         try:
             _, answers = answers_of(read, await port.call(read))
         except RaftKvError:
-            return Outcome.FAIL  # nothing was sent that changes anything
+            return Outcome.FAIL  # no write was sent
         found = [found_in(answer, name) for answer, name in zip(answers, (source, target), strict=True)]
         balances = [0 if kv is None else number_in(kv.value) for kv in found]
         if balances[0] < amount:
-            return self.write_down(request, begun, port.now(), None, Outcome.FAIL)
-        guards = [
+            return self.record(request, begun, port.now(), None, Outcome.FAIL)
+        compares = [
             unchanged(name, 0 if kv is None else kv.mod_revision)
             for kv, name in zip(found, (source, target), strict=True)
         ]
         puts = [put(source, str(balances[0] - amount)), put(target, str(balances[1] + amount))]
-        message = txn(guards, puts)
+        message = txn(compares, puts)
         response = await self.attempt(port, message, request, begun)
         if isinstance(response, Outcome):
             return response
         succeeded, _ = answers_of(message, response)
-        return self.write_down(request, begun, port.now(), None, Outcome.OK if succeeded else Outcome.FAIL)
+        return self.record(request, begun, port.now(), None, Outcome.OK if succeeded else Outcome.FAIL)
 
     async def _read(self, port: Port) -> Outcome:
         request, begun = ("read",), port.now()
         response = await self.attempt(port, get_all(PREFIX), request, begun)
         if isinstance(response, Outcome):
             return response
-        kvs = only(RangeResponse, response).kvs
+        kvs = expect_type(RangeResponse, response).kvs
         return self._balances([(kv.key.decode(), number_in(kv.value)) for kv in kvs], begun, port)
 
     async def _audit(self, port: Port) -> Outcome:
@@ -99,7 +99,7 @@ class BankClient(Recorder):
         return self._balances(balances, begun, port)
 
     def _balances(self, balances: Sequence[tuple[str, int | None]], begun: float, port: Port) -> Outcome:
-        return self.write_down(("read",), begun, port.now(), tuple(balances), Outcome.OK)
+        return self.record(("read",), begun, port.now(), tuple(balances), Outcome.OK)
 
 
 class BankWorkload(Group[BankClient]):
@@ -112,8 +112,8 @@ class BankWorkload(Group[BankClient]):
         self._names = NAMES[:accounts]
 
     @staticmethod
-    def drawn(clients: int, random: Random) -> "BankWorkload":
-        """Make one with choices of its own: few accounts that all use, or more."""
+    def generate(clients: int, random: Random) -> "BankWorkload":
+        """Create the workload with a random number of accounts; fewer accounts mean more contention."""
         return BankWorkload(clients, accounts=random.choice((2, 3, ACCOUNTS)))
 
     def draw(self, random: Random, number: int) -> Words:
@@ -124,9 +124,9 @@ class BankWorkload(Group[BankClient]):
         return ("transfer", source, target, str(random.randint(1, BALANCE // 2)))
 
     async def prepare(self, port: Port) -> None:
-        """See ``Workload``: open the accounts, all at once, unless an earlier attempt did that."""
-        guards = [absent(name) for name in NAMES]
-        await port.call(txn(guards, [put(name, str(BALANCE)) for name in NAMES]))
+        """Create all accounts in one txn, unless an earlier attempt did."""
+        compares = [absent(name) for name in NAMES]
+        await port.call(txn(compares, [put(name, str(BALANCE)) for name in NAMES]))
 
     def last_words(self, number: int) -> Sequence[Words]:
         """See ``Workload``."""
@@ -134,11 +134,11 @@ class BankWorkload(Group[BankClient]):
 
     def check(self, truth: Truth | None) -> list[Finding]:
         """See ``Workload``."""
-        history = self.written_down()
+        history = self.operations()
         verdict = check_bank(history, total=TOTAL, accounts=NAMES)
         return [Finding(BANK, verdict, len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
         """See ``Workload``."""
-        lines = write_records(self.written_down(), BANK, total=TOTAL, accounts=list(NAMES))
+        lines = write_records(self.operations(), BANK, total=TOTAL, accounts=list(NAMES))
         return {BANK: list(lines)}

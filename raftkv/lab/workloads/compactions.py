@@ -1,4 +1,4 @@
-"""What the clients of a run let go of the store's history."""
+"""Bookkeeping of the compactions that a run's clients request."""
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.history import Outcome
@@ -8,14 +8,14 @@ from raftkv.schema.kv import CompactionRequest
 
 
 class Compactions:
-    """What clients asked to be compacted, and the highest of it that was acknowledged."""
+    """The highest revision for which a compaction was requested, and the highest that was acknowledged."""
 
     def __init__(self) -> None:
         self.asked = 0
         self.done = 0
 
     async def compact(self, port: Port, revision: int) -> Outcome:
-        """Let the history below a revision go."""
+        """Compact the history below a revision."""
         self.asked = max(self.asked, revision)
         try:
             await port.call(CompactionRequest(revision=revision))

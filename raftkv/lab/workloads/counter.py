@@ -1,7 +1,7 @@
-"""A counter that clients add to and read (model ``counter``).
+"""The counter workload: additions and reads of one key (model ``counter``).
 
 ==========  ==============================================================================
-``add N``   read the counter, and write the sum if it is still as it was
+``add N``   read the counter, then write the sum unless the counter has changed
 ``read``    read the counter
 ==========  ==============================================================================
 """
@@ -38,15 +38,15 @@ class CounterClient(Recorder):
         try:
             kv = found_in(await port.call(get(KEY)), KEY)
         except RaftKvError:
-            return Outcome.FAIL  # nothing was sent that changes anything
-        guard = unchanged(KEY, 0 if kv is None else kv.mod_revision)
-        message = txn([guard], [put(KEY, str(_value(kv) + number))])
+            return Outcome.FAIL  # no write was sent
+        compare = unchanged(KEY, 0 if kv is None else kv.mod_revision)
+        message = txn([compare], [put(KEY, str(_value(kv) + number))])
         response = await self.attempt(port, message, request, begun)
         if isinstance(response, Outcome):
             return response
         succeeded, _ = answers_of(message, response)
         outcome = Outcome.OK if succeeded else Outcome.FAIL
-        return self.write_down(request, begun, port.now(), None, outcome)
+        return self.record(request, begun, port.now(), None, outcome)
 
     async def _read(self, port: Port) -> Outcome:
         request, begun = ("read",), port.now()
@@ -54,7 +54,7 @@ class CounterClient(Recorder):
         if isinstance(response, Outcome):
             return response
         value = _value(found_in(response, KEY))
-        return self.write_down(request, begun, port.now(), value, Outcome.OK)
+        return self.record(request, begun, port.now(), value, Outcome.OK)
 
 
 def _value(kv: KeyValue | None) -> int:
@@ -71,8 +71,8 @@ class CounterWorkload(Group[CounterClient]):
         self._reads = reads
 
     @staticmethod
-    def drawn(clients: int, random: Random) -> "CounterWorkload":
-        """Make one with choices of its own."""
+    def generate(clients: int, random: Random) -> "CounterWorkload":
+        """Create the workload with a random share of reads."""
         return CounterWorkload(clients, reads=random.choice((0.2, 0.5, 0.8)))
 
     def draw(self, random: Random, number: int) -> Words:
@@ -82,7 +82,7 @@ class CounterWorkload(Group[CounterClient]):
         return ("add", str(random.randint(1, 9)))
 
     async def prepare(self, port: Port) -> None:
-        """See ``Workload``: begin with 0."""
+        """Reset the counter to 0."""
         await clear(port, KEY)
 
     def last_words(self, number: int) -> Sequence[Words]:
@@ -91,9 +91,9 @@ class CounterWorkload(Group[CounterClient]):
 
     def check(self, truth: Truth | None) -> list[Finding]:
         """See ``Workload``."""
-        history = self.written_down()
+        history = self.operations()
         return [Finding(COUNTER, check_counter(history), len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
         """See ``Workload``."""
-        return {COUNTER: list(write_records(self.written_down(), COUNTER))}
+        return {COUNTER: list(write_records(self.operations(), COUNTER))}

@@ -1,12 +1,12 @@
-"""A set that elements are added to and that is read as a whole (model ``set``).
+"""The set workload: elements are added, and the whole set is read (model ``set``).
 
 ==============  ================================================================
-``add E``       add an element, which has a key of its own
-``insert E``    add an element to those that share one key, if nobody else does
-``read``        read all elements, at one moment
+``add E``       add an element as a key of its own
+``insert E``    add an element to one shared key, by compare-and-swap
+``read``        read all elements at one revision
 ==============  ================================================================
 
-Elements are numbers, each added once.
+Elements are numbers, and each is added once.
 """
 
 from collections.abc import Sequence
@@ -23,7 +23,7 @@ from raftkv.lab.workloads.messages import (
     get,
     get_all,
     number_in,
-    only,
+    expect_type,
     put,
     txn,
     unchanged,
@@ -35,8 +35,8 @@ from raftkv.schema.kv import KeyValue, PutResponse, RangeResponse
 PREFIX = "s/"
 SHARED = "s"
 
-MOST_SHARED = 200
-"""Elements drawn for the shared key: it is written as a whole."""
+MAX_SHARED_ELEMENTS = 200
+"""Limit on the elements generated for the shared key, whose value is rewritten on each insert."""
 
 
 class SetClient(Recorder):
@@ -58,24 +58,24 @@ class SetClient(Recorder):
         response = await self.attempt(port, put(PREFIX + element, element), request, begun)
         if isinstance(response, Outcome):
             return response
-        only(PutResponse, response)
-        return self.write_down(request, begun, port.now(), None, Outcome.OK)
+        expect_type(PutResponse, response)
+        return self.record(request, begun, port.now(), None, Outcome.OK)
 
     async def _insert(self, element: str, port: Port) -> Outcome:
-        """Add to the shared key; certainly without effect if somebody else was quicker."""
+        """Add an element to the shared key. It definitely fails if another client wrote first."""
         request, begun = ("add", int(element)), port.now()
         try:
             kv = found_in(await port.call(get(SHARED)), SHARED)
         except RaftKvError:
-            return Outcome.FAIL  # nothing was sent that changes anything
+            return Outcome.FAIL  # no write was sent
         elements = f"{kv.value.decode()} {element}" if kv is not None else element
-        guard = unchanged(SHARED, kv.mod_revision if kv is not None else 0)
-        message = txn([guard], [put(SHARED, elements)])
+        compare = unchanged(SHARED, kv.mod_revision if kv is not None else 0)
+        message = txn([compare], [put(SHARED, elements)])
         response = await self.attempt(port, message, request, begun)
         if isinstance(response, Outcome):
             return response
         succeeded, _ = answers_of(message, response)
-        return self.write_down(request, begun, port.now(), None, Outcome.OK if succeeded else Outcome.FAIL)
+        return self.record(request, begun, port.now(), None, Outcome.OK if succeeded else Outcome.FAIL)
 
     async def _read(self, port: Port) -> Outcome:
         request, begun = ("read",), port.now()
@@ -84,9 +84,9 @@ class SetClient(Recorder):
         if isinstance(response, Outcome):
             return response
         _, (own, shared) = answers_of(message, response)
-        elements = [number_in(kv.value) for kv in only(RangeResponse, own).kvs]
+        elements = [number_in(kv.value) for kv in expect_type(RangeResponse, own).kvs]
         elements += _shared(found_in(shared, SHARED))
-        return self.write_down(request, begun, port.now(), tuple(elements), Outcome.OK)
+        return self.record(request, begun, port.now(), tuple(elements), Outcome.OK)
 
 
 def _shared(kv: KeyValue | None) -> list[int]:
@@ -101,23 +101,23 @@ class SetWorkload(Group[SetClient]):
     def __init__(self, clients: int, *, shared: bool = False) -> None:
         super().__init__(clients, SetClient)
         self._shared = shared
-        self._drawn = 0
+        self._generated = 0
 
     @staticmethod
-    def drawn(clients: int, random: Random) -> "SetWorkload":
-        """Make one with choices of its own."""
+    def generate(clients: int, random: Random) -> "SetWorkload":
+        """Create the workload with random parameters."""
         return SetWorkload(clients, shared=random.random() < 0.5)
 
     def draw(self, random: Random, number: int) -> Words:
-        """See ``Workload``: reads are rare, for each brings everything."""
+        """Generate an operation. Reads are rare, because each returns the whole set."""
         if random.random() < 0.04:
             return ("read",)
-        self._drawn += 1
-        shared = self._shared and self._drawn <= MOST_SHARED and random.random() < 0.5
-        return ("insert" if shared else "add", str(self._drawn))
+        self._generated += 1
+        shared = self._shared and self._generated <= MAX_SHARED_ELEMENTS and random.random() < 0.5
+        return ("insert" if shared else "add", str(self._generated))
 
     async def prepare(self, port: Port) -> None:
-        """See ``Workload``: begin with nothing."""
+        """Delete all elements."""
         await clear(port, "s")
 
     def last_words(self, number: int) -> Sequence[Words]:
@@ -126,9 +126,9 @@ class SetWorkload(Group[SetClient]):
 
     def check(self, truth: Truth | None) -> list[Finding]:
         """See ``Workload``."""
-        history = self.written_down()
+        history = self.operations()
         return [Finding(SET, check_set(history), len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
         """See ``Workload``."""
-        return {SET: list(write_records(self.written_down(), SET))}
+        return {SET: list(write_records(self.operations(), SET))}

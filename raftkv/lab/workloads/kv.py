@@ -1,20 +1,20 @@
-"""Keys, revisions and transactions, and what was told of them held against the model ``mvcc-kv``.
+"""The kv workload: keys, revisions and transactions (model ``mvcc-kv``).
 
-Its requests are words, so that they can stand in a scenario:
+Operations are tuples of words, so that a scenario file can hold them:
 
 ====================  ==================================================================================
 ``get K``             read a key
 ``put K V``           write a key
 ``delete K``          delete a key
-``cas K V``           write a key if it is still as this client saw it last
-``move K L V``        delete K and write L, if K is still as this client saw it last; else read both
+``cas K V``           write a key unless it has changed since this client last saw it
+``move K L V``        delete K and write L unless K has changed since then; otherwise read both
 ``scan K...``         read all keys in one txn
 ``list K...``         read all keys in one range
-``past K``            read a key at a revision that this client saw some time ago
-``compact``           forget the history below what this client saw
+``past K``            read a key at a revision that this client saw earlier
+``compact``           compact the history up to the last revision that this client saw
 ====================  ==================================================================================
 
-A value ``V*900`` is V, filled up to 900 characters.
+The value ``V*900`` is V padded to 900 characters.
 """
 
 from collections import deque
@@ -37,20 +37,20 @@ from raftkv.schema.kv import RangeRequest
 from raftkv.text.values import plain
 
 REMEMBERED = 5
-"""How many answers ago the revision was seen that ``past`` reads at."""
+"""``past`` reads at the revision that the client saw this many responses ago."""
 
 KEYS = 6
 
 PREFIX = "k"
 
 SIZES = ("", "", "", "*100", "*900")
-"""How values are filled up: large ones fill the log, messages and disks sooner."""
+"""Padding for values. Large values fill the log, messages and disks sooner."""
 
 STYLES = ("register", "mixed", "mixed")
 
 
 class Session(Recorder):
-    """One client: what it has seen of each key, and what it did."""
+    """One client: its history, and the mod revision at which it last saw each key."""
 
     def __init__(self, number: int, compactions: Compactions) -> None:
         super().__init__(number)
@@ -77,16 +77,19 @@ class Session(Recorder):
             raise WrongAnswer(f"{plain(words)} was answered with {plain(response)}")
         output = (revision_of(response), result_of(request, response))
         self._learn(request, output)
-        return self.write_down(request, begun, port.now(), output, Outcome.OK)
+        return self.record(request, begun, port.now(), output, Outcome.OK)
 
     async def _compact(self, port: Port) -> Outcome:
-        """Compact; the model knows nothing of it, because no answer may change by it."""
-        self._told = None
+        """Compact. This is not recorded, because a compaction must not change any response."""
+        self._output_of_last = None
         return await self._compactions.compact(port, self._revision)
 
     async def _read_past(self, key: str, port: Port) -> Outcome:
-        """Read at an older revision, and keep the answer by itself: the model knows the present only."""
-        self._told = None
+        """Read at an older revision.
+
+        The result is kept separately, because the model has only the current state.
+        """
+        self._output_of_last = None
         revision = self._revisions[0]
         try:
             response = await port.call(RangeRequest(key=key.encode(), revision=revision))
@@ -136,12 +139,11 @@ class Session(Recorder):
 
 
 class KvWorkload(Group[Session]):
-    """Clients of a few keys, and of ``probe``, which is written last.
+    """Clients that share a few keys, and the key ``probe``, which is written at the end.
 
-    ``prefix``: what keys begin with, "" = there are none but ``probe``.
-    ``alone``: nobody else writes to the store, so that every change in it must be one of these clients'.
-    ``style`` is one of ``STYLES``: registers, or deletions, txns and compactions as well; ``size`` one of
-    ``SIZES``.
+    ``prefix`` is the prefix of the workload's keys; with "", it owns only ``probe``. ``alone`` means that no
+    other client writes to the store, so every change must come from this workload. ``style`` is one of
+    ``STYLES``: register operations only, or also deletes, txns and compactions. ``size`` is one of ``SIZES``.
     """
 
     name = "kv"
@@ -163,19 +165,19 @@ class KvWorkload(Group[Session]):
         self._keys = list(keys)
         self._style, self._size, self._probe, self._alone = style, size, probe, alone
         self._prefix = prefix
-        self._drawn = 0
+        self._generated = 0
         self._initial_revision = 1
 
     @staticmethod
-    def drawn(clients: int, random: Random, compactions: Compactions | None = None) -> "KvWorkload":
-        """Make one with choices of its own."""
+    def generate(clients: int, random: Random, compactions: Compactions | None = None) -> "KvWorkload":
+        """Create the workload with random parameters."""
         size, style, keys = random.choice(SIZES), random.choice(STYLES), key_names(random.randint(1, KEYS))
         return KvWorkload(clients, keys=keys, style=style, size=size, compactions=compactions)
 
     def draw(self, random: Random, number: int) -> Words:
         """See ``Workload``."""
-        value = f"c{number}.{self._drawn}{self._size}"
-        self._drawn += 1
+        value = f"c{number}.{self._generated}{self._size}"
+        self._generated += 1
         key, chance = random.choice(self._keys), random.random()
         if chance < 0.4:
             return ("get", key)
@@ -196,7 +198,7 @@ class KvWorkload(Group[Session]):
         return ("compact",)
 
     async def prepare(self, port: Port) -> None:
-        """See ``Workload``: begin without keys."""
+        """Delete the workload's keys."""
         await clear(port, self._probe)
         self._initial_revision = await clear(port, PREFIX)
 
@@ -212,17 +214,17 @@ class KvWorkload(Group[Session]):
 
     def check(self, truth: Truth | None) -> list[Finding]:
         """See ``Workload``."""
-        history = self.written_down()
+        history = self.operations()
         past = [one for session in self.sessions for one in session.past]
         verdict = judge(history, past, truth, self._owns, self._initial_revision)
         return [Finding(MvccKv.name, verdict, len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
         """See ``Workload``."""
-        history = with_others(self.written_down(), truth, self._owns, self._initial_revision)
+        history = with_others(self.operations(), truth, self._owns, self._initial_revision)
         return {MvccKv.name: list(write_history(history, MvccKv(self._initial_revision)))}
 
 
 def key_names(count: int) -> list[str]:
-    """Return the names of so many keys."""
+    """Return the names of ``count`` keys."""
     return [f"k{number}" for number in range(1, count + 1)]

@@ -1,4 +1,4 @@
-"""What must hold of the history of a key-value store, by the answers and by the list of its changes."""
+"""Checks of a kv workload's history, against the model and against the change log."""
 
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -13,7 +13,7 @@ from raftkv.lab.checkers.linearizability.mvcc_kv import (
     result_of,
     revision_of,
 )
-from raftkv.lab.checkers.linearizability.patch import Write, puts_of, settle
+from raftkv.lab.checkers.linearizability.patch import Write, puts_of, patch_history
 from raftkv.lab.checkers.linearizability.timeline import NEVER
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Truth
@@ -22,7 +22,7 @@ from raftkv.text.values import plain
 MAX_CHECK_STEPS = 2_000_000
 
 OTHERS = "(others)"
-"""Stands for every key that is not of the history."""
+"""Placeholder key for the writes of other workloads."""
 
 EXACTLY_ONCE = "exactly once"
 
@@ -31,7 +31,7 @@ Owns = Callable[[str], bool]
 
 
 class PastRead(NamedTuple):
-    """What a read of ``key`` at an older revision brought; None: no such key then."""
+    """The result of reading ``key`` at an older revision. ``value`` is None if the key did not exist."""
 
     revision: int
     key: str
@@ -45,17 +45,18 @@ def judge(
     owns: Owns,
     initial_revision: int = 1,
 ) -> Verdict:
-    """Check a history of the keys that it ``owns``; others may write to the store as well.
+    """Check a history of the keys for which ``owns`` is true. Other workloads may write to the store too.
 
-    With ``truth`` unanswered operations are settled by it, and it must hold what was acknowledged and
-    nothing that nobody asked for. Without it the revisions that others made would be missing.
+    With ``truth``, indeterminate operations are resolved from the change log, which must contain every
+    acknowledged write and nothing that no client requested. Without it, revisions created by other workloads
+    would appear as gaps.
     """
     model = MvccKv(initial_revision)
     if truth is None:
         return check(history, model, max_steps=MAX_CHECK_STEPS)
     known = with_others(history, truth, owns, initial_revision)
     writes = writes_of(truth, owns)
-    verdict = check(settle(known, writes), model, max_steps=MAX_CHECK_STEPS)
+    verdict = check(patch_history(known, writes), model, max_steps=MAX_CHECK_STEPS)
     if verdict.validity is not Validity.VALID:
         return verdict
     found = durability(history, writes) or exactly_once(history, writes) or past_reads(past, truth)
@@ -67,7 +68,8 @@ def judge(
 def with_others(
     history: Sequence[Operation], truth: Truth | None, owns: Owns, initial_revision: int = 1
 ) -> list[Operation]:
-    """Add for each revision that others made an operation of theirs, which was at some time in the run."""
+    """Add a placeholder operation, spanning the whole run, for each revision that another workload created.
+    """
     if truth is None:
         return list(history)
     own = {change.revision for change in truth.changes if owns(text(change.key))}
@@ -84,12 +86,12 @@ def with_others(
 
 
 def text(data: bytes) -> str:
-    """Return a key or value as it stands in a history."""
+    """Decode a key or value as the history has it."""
     return data.decode("utf-8", "backslashreplace")
 
 
 def writes_of(truth: Truth, owns: Owns) -> dict[int, set[Write]]:
-    """Return what was written at each revision, of the keys that count."""
+    """Return the writes to owned keys, by revision."""
     writes: dict[int, set[Write]] = {}
     for change in truth.changes:
         key = text(change.key)
@@ -100,52 +102,52 @@ def writes_of(truth: Truth, owns: Owns) -> dict[int, set[Write]]:
 
 
 def durability(history: Sequence[Operation], writes: Writes) -> Anomaly | None:
-    """Say which acknowledged write is not in the list of changes at the revision told; None if none."""
+    """Return the first acknowledged write that the change log lacks at its revision, or None."""
     for operation in history:
         if operation.outcome is not Outcome.OK:
             continue
         revision = revision_of(operation)
         wrote = {(one[1], one[2]) for one in done_requests(operation) if one[0] == "put"}
         if wrote and not wrote <= writes.get(revision or 0, set()):
-            said = f"{plain(operation.input)} was acknowledged at revision {revision}, and is not there"
-            return Anomaly("durability", said, (operation,))
+            message = f"{plain(operation.input)} was acknowledged at revision {revision}, but is not in the change log"
+            return Anomaly("durability", message, (operation,))
     return None
 
 
 def exactly_once(history: Sequence[Operation], writes: Writes) -> Anomaly | None:
-    """Say which change nobody asked for, or not so, or not twice; None if all are right.
+    """Return the first change that was not requested, differs from its response, or happened twice.
 
-    Values are unique, so a value tells who wrote it; of a delete without an answer only the kind tells.
+    Values are unique, so a value identifies its writer. An indeterminate delete cannot be identified.
     """
     answered = [one for one in history if one.outcome is Outcome.OK and changes_state(one)]
-    told = {revision_of(one): one for one in answered}
+    by_revision = {revision_of(one): one for one in answered}
     owners: dict[Write, list[Operation]] = {}
     for operation in history:
         for put in puts_of(operation):
             owners.setdefault(put, []).append(operation)
     places: dict[Write, int] = {}
     for revision, written in writes.items():
-        teller = told.get(revision)
-        if teller is not None and (wrote := _told(teller)) != written:
-            said = f"revision {revision} wrote {_named(written)}; told: {_named(wrote)}"
-            return Anomaly(EXACTLY_ONCE, said, (teller,))
+        writer = by_revision.get(revision)
+        if writer is not None and (wrote := _reported_writes(writer)) != written:
+            message = f"revision {revision} wrote {_named(written)}, but the response reported {_named(wrote)}"
+            return Anomaly(EXACTLY_ONCE, message, (writer,))
         for write in sorted(written, key=repr):
             earlier = places.setdefault(write, revision)
             if write[1] is not None and (found := _not_owned(write, owners.get(write, []))):
                 return found
             if earlier != revision and len(owners.get(write, [])) == 1:
-                said = f"{_named([write])} was done at revision {earlier} and again at {revision}"
-                return Anomaly(EXACTLY_ONCE, said, tuple(owners[write]))
+                message = f"{_named([write])} was done at revision {earlier} and again at {revision}"
+                return Anomaly(EXACTLY_ONCE, message, tuple(owners[write]))
     return None
 
 
 def _not_owned(write: Write, owners: list[Operation]) -> Anomaly | None:
-    """Say why none of those who asked for a write can have done it; the probes share theirs."""
+    """Return an anomaly if none of the operations that requested a write can have made it."""
     if not owners:
-        return Anomaly(EXACTLY_ONCE, f"{_named([write])} was written, and nobody asked for it")
+        return Anomaly(EXACTLY_ONCE, f"{_named([write])} was written, but no client requested it")
     if all(owner.outcome is Outcome.FAIL for owner in owners):
-        said = f"{_named([write])} was written, and its request had failed"
-        return Anomaly(EXACTLY_ONCE, said, tuple(owners[:1]))
+        message = f"{_named([write])} was written, but its request had failed"
+        return Anomaly(EXACTLY_ONCE, message, tuple(owners[:1]))
     return None
 
 
@@ -153,8 +155,8 @@ def _named(writes: Iterable[Write]) -> str:
     return ", ".join(f"{key}={plain(value)}" for key, value in sorted(writes, key=repr)) or "nothing"
 
 
-def _told(operation: Operation) -> set[Write]:
-    """Return what an answered operation says that it changed."""
+def _reported_writes(operation: Operation) -> set[Write]:
+    """Return the writes that a successful operation reports."""
     result = result_of(operation)
     results = result[1] if operation.input[0] == "txn" else (result,)
     pairs = zip(done_requests(operation), results, strict=True)
@@ -163,15 +165,15 @@ def _told(operation: Operation) -> set[Write]:
 
 
 def past_reads(found: Iterable[PastRead], truth: Truth) -> Anomaly | None:
-    """Say which read at an older revision brought something else than what was there; None if none did."""
+    """Return the first read at an older revision that contradicts the change log, or None."""
     values: dict[str, list[tuple[int, str | None]]] = {}
     for change in truth.changes:
         value = None if change.value is None else text(change.value)
         values.setdefault(text(change.key), []).append((change.revision, value))
     for revision, key, value in found:
         if (right := _value_at(values.get(key, []), revision)) != value:
-            said = f"{key} at revision {revision} was read as {plain(value)}, and was {plain(right)}"
-            return Anomaly("past reads", said)
+            message = f"{key} at revision {revision} was read as {plain(value)}, and was {plain(right)}"
+            return Anomaly("past reads", message)
     return None
 
 

@@ -1,4 +1,4 @@
-"""Requests of the model ``mvcc-kv`` as messages of the API, and responses as its answers."""
+"""Conversion between ``mvcc-kv`` operations and the API's requests and responses."""
 
 from typing import Any
 
@@ -25,11 +25,11 @@ from raftkv.schema.kv import (
 from raftkv.text.values import plain
 
 ALL_KEYS = RangeRequest(key=b"k", range_end=b"l")
-"""Every key of a scenario; those of the probes begin with another letter."""
+"""A range over all keys of the workload. The probe key starts with another letter."""
 
 
 def as_txn(words: tuple[str, ...], response: Any) -> TxnResponse:
-    """Return the answer to a range of all keys as that to a txn of gets; raises WrongAnswer."""
+    """Convert the response to a range of all keys into the response to a txn of gets. Raises WrongAnswer."""
     if type(response) is not RangeResponse:
         raise WrongAnswer(f"{plain(words)} was answered with {plain(response)}")
     found = {kv.key: kv for kv in response.kvs}
@@ -47,15 +47,15 @@ def as_txn(words: tuple[str, ...], response: Any) -> TxnResponse:
 
 
 def filled(value: str) -> str:
-    """Return the value that a word stands for; raises ConfigError."""
+    """Expand ``V*900`` to V padded to 900 characters. Raises ConfigError."""
     text, star, size = value.partition("*")
     if star and not size.isdecimal():
-        raise ConfigError(f"value {value!r}: use V*900 for V filled up to 900 characters")
+        raise ConfigError(f"value {value!r}: use V*900 for V padded to 900 characters")
     return text.ljust(int(size), ".") if star else value
 
 
 def to_message(request: Request) -> Any:
-    """Return the request as a message of the API."""
+    """Convert a request of the model to an API request."""
     match request:
         case ("txn", compares, then, orelse):
             return TxnRequest(
@@ -97,7 +97,7 @@ _RESPONSES: dict[str, type] = {
 
 
 def fits(request: Request, response: Any) -> bool:
-    """Whether a response has the shape of one to the request, a txn's branches included."""
+    """Return whether a response has the shape that the request calls for, including a txn's branch."""
     if type(response) is not _RESPONSES[request[0]]:
         return False
     if not isinstance(response, TxnResponse):
@@ -110,7 +110,7 @@ def fits(request: Request, response: Any) -> bool:
 
 
 def result_of(request: Request, response: Any) -> Any:
-    """Return what a response says, as the model has it."""
+    """Convert an API response to the model's result."""
     match request[0]:
         case "get":
             return _kv(response.kvs[0]) if response.kvs else None

@@ -1,18 +1,18 @@
-"""Leases and what hangs on them (model ``lease``).
+"""The lease workload: leases and the keys attached to them (model ``lease``).
 
 ==================  ==========================================================
-``grant ID TTL``    make a lease
-``keepalive ID``    let it begin anew
-``revoke ID``       end it
-``ttl ID``          ask how long it has left
-``put K V ID``      write a key that goes with a lease; ID 0: that stays
+``grant ID TTL``    grant a lease
+``keepalive ID``    refresh it
+``revoke ID``       revoke it
+``ttl ID``          read its remaining time
+``put K V ID``      write a key with a lease; ID 0 means no lease
 ``get K``           read a key
 ``delete K``        delete a key
-``rest SECONDS``    after all faults: let time pass
+``rest SECONDS``    wait, after all faults have ended
 ==================  ==========================================================
 
-Most leases are abandoned sooner or later, and have to end by themselves. Clients delete every second key
-only: of the others it is certain that they went with their lease, also where a delete had no answer.
+Most leases are eventually abandoned and must expire. Clients delete only every second key, so the others can
+only have disappeared with their lease, even if a delete was indeterminate.
 """
 
 from collections.abc import Sequence
@@ -24,10 +24,10 @@ from raftkv.lab.checkers.etcd.lease import LeaseRun
 from raftkv.lab.checkers.etcd.lease_checks import check_leases
 from raftkv.lab.checkers.formats.run_files import write_leases
 from raftkv.lab.checkers.history import Outcome
-from raftkv.lab.workloads.messages import clear, found_in, get, only, put, revision_of
+from raftkv.lab.workloads.messages import clear, found_in, get, expect_type, put, revision_of
 from raftkv.lab.workloads.outcomes import is_definite, no_lease
 from raftkv.lab.workloads.port import Finding, Port, Truth, Words
-from raftkv.lab.workloads.record import CLIENTS, Group, Recorder, Request
+from raftkv.lab.workloads.record import MAX_CLIENTS, Group, Recorder, Request
 from raftkv.schema.kv import DeleteRangeRequest, DeleteRangeResponse
 from raftkv.schema.lease import (
     LeaseGrantRequest,
@@ -41,23 +41,26 @@ from raftkv.schema.lease import (
 
 PREFIX = "t"
 
-LONGEST_TTL = 4
+MAX_TTL_SECONDS = 4
 
-GRACE = 6.0
-"""Seconds that a lease may live on after its time, when nothing fails any more."""
+GRACE_SECONDS = 6.0
+"""Seconds that a lease may outlive its TTL after all faults have ended."""
 
-CLIENTS_A_CROWD = 8
-"""Clients from which on there are more keys: else none would stay with its lease until that ends."""
+CLIENTS_PER_KEY_SET = 8
+"""The number of keys grows with each this many clients.
 
-MOST_ASKED = 200
-"""Leases that are asked for at the end."""
+Otherwise no key would keep its lease until expiry.
+"""
 
-REST = 2.0
-"""Seconds that a client lets pass at a time, so that none takes it for stuck."""
+MAX_FINAL_QUERIES = 200
+"""Approximate limit on the leases that are queried at the end of a run."""
+
+REST_SECONDS = 2.0
+"""Seconds per ``rest`` operation. Short rests keep the client from being reported as stuck."""
 
 
 class LeaseClient(Recorder):
-    """One client of leases."""
+    """One client of the lease workload."""
 
     def __init__(self, number: int) -> None:
         super().__init__(number)
@@ -70,19 +73,19 @@ class LeaseClient(Recorder):
             await port.sleep(float(words[1]))
             return Outcome.OK
         request, begun = _request(words), port.now()
-        self._sent, self._told = request, None
+        self._sent, self._output_of_last = request, None
         try:
             response = await port.call(_message(request))
         except RaftKvError as error:
-            if no_lease(error) and (told := NOT_FOUND.get(request[0])):
-                return self.write_down(request, begun, port.now(), told, Outcome.OK)
+            if no_lease(error) and (not_found := NOT_FOUND.get(request[0])):
+                return self.record(request, begun, port.now(), not_found, Outcome.OK)
             outcome = Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN
-            return self.write_down(request, begun, port.now(), None, outcome)
-        return self.write_down(request, begun, port.now(), _output(request, response), Outcome.OK)
+            return self.record(request, begun, port.now(), None, outcome)
+        return self.record(request, begun, port.now(), _output(request, response), Outcome.OK)
 
 
 NOT_FOUND: dict[str, tuple[int, ...]] = {"revoke": (0,), "put": (0,)}
-"""What "requested lease not found" is as an answer."""
+"""The output that stands for "requested lease not found", by operation."""
 
 
 def _request(words: Words) -> Request:
@@ -118,58 +121,58 @@ def _message(request: Request) -> Any:
 
 
 def _output(request: Request, response: Any) -> tuple[Any, ...]:
-    """Return the answer as the model has it. Raises WrongAnswer."""
+    """Convert a response to the model's output. Raises WrongAnswer."""
     revision = revision_of(response)
     match request[0]:
         case "grant":
-            return revision, only(LeaseGrantResponse, response).TTL
+            return revision, expect_type(LeaseGrantResponse, response).TTL
         case "keepalive":
-            return revision, only(LeaseKeepAliveResponse, response).TTL
+            return revision, expect_type(LeaseKeepAliveResponse, response).TTL
         case "timetolive":
-            answer = only(LeaseTimeToLiveResponse, response)
+            answer = expect_type(LeaseTimeToLiveResponse, response)
             return revision, answer.TTL, answer.grantedTTL
         case "get":
             kv = found_in(response, request[1].decode())
             return revision, None if kv is None else (kv.value, kv.mod_revision, kv.lease)
         case "delete":
-            return revision, only(DeleteRangeResponse, response).deleted
+            return revision, expect_type(DeleteRangeResponse, response).deleted
     return (revision,)
 
 
 class LeaseWorkload(Group[LeaseClient]):
-    """Clients that make leases, keep some of them alive for a while, and hang keys on them.
+    """Clients that grant leases, keep some alive for a while, and attach keys to them.
 
-    Keys begin with ``t``. Ids of leases are above ``CLIENTS`` times the number drawn.
+    Keys start with ``t``. A lease id combines the operation's sequence number with the client's number.
     """
 
     name = "lease"
 
-    def __init__(self, clients: int, *, keys: int = 6, patience: float = 0.8) -> None:
+    def __init__(self, clients: int, *, keys: int = 6, keep_probability: float = 0.8) -> None:
         super().__init__(clients, LeaseClient)
         self._keys = [f"{PREFIX}{number}" for number in range(1, keys + 1)]
-        self._patience = patience
-        self._drawn = 0
+        self._keep_probability = keep_probability
+        self._generated = 0
         self._held: dict[int, int] = {}
 
     @staticmethod
-    def drawn(clients: int, random: Random) -> "LeaseWorkload":
-        """Make one with choices of its own."""
-        keys = random.choice((2, 6)) * max(1, clients // CLIENTS_A_CROWD)
-        return LeaseWorkload(clients, keys=keys, patience=random.choice((0.8, 0.9, 0.98)))
+    def generate(clients: int, random: Random) -> "LeaseWorkload":
+        """Create the workload with random parameters."""
+        keys = random.choice((2, 6)) * max(1, clients // CLIENTS_PER_KEY_SET)
+        return LeaseWorkload(clients, keys=keys, keep_probability=random.choice((0.8, 0.9, 0.98)))
 
     def draw(self, random: Random, number: int) -> Words:
         """See ``Workload``."""
-        self._drawn += 1
+        self._generated += 1
         lease, key, chance = self._held.get(number), random.choice(self._keys), random.random()
-        if lease is None or chance > self._patience:
-            lease = self._held[number] = CLIENTS * self._drawn + number
-            return ("grant", str(lease), str(random.randint(1, LONGEST_TTL)))
+        if lease is None or chance > self._keep_probability:
+            lease = self._held[number] = MAX_CLIENTS * self._generated + number
+            return ("grant", str(lease), str(random.randint(1, MAX_TTL_SECONDS)))
         chance = random.random()
         if chance < 0.35:
             return ("keepalive", str(lease))
         if chance < 0.6:
             holder = lease if random.random() < 0.85 else random.choice((0, *self._held.values()))
-            return ("put", key, f"c{number}.{self._drawn}", str(holder))
+            return ("put", key, f"c{number}.{self._generated}", str(holder))
         if chance < 0.8:
             return ("get", key)
         if chance < 0.9:
@@ -180,40 +183,40 @@ class LeaseWorkload(Group[LeaseClient]):
         return ("revoke", str(lease))
 
     async def prepare(self, port: Port) -> None:
-        """See ``Workload``: begin without keys."""
+        """Delete the workload's keys."""
         await clear(port, PREFIX)
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """See ``Workload``: wait until every lease has to be over, and look."""
+        """Wait until every lease must have expired, then read the keys and the leases."""
         if not self.is_first(number):
             return []
-        history = self.written_down()
+        history = self.operations()
         ttls = [one.output[1] for one in history if one.input[0] == "grant" and one.output is not None]  # type: ignore[index]
-        rests = int((max(ttls, default=LONGEST_TTL) + GRACE) / REST) + 1
+        rests = int((max(ttls, default=MAX_TTL_SECONDS) + GRACE_SECONDS) / REST_SECONDS) + 1
         leases = self._granted()
-        asked = leases[:: len(leases) // MOST_ASKED + 1]
-        looks: list[Words] = [("get", key) for key in self._used()]
-        looks += [("ttl", str(lease)) for lease in asked]
-        return [*[("rest", f"{REST:g}")] * rests, *looks]
+        asked = leases[:: len(leases) // MAX_FINAL_QUERIES + 1]
+        reads: list[Words] = [("get", key) for key in self._used()]
+        reads += [("ttl", str(lease)) for lease in asked]
+        return [*[("rest", f"{REST_SECONDS:g}")] * rests, *reads]
 
     def _granted(self) -> list[int]:
-        """Return the leases that nobody revoked, or nobody certainly."""
-        history = self.written_down()
+        """Return the leases that were requested and not definitely revoked."""
+        history = self.operations()
         revoked = {one.input[1] for one in history if one.input[0] == "revoke" and one.outcome is Outcome.OK}
         granted = (one.input[1] for one in history if one.input[0] == "grant")
         return [lease for lease in dict.fromkeys(granted) if lease not in revoked]
 
     def _used(self) -> list[str]:
-        keys = (one.input[1] for one in self.written_down() if one.input[0] in ("put", "get", "delete"))
+        keys = (one.input[1] for one in self.operations() if one.input[0] in ("put", "get", "delete"))
         return [key.decode() for key in dict.fromkeys(keys)]
 
     def _run(self, truth: Truth | None) -> LeaseRun:
         rested = [one.rested_at for one in self.sessions if one.rested_at is not None]
         return LeaseRun(
-            self.written_down(),
+            self.operations(),
             truth.changes if truth is not None else None,
             min(rested, default=None),
-            GRACE,
+            GRACE_SECONDS,
             truth.slack if truth is not None else 0.0,
         )
 

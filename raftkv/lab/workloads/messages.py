@@ -1,4 +1,4 @@
-"""Messages of the API as workloads send them, in few words, and their answers taken apart."""
+"""Shorthands for building API requests and for reading their responses."""
 
 from collections.abc import Sequence
 from typing import Any, TypeVar
@@ -26,8 +26,8 @@ from raftkv.text.values import plain
 
 T = TypeVar("T")
 
-One = RangeRequest | PutRequest | DeleteRangeRequest
-"""What a txn may hold."""
+TxnPart = RangeRequest | PutRequest | DeleteRangeRequest
+"""A request that a txn may contain."""
 
 _ANSWERS: dict[type, type] = {
     RangeRequest: RangeResponse,
@@ -52,28 +52,28 @@ def put(key: str, value: str, lease: int = 0) -> PutRequest:
 
 
 async def clear(port: Port, prefix: str) -> int:
-    """Delete all keys that begin with ``prefix``, if there are any; return the store's revision.
+    """Delete all keys that start with ``prefix``, and return the store's revision.
 
-    Where there are none nothing is sent that could take effect later. Raises what the port raises.
+    If there are none, no delete is sent, so none can take effect later. Raises what the port raises.
     """
     found = await port.call(get_all(prefix))
-    if only(RangeResponse, found).kvs:
+    if expect_type(RangeResponse, found).kvs:
         start = prefix.encode()
         found = await port.call(DeleteRangeRequest(key=start, range_end=end_of(start)))
     return revision_of(found)
 
 
 def end_of(prefix: bytes) -> bytes:
-    """Return what comes behind all keys that begin with ``prefix``, of which the last byte is below 255."""
+    """Return the ``range_end`` for a prefix whose last byte is below 255."""
     return prefix[:-1] + bytes([prefix[-1] + 1])
 
 
-def txn(guards: Sequence[Compare], then: Sequence[One], orelse: Sequence[One] = ()) -> TxnRequest:
-    """Do ``then`` at once if all guards hold, else ``orelse``."""
-    return TxnRequest(list(guards), list(map(_operation, then)), list(map(_operation, orelse)))
+def txn(compares: Sequence[Compare], then: Sequence[TxnPart], orelse: Sequence[TxnPart] = ()) -> TxnRequest:
+    """Build a txn that executes ``then`` if all compares hold, and ``orelse`` otherwise."""
+    return TxnRequest(list(compares), list(map(_operation, then)), list(map(_operation, orelse)))
 
 
-def _operation(one: One) -> RequestOp:
+def _operation(one: TxnPart) -> RequestOp:
     match one:
         case RangeRequest():
             return RequestOp(request_range=one)
@@ -84,27 +84,27 @@ def _operation(one: One) -> RequestOp:
 
 
 def unchanged(key: str, mod_revision: int) -> Compare:
-    """Hold if a key is still as it was at ``mod_revision``; 0: not there."""
+    """Build a compare that holds if the key has this mod revision; 0 means that it does not exist."""
     return Compare(CompareResult.EQUAL, CompareTarget.MOD, key.encode(), mod_revision=mod_revision)
 
 
 def created_at(key: bytes, create_revision: int) -> Compare:
-    """Hold if a key is the one that was created at a revision."""
+    """Build a compare that holds if the key has this create revision."""
     return Compare(CompareResult.EQUAL, CompareTarget.CREATE, key, create_revision=create_revision)
 
 
 def absent(key: str) -> Compare:
-    """Hold if a key is not there."""
+    """Build a compare that holds if the key does not exist."""
     return Compare(CompareResult.EQUAL, CompareTarget.VERSION, key.encode(), version=0)
 
 
 def has_value(key: str, value: str) -> Compare:
-    """Hold if a key has a value."""
+    """Build a compare that holds if the key has this value."""
     return Compare(CompareResult.EQUAL, CompareTarget.VALUE, key.encode(), value=value.encode())
 
 
-def only(kind: type[T], response: Any) -> T:
-    """Return a response that is of its kind. Raises WrongAnswer."""
+def expect_type(kind: type[T], response: Any) -> T:
+    """Return the response if it has the expected type. Raises WrongAnswer."""
     if not isinstance(response, kind):
         raise WrongAnswer(f"not a {kind.__name__}: {plain(response)}")
     return response
@@ -119,8 +119,11 @@ def revision_of(response: Any) -> int:
 
 
 def answers_of(request: TxnRequest, response: Any) -> tuple[bool, list[Any]]:
-    """Return whether a txn's guards held, and the answers to what it did then. Raises WrongAnswer."""
-    answer = only(TxnResponse, response)
+    """Return whether a txn succeeded, and the responses of the branch that it executed.
+
+    Raises WrongAnswer.
+    """
+    answer = expect_type(TxnResponse, response)
     done = request.success if answer.succeeded else request.failure
     wanted = [_ANSWERS[type(_part(one))] for one in done]
     found = [one.response_range or one.response_put or one.response_delete_range for one in answer.responses]
@@ -134,7 +137,7 @@ def _part(one: RequestOp) -> Any:
 
 
 async def token_of(port: Port, key: bytes) -> int:
-    """Return the revision at which a key was created; 0: it is not there, or nobody knows."""
+    """Return a key's create revision, or 0 if it does not exist or cannot be read."""
     try:
         kv = found_in(await port.call(get(key.decode())), key.decode())
     except RaftKvError:
@@ -143,16 +146,16 @@ async def token_of(port: Port, key: bytes) -> int:
 
 
 def number_in(value: bytes) -> int:
-    """Return the number that a value is; clients write no others. Raises WrongAnswer."""
+    """Parse a value as an integer, which is all that clients write. Raises WrongAnswer."""
     try:
         return int(value)
     except ValueError:
-        raise WrongAnswer(f"not a number, and so nothing that anybody wrote: {plain(value)}") from None
+        raise WrongAnswer(f"not a number, so no client wrote it: {plain(value)}") from None
 
 
 def found_in(response: Any, key: str) -> KeyValue | None:
-    """Return what a range of one key found; None: it is not there. Raises WrongAnswer."""
-    found = only(RangeResponse, response).kvs
+    """Return the result of a range of one key, or None if it does not exist. Raises WrongAnswer."""
+    found = expect_type(RangeResponse, response).kvs
     if len(found) > 1 or any(one.key != key.encode() for one in found):
         raise WrongAnswer(f"{key} was asked for, and answered with {plain(response)}")
     return found[0] if found else None

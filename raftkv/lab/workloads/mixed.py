@@ -1,6 +1,6 @@
-"""All workloads in one run, each on keys of its own.
+"""The mixed workload: all workloads in one run, each on its own keys.
 
-The words of a client begin with the name of the workload that the rest is for: ``bank transfer b1 b2 5``.
+An operation starts with the name of the workload that it belongs to: ``bank transfer b1 b2 5``.
 """
 
 from collections.abc import Callable, Sequence
@@ -19,14 +19,14 @@ from raftkv.lab.workloads.kv import KvWorkload
 from raftkv.lab.workloads.lease import LeaseWorkload
 from raftkv.lab.workloads.lock import LockWorkload
 from raftkv.lab.workloads.port import Client, Finding, Port, Truth, Words, Workload
-from raftkv.lab.workloads.record import NO_TRUTH
+from raftkv.lab.workloads.record import NO_CHANGE_LOG
 from raftkv.lab.workloads.register import RegisterWorkload
 from raftkv.lab.workloads.watch import WatchWorkload
 
 TURNS = (
     "kv", "watch", "append", "lease", "register", "lock", "bank", "election", "kv", "set", "watch", "counter",
 )  # fmt: skip
-"""Whose words clients say, one client after the other."""
+"""The workloads that are assigned to clients, round-robin."""
 
 
 class MixedClient:
@@ -58,7 +58,7 @@ class MixedClient:
 
 
 class MixedWorkload:
-    """Clients of all workloads: of each at least one, and each client of few."""
+    """Clients of all workloads. Each workload has at least one client, and each client few workloads."""
 
     name = "mixed"
 
@@ -66,16 +66,16 @@ class MixedWorkload:
         self.clients = clients
         compactions = Compactions()
         parts: list[Workload] = [
-            KvWorkload.drawn(clients, random, compactions),
-            RegisterWorkload.drawn(clients, random),
-            AppendWorkload.drawn(clients, random),
-            SetWorkload.drawn(clients, random),
-            BankWorkload.drawn(clients, random),
-            CounterWorkload.drawn(clients, random),
-            WatchWorkload.drawn(clients, random, compactions),
-            LeaseWorkload.drawn(clients, random),
-            LockWorkload.drawn(clients, random),
-            ElectionWorkload.drawn(clients, random),
+            KvWorkload.generate(clients, random, compactions),
+            RegisterWorkload.generate(clients, random),
+            AppendWorkload.generate(clients, random),
+            SetWorkload.generate(clients, random),
+            BankWorkload.generate(clients, random),
+            CounterWorkload.generate(clients, random),
+            WatchWorkload.generate(clients, random, compactions),
+            LeaseWorkload.generate(clients, random),
+            LockWorkload.generate(clients, random),
+            ElectionWorkload.generate(clients, random),
         ]
         self._parts = {part.name: part for part in parts}
         self._used: dict[str, dict[int, None]] = {}
@@ -86,12 +86,12 @@ class MixedWorkload:
 
     def _client_of(self, name: str, number: int) -> Client:
         if name not in self._parts:
-            raise ConfigError(f"{name!r} is no part of a mixed workload: use {', '.join(self._parts)}")
+            raise ConfigError(f"{name!r} is not part of the mixed workload: use {', '.join(self._parts)}")
         self._used.setdefault(name, {})[number] = None
         return self._parts[name].client(number)
 
     def _turns(self, number: int) -> Sequence[str]:
-        """Return whose words a client says."""
+        """Return the workloads that are assigned to a client."""
         if self.clients >= len(TURNS):
             return (TURNS[number % len(TURNS)],)
         return TURNS[number % self.clients :: self.clients]
@@ -112,11 +112,11 @@ class MixedWorkload:
         return [(name, *words) for name in names for words in self._parts[name].last_words(number)]
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """See ``Workload``; without a list of changes nothing can be said of keys with revisions."""
+        """Check each part. Without a change log, the verdict on the kv part is unknown."""
         found = [finding for name in self._used for finding in self._parts[name].check(truth)]
         if truth is not None:
             return found
-        return [one._replace(verdict=NO_TRUTH) if one.model == MvccKv.name else one for one in found]
+        return [one._replace(verdict=NO_CHANGE_LOG) if one.model == MvccKv.name else one for one in found]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
         """See ``Workload``."""

@@ -1,4 +1,4 @@
-"""What an error says of the request that it answers."""
+"""Classification of errors by whether their request may have taken effect."""
 
 from raftkv import errors
 from raftkv.client import outcome
@@ -11,23 +11,23 @@ class NotSent(RaftKvError):
 
 
 class WrongAnswer(Exception):
-    """A response is not one to its request at all."""
+    """A response does not have the shape that its request calls for."""
 
 
 def is_definite(error: RaftKvError) -> bool:
-    """Whether the error says that the request certainly had no effect: one of a member, or of a client."""
+    """Return whether an error, from a member or a client, means that the request definitely had no effect."""
     own = NotSent | errors.RequestError | errors.ProposalDropped | errors.NoSpace
     return isinstance(error, own) or meaning_of(error) is Meaning.NOT_DONE
 
 
 def left_nothing(error: RaftKvError) -> bool:
-    """Whether a request that waits for others has certainly left no key behind that waits on.
+    """Return whether a failed lock or campaign request definitely left no key in the queue.
 
-    Other errors may come after the key was put, also those that say of other requests that nothing was done.
+    Most errors can come after the key was written, including those that are definite for other requests.
     """
     return isinstance(error, NotSent | outcome.Unreachable) or no_lease(error)
 
 
 def no_lease(error: RaftKvError) -> bool:
-    """Whether the lease named is not there (any more)."""
+    """Return whether the error means that the lease does not exist."""
     return isinstance(error, errors.LeaseNotFound | errors.SessionExpired | outcome.LeaseNotFound)

@@ -1,4 +1,4 @@
-"""What a workload is, and what its clients run on: the simulator's world or real processes."""
+"""The interfaces between workloads and the harness that runs them: the simulator or a chaos run."""
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractAsyncContextManager
@@ -14,46 +14,46 @@ from raftkv.schema.watch import WatchCreateRequest, WatchResponse
 __all__ = ["Change", "Client", "Finding", "Port", "Truth", "Words", "Workload"]
 
 Words = tuple[str, ...]
-"""One thing for a client to do, as it stands in a scenario or a schedule."""
+"""One operation for a client, as the words that a scenario file has for it."""
 
 
 class Port(Protocol):
-    """One client's way to one member, and its clock."""
+    """One client's connection to one member, and its clock."""
 
     def now(self) -> float:
-        """Return the seconds on the clock of the run, one for all clients."""
+        """Return the seconds on the run's clock, which all clients share."""
         ...
 
     async def sleep(self, seconds: float) -> None:
-        """Let time pass."""
+        """Wait for this many seconds."""
         ...
 
     async def call(self, message: Any) -> Any:
-        """Send a request of the API once, whatever service it belongs to, and return its response.
+        """Send one API request, without retries, and return its response.
 
-        Raises what ``is_definite`` tells apart: errors after which the request certainly had no effect, and
-        others. The streamed keepalive of a lease is one request and one response here.
+        ``is_definite`` says whether a raised error means that the request had no effect. A lease keepalive is
+        one request and one response here, not a stream.
         """
         ...
 
     def watch(self, request: WatchCreateRequest) -> AbstractAsyncContextManager[AsyncIterator[WatchResponse]]:
-        """Open a watch at the member; leaving the context ends it. The created response comes first.
+        """Open a watch, which ends when the context exits. The "created" response comes first.
 
-        The iterator ends or raises when the stream does; it is not opened again.
+        The iterator ends or raises when the stream does. It does not reconnect.
         """
         ...
 
     def observe(self, request: LeaderRequest) -> AbstractAsyncContextManager[AsyncIterator[LeaderResponse]]:
-        """Open the stream of an election's leaders (Election.Observe); otherwise as ``watch``."""
+        """Open the stream of an election's leaders (Election.Observe), like ``watch``."""
         ...
 
 
 class Truth(NamedTuple):
-    """What the system itself says that happened: ``changes`` is the whole list, by revision.
+    """The reference for the checks: the system's complete change log, in revision order.
 
-    In the simulator it comes from the committed log; elsewhere from witnesses, who watch every member from
-    the first revision on and have to agree. ``compacted``: the highest revision that anybody but the clients
-    asked to be compacted. ``slack``: how many seconds a lease may end too early, by what was done to clocks.
+    In the simulator it comes from the committed log. In a chaos run it comes from watchers on every member,
+    which must agree. ``compacted`` is the highest compaction that the harness itself requested. ``slack`` is
+    the seconds by which injected clock faults may make a lease expire early.
     """
 
     changes: Sequence[Change]
@@ -62,26 +62,26 @@ class Truth(NamedTuple):
 
 
 class Client(Protocol):
-    """One client of a workload: it does one thing at a time and writes down what it was told."""
+    """One client of a workload. It runs one operation at a time and records its history."""
 
     async def run(self, words: Words, port: Port) -> Outcome:
-        """Do one thing. Raises ``WrongAnswer`` for a response that is not one to its request at all.
+        """Run one operation. Errors from the port become its outcome.
 
-        What the port raises ends here: it is the outcome.
+        Raises ``WrongAnswer`` for a response that does not fit its request.
         """
         ...
 
     def give_up(self, words: Words, begun: float) -> None:
-        """Write down that ``words``, begun then, were given up: ``run`` was cancelled by who ran it."""
+        """Record that the harness cancelled ``run`` for ``words``, which was called at ``begun``."""
         ...
 
     def answer(self) -> object:
-        """Return what the last thing done was told, as in the history; None: nothing was written down."""
+        """Return the output of the last operation as the history has it, or None."""
         ...
 
 
 class Finding(NamedTuple):
-    """What one checker says of one history: the verdict of ``model`` over ``operations`` of them."""
+    """The verdict of the checker ``model`` on a history of ``operations`` operations."""
 
     model: str
     verdict: Verdict
@@ -89,38 +89,38 @@ class Finding(NamedTuple):
 
 
 class Workload(Protocol):
-    """A set of clients with one purpose, and the check of what they wrote down.
+    """A set of clients, a generator of their operations, and the check of their history.
 
-    All randomness comes from the ``Random`` handed in, all time from the port: the same calls in the same
-    order do the same thing.
+    All randomness comes from the given ``Random`` and all time from the port, so a workload is deterministic.
     """
 
     name: str
 
     def client(self, number: int) -> Client:
-        """Make a client; numbers are from 0 and below ``clients`` of the constructor."""
+        """Create a client. Clients are numbered from 0."""
         ...
 
     def draw(self, random: Random, number: int) -> Words:
-        """Return what client ``number`` does next."""
+        """Generate the next operation for client ``number``."""
         ...
 
     async def prepare(self, port: Port) -> None:
-        """Write what has to be there before the clients begin (accounts, say); may be repeated."""
+        """Set up the initial state, such as accounts, before the clients start. It may be called again."""
         ...
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """Return what client ``number`` still has to do after all faults are over, each until it is OK."""
+        """Return the final operations of client ``number``, each retried until it succeeds after the faults end.
+        """
         ...
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """Check what the clients wrote down; without ``truth`` by the answers alone."""
+        """Check the clients' histories. Without ``truth``, only the responses are used."""
         ...
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """Return, by the name of its model, each history as lines that ``raftkv history check`` reads.
+        """Return each history, by model name, as lines that ``raftkv history check`` reads.
 
-        Some models need ``truth``: that of watches holds every answer against it, and where several workloads
-        share a store it says what the others wrote.
+        Some models need ``truth``: watches are compared with it, and it supplies the writes of other
+        workloads that share the store.
         """
         ...

@@ -1,4 +1,4 @@
-"""What the clients of all workloads have in common: they write down what they asked and were told."""
+"""Base classes for the clients and workloads, which record the history."""
 
 from collections.abc import Callable, Hashable
 from math import inf, nextafter
@@ -11,14 +11,14 @@ from raftkv.lab.workloads.outcomes import is_definite
 from raftkv.lab.workloads.port import Port, Words
 from raftkv.text.values import plain
 
-CLIENTS = 1000
-"""Most clients of a run: the distance between the process numbers of one of them."""
+MAX_CLIENTS = 1000
+"""Limit on the clients of a run, and so the stride between the process numbers of one client."""
 
-NO_TRUTH = Verdict(Validity.UNKNOWN, 0, "what the system itself says that happened is not known")
-"""Of a history that can't be held against the answers alone."""
+NO_CHANGE_LOG = Verdict(Validity.UNKNOWN, 0, "the system's change log is not known")
+"""The verdict on a history that cannot be checked without the change log."""
 
 Request = tuple[Any, ...]
-"""What an operation asks for, as its model has it."""
+"""An operation's input, in its model's shape."""
 
 
 def operation_text(operation: Operation) -> str:
@@ -29,10 +29,10 @@ def operation_text(operation: Operation) -> str:
 
 
 class Recorder:
-    """One client's history. An operation without an answer takes its process number with it.
+    """One client's history. As in Jepsen, the process number changes after an indeterminate operation.
 
-    ``number`` is the client's. What decides an operation goes through ``attempt``, so that one that is given
-    up meanwhile is written down as it was asked.
+    The request that decides an operation goes through ``attempt``, so that the operation is still recorded if
+    the harness cancels it.
     """
 
     def __init__(self, number: int) -> None:
@@ -41,51 +41,51 @@ class Recorder:
         self._process = number
         self._free = -inf
         self._sent: Request | None = None
-        self._told: object = None
+        self._output_of_last: object = None
 
     def give_up(self, words: Words, begun: float) -> None:
-        """See ``Client``; an operation of which nothing was sent that decides it is left out."""
+        """Record a cancelled operation as indeterminate, unless its deciding request was never sent."""
         sent, self._sent = self._sent, None
         if sent is not None:
-            self.write_down(sent, begun, None, None, Outcome.UNKNOWN)
+            self.record(sent, begun, None, None, Outcome.UNKNOWN)
 
     def answer(self) -> object:
         """See ``Client``."""
-        return self._told
+        return self._output_of_last
 
-    def write_down(
+    def record(
         self, request: Request, begun: float, ended: float | None, output: Hashable, outcome: Outcome
     ) -> Outcome:
         """Add an operation to the history; return its outcome."""
         known = outcome is not Outcome.UNKNOWN
-        begun = max(begun, nextafter(self._free, inf))  # what touches is concurrent, and a client is not
+        begun = max(begun, nextafter(self._free, inf))  # a client's own operations must not touch, which would make them concurrent
         ended = None if ended is None or not known else max(begun, ended)
         self.history.append(Operation(self._process, begun, ended, request, output, outcome))
-        self._sent, self._told = None, output
+        self._sent, self._output_of_last = None, output
         self._free = begun if ended is None else ended
         if not known:
-            self._process += CLIENTS
+            self._process += MAX_CLIENTS
         return outcome
 
     async def attempt(self, port: Port, message: Any, request: Request, begun: float) -> Any:
-        """Send what decides an operation; return the response.
+        """Send the request that decides an operation, and return the response.
 
-        Without one the operation is written down, and its outcome returned. With one it still has to be: it
-        may turn out to be none, and then the operation is given up.
+        After an error the operation is recorded, and its ``Outcome`` is returned. After a response the caller
+        must record it; if the response turns out to be invalid, ``give_up`` does.
         """
-        self._sent, self._told = request, None
+        self._sent, self._output_of_last = request, None
         try:
             return await port.call(message)
         except RaftKvError as error:
             outcome = Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN
-            return self.write_down(request, begun, port.now(), None, outcome)
+            return self.record(request, begun, port.now(), None, outcome)
 
 
 R = TypeVar("R", bound=Recorder)
 
 
 class Group(Generic[R]):
-    """The clients of one workload, made by ``begin`` out of their numbers."""
+    """Base class of a workload. ``begin`` creates a client from its number."""
 
     def __init__(self, clients: int, begin: Callable[[int], R]) -> None:
         self.clients = clients
@@ -99,9 +99,9 @@ class Group(Generic[R]):
         return session
 
     def is_first(self, number: int) -> bool:
-        """Whether a client is the one that does what has to be done once."""
+        """Return whether this is the client that runs the operations which are needed only once."""
         return not self.sessions or number == self.sessions[0].number
 
-    def written_down(self) -> list[Operation]:
+    def operations(self) -> list[Operation]:
         """Return the operations of all clients."""
         return [one for session in self.sessions for one in session.history]

@@ -1,4 +1,4 @@
-"""Registers with read, write and compare-and-set by value, each key for itself (model ``cas-register``).
+"""The register workload: read, write and compare-and-set on independent keys (model ``cas-register``).
 
 ==============  ================================================================================
 ``read R``      read a register
@@ -6,8 +6,8 @@
 ``cas R V``     write a register if it still has the value that this client saw last
 ==============  ================================================================================
 
-Values are unique, so that a value tells who wrote it. A register is used for some time and then left for a
-new one: what stays unanswered makes a search longer for ever.
+Values are unique, so a value identifies its writer. Registers are replaced regularly, because each
+indeterminate operation makes the rest of its register's history more expensive to search.
 """
 
 from collections import Counter
@@ -33,16 +33,16 @@ from raftkv.text.values import plain
 PREFIX = "r"
 
 ROUND = 120
-"""Draws after which a register is left for a new one, for each register there is at once."""
+"""Operations generated per register before the registers are replaced by new ones."""
 
 NOWHERE = -1
-"""The place of what does not show where it stands among the writes."""
+"""Position of an operation that does not reveal where it belongs among the writes."""
 
 Seen = dict[str, str | None]
 
 
 class RegisterClient(Recorder):
-    """One client, and the value it saw last of each register; None: it was not there."""
+    """One client, with the last value that it saw of each register (None if it did not exist)."""
 
     def __init__(self, number: int) -> None:
         super().__init__(number)
@@ -55,7 +55,7 @@ class RegisterClient(Recorder):
         if isinstance(response, Outcome):
             return response
         output = self._read(request, response)
-        return self.write_down(request, begun, port.now(), output, Outcome.OK)
+        return self.record(request, begun, port.now(), output, Outcome.OK)
 
     def _request(self, words: Words) -> Request:
         match words:
@@ -66,7 +66,7 @@ class RegisterClient(Recorder):
         raise ConfigError(f"no client can do {' '.join(words)!r}")
 
     def _read(self, request: Request, response: Any) -> Any:
-        """Return the answer, and keep what it says of the register. Raises WrongAnswer."""
+        """Return the operation's output, and remember the register's value. Raises WrongAnswer."""
         register = request[1]
         match request[0], response:
             case "read", RangeResponse():
@@ -95,41 +95,41 @@ def _message(request: Request) -> Any:
         case ("write", register, value):
             return put(register, value)
     _, register, old, new = request
-    guard = absent(register) if old is None else has_value(register, old)
-    return txn([guard], [put(register, new)], [get(register)])
+    compare = absent(register) if old is None else has_value(register, old)
+    return txn([compare], [put(register, new)], [get(register)])
 
 
 class RegisterWorkload(Group[RegisterClient]):
-    """Clients of some registers at a time, whose names begin with ``r``."""
+    """Clients that share a few registers at a time. The keys start with ``r``."""
 
     name = "register"
 
     def __init__(self, clients: int, *, registers: int = 3) -> None:
         super().__init__(clients, RegisterClient)
         self._registers = registers
-        self._drawn = 0
+        self._generated = 0
 
     @staticmethod
-    def drawn(clients: int, random: Random) -> "RegisterWorkload":
-        """Make one with choices of its own."""
+    def generate(clients: int, random: Random) -> "RegisterWorkload":
+        """Create the workload with a random number of registers."""
         return RegisterWorkload(clients, registers=random.choice((1, 3, 5)))
 
     def draw(self, random: Random, number: int) -> Words:
         """See ``Workload``."""
-        first = self._drawn // (ROUND * self._registers) * self._registers
+        first = self._generated // (ROUND * self._registers) * self._registers
         register = f"{PREFIX}{first + random.randint(1, self._registers)}"
-        value, chance = f"c{number}.{self._drawn}", random.random()
-        self._drawn += 1
+        value, chance = f"c{number}.{self._generated}", random.random()
+        self._generated += 1
         if chance < 0.4:
             return ("read", register)
         return ("write", register, value) if chance < 0.6 else ("cas", register, value)
 
     async def prepare(self, port: Port) -> None:
-        """See ``Workload``: begin without registers."""
+        """Delete all registers."""
         await clear(port, PREFIX)
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """See ``Workload``: read the registers of the last clients' last answers."""
+        """Read the most recently used registers."""
         seen = dict.fromkeys(register for session in self.sessions for register in session.seen)
         return [("read", register) for register in list(seen)[-self._registers :]]
 
@@ -146,12 +146,12 @@ class RegisterWorkload(Group[RegisterClient]):
         return {CasRegister.name: list(write_history(self._history(truth), CasRegister()))}
 
     def _history(self, truth: Truth | None) -> list[Operation]:
-        history = self.written_down()
+        history = self.operations()
         return history if truth is None else settled(history, truth)
 
 
 def _verdict(history: Sequence[Operation], truth: Truth | None) -> Verdict:
-    """Check the true order first, where it is known: it is found at once, and one order is enough."""
+    """Check a history, first trying the change log's order, which needs no search."""
     if truth is not None:
         verdict = check(narrowed(history, truth), CasRegister(), max_steps=MAX_CHECK_STEPS)
         if verdict.validity is Validity.VALID:
@@ -160,9 +160,10 @@ def _verdict(history: Sequence[Operation], truth: Truth | None) -> Verdict:
 
 
 def narrowed(history: Sequence[Operation], truth: Truth) -> list[Operation]:
-    """Leave each operation no more time than the true order of the writes allows, and put it in that order.
+    """Shrink each operation's interval to what the change log's order allows, and sort the operations.
 
-    An order of these is one of the history as well. Where they contradict each other the history is returned.
+    A linearization of the result is also one of the original. If the order contradicts the times, the history
+    is returned unchanged.
     """
     places = {(text(one.key), text(one.value or b"")): one.revision for one in truth.changes}
     found: list[tuple[int, Operation]] = []
@@ -184,17 +185,17 @@ def _place(operation: Operation, places: Mapping[tuple[str, str], int]) -> int:
 
 
 def _rank(placed: tuple[int, Operation]) -> tuple[int, bool]:
-    """Order a write before those that read it, and these before the next write."""
+    """Return a sort key that puts a write before its reads, and those before the next write."""
     place, operation = placed
     return place, operation.input[0] == "read"
 
 
 def _in_places(operations: Sequence[tuple[int, Operation]]) -> Iterator[tuple[int, Operation]]:
-    """Yield operations of one register: none before a write that precedes it, nor after one that follows."""
+    """Yield one register's operations, narrowed to lie between the preceding and the following write."""
     yield from (placed for placed in operations if placed[0] == NOWHERE)
     inside = sorted((placed for placed in operations if placed[0] != NOWHERE), key=_rank)
     calls: list[float] = []
-    begin = latest = 0.0  # of the write that is there, and of what was last
+    begin = latest = 0.0  # call times of the current write and of the latest operation
     for _, operation in inside:
         is_read = operation.input[0] == "read"
         calls.append(max(operation.call, begin if is_read else latest))
@@ -210,9 +211,9 @@ def _in_places(operations: Sequence[tuple[int, Operation]]) -> Iterator[tuple[in
 
 
 def settled(history: Sequence[Operation], truth: Truth) -> list[Operation]:
-    """Settle what has no answer: what wrote its value was done, at some time, and what did not was not.
+    """Resolve indeterminate writes: one took effect if and only if its value is in the change log.
 
-    A value that several operations write does not tell.
+    An operation whose value another one also writes stays indeterminate.
     """
     written = _written(truth)
     writers = Counter((one.input[1], one.input[-1]) for one in history if one.input[0] != "read")
@@ -228,7 +229,7 @@ def settled(history: Sequence[Operation], truth: Truth) -> list[Operation]:
 
 
 def misplaced(history: Sequence[Operation], truth: Truth) -> Anomaly | None:
-    """Say which write was acknowledged and never made, or failed and was made; None if none."""
+    """Return the first write that was acknowledged but never made, or failed but was made, or None."""
     written = _written(truth)
     for operation in history:
         name, register, value = operation.input[0], operation.input[1], operation.input[-1]
@@ -240,8 +241,8 @@ def misplaced(history: Sequence[Operation], truth: Truth) -> Anomaly | None:
                 "durability", f"{plain(operation.input)} was acknowledged, and never written", (operation,)
             )
         if operation.outcome is Outcome.FAIL and (register, value) in written:
-            said = f"{plain(operation.input)} had failed, and was written"
-            return Anomaly("exactly once", said, (operation,))
+            message = f"{plain(operation.input)} had failed, and was written"
+            return Anomaly("exactly once", message, (operation,))
     return None
 
 

@@ -1,16 +1,16 @@
-"""Watches while keys change, held against the true list of changes (model ``watch``).
+"""The watch workload: watches on changing keys, compared with the change log (model ``watch``).
 
 ==================================  ======================================================================
 ``change ITEM...``                  write and delete keys in one txn: ``K=V`` puts, ``K`` deletes
-``compact``                         forget the history below what this client saw
+``compact``                         compact up to the last revision that this client saw
 ``watch RANGE FROM SECONDS FLAG..`` watch for some time
-``catch-up RANGE``                  write a key of the range, and watch on until that has come
+``catch-up RANGE``                  write a key in the range, and resume watching until its event arrives
 ==================================  ======================================================================
 
-RANGE is a key, or a beginning of keys with a star. FROM is ``now``; ``first``, the revision 1; ``past``, one
-that this client saw some time ago; ``future``, one that is still to come; or ``resume``: where this client's
-last watch of the range broke off. Flags are ``prev`` (with the pair before), ``progress`` (with notes),
-``fragment`` (large responses may be cut), ``noput``, ``nodelete`` and ``slow``: a rest after each response.
+RANGE is a key, or a prefix followed by a star. FROM is ``now``; ``first`` (revision 1); ``past`` (a revision
+that this client saw earlier); ``future``; or ``resume`` (where this client's last watch of the range ended).
+The flags are ``prev`` (previous values), ``progress`` (progress notifications), ``fragment`` (large responses
+may be split), ``noput``, ``nodelete``, and ``slow`` (pause after each response).
 """
 
 import asyncio
@@ -28,7 +28,7 @@ from raftkv.lab.workloads.compactions import Compactions
 from raftkv.lab.workloads.messages import answers_of, clear, end_of, put, revision_of, txn
 from raftkv.lab.workloads.outcomes import WrongAnswer, is_definite
 from raftkv.lab.workloads.port import Finding, Port, Truth, Words
-from raftkv.lab.workloads.record import CLIENTS, NO_TRUTH, Group, Recorder
+from raftkv.lab.workloads.record import MAX_CLIENTS, NO_CHANGE_LOG, Group, Recorder
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest
 from raftkv.schema.watch import Event, EventType, FilterType, WatchCreateRequest, WatchResponse
 from raftkv.text.values import plain
@@ -36,60 +36,60 @@ from raftkv.text.values import plain
 PREFIX = "w"
 
 REMEMBERED = 20
-"""How many answers ago the revision was seen that a watch of the past begins at."""
+"""A ``past`` watch starts at the revision that the client saw this many responses ago."""
 
 AHEAD = 5
-"""How far in the future a watch begins that does."""
+"""A ``future`` watch starts this many revisions ahead."""
 
 ALL_WATCHES = -1
-"""The id in a note that is about all watches of a connection."""
+"""The watch id of a progress notification for all watches of a connection."""
 
 SLOW_SECONDS = 0.1
-"""How long a slow client rests after each response."""
+"""Pause of a slow client after each response."""
 
 CREATED_SECONDS = 1.0
-"""How long a client waits for a watch to be there; then it watches for as long as it was told to.
+"""Timeout for a watch's creation. The watch's own duration starts after that.
 
-Without this a watch of a moment would count as unanswered wherever the machine is slow.
+Otherwise a short watch would count as unanswered on a slow machine.
 """
 
 CATCH_UP_SECONDS = 10.0
-"""How long a change may take, after all faults, from a member's own answer to a watch at the same member."""
+"""Timeout, after all faults, from a member's response to a write until its event on the same member."""
 
 
 class Range(NamedTuple):
-    """What is watched: a key, or all that begin with it."""
+    """A watched key or prefix, as etcd's ``key`` and ``range_end``."""
 
     key: bytes
     end: bytes
 
     @staticmethod
     def of(word: str) -> "Range":
-        """Return the range that a word stands for."""
+        """Parse a key, or a prefix followed by a star."""
         key = word.removesuffix("*").encode()
         return Range(key, end_of(key) if word.endswith("*") else b"")
 
 
 class Known(NamedTuple):
-    """A revision that this client made, and what was certainly compacted before.
+    """A revision that this client created, and the highest compaction acknowledged before it.
 
-    A member that has this revision has done that compaction, too; another one may still be behind.
+    A member that has reached this revision has applied that compaction. Another member may still be behind.
     """
 
     revision: int = 0
     compacted: int = 0
 
 
-class Patience(NamedTuple):
-    """How long to watch and to rest after each response; ``until`` a revision, 0 = whatever comes."""
+class WatchLimits(NamedTuple):
+    """How long to watch, how long to pause after each response, and a revision at which to stop (0: none)."""
 
     seconds: float
     rest: float = 0.0
     until: int = 0
 
 
-class Tape:
-    """One stream: what was asked for, and what came."""
+class WatchRecord:
+    """The record of one watch: its request and its responses."""
 
     def __init__(
         self,
@@ -105,16 +105,16 @@ class Tape:
         self.ended: float | None = None
         self.created = 0
         self.over = False
-        self.waited_in_vain = False
+        self.timed_out = False
         self._known = known
         self._resumed_from = resumed_from
         self._replies: list[WatchReply] = []
         self._whole = 0
         self.reached = 0
-        """Up to which revision everything came, 0: not known."""
+        """The revision up to which all events have arrived, or 0 if it is unknown."""
 
     def take(self, response: WatchResponse) -> None:
-        """Write a response down."""
+        """Record a response."""
         revision = revision_of(response)
         if response.watch_id == ALL_WATCHES and not response.created:
             return
@@ -138,16 +138,16 @@ class Tape:
 
     @property
     def start(self) -> int:
-        """The revision from which on everything has to come."""
+        """The first revision whose events must be delivered."""
         return self.request.start_revision or self.created + 1
 
     @property
     def next(self) -> int:
-        """The revision at which to go on."""
+        """The revision at which to resume."""
         return max(self.reached + 1, self.start)
 
     def stream(self) -> WatchStream:
-        """Return what the checker reads."""
+        """Return the stream in the checker's form."""
         request = self.request
         kinds = [(FilterType.NOPUT, "put"), (FilterType.NODELETE, "delete")]
         return WatchStream(
@@ -161,7 +161,7 @@ class Tape:
             compacted=self._known.compacted if self.created >= self._known.revision else 0,
             prev_kv=request.prev_kv,
             kinds=tuple(kind for left_out, kind in kinds if left_out not in request.filters),
-            final=self.waited_in_vain,
+            final=self.timed_out,
             called=self.called,
             ended=self.ended,
         )
@@ -170,7 +170,7 @@ class Tape:
 def _event(event: Event) -> WatchEvent:
     kv, previous, deleted = event.kv, event.prev_kv, event.type == EventType.DELETE
     if kv is None:
-        raise WrongAnswer(f"an event about nothing: {plain(event)}")
+        raise WrongAnswer(f"an event without a key: {plain(event)}")
     return WatchEvent(
         kv.mod_revision,
         kv.key,
@@ -181,15 +181,15 @@ def _event(event: Event) -> WatchEvent:
 
 
 class WatchClient(Recorder):
-    """One client: a writer as well as a watcher."""
+    """One client, which both writes and watches."""
 
     def __init__(self, number: int, compactions: Compactions) -> None:
         super().__init__(number)
-        self.tapes: list[Tape] = []
+        self.watches: list[WatchRecord] = []
         self._compactions = compactions
         self._known = Known()
         self._revisions = deque([1], maxlen=REMEMBERED)
-        self._last: dict[str, Tape] = {}
+        self._last: dict[str, WatchRecord] = {}
 
     async def run(self, words: Words, port: Port) -> Outcome:
         """See ``Client``."""
@@ -201,7 +201,7 @@ class WatchClient(Recorder):
             case ("watch", watched, begin, seconds, *flags):
                 request = self._request(watched, begin, flags)
                 rest = SLOW_SECONDS if "slow" in flags else 0.0
-                return await self._watch(watched, request, port, Patience(float(seconds), rest))
+                return await self._watch(watched, request, port, WatchLimits(float(seconds), rest))
             case ("catch-up", watched):
                 return await self._catch_up(watched, port)
         raise ConfigError(f"no client can do {' '.join(words)!r}")
@@ -211,7 +211,7 @@ class WatchClient(Recorder):
         return list(self._last)
 
     def give_up(self, words: Words, begun: float) -> None:
-        """See ``Client``; what a watch brought is written down as it comes."""
+        """Do nothing: a watch's responses are recorded as they arrive."""
 
     # ---------------------------------------------------------------- changes
 
@@ -262,43 +262,43 @@ class WatchClient(Recorder):
         watched: str,
         request: WatchCreateRequest,
         port: Port,
-        patience: Patience,
+        limits: WatchLimits,
     ) -> Outcome:
-        """Watch for some time; OK once the watch was there, however it ended."""
-        tape, refused = self._new_tape(watched, request, port.now()), False
+        """Watch for some time. The outcome is OK if the watch was created, however it ended."""
+        record, refused = self._new_record(watched, request, port.now()), False
         try:
             async with asyncio.timeout(CREATED_SECONDS) as limit, port.watch(request) as responses:
                 async for response in responses:
-                    tape.take(response)
+                    record.take(response)
                     if response.created:
-                        limit.reschedule(asyncio.get_running_loop().time() + patience.seconds)
-                    if tape.over or 0 < patience.until <= tape.reached:
+                        limit.reschedule(asyncio.get_running_loop().time() + limits.seconds)
+                    if record.over or 0 < limits.until <= record.reached:
                         break
-                    if patience.rest:
-                        await port.sleep(patience.rest)
+                    if limits.rest:
+                        await port.sleep(limits.rest)
         except TimeoutError:
             pass
         except RaftKvError as error:
             refused = is_definite(error)
         finally:
-            tape.ended = port.now()
-            if tape.created:
-                self.tapes.append(tape)
-                self._last[watched] = tape
-                self._revisions.append(max(tape.reached, self._revisions[-1]))
-        if tape.created:
+            record.ended = port.now()
+            if record.created:
+                self.watches.append(record)
+                self._last[watched] = record
+                self._revisions.append(max(record.reached, self._revisions[-1]))
+        if record.created:
             return Outcome.OK
         return Outcome.FAIL if refused else Outcome.UNKNOWN
 
-    def _new_tape(self, watched: str, request: WatchCreateRequest, called: float) -> Tape:
+    def _new_record(self, watched: str, request: WatchCreateRequest, called: float) -> WatchRecord:
         last = self._last.get(watched)
-        goes_on = last is not None and last.created and request.start_revision == last.next
-        number = self.number + CLIENTS * len(self.tapes)
-        resumed = last.number if last is not None and goes_on else None
-        return Tape(number, request, self._known, resumed, called)
+        resumes = last is not None and last.created and request.start_revision == last.next
+        number = self.number + MAX_CLIENTS * len(self.watches)
+        resumed = last.number if last is not None and resumes else None
+        return WatchRecord(number, request, self._known, resumed, called)
 
     async def _catch_up(self, watched: str, port: Port) -> Outcome:
-        """Write something and wait for it: everything before it has to come first."""
+        """Write a key and wait for its event, before which all earlier events must arrive."""
         key = watched.replace("*", "/end")
         try:
             written = revision_of(await port.call(put(key, f"c{self.number}")))
@@ -308,11 +308,11 @@ class WatchClient(Recorder):
         if not request.start_revision:
             request.start_revision = written
         until = port.now() + CATCH_UP_SECONDS
-        patience = Patience(CATCH_UP_SECONDS, until=written)
-        outcome = await self._watch(watched, request, port, patience)
+        limits = WatchLimits(CATCH_UP_SECONDS, until=written)
+        outcome = await self._watch(watched, request, port, limits)
         last = self._last.get(watched)
         if outcome is Outcome.OK and last is not None and last.reached < written:
-            last.waited_in_vain = port.now() >= until
+            last.timed_out = port.now() >= until
             return Outcome.UNKNOWN
         return outcome
 
@@ -323,7 +323,7 @@ def _change_of(item: str) -> PutRequest | DeleteRangeRequest:
 
 
 class WatchWorkload(Group[WatchClient]):
-    """Clients of a few keys that begin with ``w``, of which some watch more than they write."""
+    """Clients that share a few keys, which start with ``w``. Some watch more than they write."""
 
     name = "watch"
 
@@ -334,11 +334,11 @@ class WatchWorkload(Group[WatchClient]):
         super().__init__(clients, lambda number: WatchClient(number, self._compactions))
         self._keys = [f"{PREFIX}{number}" for number in range(1, keys + 1)]
         self._seconds = seconds
-        self._drawn = 0
+        self._generated = 0
 
     @staticmethod
-    def drawn(clients: int, random: Random, compactions: Compactions | None = None) -> "WatchWorkload":
-        """Make one with choices of its own."""
+    def generate(clients: int, random: Random, compactions: Compactions | None = None) -> "WatchWorkload":
+        """Create the workload with random parameters."""
         seconds, keys = random.choice((0.3, 1.0, 3.0)), random.choice((1, 4, 8))
         return WatchWorkload(clients, keys=keys, seconds=seconds, compactions=compactions)
 
@@ -352,12 +352,12 @@ class WatchWorkload(Group[WatchClient]):
         return ("change", *self._draw_changes(random, number))
 
     def _draw_changes(self, random: Random, number: int) -> list[str]:
-        most = min(len(self._keys), 3)
-        keys = random.sample(self._keys, random.randint(1, most))
+        max_keys = min(len(self._keys), 3)
+        keys = random.sample(self._keys, random.randint(1, max_keys))
         items = []
         for key in keys:
-            items.append(key if random.random() < 0.25 else f"{key}=c{number}.{self._drawn}")
-            self._drawn += 1
+            items.append(key if random.random() < 0.25 else f"{key}=c{number}.{self._generated}")
+            self._generated += 1
         return items
 
     def _draw_watch(self, random: Random) -> Words:
@@ -372,27 +372,27 @@ class WatchWorkload(Group[WatchClient]):
         return ("watch", watched, begin, f"{seconds:g}", *flags)
 
     async def prepare(self, port: Port) -> None:
-        """See ``Workload``: begin without keys."""
+        """Delete the workload's keys."""
         await clear(port, PREFIX)
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """See ``Workload``: whatever a client watched, everything has to come."""
+        """Catch up on every range that the client watched."""
         watched = [one for session in self.sessions if session.number == number for one in session.watched()]
         return [("catch-up", one) for one in watched or [f"{PREFIX}*"]]
 
     def _run(self, truth: Truth) -> WatchRun:
-        streams = [tape.stream() for session in self.sessions for tape in session.tapes]
+        streams = [record.stream() for session in self.sessions for record in session.watches]
         compacted = max(truth.compacted, self._compactions.asked)
         last = truth.changes[-1].revision if truth.changes else 0
         return WatchRun(streams, truth.changes, last, compacted)
 
     def check(self, truth: Truth | None) -> list[Finding]:
         """See ``Workload``."""
-        streams = sum(len(session.tapes) for session in self.sessions)
+        streams = sum(len(session.watches) for session in self.sessions)
         if truth is None:
-            return [Finding(self.name, NO_TRUTH, streams)]
+            return [Finding(self.name, NO_CHANGE_LOG, streams)]
         return [Finding(self.name, check_watches(self._run(truth)), streams)]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """See ``Workload``; without a list of changes there is nothing to hold watches against."""
+        """Return the watch history. It cannot be checked without the change log, so it is then omitted."""
         return {} if truth is None else {self.name: list(write_watches(self._run(truth)))}

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from raftkv.lab.checkers import MvccKv, Operation, Outcome, Validity, check
 from raftkv.lab.checkers.linearizability.mvcc_kv import apply
-from raftkv.lab.checkers.linearizability.patch import settle
+from raftkv.lab.checkers.linearizability.patch import patch_history
 from raftkv.lab.checkers.linearizability.timeline import NEVER
 from tests.lab.checkers.generated import LAGS, REQUESTS
 
@@ -20,22 +20,22 @@ MOVE = PUT._replace(input=("txn", (("k", 2),), (("delete", "k"), ("put", "l", "v
 
 
 def test_a_write_that_is_there_took_effect_at_its_revision_and_never_returned() -> None:
-    [settled] = settle([PUT], {7: [("k", "v")]})
+    [settled] = patch_history([PUT], {7: [("k", "v")]})
     assert settled == PUT._replace(output=(7, None), returned=NEVER, outcome=Outcome.OK)
 
 
 def test_a_write_that_is_not_there_had_no_effect() -> None:
-    assert settle([PUT, CAS._replace(input=(*PUT.input[:2], "w"))], {7: [("k", "other")]}) == []
+    assert patch_history([PUT, CAS._replace(input=(*PUT.input[:2], "w"))], {7: [("k", "other")]}) == []
 
 
 def test_a_txn_whose_value_is_there_did_that_branch() -> None:
-    [settled] = settle([CAS], {2: [("k", "v")]})
+    [settled] = patch_history([CAS], {2: [("k", "v")]})
     assert settled.output == (2, (True, (None,)))
 
 
 @pytest.mark.parametrize(("written", "deleted"), [([("l", "v"), ("k", None)], 1), ([("l", "v")], 0)])
 def test_what_a_txn_deleted_is_seen_in_what_was_written(written: Any, deleted: int) -> None:
-    [settled] = settle([MOVE], {3: written})
+    [settled] = patch_history([MOVE], {3: written})
     assert settled.output == (3, (True, (deleted, None)))
 
 
@@ -47,29 +47,29 @@ def test_what_a_txn_deleted_is_seen_in_what_was_written(written: Any, deleted: i
     ],
 )
 def test_what_no_value_tells_of_stays_open(operation: Operation) -> None:
-    assert settle([operation], {2: [("l", "x")]}) == [operation]
+    assert patch_history([operation], {2: [("l", "x")]}) == [operation]
 
 
 def test_a_read_in_the_branch_that_was_done_leaves_the_answer_open() -> None:
     both = CAS._replace(input=("txn", (), (("get", "l"), ("put", "k", "v")), ()))
-    assert settle([both], {2: [("k", "v")]}) == [both]
-    assert settle([both], {2: [("k", "other")]}) == []
+    assert patch_history([both], {2: [("k", "v")]}) == [both]
+    assert patch_history([both], {2: [("k", "other")]}) == []
 
 
 def test_a_value_that_both_branches_write_leaves_the_branch_open() -> None:
     both = CAS._replace(
         input=("txn", (("k", 0),), (("put", "k", "v"),), (("put", "k", "v"), ("delete", "l")))
     )
-    assert settle([both], {2: [("k", "v")]}) == [both]
+    assert patch_history([both], {2: [("k", "v")]}) == [both]
 
 
 def test_a_value_that_two_operations_write_tells_nothing() -> None:
     again = PUT._replace(process=2)
-    assert settle([PUT, again], {2: [("k", "v")]}) == [PUT, again]
+    assert patch_history([PUT, again], {2: [("k", "v")]}) == [PUT, again]
 
 
 def test_a_write_that_was_done_twice_stays_and_no_order_explains_it() -> None:
-    found = settle([PUT], {2: [("k", "v")], 3: [("k", "v")]})
+    found = patch_history([PUT], {2: [("k", "v")], 3: [("k", "v")]})
     seen = Operation(2, 5.0, 6.0, ("get", "absent"), (3, None))
     assert found == [PUT]
     assert check([*found, seen], MODEL).validity is Validity.INVALID
@@ -77,7 +77,7 @@ def test_a_write_that_was_done_twice_stays_and_no_order_explains_it() -> None:
 
 def test_an_answered_operation_is_left_alone() -> None:
     answered = PUT._replace(returned=1.0, output=(2, None), outcome=Outcome.OK)
-    assert settle([answered], {}) == [answered]
+    assert patch_history([answered], {}) == [answered]
 
 
 @dataclass
@@ -127,7 +127,7 @@ def recordings(draw: st.DrawFn) -> Recording:
 
 @given(recordings())
 def test_what_really_happened_has_an_order_once_it_is_settled(recording: Recording) -> None:
-    settled = settle(recording.history, recording.writes)
+    settled = patch_history(recording.history, recording.writes)
     verdict = check(settled, MODEL)
     assert verdict.validity is Validity.VALID, verdict
 
@@ -141,5 +141,5 @@ def test_settling_finds_no_order_where_there_is_none(recording: Recording, data:
         output: Any = history[place].output
         history[place] = history[place]._replace(output=(max(1, output[0] - 1), output[1]))
     writes = {revision: found for revision, found in recording.writes.items() if data.draw(st.booleans())}
-    if check(settle(history, writes), MODEL).validity is Validity.VALID:
+    if check(patch_history(history, writes), MODEL).validity is Validity.VALID:
         assert check(history, MODEL).validity is Validity.VALID

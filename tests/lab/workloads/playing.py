@@ -42,17 +42,17 @@ class Lens:
 
 
 class Played:
-    """What came of it. ``said``: the words of each client, in order, with their outcome.
+    """What came of it. ``message``: the words of each client, in order, with their outcome.
 
     ``odd``: answers that were none to their request.
     """
 
     def __init__(
-        self, workload: Workload, truth: Truth, said: list[tuple[int, Words, Outcome]], odd: list[str]
+        self, workload: Workload, truth: Truth, message: list[tuple[int, Words, Outcome]], odd: list[str]
     ) -> None:
         self.workload = workload
         self.truth = truth
-        self.said = said
+        self.message = message
         self.odd = odd
 
     def findings(self) -> list[Finding]:
@@ -86,13 +86,13 @@ def play(
         stage.leader()
         if isinstance(workload, str):
             workload = make(workload, clients=clients, random=Random(f"{seed}:make"))
-        said: list[tuple[int, Words, Outcome]] = []
-        work = _Play(stage, workload, said, bend, patience)
+        message: list[tuple[int, Words, Outcome]] = []
+        work = _Play(stage, workload, message, bend, patience)
         stage.loop.run_until_complete(work.all(seed, clients, words, last=last))
         ledger = stage.world.observer.ledger
         replay = Replay(ledger.committed, ledger.configuration_at)
         replay.run()
-        return Played(workload, replay.truth, said, work.odd)
+        return Played(workload, replay.truth, message, work.odd)
     finally:
         stage.close()
 
@@ -102,13 +102,13 @@ class _Play:
         self,
         stage: Stage,
         workload: Workload,
-        said: list[tuple[int, Words, Outcome]],
+        message: list[tuple[int, Words, Outcome]],
         bend: Callable[[Port], Port],
         patience: float,
     ) -> None:
         self._stage = stage
         self._workload = workload
-        self._said = said
+        self._said = message
         self._bend = bend
         self._patience = patience
         self.odd: list[str] = []

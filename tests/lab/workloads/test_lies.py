@@ -403,7 +403,7 @@ def test_what_leases_stand_for_is_seen_to(name: str, lie: Callable[[Port], Port]
 
 
 def test_a_lock_whose_guards_are_ignored_is_found() -> None:
-    found = play(LockWorkload(4, longest_pause=5.0), bend=Unguarded, words=30)
+    found = play(LockWorkload(4, max_pause_seconds=5.0), bend=Unguarded, words=30)
     assert found.validity() is Validity.INVALID, found.explained()
 
 

@@ -31,18 +31,18 @@ class World:
     def _do(self, client: int, chance: float, at: float) -> None:
         name, value = f"c{client}.{at:g}", self._value
         if chance < 0.4:
-            self._told(client, at, ("read", "r1"), value)
+            self._output_of_last(client, at, ("read", "r1"), value)
         elif chance < 0.6:
-            self._told(client, at, ("write", "r1", name), None)
+            self._output_of_last(client, at, ("write", "r1", name), None)
             self._write(name)
         else:
             old = self._seen.get(client)
-            self._told(client, at, ("cas", "r1", old, name), value == old)
+            self._output_of_last(client, at, ("cas", "r1", old, name), value == old)
             if value == old:
                 self._write(name)
         self._seen[client] = self._value
 
-    def _told(self, client: int, at: float, request: tuple[str | None, ...], output: object) -> None:
+    def _output_of_last(self, client: int, at: float, request: tuple[str | None, ...], output: object) -> None:
         call = at + self._random.uniform(0, 0.5)
         self.history.append(Operation(client, call, at + 0.9, request, output, Outcome.OK))
 
@@ -55,7 +55,7 @@ def workload_of(history: list[Operation]) -> RegisterWorkload:
     workload = RegisterWorkload(CLIENTS)
     client = workload.client(1)
     for one in history:
-        client.write_down(one.input, one.call, one.returned or 0.0, one.output, one.outcome)
+        client.record(one.input, one.call, one.returned or 0.0, one.output, one.outcome)
     return workload
 
 

@@ -20,7 +20,7 @@ def test_a_workload_on_a_right_cluster_is_valid(name: str) -> None:
     played = play(name)
     assert played.validity() is Validity.VALID, played.explained()
     assert all(finding.operations for finding in played.findings())
-    done = [outcome for _, _, outcome in played.said]
+    done = [outcome for _, _, outcome in played.message]
     assert done.count(Outcome.OK) > 0.7 * len(done)
 
 
@@ -38,7 +38,7 @@ def test_its_histories_are_read_and_found_valid(name: str) -> None:
 @pytest.mark.parametrize("name", NAMES)
 def test_the_same_chance_gives_the_same_words_and_answers(name: str) -> None:
     one, other = play(name, seed=5, words=15), play(name, seed=5, words=15)
-    assert one.said == other.said
+    assert one.message == other.message
     assert one.workload.histories(one.truth) == other.workload.histories(other.truth)
 
 

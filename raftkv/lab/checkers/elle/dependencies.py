@@ -1,17 +1,17 @@
-"""The graph of a history of transactions: which one must come before which other (Adya 1999, Elle 2020).
+"""Dependency graph of a transaction history (Adya 1999; Kingsbury and Alvaro 2020).
 
-Nodes are the numbers of transactions, and helper nodes behind them. An edge says that its transaction comes
-before the target, and why:
+The nodes are transaction numbers, followed by helper nodes. An edge means that its source must precede its
+target, for one of these reasons:
 
-- ``WW``: the target's append follows its own in a list
-- ``WR``: the target read a list that ends in its append
-- ``RW``: it read a list that lacks the target's append
-- ``PROCESS``: one client did the target right after it
-- ``REALTIME``: it had returned before the target was called
-- ``ON``: no reason of its own: it leads on from a helper node
+- ``WW``: the target's append follows the source's in a list
+- ``WR``: the target read a list that ends with the source's append
+- ``RW``: the source read a list that lacks the target's append
+- ``PROCESS``: one client ran the target directly after the source
+- ``REALTIME``: the source returned before the target was called
+- ``ON``: the continuation of an edge through a helper node
 
-Helper nodes stand for many edges: "all transactions called after this moment", "all whose append to a key
-nobody read". Without them there would be as many edges as pairs.
+A helper node stands for a set of targets, such as "all transactions called after this moment" or "all appends
+to a key that no read observed". Without helper nodes the number of edges would be quadratic.
 """
 
 from collections.abc import Hashable, Sequence
@@ -19,7 +19,7 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from raftkv.lab.checkers.elle.transactions import Transactions
-from raftkv.lab.checkers.elle.versions import Order
+from raftkv.lab.checkers.elle.versions import VersionOrder
 from raftkv.lab.checkers.history import Outcome
 
 WW: Final = 1
@@ -31,10 +31,10 @@ ON: Final = 32
 
 
 class Edge(NamedTuple):
-    """A reason for one transaction to come before another; kinds can be joined by ``|``.
+    """A reason why one transaction precedes another. Kinds are bit flags.
 
-    ``elements`` are the one appended by the source (WW, WR) and the one by the target (WW, RW), as far as
-    the edge knows them: one that leads over a helper node has the second from there.
+    ``elements`` are the element appended by the source (WW, WR) and the one appended by the target (WW, RW).
+    An edge into a helper node gets the second element from the edge that leaves that node.
     """
 
     target: int
@@ -44,14 +44,14 @@ class Edge(NamedTuple):
 
 
 Graph = list[list[Edge]]
-"""By node: its edges."""
+"""The outgoing edges of each node."""
 
 
-def build_graph(found: Transactions, orders: Sequence[Order]) -> Graph:
-    """Return the graph of the transactions that took effect, as far as anybody can know.
+def build_graph(found: Transactions, orders: Sequence[VersionOrder]) -> Graph:
+    """Return the graph of the transactions that are known to have taken effect.
 
-    Those without an answer belong to it if somebody saw one of their appends: only then they certainly took
-    effect. Elements that nobody saw come behind all that somebody saw, in any order.
+    An indeterminate transaction is included only if a read observed one of its appends. Elements that no read
+    observed follow all observed elements, in any order.
     """
     graph: Graph = [[] for _ in found.operations]
     took_part = _participants(found, orders)
@@ -63,7 +63,7 @@ def build_graph(found: Transactions, orders: Sequence[Order]) -> Graph:
     return graph
 
 
-def _participants(found: Transactions, orders: Sequence[Order]) -> list[bool]:
+def _participants(found: Transactions, orders: Sequence[VersionOrder]) -> list[bool]:
     took_part = [operation.outcome is Outcome.OK for operation in found.operations]
     for order in orders:
         for element, writer in found.writers.get(order.key, {}).items():
@@ -72,8 +72,8 @@ def _participants(found: Transactions, orders: Sequence[Order]) -> list[bool]:
     return took_part
 
 
-def _add_data(graph: Graph, found: Transactions, order: Order, took_part: Sequence[bool]) -> None:
-    """Add what the reads of one key tell."""
+def _add_data(graph: Graph, found: Transactions, order: VersionOrder, took_part: Sequence[bool]) -> None:
+    """Add the WW, WR and RW edges that follow from the reads of one key."""
     key, elements, writers = order.key, order.elements, found.writers.get(order.key, {})
     chain: list[int | None] = []
     for element in elements:
@@ -84,12 +84,13 @@ def _add_data(graph: Graph, found: Transactions, order: Order, took_part: Sequen
         if writer is not None and after is not None and writer != after:
             graph[writer].append(Edge(after, WW, key, (elements[place], elements[place + 1])))
     if chain and chain[-1] is not None and all(read.own for read in order.reads if read.elements == elements):
-        # Only who appended the last one saw it; else a read of it tells the same, and says who looked.
+        # Only its writer saw the last element. Otherwise a read of it yields the same order and names a
+        # reader.
         tail.lead(chain[-1], WW, elements[-1])
     for read in order.reads:
         reader, count = read.reader, len(read.elements)
         if read.own:
-            continue  # what it tells, the order of the elements tells
+            continue  # the WW edges already imply this read's dependencies
         writer = chain[count - 1] if count else None
         if writer is not None and writer != reader:
             graph[writer].append(Edge(reader, WR, key, (elements[count - 1], None)))
@@ -101,8 +102,8 @@ def _add_data(graph: Graph, found: Transactions, order: Order, took_part: Sequen
                 graph[reader].append(Edge(after, RW, key, (None, elements[count])))
 
 
-def _unseen(found: Transactions, order: Order, took_part: Sequence[bool]) -> dict[int, Hashable]:
-    """Return who appended elements to a key that nobody saw, each with the first of them."""
+def _unseen(found: Transactions, order: VersionOrder, took_part: Sequence[bool]) -> dict[int, Hashable]:
+    """Return the transactions with unobserved appends to a key, each with its first such element."""
     unseen: dict[int, Hashable] = {}
     for element, writer in found.writers.get(order.key, {}).items():
         if element not in order.seen and took_part[writer]:
@@ -111,13 +112,13 @@ def _unseen(found: Transactions, order: Order, took_part: Sequence[bool]) -> dic
 
 
 class _Tail:
-    """The appends to a key that nobody saw, as two chains of helper nodes.
+    """The unobserved appends to a key, as two chains of helper nodes.
 
-    The node for a place in the one chain leads to the appends from there on, in the other to those up to
-    there, so that one of the transactions can lead to all others, but not to itself.
+    Node i of one chain leads to the appends from i on, and node i of the other to those up to i. That lets
+    one of these transactions lead to all the others but not to itself.
     """
 
-    def __init__(self, graph: Graph, order: Order, unseen: dict[int, Hashable]) -> None:
+    def __init__(self, graph: Graph, order: VersionOrder, unseen: dict[int, Hashable]) -> None:
         self._graph, self._key = graph, order.key
         self._places = {writer: place for place, writer in enumerate(unseen)}
         self._onward, self._back = len(graph), len(graph) + len(unseen)
@@ -129,7 +130,7 @@ class _Tail:
             graph.append([edge, Edge(self._back + place - 1, ON)] if place else [edge])
 
     def lead(self, source: int, kind: int, element: Hashable) -> None:
-        """Add edges from a transaction to all appends that nobody saw but its own."""
+        """Add edges from a transaction to all unobserved appends except its own."""
         place = self._places.get(source, -1)
         if place + 1 < len(self._places):
             self._graph[source].append(Edge(self._onward + place + 1, kind, self._key, (element, None)))

@@ -1,10 +1,10 @@
-"""Whether transactions over lists are strictly serializable (Kingsbury & Alvaro 2020: Elle's list-append).
+"""Strict serializability checker for transactions over lists: Elle's list-append (Kingsbury, Alvaro 2020).
 
-Each element is unique, so what was read tells the order of the appends and who read whose; a history is
-serializable if these dependencies have no cycle, and strictly so if they have none with real time either.
-Anomalies have Elle's names. The check is exact: where there is none, each order that respects the
-dependencies gives the answers that were given. A transaction without an answer whose appends nobody saw may
-never have happened.
+Elements are unique, so the reads reveal the order of the appends and which transaction observed which. A
+history is serializable if these dependencies have no cycle, and strictly serializable if they also have none
+together with real-time order. Anomalies have Elle's names. The check is exact: if it finds no anomaly, every
+order that respects the dependencies produces the recorded responses. An indeterminate transaction whose
+appends no read observed may never have happened.
 """
 
 from collections.abc import Iterable, Sequence
@@ -21,9 +21,9 @@ _ORDER_ONLY = ("-process", "-realtime")
 
 
 def check_list_append(history: Sequence[Operation]) -> Verdict:
-    """Hold transactions (shape: ``transactions``) against strict serializability.
+    """Check transactions for strict serializability. ``transactions`` describes the operations.
 
-    Steps are the edges between transactions. Raises ``HistoryError`` when two append the same element.
+    Steps count the graph's edges. Raises ``HistoryError`` if two transactions append the same element.
     """
     found = collect(history)
     orders, anomalies = orders_of(found)
@@ -39,7 +39,7 @@ def check_list_append(history: Sequence[Operation]) -> Verdict:
 
 
 def is_serializable(anomalies: Iterable[Anomaly]) -> bool:
-    """Tell whether transactions with these anomalies only break the order of real time or of a client."""
+    """Return whether these anomalies violate only real-time order or process order."""
     return all(one.name.endswith(_ORDER_ONLY) for one in anomalies)
 
 
@@ -55,11 +55,11 @@ def _explained(found: Transactions, cycle: Cycle) -> Anomaly:
 
 
 def _sentence(found: Transactions, edge: Edge, source: str, target: str, number: int) -> str:
-    """Say why the transaction called ``source``, of this number, comes before the one called ``target``."""
+    """Explain why the transaction labelled ``source``, which has this number, precedes ``target``."""
     key, (before, after) = edge.key, edge.elements
     if edge.kind == WW:
         later = f"{target}'s append of {show(after)} to {show_name(key)}"
-        return f"{later} came behind {source}'s append of {show(before)}"
+        return f"{later} followed {source}'s append of {show(before)}"
     if edge.kind == WR:
         return f"{target} observed {source}'s append of {show(before)} to {show_name(key)}"
     if edge.kind == RW:

@@ -1,11 +1,11 @@
-"""Transactions over lists: each appends elements, unique for a list, and reads whole lists.
+"""Index of a history of transactions that append unique elements to lists and read whole lists.
 
-The input of an operation is ``("txn", (step, ...))`` with steps ``("append", key, element)`` and
-``("r", key, None)``; the output of an answered one is the tuple of its steps, the reads with what they read:
-``("r", key, (element, ...))``.
+An operation's input is ``("txn", (step, ...))``, with steps ``("append", key, element)`` and ``("r", key,
+None)``. The output of a successful one repeats the steps, with the result in each read: ``("r", key,
+(element, ...))``.
 
-``collect`` takes a history apart by keys. What a transaction saw that contradicts its own steps is found on
-the way (*internal*).
+``collect`` indexes a history by key. It also finds reads that contradict earlier steps of their own
+transaction (the anomaly *internal*).
 """
 
 from collections.abc import Hashable, Iterable, Sequence
@@ -20,7 +20,7 @@ Step = tuple[str, Hashable, Any]
 
 
 class Read(NamedTuple):
-    """What a transaction, given by its number, read of a key; the last ``own`` elements it had appended."""
+    """A read of a key by transaction number ``reader``, which itself appended the last ``own`` elements."""
 
     reader: int
     elements: Elements
@@ -28,19 +28,22 @@ class Read(NamedTuple):
 
 
 class Transactions(NamedTuple):
-    """A history by keys. A transaction's number is its place in ``operations``, which is sorted by calls."""
+    """A history indexed by key. A transaction's number is its position in ``operations``, in call order."""
 
     operations: list[Operation]
     appends: list[dict[Hashable, list[Hashable]]]
-    """Number -> key -> the elements that it appends, in its order."""
+    """Transaction number -> key -> the elements that it appends, in order."""
     writers: dict[Hashable, dict[Hashable, int]]
-    """Key -> element -> who appends it."""
+    """Key -> element -> number of the transaction that appends it."""
     reads: dict[Hashable, list[Read]]
     internal: list[Anomaly]
 
 
 def collect(history: Iterable[Operation]) -> Transactions:
-    """Sort a history by keys. Raises ``HistoryError`` if two that did not fail append one element."""
+    """Index a history by key.
+
+    Raises ``HistoryError`` if two transactions that did not fail append one element.
+    """
     operations = sorted(history, key=lambda operation: operation.call)
     found = Transactions(operations, [], {}, {}, [])
     for number, operation in enumerate(operations):
@@ -71,7 +74,7 @@ def _set_writer(found: Transactions, number: int, key: Hashable, element: Hashab
 
 
 def _collect_answered(found: Transactions, number: int, steps: Sequence[Step]) -> None:
-    """Write down what a transaction read, each list once unless it changed behind its back."""
+    """Record a transaction's reads: each list once, unless a later read is inconsistent with it."""
     known: dict[Hashable, Elements] = {}
     own: dict[Hashable, Elements] = {}
     for name, key, value in steps:
@@ -95,25 +98,25 @@ def _internal(
     found: Transactions, number: int, read: tuple[Hashable, Elements], known: Elements | None, own: Elements
 ) -> Anomaly:
     key, value = read
-    wanted = f"{listed(known)}" if known is not None else f"a list that ends in {listed(own)}"
-    text = f"T1 read {show_name(key)} as {listed(value)}, but by its own steps it had to be {wanted}"
+    wanted = f"{format_list(known)}" if known is not None else f"a list that ends in {format_list(own)}"
+    text = f"T1 read {show_name(key)} as {format_list(value)}, but by its own steps it had to be {wanted}"
     return anomaly("internal", [text], [found.operations[number]])
 
 
 def anomaly(name: str, sentences: Sequence[str], operations: Sequence[Operation]) -> Anomaly:
-    """Return an anomaly whose text begins with its transactions, called T1, T2 and so on in the sentences."""
-    lines = [f"T{number} is {described(one)}" for number, one in enumerate(operations, 1)]
+    """Return an anomaly whose text first lists its transactions as T1, T2 and so on, then the sentences."""
+    lines = [f"T{number} is {describe_transaction(one)}" for number, one in enumerate(operations, 1)]
     return Anomaly(name, "\n".join([*lines, *sentences]), tuple(operations))
 
 
-def described(operation: Operation) -> str:
-    """Return a transaction in words."""
+def describe_transaction(operation: Operation) -> str:
+    """Format a transaction for a report."""
     answered = operation.outcome is Outcome.OK
     steps: Any = operation.output if answered else operation.input[1]
     words = ", ".join(
         f"append {show(value)} to {show_name(key)}"
         if name == "append"
-        else f"read {show_name(key)}{' ' + listed(value) if answered else ''}"
+        else f"read {show_name(key)}{' ' + format_list(value) if answered else ''}"
         for name, key, value in steps
     )
     end = f"answered at {operation.returned}" if answered else "never answered"
@@ -122,10 +125,10 @@ def described(operation: Operation) -> str:
     return f"process {operation.process}: {words}; called at {operation.call}, {end}"
 
 
-_SHOWN = 8
+_MAX_SHOWN_ELEMENTS = 8
 
 
-def listed(elements: Elements) -> str:
-    """Return a list in words, of a long one the end."""
-    dots = ["..."] if len(elements) > _SHOWN else []
-    return f"[{' '.join([*dots, *map(show, elements[-_SHOWN:])])}]"
+def format_list(elements: Elements) -> str:
+    """Format a list, showing only the end of a long one."""
+    dots = ["..."] if len(elements) > _MAX_SHOWN_ELEMENTS else []
+    return f"[{' '.join([*dots, *map(show, elements[-_MAX_SHOWN_ELEMENTS:])])}]"

@@ -1,23 +1,23 @@
-"""The order of each list's elements, from what was read of it, and reads that no order explains.
+"""Version order of each list, inferred from its reads, and the reads that no order explains.
 
-Lists only grow, so the longest read of a list is the order in which its elements came, and each other read
-must be a prefix of it. What is found here breaks serializability without any look at other keys.
+Lists only grow, so the longest read of a list gives the order of its elements, and every other read must be a
+prefix of it. The anomalies found here concern one key alone.
 """
 
 from collections.abc import Hashable, Iterator, Sequence
 from typing import NamedTuple
 
-from raftkv.lab.checkers.elle.transactions import Elements, Read, Transactions, anomaly, listed
+from raftkv.lab.checkers.elle.transactions import Elements, Read, Transactions, anomaly, format_list
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.values import show, show_name
 from raftkv.lab.checkers.verdict import Anomaly
 
 
-class Order(NamedTuple):
-    """The order of one key's elements.
+class VersionOrder(NamedTuple):
+    """The version order of one key.
 
-    ``reads`` are those that are a prefix of it; ``seen`` are all elements that anybody saw, ``sound`` tells
-    that none of them was in a list twice.
+    ``reads`` are the reads that are a prefix of it. ``seen`` has every element that any read observed.
+    ``sound`` is false if the order contains an element twice.
     """
 
     key: Hashable
@@ -27,19 +27,19 @@ class Order(NamedTuple):
     sound: bool
 
 
-def orders_of(found: Transactions) -> tuple[list[Order], list[Anomaly]]:
-    """Return the order of each key, and each anomaly of reads with its first example for each key."""
-    orders: list[Order] = []
+def orders_of(found: Transactions) -> tuple[list[VersionOrder], list[Anomaly]]:
+    """Return each key's version order, and the first example of each read anomaly for each key."""
+    orders: list[VersionOrder] = []
     anomalies: list[Anomaly] = []
     for key in found.writers | found.reads:
         order, strays = _order(key, found.reads.get(key, []))
         orders.append(order)
-        anomalies += _faults(found, order, strays)
+        anomalies += _read_anomalies(found, order, strays)
     return orders, anomalies
 
 
-def _order(key: Hashable, reads: list[Read]) -> tuple[Order, list[Read]]:
-    """Return the order of a key, and the reads that are no prefix of it."""
+def _order(key: Hashable, reads: list[Read]) -> tuple[VersionOrder, list[Read]]:
+    """Return a key's version order, and the reads that are not a prefix of it."""
     longest = max(reads, key=lambda read: len(read.elements), default=Read(0, (), 0)).elements
     prefixes: list[Read] = []
     strays: list[Read] = []
@@ -47,18 +47,18 @@ def _order(key: Hashable, reads: list[Read]) -> tuple[Order, list[Read]]:
         elements = read.elements
         (prefixes if longest[: len(elements)] == elements else strays).append(read)
     seen = set(longest).union(*(read.elements for read in strays))
-    return Order(key, longest, prefixes, seen, len(set(longest)) == len(longest)), strays
+    return VersionOrder(key, longest, prefixes, seen, len(set(longest)) == len(longest)), strays
 
 
-def _faults(found: Transactions, order: Order, strays: list[Read]) -> Iterator[Anomaly]:
-    """Yield what is wrong with the reads of one key."""
+def _read_anomalies(found: Transactions, order: VersionOrder, strays: list[Read]) -> Iterator[Anomaly]:
+    """Yield the anomalies in the reads of one key."""
     key, reads = order.key, found.reads.get(order.key, [])
     if strays:
         yield _incompatible(found, order, strays[0])
     for read in reads if not order.sound else strays:
         if len(set(read.elements)) < len(read.elements):
-            twice = show(_twice(read.elements))
-            text = f"T1 read {twice} twice in {show_name(key)}: {listed(read.elements)}"
+            twice = show(_duplicate(read.elements))
+            text = f"T1 read {twice} twice in {show_name(key)}: {format_list(read.elements)}"
             yield anomaly("duplicate-elements", [text], [found.operations[read.reader]])
             break
     yield from _writers(found, order, reads)
@@ -67,25 +67,25 @@ def _faults(found: Transactions, order: Order, strays: list[Read]) -> Iterator[A
         yield from _own_order(found, order)
 
 
-def _twice(elements: Elements) -> Hashable:
-    """Return an element that is there twice."""
+def _duplicate(elements: Elements) -> Hashable:
+    """Return an element that occurs twice."""
     return next(element for place, element in enumerate(elements) if element in elements[:place])
 
 
-def _reader_of(order: Order, longest: Sequence[Read]) -> Read:
+def _reader_of(order: VersionOrder, longest: Sequence[Read]) -> Read:
     """Return the read that the order comes from."""
     return next(read for read in longest if read.elements == order.elements)
 
 
-def _incompatible(found: Transactions, order: Order, stray: Read) -> Anomaly:
+def _incompatible(found: Transactions, order: VersionOrder, stray: Read) -> Anomaly:
     longest = _reader_of(order, order.reads)
-    text = f"T1 read {show_name(order.key)} as {listed(stray.elements)}, T2 as {listed(order.elements)}: "
+    text = f"T1 read {show_name(order.key)} as {format_list(stray.elements)}, T2 as {format_list(order.elements)}: "
     pair = [found.operations[stray.reader], found.operations[longest.reader]]
-    return anomaly("incompatible-order", [text + "neither is the beginning of the other"], pair)
+    return anomaly("incompatible-order", [text + "neither is a prefix of the other"], pair)
 
 
-def _writers(found: Transactions, order: Order, reads: Sequence[Read]) -> Iterator[Anomaly]:
-    """Yield a read of an element that a failed transaction appended (G1a), and of one that nobody did."""
+def _writers(found: Transactions, order: VersionOrder, reads: Sequence[Read]) -> Iterator[Anomaly]:
+    """Yield a read of an element that a failed transaction appended (G1a), and of one that none appended."""
     writers = found.writers.get(order.key, {})
     failed = [one for one in order.seen if one in writers and _has_failed(found, writers[one])]
     garbage = [one for one in order.seen if one not in writers]
@@ -99,7 +99,7 @@ def _writers(found: Transactions, order: Order, reads: Sequence[Read]) -> Iterat
             text = f"T2 observed T1's append of {show(element)} to {show_name(order.key)}, but T1 failed"
             yield anomaly(name, [text], [found.operations[writers[element]], reader])
         else:
-            text = f"T1 observed {show(element)} in {show_name(order.key)}, which nobody appended"
+            text = f"T1 observed {show(element)} in {show_name(order.key)}, which no transaction appended"
             yield anomaly(name, [text], [reader])
 
 
@@ -107,8 +107,8 @@ def _has_failed(found: Transactions, number: int) -> bool:
     return found.operations[number].outcome is Outcome.FAIL
 
 
-def _intermediate(found: Transactions, order: Order, reads: Sequence[Read]) -> Iterator[Anomaly]:
-    """Yield a read that ends inside of what another transaction appended (G1b)."""
+def _intermediate(found: Transactions, order: VersionOrder, reads: Sequence[Read]) -> Iterator[Anomaly]:
+    """Yield a read that observed only some of another transaction's appends (G1b)."""
     key, writers = order.key, found.writers.get(order.key, {})
     for read in reads:
         others = len(read.elements) - read.own
@@ -128,8 +128,8 @@ def _pair(found: Transactions, one: int, other: int) -> list[Operation]:
     return [found.operations[one], found.operations[other]]
 
 
-def _own_order(found: Transactions, order: Order) -> Iterator[Anomaly]:
-    """Yield a transaction whose appends to a key came in another order than its own, or came too early."""
+def _own_order(found: Transactions, order: VersionOrder) -> Iterator[Anomaly]:
+    """Yield a transaction whose appends to a key were reordered, or were visible to its own earlier read."""
     key, places = order.key, {element: place for place, element in enumerate(order.elements)}
     latest: dict[int, int] = {}
     writers = found.writers.get(key, {})
@@ -141,7 +141,7 @@ def _own_order(found: Transactions, order: Order) -> Iterator[Anomaly]:
         wanted = found.appends[writer][key][count]
         if wanted != element:
             text = f"T1 appended {show(wanted)} to {show_name(key)} before {show(element)}"
-            text += f", but T2 read {listed(order.elements)}"
+            text += f", but T2 read {format_list(order.elements)}"
             reader = _reader_of(order, order.reads).reader
             yield anomaly("incompatible-order", [text], _pair(found, writer, reader))
             return
@@ -149,6 +149,6 @@ def _own_order(found: Transactions, order: Order) -> Iterator[Anomaly]:
         before = len(read.elements) - read.own
         for element in found.appends[read.reader].get(key, ()):
             if places.get(element, before) < before:
-                text = f"T1 read its own append of {show(element)} to {show_name(key)} before it did it"
+                text = f"T1 read its own append of {show(element)} to {show_name(key)} before making it"
                 yield anomaly("internal", [text], [found.operations[read.reader]])
                 return

@@ -1,30 +1,29 @@
-"""Elections: one leader at a time, later ones with greater keys, and nobody leads who was replaced.
+"""Election checker: one leader at a time, with increasing tokens, and a replaced leader cannot proclaim.
 
-The *token* of a candidate is the create revision of its key; candidates lead in the order of their tokens.
-Operations and their answers; names of elections and values are bytes:
+A candidate's *token* is the create revision of its key, and candidates lead in token order. These are the
+operations and their outputs; election names and values are bytes:
 
 ========================================  ===============================================
 ``("campaign", election, value)``         ``(key, token)``, when elected
 ``("proclaim", election, token, value)``  ``(revision, succeeded)``; false: "election: not leader"
 ``("resign", election, token)``           ``(revision,)``
-``("leader", election)``                  ``(revision, leader)``, None: "election: no leader"
-``("observe", election)``                 ``(leader, ...)`` as one stream brought them
+``("leader", election)``                  ``(revision, leader)``; None: "election: no leader"
+``("observe", election)``                 ``(leader, ...)``, as one stream delivered them
 ========================================  ===============================================
 
-A ``leader`` is ``(key, token, mod_revision, value)``. ``revision`` is the store's in the answer's header, 0
-where it is not known (of "not leader", say). "leader" is a linearizable read; "observe" may repeat a leader.
-
-Keys are ``election/ID``, as in etcd's recipe. Anomalies:
+A ``leader`` is ``(key, token, mod_revision, value)``. ``revision`` comes from the response header, and is 0
+if there is none. "leader" is a linearizable read; "observe" may repeat a leader. Keys have the form
+``election/ID``, as in etcd's recipe. The anomalies:
 
 ===============  ==========================================================================================
-``two-leaders``  two leaders at one revision, or one elected while an older candidate's key was there
-``backwards``    after a leader, or after there was none, an older one led
-``ghost``        a candidate was elected whose key was gone before it was at the front
-``deposed``      a leader that had been replaced proclaimed something
-``value``        a leader had a value that it had not proclaimed, or not in that revision
+``two-leaders``  two leaders at one revision, or one elected while an older candidate's key existed
+``backwards``    an older candidate led after a newer one, or after there was no leader
+``ghost``        a candidate was elected although its key was deleted before its turn
+``deposed``      a replaced leader proclaimed a value
+``value``        a leader had a value that it had not proclaimed at that revision
 ``stale``        a value was read after a newer one had been proclaimed
-``wrong``        a read at a revision had another leader than the list of changes has there
-``lost``         a campaign or a proclamation was answered, and the list has no such change
+``wrong``        a read shows another leader than the change log has at that revision
+``lost``         a campaign or proclamation was acknowledged but is not in the change log
 ===============  ==========================================================================================
 """
 
@@ -47,7 +46,7 @@ ELECTION_SHAPES: Shapes = {
 
 
 class ElectionRun(NamedTuple):
-    """What candidates and observers did, and the true list of changes, None if it is not known."""
+    """The operations of candidates and observers, and the change log (None if it is unknown)."""
 
     operations: Sequence[Operation]
     changes: Sequence[Change] | None = None

@@ -6,11 +6,11 @@ from itertools import accumulate
 
 from raftkv.lab.checkers.changes import Change
 from raftkv.lab.checkers.etcd.revision_times import NEVER, returned
-from raftkv.lab.checkers.findings import Findings, output_of, said, shown
+from raftkv.lab.checkers.findings import Findings, output_of, describe, as_display
 from raftkv.lab.checkers.history import Operation, Outcome
 
 
-class Facts:
+class ChangeIndex:
     """Indexes of the list of changes, shared by all elections of a run."""
 
     def __init__(self, changes: Sequence[Change]) -> None:
@@ -23,9 +23,9 @@ _Leader = tuple[bytes, int, int, bytes]
 
 
 class Values:
-    """The values of one election: that of each campaign, and all that may have been proclaimed."""
+    """Checks that the values which clients read in one election were proclaimed by its leaders."""
 
-    def __init__(self, operations: Sequence[Operation], facts: Facts | None, findings: Findings) -> None:
+    def __init__(self, operations: Sequence[Operation], facts: ChangeIndex | None, findings: Findings) -> None:
         self._findings = findings
         self._operations = operations
         self._facts = facts
@@ -47,7 +47,7 @@ class Values:
                 self._first_calls[made] = min(one.call, self._first_calls.get(made, NEVER))
 
     def check(self) -> None:
-        """Check all reads and streams, and what was acknowledged."""
+        """Check all reads and streams, and all acknowledged writes."""
         for one, leader in self._seen():
             if self._facts is not None:
                 self._true(one, leader, self._facts)
@@ -65,16 +65,17 @@ class Values:
             elif _succeeded(one, "observe"):
                 yield from ((one, leader) for leader in output_of(one))
 
-    def _true(self, read: Operation, leader: _Leader, facts: Facts) -> None:
+    def _true(self, read: Operation, leader: _Leader, facts: ChangeIndex) -> None:
         key, token, revision, value = leader
         fact = facts.by_revision_and_key.get((revision, key))
         if fact is None or fact.value != value or fact.create_revision not in (0, token):
-            true = "nothing" if fact is None else f"{shown(fact.value)!r}, created at {fact.create_revision}"
-            text = f"the list of changes has {true} at {revision}: {said(read)}"
+            true = "nothing" if fact is None else f"{as_display(fact.value)!r}, created at {fact.create_revision}"
+            text = f"the list of changes has {true} at {revision}: {describe(read)}"
             self._findings.add("value", text, read)
 
     def _proclaimed(self, read: Operation, leader: _Leader) -> None:
-        """Look for who proclaimed what was read: the campaign, when it is as old as the key."""
+        """Check that the value was proclaimed: by the campaign if its revision is the key's create revision.
+        """
         _, token, revision, value = leader
         campaign = self._known[token]
         if revision == token:
@@ -83,19 +84,19 @@ class Values:
             calls = (self._first_calls.get((token, one, value)) for one in (revision, None))
             proclaimed = any(call is not None and call <= returned(read) for call in calls)
         if not proclaimed:
-            text = f"{shown(value)!r} was not proclaimed by leader {token} in revision {revision}"
-            self._findings.add("value", f"{text}: {said(read)}", campaign, read)
+            text = f"{as_display(value)!r} was not proclaimed by leader {token} in revision {revision}"
+            self._findings.add("value", f"{text}: {describe(read)}", campaign, read)
 
     def _newest(self, read: Operation, leader: _Leader) -> None:
-        """Compare a linearizable read with the proclamations that were answered before."""
+        """Check that a linearizable read is not older than a proclamation that returned before it."""
         proclaims = self._proclaims.get(leader[1], [])
         count = bisect_left(proclaims, read.call, key=returned)
         newest = self._newest_until[leader[1]][count - 1] if count else None
         if newest is not None and output_of(newest)[0] > leader[2]:
-            self._findings.add("stale", f"{said(read)} after {said(newest)}", newest, read)
+            self._findings.add("stale", f"{describe(read)} after {describe(newest)}", newest, read)
 
-    def _kept(self, facts: Facts) -> None:
-        """Look for acknowledged campaigns and proclamations that the list of changes does not have."""
+    def _kept(self, facts: ChangeIndex) -> None:
+        """Find acknowledged campaigns and proclamations that the change log lacks."""
         for token, campaign in self._known.items():
             fact = facts.by_key_and_value.get((output_of(campaign)[0], _value(campaign)))
             if fact is None or fact.create_revision not in (0, token):
@@ -105,16 +106,16 @@ class Values:
             if fact is None:
                 self._lost(one)
             elif fact.create_revision not in (0, int(one.input[2])):
-                text = f"the key was that of {fact.create_revision}: {said(one)}"
+                text = f"the key belonged to leader {fact.create_revision}: {describe(one)}"
                 self._findings.add("deposed", text, one)
 
     def _lost(self, operation: Operation) -> None:
-        text = f"the list of changes has no such change: {said(operation)}"
+        text = f"the list of changes has no such change: {describe(operation)}"
         self._findings.add("lost", text, operation)
 
 
 def _succeeded(operation: Operation, name: str) -> bool:
-    """Tell whether this is an answered operation of a name, and had the effect it asked for."""
+    """Return whether this is a successful operation called ``name`` that had its intended effect."""
     if operation.input[0] != name or operation.outcome is not Outcome.OK:
         return False
     return name != "proclaim" or bool(output_of(operation)[1])

@@ -1,40 +1,36 @@
-"""Leases: no early expiry, none for ever, and what is gone is gone.
+"""Lease checker: a lease does not expire early, does not live forever, and does not come back.
 
-Operations (the input of an ``Operation``) and their answers (its output). Ids are chosen by the clients, each
-asked for once in a run; keys are bytes. Times are seconds, because a lease is about time.
+The table has each operation's input and output. Clients choose the lease ids and grant each only once in a
+run. Keys are bytes, and times are seconds.
 
 ===========================  ==============================================================================
-``("grant", id, ttl)``       ``(revision, ttl)``: the seconds that were granted
-``("keepalive", id)``        ``(revision, ttl)``: 0 is "no such lease"
-``("revoke", id)``           ``(revision,)``; ``(0,)`` is "requested lease not found"
-``("timetolive", id)``       ``(revision, ttl, granted_ttl)``; ``granted_ttl`` 0 is "no such lease"
-``("put", key, value, id)``  ``(revision,)``; ``(0,)`` is "requested lease not found"; id 0: without a lease
+``("grant", id, ttl)``       ``(revision, ttl)``: the granted TTL
+``("keepalive", id)``        ``(revision, ttl)``: a TTL of 0 means "no such lease"
+``("revoke", id)``           ``(revision,)``; ``(0,)`` means "requested lease not found"
+``("timetolive", id)``       ``(revision, ttl, granted_ttl)``; ``granted_ttl`` 0 means "no such lease"
+``("put", key, value, id)``  ``(revision,)``; ``(0,)`` means "requested lease not found"; id 0: no lease
 ``("get", key)``             ``(revision, None)`` or ``(revision, (value, mod_revision, id))``, linearizable
 ``("delete", key)``          ``(revision, number of keys deleted)``
 ===========================  ==============================================================================
 
-``revision`` is the store's in the answer's header. "Not found" is an answer (outcome OK), any other refusal a
-FAIL, everything in doubt UNKNOWN.
-
-Anomalies:
+``revision`` comes from the response header. "Not found" has the outcome OK, any other rejection FAIL, and an
+indeterminate request UNKNOWN. The anomalies:
 
 ===========  ==============================================================================================
-``early``    a key went before its lease could have run out: before the call of the last refresh that was
-             answered plus the seconds granted
-``eternal``  a lease or a key of it was still there when it had to be gone
+``early``    a key was deleted less than the TTL after the call of the last acknowledged refresh
+``eternal``  a lease, or one of its keys, still existed after it must have expired
 ``split``    the keys of a lease were not deleted in one revision
-``revoke``   a revoke was answered, and at its revision there still was a key of the lease
-``revived``  a lease that was gone (revoked, expired, or not found although it had been there) was renewed, or
-             a key was attached to it
-``undead``   a key of a lease that was gone was read
-``stale``    "timetolive" showed a lease that was gone
-``grows``    "timetolive" showed more than before without a refresh, and less than a new leader gives; or
-             more than the lease ever had
-``lost``     a put with a lease was answered, and the list of changes has no such change
-``wrong``    a read had something else than the list of changes has at its revision
+``revoke``   a key of the lease still existed at the revision of an acknowledged revoke
+``revived``  a lease that had ended was renewed, or a key was attached to it
+``undead``   a key was read after its lease had ended
+``stale``    "timetolive" showed a lease that had ended
+``grows``    the remaining TTL exceeded the granted one, or grew without a refresh or a leader change
+``lost``     a put with a lease was acknowledged but is not in the change log
+``wrong``    a read differs from the change log at its revision
 ===========  ==============================================================================================
 
-"Not found" is final only if the lease had been seen before: a grant in doubt may come later.
+A lease has ended if it was revoked, expired, or was not found after it had been seen. "Not found" alone is
+not final, because an indeterminate grant may still take effect.
 """
 
 from collections.abc import Sequence
@@ -56,13 +52,12 @@ LEASE_SHAPES: Shapes = {
 
 
 class LeaseRun(NamedTuple):
-    """What was done with leases, and the true list of changes; None if it is not known.
+    """The operations on leases, and the change log (None if it is unknown).
 
-    ``quiet_from``: the time from which on there was no more fault and no change of leader (the call of the
-    first of the last words, say); None: never, so nothing is said of leases that live too long. ``grace``:
-    seconds that a lease may live on after its time, for elections and rounds. ``slack``: seconds that it may
-    end before its time, for clocks that run unequally. ``in_flight``: seconds within which a keepalive
-    without an answer has arrived, or never will.
+    ``quiet_from`` is the time after which there was no fault and no leader change; with None, leases that
+    live too long are not reported. The rest are tolerances in seconds. ``grace``: how long a lease may
+    outlive its TTL, to allow for elections. ``slack``: how early it may expire, to allow for clock drift.
+    ``in_flight``: how long an unanswered keepalive may take to arrive.
     """
 
     operations: Sequence[Operation]

@@ -11,16 +11,16 @@ from raftkv.lab.checkers.history import Operation, Outcome
 
 
 class Refresh(NamedTuple):
-    """A grant or keepalive that began a lease anew, or may have: called then, in force at ``latest``."""
+    """A grant or keepalive that may have restarted a lease's TTL, between ``call`` and ``latest``."""
 
     call: float
     latest: float
 
 
-class Book:
-    """One lease: what was done with it, and what was seen of it, each in the order of the calls.
+class LeaseOperations:
+    """The operations on one lease, in call order.
 
-    ``ttl``: the most seconds that were asked for or granted. ``not_before``: it can't have run out before.
+    ``ttl`` is the largest TTL that was requested or granted. The lease cannot expire before ``not_before``.
     """
 
     def __init__(self) -> None:
@@ -34,16 +34,17 @@ class Book:
         self._latest: list[float] = []
 
     def deadline(self, call: float) -> float:
-        """Return when it has to be gone, by all that was called before ``call``."""
+        """Return the time by which the lease must have expired, given the refreshes called before ``call``.
+        """
         if not self._latest:
             self._latest = list(accumulate((one.latest for one in self.refreshes), max))
         before = bisect_left(self.refreshes, call, key=lambda one: one.call)
         return self._latest[before - 1] + self.ttl if before else NEVER
 
     def end(self) -> Operation | None:
-        """Return the operation that returned first of those which found the lease gone for good.
+        """Return the first operation to return that proves that the lease has ended.
 
-        "No such lease" may also be said of one that is not yet there, so it must have been seen before.
+        "No such lease" is also the response before the grant, so it counts only after the lease was seen.
         """
         known = min(map(returned, self.alive), default=NEVER)
         final = [one for one in self.gone if one.call > known or (one.input[0] == "revoke" and found(one))]
@@ -51,7 +52,7 @@ class Book:
 
 
 def found(operation: Operation) -> bool:
-    """Tell whether an answered operation found its lease there."""
+    """Return whether a successful operation found its lease."""
     name, output = operation.input[0], output_of(operation)
     if name in ("grant", "keepalive"):
         return bool(output[1] > 0)
@@ -59,7 +60,7 @@ def found(operation: Operation) -> bool:
 
 
 def lease_of(operation: Operation) -> int:
-    """Return the lease that an operation is about, or that a read showed; 0: none."""
+    """Return the lease that an operation names or that a read returned, or 0."""
     name, arguments = operation.input[0], operation.input[1:]
     if name == "put":
         return int(arguments[2])
@@ -69,31 +70,31 @@ def lease_of(operation: Operation) -> int:
     return int(arguments[0])
 
 
-def books_of(operations: Iterable[Operation], in_flight: float) -> dict[int, Book]:
-    """Return all books; a refresh without an answer may take effect until ``in_flight`` after its call."""
-    books: dict[int, Book] = {}
+def group_by_lease(operations: Iterable[Operation], in_flight: float) -> dict[int, LeaseOperations]:
+    """Group operations by lease. An unanswered refresh may take effect up to ``in_flight`` after its call."""
+    leases: dict[int, LeaseOperations] = {}
     for operation in sorted(operations, key=lambda one: one.call):
         lease = lease_of(operation)
         if lease and operation.outcome is not Outcome.FAIL:
-            _enter(books.setdefault(lease, Book()), operation, in_flight)
-    return books
+            _add_operation(leases.setdefault(lease, LeaseOperations()), operation, in_flight)
+    return leases
 
 
-def _enter(book: Book, operation: Operation, in_flight: float) -> None:
+def _add_operation(seen: LeaseOperations, operation: Operation, in_flight: float) -> None:
     name, answered = operation.input[0], operation.outcome is Outcome.OK
     if name == "revoke":
-        book.revokes.append(operation)
+        seen.revokes.append(operation)
     if name == "grant":
-        book.ttl = max(book.ttl, int(operation.input[2]))
+        seen.ttl = max(seen.ttl, int(operation.input[2]))
     if answered:
         ends = name == "revoke" or not found(operation)
-        (book.gone if ends else book.alive).append(operation)
+        (seen.gone if ends else seen.alive).append(operation)
     if name not in ("grant", "keepalive") or (answered and not found(operation)):
         return
     latest = returned(operation) if answered else operation.call + in_flight
-    book.refreshes.append(Refresh(operation.call, latest))
+    seen.refreshes.append(Refresh(operation.call, latest))
     if answered:
         seconds = int(output_of(operation)[1])
-        book.ttl = max(book.ttl, seconds)
-        if operation.call + seconds > book.not_before:
-            book.not_before, book.refreshed_by = operation.call + seconds, operation
+        seen.ttl = max(seen.ttl, seconds)
+        if operation.call + seconds > seen.not_before:
+            seen.not_before, seen.refreshed_by = operation.call + seconds, operation

@@ -8,16 +8,19 @@ from raftkv.lab.checkers.changes import Change
 from raftkv.lab.checkers.etcd.revision_times import NEVER
 
 
-class Life(NamedTuple):
-    """A key from the revision at which it got the lease to the one at which it had it no more."""
+class Attachment(NamedTuple):
+    """The revisions from ``first`` up to ``until`` during which a key was attached to a lease."""
 
     key: bytes
     first: int
     until: float = NEVER
 
 
-class End(NamedTuple):
-    """A revision that deleted keys of a lease, and the keys that still had it afterwards."""
+class LeaseEnd(NamedTuple):
+    """A revision that deleted ``keys`` of a lease.
+
+    ``left`` are the keys that were still attached afterwards.
+    """
 
     lease: int
     revision: int
@@ -25,13 +28,16 @@ class End(NamedTuple):
     left: tuple[bytes, ...]
 
 
-class Lives:
-    """``ends`` are in the order of revisions; ``late`` are puts with a lease that had already ended."""
+class Attachments:
+    """Key attachments from the change log.
+
+    ``ends`` is in revision order; ``late`` has puts to ended leases.
+    """
 
     def __init__(self, changes: Sequence[Change], by_client: Callable[[Change], bool]) -> None:
-        """Take ``by_client``: whether a deletion may be one that a client asked for."""
-        self.of: dict[int, list[Life]] = {}
-        self.ends: list[End] = []
+        """``by_client`` returns whether a deletion may have been requested by a client."""
+        self.of: dict[int, list[Attachment]] = {}
+        self.ends: list[LeaseEnd] = []
         self.ended: dict[int, int] = {}
         self.late: list[Change] = []
         self._by_client = by_client
@@ -40,7 +46,7 @@ class Lives:
         for revision, group in groupby(changes, key=lambda change: change.revision):
             self._revision(revision, list(group))
         for lease, keys in self._keys.items():
-            self.of.setdefault(lease, []).extend(Life(key, first) for key, first in keys.items())
+            self.of.setdefault(lease, []).extend(Attachment(key, first) for key, first in keys.items())
 
     def _revision(self, revision: int, changes: Sequence[Change]) -> None:
         expired: dict[int, list[bytes]] = {}
@@ -51,14 +57,14 @@ class Lives:
             elif change.value is None and lease and not self._by_client(change):
                 expired.setdefault(lease, []).append(change.key)
         for lease, keys in expired.items():
-            self.ends.append(End(lease, revision, tuple(keys), tuple(self._keys[lease])))
+            self.ends.append(LeaseEnd(lease, revision, tuple(keys), tuple(self._keys[lease])))
             self.ended.setdefault(lease, revision)
 
     def _detach(self, change: Change) -> int:
         lease, first = self._lease.pop(change.key, (0, 0))
         if lease:
             del self._keys[lease][change.key]
-            self.of.setdefault(lease, []).append(Life(change.key, first, change.revision))
+            self.of.setdefault(lease, []).append(Attachment(change.key, first, change.revision))
         return lease
 
     def _attach(self, change: Change) -> None:

@@ -1,7 +1,7 @@
-"""Locks: tokens grow, and who lost the lock writes nothing more under it.
+"""Lock checker: tokens increase, and a client that lost the lock cannot write under it.
 
-The *token* of a holder is the create revision of its lock key. Operations and their answers; names of locks
-and resources are bytes:
+A holder's *token* is the create revision of its lock key. These are the operations and their outputs; the
+names of locks and resources are bytes:
 
 ==================================================  =======================================================
 ``("acquire", lock)``                               ``(revision, key, token)``, when the lock is held
@@ -10,28 +10,29 @@ and resources are bytes:
 ``("lost", lock, token)``                           ``()``
 ==================================================  =======================================================
 
-``revision`` is the header's of the answer (of "acquire": of the one that says that the lock is held).
-``update`` is the second half of a read and a write of what the lock protects: ``seen`` is the mod revision of
-``resource`` (0: absent) that the holder read while it held the lock, ``value`` what it writes. With fencing
-it is a txn that compares the create revision of the lock key with the token, and ``succeeded`` says how that
-came out; without fencing it is a plain put, and ``succeeded`` is true. ``lost`` is no request: the moment at
-which the holder learned that its lease is gone. A holder believes in its lock from the return of "acquire" to
-the call of "release" or "lost", or to the return of an update that did not succeed.
+``revision`` comes from the header of the last response. "update" is the write of a read-modify-write on the
+protected resource: ``seen`` is the mod revision that the holder read (0 if absent), and ``value`` is the new
+value. With fencing it is a txn that compares the lock key's create revision with the token, and ``succeeded``
+is the result. Without fencing it is a plain put, which always succeeds. "lost" is not a request: it marks
+when the holder learned that its lease had ended. A client believes that it holds the lock from the return of
+"acquire" until it calls "release", records "lost", or sees an update fail.
 
-Lock keys are ``lock/ID``, as in etcd's recipe. Values are unique for a resource, which only updates change.
+Lock keys have the form ``lock/ID``, as in etcd's recipe. Only updates change a resource, and their values are
+unique. The anomalies:
 
 ===============  ==========================================================================================
-``token``        tokens did not grow in the order of acquisition, or two holders have the same
-``fencing``      a guarded update took effect after the lock was somebody else's, or without a lock key
-``exclusion``    the lock was given to one while an older lock key was there
-``ghost``        the lock was given to one whose key was already gone
+``token``        tokens did not increase in the order of acquisition, or two holders had the same token
+``fencing``      a fenced update took effect after another client got the lock, or without a lock key
+``exclusion``    a client got the lock while an older lock key existed
+``ghost``        a client got the lock although its key had been deleted
 ``lost-update``  an update overwrote one that its holder had not read
-``lost``         an update was answered, and the list of changes has no such change
-``overlap``      two believed in the same lock at the same time
+``lost``         an update was acknowledged but is not in the change log
+``overlap``      two clients believed that they held the lock at the same time
 ===============  ==========================================================================================
 
-With fencing ``overlap`` is no anomaly: nobody can tell how long a message takes or a process sleeps. Without
-it, ``overlap`` and ``lost-update`` are to be expected under pauses, and the verdict is invalid all the same.
+With fencing, ``overlap`` is not an anomaly, because messages and processes can be delayed for any time.
+Without fencing, pauses are expected to cause ``overlap`` and ``lost-update``, and the verdict is still
+invalid.
 """
 
 from collections.abc import Sequence
@@ -49,11 +50,11 @@ LOCK_SHAPES: Shapes = {
 }
 
 EXPECTED_UNFENCED = ("overlap", "lost-update")
-"""Anomalies that a lock without fencing has to have sooner or later."""
+"""Anomalies that any lock without fencing eventually shows."""
 
 
 class LockRun(NamedTuple):
-    """What was done under locks, whether with fencing, and the true list of changes, None if not known."""
+    """The operations on locks, whether updates were fenced, and the change log (None if it is unknown)."""
 
     operations: Sequence[Operation]
     fenced: bool

@@ -1,7 +1,7 @@
-"""The keys of those who wait in line for a lock or an election, by the true list of changes.
+"""Queues of the clients that wait for a lock or an election, reconstructed from the change log.
 
-As in etcd's recipes, the key of a candidate for ``name`` is ``name/ID``, and whoever's key has the lowest
-create revision is at the front.
+As in etcd's recipes, a candidate for ``name`` has the key ``name/ID``, and the key with the lowest create
+revision is at the front.
 """
 
 from collections.abc import Iterable
@@ -11,8 +11,8 @@ from raftkv.lab.checkers.changes import Change
 from raftkv.lab.checkers.etcd.revision_times import NEVER
 
 
-class Place(NamedTuple):
-    """A key that was there from its create revision, the token, on, and gone at revision ``until``."""
+class Candidate(NamedTuple):
+    """A candidate's key, which existed from revision ``token`` until its deletion at revision ``until``."""
 
     token: int
     key: bytes
@@ -20,41 +20,44 @@ class Place(NamedTuple):
 
 
 class Queue:
-    """The places of one name, in the order of their tokens."""
+    """The candidates for one name, in token order."""
 
-    def __init__(self, places: Iterable[Place]) -> None:
-        self.places = sorted(places)
-        self._by_token = {place.token: number for number, place in enumerate(self.places)}
+    def __init__(self, candidates: Iterable[Candidate]) -> None:
+        self.candidates = sorted(candidates)
+        self._by_token = {candidate.token: number for number, candidate in enumerate(self.candidates)}
         self._front: list[float] = []
         gone = 0.0
-        for place in self.places:
-            self._front.append(max(gone, place.token))
-            gone = max(gone, place.until)
+        for candidate in self.candidates:
+            self._front.append(max(gone, candidate.token))
+            gone = max(gone, candidate.until)
 
-    def place(self, token: int) -> Place | None:
-        """Return the place with a token."""
+    def candidate(self, token: int) -> Candidate | None:
+        """Return the candidate with this token, or None."""
         number = self._by_token.get(token)
-        return None if number is None else self.places[number]
+        return None if number is None else self.candidates[number]
 
     def front_from(self, token: int) -> float:
-        """Return the revision at which all places before were gone; the token must be one of a place."""
+        """Return the revision at which the candidate with this token reached the front.
+
+        The token must exist.
+        """
         return self._front[self._by_token[token]]
 
 
 def queues_of(changes: Iterable[Change]) -> dict[bytes, Queue]:
-    """Return the queues by name, of all keys with a slash in them."""
+    """Return the queue for each name, from all keys that contain a slash."""
     there: dict[bytes, int] = {}
-    places: dict[bytes, list[Place]] = {}
+    candidates: dict[bytes, list[Candidate]] = {}
     for change in changes:
         if change.value is not None:
             there.setdefault(change.key, change.revision)
             continue
         token = there.pop(change.key, 0)
         if token:
-            places.setdefault(_name(change.key), []).append(Place(token, change.key, change.revision))
+            candidates.setdefault(_name(change.key), []).append(Candidate(token, change.key, change.revision))
     for key, token in there.items():
-        places.setdefault(_name(key), []).append(Place(token, key))
-    return {name: Queue(found) for name, found in places.items() if name}
+        candidates.setdefault(_name(key), []).append(Candidate(token, key))
+    return {name: Queue(found) for name, found in candidates.items() if name}
 
 
 def _name(key: bytes) -> bytes:

@@ -1,4 +1,4 @@
-"""When a store had reached a revision, as far as the answers with revisions tell."""
+"""Bounds on when a store reached a revision, derived from the revisions in its responses."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
@@ -11,14 +11,14 @@ NEVER = float("inf")
 
 
 class Answered(NamedTuple):
-    """An answered operation and the revision in its answer."""
+    """A successful operation and the revision in its response."""
 
     operation: Operation
     revision: int
 
 
 class RevisionTimes:
-    """Bounds between times and revisions, from answers of linearizable operations with their revisions."""
+    """Bounds between times and revisions, from the responses to linearizable operations."""
 
     def __init__(self, answers: Iterable[Answered]) -> None:
         by_revision = sorted(
@@ -32,21 +32,21 @@ class RevisionTimes:
         self._lowest = list(accumulate(reversed(by_call), _lower))[::-1]
 
     def reached(self, revision: int) -> Operation | None:
-        """Return the operation that returned first with this revision or a later one, None without any."""
+        """Return the first operation to return with this revision or a later one, or None."""
         position = bisect_left(self._revisions, revision)
         return self._earliest[position].operation if position < len(self._earliest) else None
 
     def not_reached(self, time: float) -> Answered | None:
-        """Return the answer with the lowest revision of those called after ``time``, None without any.
+        """Return the response with the lowest revision among those called after ``time``, or None.
 
-        At that time the revision was not higher.
+        At ``time``, the store's revision was at most that.
         """
         position = bisect_right(self._calls, time)
         return self._lowest[position] if position < len(self._lowest) else None
 
 
 def returned(operation: Operation) -> float:
-    """Return when the operation returned; ``NEVER`` without an answer."""
+    """Return when the operation returned, or ``NEVER`` if its outcome is unknown."""
     if operation.returned is None or operation.outcome is Outcome.UNKNOWN:
         return NEVER
     return operation.returned

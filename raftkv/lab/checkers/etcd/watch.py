@@ -1,21 +1,21 @@
-"""Watches, held against the true list of changes.
+"""Watch checker: compares the events of each watch with the change log.
 
-A ``WatchStream`` is one watch on one connection: opened again, it is another stream that was ``resumed_from``
-the first. Anomalies have etcd's names of what a watch guarantees:
+A ``WatchStream`` is one watch on one connection. A watch that is opened again is another stream,
+``resumed_from`` the first. The anomalies are named after the guarantee of etcd that they violate:
 
 ==================  ===================================================================================
-``filter``          an event that is not in the range, or of a kind that was left out
-``ordered``         revisions never go down
-``unique``          no (revision, key) comes twice
+``filter``          every event is in the watched range, and of a requested type
+``ordered``         revisions never decrease
+``unique``          no (revision, key) is delivered twice
 ``atomic``          a revision is never split over two responses; fragments count as one response
-``reliable``        from the start to the last event: the true list, nothing missing, nothing else
-``resumable``       the first event is the first one from the start revision on
-``bookmarkable``    a progress note at r: all up to r has come, and nothing up to r comes later
-``is_create``       an event says rightly whether its key was new
-``prev_kv``         and what was there before, if asked for; it may be absent after a compaction
-``compacted``       a start below the compacted revision ends with that error, and no other start does
-``future``          a watch from a revision that is still to come gets no events and no notes from before
-``converged``       a stream that should have caught up when the run ended has seen the final revision
+``reliable``        from the start to the last event, the events equal the change log
+``resumable``       the first event is the first change at or after the start revision
+``bookmarkable``    a progress notification at r comes after all events up to r
+``is_create``       an event says correctly whether its key was new
+``prev_kv``         an event has the previous value if requested; it may be absent after a compaction
+``compacted``       a watch fails with "compacted" if and only if it needs a compacted revision
+``future``          a watch from a future revision gets no earlier events or progress notifications
+``converged``       a stream that had time to catch up has seen the final revision
 ==================  ===================================================================================
 """
 
@@ -26,9 +26,9 @@ from raftkv.lab.checkers.changes import Change
 
 
 class WatchEvent(NamedTuple):
-    """One event. ``value`` None: a deletion. ``create``: create revision and mod revision are equal.
+    """One event. ``value`` is None for a deletion, and ``create`` is true if the key was new.
 
-    ``previous`` is the value in ``prev_kv``, None without one.
+    ``previous`` is the value in ``prev_kv``, or None if there is none.
     """
 
     revision: int
@@ -39,11 +39,11 @@ class WatchEvent(NamedTuple):
 
 
 class WatchReply(NamedTuple):
-    """One response after the one that says "created". ``revision``: its header's.
+    """One response after the "created" response. ``revision`` comes from its header.
 
-    ``progress``: it is a note, without events and about this watch (not one of id -1). ``fragment``: the next
-    response goes on with this one. ``compact_revision`` is above 0 and ``canceled`` set when the start was
-    compacted.
+    ``progress``: it is a progress notification for this watch (not a broadcast with id -1). ``fragment``: the
+    next response continues this one. If the start revision was compacted, ``compact_revision`` is above 0 and
+    ``canceled`` is set.
     """
 
     revision: int
@@ -57,12 +57,13 @@ class WatchReply(NamedTuple):
 class WatchStream(NamedTuple):
     """One watch, from its creation to the end of its connection.
 
-    ``range_end`` as in etcd: empty for one key, a zero byte for all from ``key`` on. ``start``: the revision
-    asked for; where "from now on" was asked for, the one behind ``created``. ``created``: the revision in the
-    header of the created response, 0 if not known. ``compacted``: the highest revision whose compaction had
-    been acknowledged before the watch was asked for. ``final``: when the run ended it was open and had had
-    the time to catch up. ``kinds``: which of "put" and "delete" were not left out by filters. ``called`` and
-    ``ended``: seconds of the run's clock, None where nobody wrote them down.
+    - ``range_end``: as in etcd, empty for one key, or a zero byte for all keys from ``key`` on.
+    - ``start``: the requested revision, or ``created`` + 1 for a watch from the present.
+    - ``created``: the revision in the header of the "created" response, or 0 if it is unknown.
+    - ``compacted``: the highest compaction that was acknowledged before the watch was requested.
+    - ``kinds``: the event types, of "put" and "delete", that filters did not exclude.
+    - ``final``: the watch was open at the end of the run and had time to catch up.
+    - ``called``, ``ended``: seconds on the run's clock, or None if they were not recorded.
     """
 
     watch: int
@@ -81,10 +82,10 @@ class WatchStream(NamedTuple):
 
 
 class WatchRun(NamedTuple):
-    """All watches of a run, and the true list of changes by revision.
+    """All watches of a run, and the change log in revision order.
 
-    ``last_revision``: the store's when the run ended, 0: the last change's. ``compacted``: the highest
-    revision that anybody asked to be compacted.
+    ``last_revision`` is the store's revision at the end of the run; 0 means that of the last change.
+    ``compacted`` is the highest revision for which a compaction was requested.
     """
 
     streams: Sequence[WatchStream]

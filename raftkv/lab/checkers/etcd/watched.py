@@ -7,8 +7,8 @@ from typing import NamedTuple
 from raftkv.lab.checkers.changes import Change
 
 
-class Truly(NamedTuple):
-    """What a watch event of a change should say: whether its key was new, and the value before."""
+class ExpectedEvent(NamedTuple):
+    """What the event for a change should say: whether the key was new, and its previous value."""
 
     change: Change
     create: bool
@@ -16,7 +16,7 @@ class Truly(NamedTuple):
 
 
 class Matches(NamedTuple):
-    """The changes that a watch is about, by revision, and their revisions."""
+    """The changes that match a watch, in revision order, and their revisions."""
 
     changes: list[Change]
     revisions: list[int]
@@ -26,20 +26,20 @@ class Matches(NamedTuple):
         return self.changes[bisect_left(self.revisions, first) : bisect_right(self.revisions, last)]
 
 
-class Watched:
-    """The changes by key and by (revision, key)."""
+class ChangeIndex:
+    """The change log, indexed by key and by (revision, key)."""
 
     def __init__(self, changes: Sequence[Change]) -> None:
         self.changes = changes
         self.last_revision = changes[-1].revision if changes else 0
-        self.truly: dict[tuple[int, bytes], Truly] = {}
+        self.expected_events: dict[tuple[int, bytes], ExpectedEvent] = {}
         self._by_key: dict[bytes, list[tuple[int, Change]]] = {}
         self._matches: dict[tuple[bytes, bytes, tuple[str, ...]], Matches] = {}
         values: dict[bytes, bytes | None] = {}
         for position, change in enumerate(changes):
             previous = values.get(change.key)
             create = change.value is not None and _is_new(change, previous)
-            self.truly[change.revision, change.key] = Truly(change, create, previous)
+            self.expected_events[change.revision, change.key] = ExpectedEvent(change, create, previous)
             values[change.key] = change.value
             self._by_key.setdefault(change.key, []).append((position, change))
         self._keys = sorted(self._by_key)
@@ -65,10 +65,13 @@ class Watched:
 
 
 def kind(value: bytes | None) -> str:
-    """Return what a change to this value is: "put", or "delete" for None."""
+    """Return the event type for a value: "delete" for None, otherwise "put"."""
     return "delete" if value is None else "put"
 
 
 def _is_new(change: Change, previous: bytes | None) -> bool:
-    """Where the list does not say it, a key is new if it was not there."""
+    """Return whether a change created its key.
+
+    Without a create revision, a key is new if it did not exist.
+    """
     return change.create_revision == change.revision if change.create_revision else previous is None

@@ -12,17 +12,17 @@ from raftkv.lab.checkers.values import ShapeError, boolean, show, whole
 
 
 def as_text(value: bytes | None) -> str | None:
-    """Return bytes as text, from which ``as_bytes`` makes the same bytes."""
+    """Decode bytes to text that ``as_bytes`` converts back without loss."""
     return None if value is None else value.decode("utf-8", "surrogateescape")
 
 
 def as_bytes(value: str | None) -> bytes | None:
-    """Return the bytes of a text from JSON."""
+    """Encode text from JSON as bytes."""
     return None if value is None else value.encode("utf-8", "surrogateescape")
 
 
 def key_of(item: dict[str, Any], name: str = "key") -> bytes:
-    """Return a field that is always there, as bytes. Raises ``ValueError`` if it is not."""
+    """Return a required field as bytes. Raises ``ValueError`` if it is null."""
     found = as_bytes(item[name])
     if found is None:
         raise ShapeError(f"{name} is null")
@@ -37,10 +37,10 @@ def value_of(item: dict[str, Any]) -> bytes | None:
 
 
 def changes_of(items: Iterable[dict[str, Any]]) -> list[Change]:
-    """Return the changes of a list from JSON, in its order, which must be that of revisions.
+    """Parse a change log from JSON objects in revision order.
 
-    The create revision is found by ``create`` and the changes before, where it is not given. Raises
-    ``KeyError``, ``TypeError``, ``ValueError`` or ``AttributeError`` for what is no such list.
+    A missing create revision is derived from ``create`` and the earlier changes. Raises ``KeyError``,
+    ``TypeError``, ``ValueError`` or ``AttributeError`` for malformed input.
     """
     created: dict[bytes, int] = {}
     changes: list[Change] = []
@@ -62,7 +62,7 @@ def changes_of(items: Iterable[dict[str, Any]]) -> list[Change]:
 
 
 def change_object(change: Change) -> dict[str, Any]:
-    """Return a change for JSON."""
+    """Return a change as a JSON object."""
     return {
         "rev": change.revision,
         "type": "delete" if change.value is None else "put",

@@ -1,4 +1,4 @@
-"""Reading a recorded history, whatever its format."""
+"""Reader for a recorded history in any supported format."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -23,11 +23,10 @@ class Recorded(NamedTuple):
 
 
 def read_history(path: Path, model: str) -> Recorded:
-    """Read a file in any of the formats, which its content tells: Jepsen's log, EDN, or JSON.
+    """Read a history file. Its format (Jepsen's log, EDN or JSON) is detected from the content.
 
-    ``model`` is the name of the model that the history is meant for: cas-register, kv-append or mvcc-kv.
-    Raises ``HistoryError`` with file and line for what is no such history, ``OSError`` when the file can't
-    be read.
+    ``model`` is cas-register, kv-append or mvcc-kv. Raises ``HistoryError``, with file and line, for
+    malformed input, and ``OSError`` if the file cannot be read.
     """
     return parse_history(read_text(path), model, str(path))
 

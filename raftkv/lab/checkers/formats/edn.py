@@ -1,8 +1,8 @@
-"""A reader of EDN, the notation of Clojure's data, as far as recorded histories use it.
+"""Reader for the part of EDN, Clojure's data notation, that recorded histories use.
 
-nil, true, false, numbers, strings and characters become Python's; a keyword a ``Keyword``, a
-symbol or regex a string; vectors, lists and sets tuples (a set is sorted by its text); maps dicts. Of a
-tagged value the tag is dropped, and of a map the namespace that its keys share (``#:db{:id 1}``).
+nil, booleans, numbers, strings and characters become Python values. A keyword becomes a ``Keyword``, and a
+symbol or regex a string. Vectors, lists and sets become tuples (a set is sorted by its text), and maps become
+dicts. The tag of a tagged value is dropped, as is the namespace of a map (``#:db{:id 1}``).
 """
 
 import re
@@ -30,7 +30,7 @@ _MAX_DEPTH = 100
 
 
 class EdnError(ValueError):
-    """The text is no EDN; ``line`` counts from 1."""
+    """The text is not valid EDN. ``line`` counts from 1."""
 
     def __init__(self, line: int, reason: str) -> None:
         super().__init__(reason)
@@ -38,13 +38,13 @@ class EdnError(ValueError):
 
 
 class Keyword(str):
-    """A keyword, with its colon: a string may begin with one too."""
+    """A keyword, including its colon. It has its own type because a string may also start with a colon."""
 
     __slots__ = ()
 
 
 class Reader:
-    """Reads the values of a text one after the other."""
+    """Reader for a sequence of EDN values."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -53,7 +53,7 @@ class Reader:
 
     @property
     def line(self) -> int:
-        """The line, from 1, of what was read last."""
+        """The line of the last token read, counted from 1."""
         return self._line
 
     def values(self, outer: str | None = None) -> Iterator[tuple[int, Any]]:
@@ -69,7 +69,7 @@ class Reader:
             raise EdnError(self._line, f"the text ends before {outer!r}")
 
     def items(self) -> Iterator[tuple[int, Any]]:
-        """Yield the values, or the members of the one vector or list that the text is, as ``values`` does."""
+        """Like ``values``, but if the text is one vector or list, yield its elements."""
         start = self._at, self._line
         token = self._next()
         if token in (("open", "["), ("open", "(")):
@@ -78,7 +78,7 @@ class Reader:
         return self.values()
 
     def _next(self) -> tuple[str, str] | None:
-        """Return the next token and move behind it; None at the end."""
+        """Consume and return the next token, or return None at the end."""
         while self._at < len(self._text):
             found = _TOKEN.match(self._text, self._at)
             if found is None:

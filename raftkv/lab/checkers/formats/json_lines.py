@@ -1,8 +1,8 @@
-"""The project's own format, ``history/1``: JSON lines, a header and then an event a line, in real-time order.
+"""Reader for raftkv's own history format, ``history/1``: a header, then one JSON event per line.
 
-Header: ``{"format": "history/1", "model": NAME, ...}`` with ``initial`` or ``initial_revision``. An event
-has ``process`` and ``type`` (invoke, ok, fail or info), and either ``f``, ``key`` and ``value`` or, for
-mvcc-kv, ``op`` and ``result``:
+Events are in real-time order. The header is ``{"format": "history/1", "model": NAME, ...}``, with ``initial``
+or ``initial_revision``. An event has ``process`` and ``type`` (invoke, ok, fail or info), and either ``f``,
+``key`` and ``value`` or, for mvcc-kv, ``op`` and ``result``:
 
 - ``["get", k]`` -> ``kv``: ``[value, create_revision, mod_revision, version]`` or null
 - ``["put", k, v]``
@@ -10,8 +10,8 @@ mvcc-kv, ``op`` and ``result``:
 - ``["txn", k, mod_revision, then, else]``, or with compares ``["txn", [[k, mod_revision], ...], then, else]``
   -> ``succeeded`` and ``results``: a kv for a get, a number for a delete, null for a put
 
-each with ``rev``, the store's revision after the operation. Lines of the process ``nemesis``
-record faults, as Jepsen's do, and are ignored.
+Each result also has ``rev``, the store's revision after the operation. Lines of the process ``nemesis``
+record faults, as in Jepsen, and are ignored.
 """
 
 import json
@@ -24,7 +24,7 @@ from raftkv.lab.checkers.values import ShapeError, boolean, frozen, sequence, sh
 FORMAT = "history/1"
 
 NEMESIS = "nemesis"
-"""The process whose lines are about faults."""
+"""The process whose events are faults."""
 
 
 def check_header(header: dict[str, Any], model: str, place: str) -> None:
@@ -35,8 +35,8 @@ def check_header(header: dict[str, Any], model: str, place: str) -> None:
         raise HistoryError(place, f"a history of {header['model']!r}, not of {model!r}")
 
 
-def no_json(name: str) -> None:
-    """Refuse NaN and Infinity, which Python reads: nothing compares with them as it has to."""
+def reject_constant(name: str) -> None:
+    """Reject NaN and Infinity, which Python's JSON decoder accepts but which do not compare like numbers."""
     raise ShapeError(f"{name} is not a JSON number")
 
 
@@ -48,9 +48,9 @@ def json_error(error: Exception) -> str:
 
 
 def json_object(line: str, place: str) -> dict[str, Any]:
-    """Return the object that a line is; raises ``HistoryError``."""
+    """Parse a line as a JSON object. Raises ``HistoryError``."""
     try:
-        value = json.loads(line, parse_constant=no_json)
+        value = json.loads(line, parse_constant=reject_constant)
     except (ValueError, RecursionError) as error:
         raise HistoryError(place, json_error(error)) from None
     if not isinstance(value, dict):
@@ -82,21 +82,21 @@ def _simple(op: Any) -> tuple[Any, ...]:
 
 
 def mvcc_result(request: tuple[Any, ...], result: Any) -> tuple[Any, Any]:
-    """Read the answer of a request, in the shape that the model gives it."""
+    """Parse the result of a request into the shape that the model uses."""
     if not isinstance(result, dict):
         raise ShapeError(f"the result must be an object, not {show(result)}")
     revision = None if result.get("rev") is None else whole(result["rev"])
     if request[0] != "txn":
-        told = {"get": "kv", "delete": "deleted"}.get(request[0])
-        return revision, None if told is None else _result(request, result[told])
+        reported = {"get": "kv", "delete": "deleted"}.get(request[0])
+        return revision, None if reported is None else _result(request, result[reported])
     succeeded = boolean(result["succeeded"])
     branch = request[2] if succeeded else request[3]
-    results = tuple(_result(one, told) for one, told in zip(branch, result["results"], strict=True))
+    results = tuple(_result(one, reported) for one, reported in zip(branch, result["results"], strict=True))
     return revision, (succeeded, results)
 
 
-def _result(request: tuple[Any, ...], told: Any) -> Any:
-    if request[0] == "get" and told is not None:
-        value, create, mod, version = told
+def _result(request: tuple[Any, ...], reported: Any) -> Any:
+    if request[0] == "get" and reported is not None:
+        value, create, mod, version = reported
         return Kv(frozen(value), whole(create), whole(mod), whole(version))
-    return whole(told) if request[0] == "delete" else None
+    return whole(reported) if request[0] == "delete" else None

@@ -1,4 +1,4 @@
-"""The writer of ``history/1``; the format is described in ``json_lines``."""
+"""Writer for ``history/1``. The reader's module describes the format."""
 
 import json
 from collections.abc import Iterator, Sequence
@@ -13,10 +13,10 @@ _FOREVER = float("inf")
 
 
 def write_history(operations: Sequence[Operation], model: Model) -> Iterator[str]:
-    """Yield the lines, without line ends, of a history of this model.
+    """Yield the lines of a history, without line ends.
 
-    Keys and values must be what JSON has. An operation without an answer gets its info at the end. A cas that
-    certainly did not happen is left out: in this format a cas that fails has compared unequal.
+    Keys and values must be JSON values. An indeterminate operation gets its info event at the end. A cas that
+    definitely failed is omitted, because in this format a failed cas means that the comparison failed.
     """
     kept = [one for one in operations if one.outcome is not Outcome.FAIL or one.input[0] != "cas"]
     describe = _mvcc_event if isinstance(model, MvccKv) else _keyed_event
@@ -24,36 +24,38 @@ def write_history(operations: Sequence[Operation], model: Model) -> Iterator[str
 
 
 class Describe(Protocol):
-    """Says what stands in the line of an operation's call or completion, besides time and process."""
+    """Function that returns the fields of an operation's event, other than time and process."""
 
     def __call__(self, operation: Operation, *, completed: bool) -> dict[str, Any]:
-        """Return the fields, ``type`` among them."""
+        """Return the fields, including ``type``."""
 
 
 def write_events(
     operations: Sequence[Operation], header: dict[str, Any], describe: Describe
 ) -> Iterator[str]:
-    """Yield a header and a line for each call and completion, in real-time order.
+    """Yield a header, and a line for each call and each completion, in real-time order.
 
-    Calls come before completions at the same time, so that what touches stays concurrent. Where a process
-    goes on at the instant of its last answer that answer comes first. Of two processes that do so at one
-    instant only one can: what the other goes on with is concurrent with both, and gets a new process number.
+    At equal times calls come before completions, so that operations which touch stay concurrent. The
+    exception is a process that calls again at the instant of its last completion: then the completion comes
+    first. Only one process per instant can be ordered like that. The next operation of any other is
+    concurrent with both, and gets a new process number.
     """
-    goes_on = _GoesOn(operations)
+    back_to_back = _BackToBack(operations)
     moments: list[_Moment] = []
     for number in range(len(operations)):
-        moments += [goes_on.call(number), goes_on.completion(number)]
+        moments += [back_to_back.call(number), back_to_back.completion(number)]
     last = max((one.time for one in moments if one.time != _FOREVER), default=0)
     yield _line({"format": FORMAT, **header})
     for index, one in enumerate(sorted(moments)):
-        head = {"index": index, "time": min(one.time, last), "process": goes_on.processes[one.number]}
+        head = {"index": index, "time": min(one.time, last), "process": back_to_back.processes[one.number]}
         yield _line(head | describe(operations[one.number], completed=one.completes))
 
 
 class _Moment(NamedTuple):
-    """A call or a completion, in the order of the file. ``rank``: 0 calls, 1 who goes on, 2 completions.
+    """A call or a completion; these tuples sort in file order.
 
-    ``turn``: in what order those are that go on.
+    ``rank`` is 0 for a call, 1 for back-to-back events of one process, and 2 for a completion. ``turn``
+    orders the events of rank 1.
     """
 
     time: float
@@ -63,8 +65,11 @@ class _Moment(NamedTuple):
     number: int
 
 
-class _GoesOn:
-    """Which operations follow others of their process at one instant. ``processes``: their numbers."""
+class _BackToBack:
+    """Finds operations that start at the instant at which the previous one of their process completes.
+
+    ``processes`` has the process number to write for each operation.
+    """
 
     def __init__(self, operations: Sequence[Operation]) -> None:
         self.processes = [operation.process for operation in operations]
@@ -89,13 +94,13 @@ class _GoesOn:
                 self.processes[number], new = new, new + 1
 
     def call(self, number: int) -> _Moment:
-        """Return where an operation's call is."""
+        """Return the position of an operation's call."""
         follows = number in self._following
         turn = self._turns[number] if follows else 0
         return _Moment(self._operations[number].call, int(follows), turn, completes=False, number=number)
 
     def completion(self, number: int) -> _Moment:
-        """Return where an operation's completion is; one without an answer gets its info at the end."""
+        """Return the position of an operation's completion. An indeterminate one completes last."""
         operation, followed = self._operations[number], number in self._followed
         time = (operation.returned or 0) if _is_answered(operation) else _FOREVER
         turn = self._turns[number] if followed else 0

@@ -1,4 +1,4 @@
-"""The objects that a text in EDN or JSON has: one after the other, or the members of one array."""
+"""Reader for EDN or JSON text that holds a sequence of objects, or one array of them."""
 
 import json
 import re
@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from raftkv.lab.checkers.formats import edn
-from raftkv.lab.checkers.formats.json_lines import json_error, no_json
+from raftkv.lab.checkers.formats.json_lines import json_error, reject_constant
 from raftkv.lab.checkers.history import HistoryError
 
 _JSON = re.compile(r'\s*(?P<array>\[)?\s*\{\s*"')
@@ -15,20 +15,20 @@ _FIRST_MAP = re.compile(r"(?:[\s,(\[]|;[^\n]*|\#[\w.:/-]+)*+\{")
 
 
 def has_objects(text: str) -> bool:
-    """Tell whether a text begins with an object, or with an array of them."""
+    """Return whether a text starts with an object, or with an array of objects."""
     return _FIRST_MAP.match(text) is not None
 
 
 def read_objects(text: str, name: str) -> Iterator[tuple[str, Any]]:
-    """Yield the values of a text, each with its place in the file called ``name``.
+    """Yield each value of a text with its location in the file called ``name``.
 
-    Keywords of EDN become strings. Raises ``HistoryError`` for what is neither.
+    EDN keywords become strings. Raises ``HistoryError`` if the text is neither EDN nor JSON.
     """
     return _json_objects(text, name) if _JSON.match(text) else _edn_objects(text, name)
 
 
 def _json_objects(text: str, name: str) -> Iterator[tuple[str, Any]]:
-    decoder, line, counted = json.JSONDecoder(parse_constant=no_json), 1, 0
+    decoder, line, counted = json.JSONDecoder(parse_constant=reject_constant), 1, 0
     array = _JSON.match(text)
     inside = array is not None and array["array"] is not None
     at = text.index("[") + 1 if inside else 0

@@ -1,19 +1,19 @@
-"""Histories of list-append, bank, set and counter, read and written.
+"""Reader and writer for list-append, bank, set and counter histories.
 
-They are JSON, lines or one array of objects, with or without the header of ``history/1``; EDN; or Jepsen's
+A history is JSON (lines or one array of objects, with or without a ``history/1`` header), EDN, or Jepsen's
 log. An event has ``process``, ``type`` (invoke, ok, fail or info), ``f`` and ``value``.
 
 ============  ====================================================================================
-list-append   ``value`` is a list of ``["append", k, v]`` and ``["r", k, null]``, in an ok with the
-              lists that were read; ``f`` is ``txn`` or left out
+list-append   ``value`` is a list of ``["append", k, v]`` and ``["r", k, null]``; an ok has the
+              lists that were read. ``f`` is ``txn`` or absent
 bank          ``transfer`` of ``{"from": a, "to": b, "amount": n}``; ``read`` gives ``{a: balance, ...}``
 set           ``add`` of an element; ``read`` gives a list
 counter       ``add`` of a number; ``read`` gives a number
 ============  ====================================================================================
 
-The inputs and outputs of an ``Operation`` are the same as tuples: ``("txn", steps)`` (see ``transactions``),
-``("transfer", a, b, n)``, ``("add", v)``, ``("read",)``. Accounts are strings, and a bank's read gives pairs,
-sorted by account. A read of null has the output None.
+An ``Operation`` has the same as tuples: ``("txn", steps)`` (see ``elle.transactions``), ``("transfer", a, b,
+n)``, ``("add", v)`` and ``("read",)``. Accounts are strings, and a bank's read gives pairs sorted by account.
+A read of null has the output None.
 """
 
 from collections.abc import Iterator, Sequence
@@ -28,9 +28,9 @@ LIST_APPEND, BANK, SET, COUNTER = "list-append", "bank", "set", "counter"
 
 
 class Records(NamedTuple):
-    """A history from a text, and what its header says, if it has one.
+    """A parsed history and its header, which may be empty.
 
-    ``keys`` has the key of each operation: there may be many sets, each with a history of its own.
+    ``keys`` has the key of each operation. Each key, for example each of several sets, is checked separately.
     """
 
     operations: list[Operation]
@@ -38,7 +38,7 @@ class Records(NamedTuple):
     keys: list[Any]
 
     def by_key(self) -> dict[Any, list[Operation]]:
-        """Return the operations on each key; an empty history is that of one key."""
+        """Return the operations on each key. An empty history counts as that of one key."""
         found: dict[Any, list[Operation]] = {} if self.keys else {None: []}
         for key, operation in zip(self.keys, self.operations, strict=True):
             found.setdefault(key, []).append(operation)
@@ -57,10 +57,10 @@ def parse_records(text: str, model: str, name: str = "history", *, order: Order 
 
 
 def write_records(operations: Sequence[Operation], model: str, **header: Any) -> Iterator[str]:
-    """Yield the lines, without line ends, of a history of one of these models.
+    """Yield the lines of a history of one of these models, without line ends.
 
-    ``header`` is what the model's check needs to know besides, such as ``total`` of a bank. Keys and elements
-    must be what JSON has.
+    ``header`` has further parameters for the checker, such as a bank's ``total``. Keys and elements must be
+    JSON values.
     """
     return write_events(
         operations, {"model": model, **header}, _described_balances if model == BANK else _described

@@ -18,7 +18,7 @@ _LEASE_DEFAULTS = LeaseRun(())
 
 
 def read_leases(text: str, name: str = "history") -> LeaseRun:
-    """Read the text of a file called ``name``. Raises ``HistoryError``."""
+    """Parse a lease history from the file called ``name``. Raises ``HistoryError``."""
     lines = read_lines(text, "lease", name)
     names = ("quiet_from", "grace", "slack", "in_flight")
     parameters = {one: parameter(lines, one, getattr(_LEASE_DEFAULTS, one)) for one in names}
@@ -26,14 +26,14 @@ def read_leases(text: str, name: str = "history") -> LeaseRun:
 
 
 def write_leases(run: LeaseRun) -> Iterator[str]:
-    """Yield the lines, without line ends, of a file."""
+    """Yield the lines of a lease history, without line ends."""
     names = ("quiet_from", "grace", "slack", "in_flight")
     header = {name: getattr(run, name) for name in names}
     return write_lines("lease", header, run.changes, map(operation_object, run.operations))
 
 
 def read_locks(text: str, name: str = "history") -> LockRun:
-    """Read the text of a file called ``name``; its header has ``fenced``. Raises ``HistoryError``."""
+    """Parse a lock history, whose header has ``fenced``. Raises ``HistoryError``."""
     lines = read_lines(text, "lock", name)
     fenced = lines.header.get("fenced")
     if not isinstance(fenced, bool):
@@ -42,16 +42,16 @@ def read_locks(text: str, name: str = "history") -> LockRun:
 
 
 def write_locks(run: LockRun) -> Iterator[str]:
-    """Yield the lines, without line ends, of a file."""
+    """Yield the lines of a lock history, without line ends."""
     return write_lines("lock", {"fenced": run.fenced}, run.changes, map(operation_object, run.operations))
 
 
 def read_elections(text: str, name: str = "history") -> ElectionRun:
-    """Read the text of a file called ``name``. Raises ``HistoryError``."""
+    """Parse an election history from the file called ``name``. Raises ``HistoryError``."""
     lines = read_lines(text, "election", name)
     return ElectionRun(read_operations(lines, ELECTION_SHAPES), lines.changes)
 
 
 def write_elections(run: ElectionRun) -> Iterator[str]:
-    """Yield the lines, without line ends, of a file."""
+    """Yield the lines of an election history, without line ends."""
     return write_lines("election", {}, run.changes, map(operation_object, run.operations))

@@ -1,13 +1,20 @@
-"""Histories of leases, locks and elections as JSON lines.
+"""Reader and writer for lease, lock, election and watch histories, as JSON lines.
 
-The header, ``{"format": "history/1", "model": NAME, ...}``, has the parameters of the run by their names.
-Where the true list of changes is known, ``{"persisted": [...]}`` comes next. Then an operation a line::
+The header, ``{"format": "history/1", "model": NAME, ...}``, has the run's parameters by name. If the change
+log is known, ``{"persisted": [...]}`` follows. A change has ``rev``, ``type`` (put or delete), ``key``,
+``value`` and ``create`` (whether the key was new). Keys and values are text; bytes that are not UTF-8 are
+stored as lone surrogates. Lines of the process ``nemesis`` record faults, and are ignored.
+
+For leases, locks and elections, each further line is an operation::
 
     {"process": 3, "call": 1.25, "returned": 1.31, "outcome": "ok", "op": ["grant", 7, 5], "result": [12, 5]}
 
-``op`` and ``result`` are the operation and its answer in the shape of the model, with text for bytes. Without
-an answer, ``returned`` and ``result`` are null. The file of watches begins in the same way. Lines of the
-process ``nemesis`` tell of faults, and are passed over.
+``op`` and ``result`` have the model's shapes. ``returned`` and ``result`` are null if there was no response.
+
+For watches, each further line is a watch with ``watch``, ``key``, ``prefix`` (or ``range_end``), ``start``,
+``resumed_from`` and ``responses``. A response has ``revision``, ``progress`` and ``events``, and an event has
+``rev``, ``type``, ``key``, ``value``, ``create`` and ``prev``. The other fields of ``WatchStream`` and
+``WatchReply`` appear under their names unless they have the default value.
 """
 
 import json
@@ -23,7 +30,8 @@ from raftkv.lab.checkers.values import WRONG, ShapeError, cause, show, whole
 
 
 class Lines(NamedTuple):
-    """The file of a run: its header, the changes, None if they are not known, and the rest with places."""
+    """A parsed file: its header, its change log (None if unknown), and the other lines with their locations.
+    """
 
     header: dict[str, Any]
     changes: list[Change] | None
@@ -31,7 +39,7 @@ class Lines(NamedTuple):
 
 
 def read_lines(text: str, model: str, name: str) -> Lines:
-    """Read a file of a model, called ``name``. Raises ``HistoryError``."""
+    """Parse the text of the file called ``name`` as a history of ``model``. Raises ``HistoryError``."""
     lines = [(f"{name}:{at}", line) for at, line in enumerate(text.split("\n"), 1) if line.strip()]
     if not lines:
         raise HistoryError(name, "the file is empty")
@@ -56,7 +64,7 @@ def read_operations(lines: Lines, shapes: Shapes) -> list[Operation]:
 
 
 def parameter(lines: Lines, name: str, default: float | None) -> Any:
-    """Return a number of the header, or the default where it is not there. Raises ``HistoryError``."""
+    """Return a numeric parameter from the header, or the default. Raises ``HistoryError``."""
     found = lines.header.get(name, default)
     if found is not None and (isinstance(found, bool) or not isinstance(found, int | float)):
         raise HistoryError("header", f"{name} must be a number, not {show(found)}")
@@ -74,7 +82,7 @@ def write_lines(
 
 
 def operation_object(operation: Operation) -> dict[str, Any]:
-    """Return an operation for JSON."""
+    """Return an operation as a JSON object."""
     answered = operation.outcome is not Outcome.UNKNOWN
     return {
         "process": operation.process,
@@ -120,7 +128,7 @@ def _time(value: Any) -> float:
 
 
 def _values(value: Any) -> Any:
-    """Make of JSON what the models have: tuples and bytes."""
+    """Convert a JSON value to the models' types: lists to tuples, and strings to bytes."""
     if isinstance(value, list):
         return tuple(map(_values, value))
     return as_bytes(value) if isinstance(value, str) else value

@@ -19,7 +19,7 @@ MODEL = "watch"
 
 
 def read_watches(text: str, name: str = "history") -> WatchRun:
-    """Read the text of a file called ``name``. Raises ``HistoryError``."""
+    """Parse a watch history from the file called ``name``. Raises ``HistoryError``."""
     lines = read_lines(text, MODEL, name)
     if lines.changes is None:
         raise HistoryError(name, "watches can't be checked without the list of changes")
@@ -39,13 +39,13 @@ def read_watches(text: str, name: str = "history") -> WatchRun:
 
 
 def write_watches(run: WatchRun) -> Iterator[str]:
-    """Yield the lines, without line ends, of a file."""
+    """Yield the lines of a watch history, without line ends."""
     header = {"last_revision": run.last_revision, "compacted": run.compacted}
     return write_lines(MODEL, header, run.changes, map(_stream_object, run.streams))
 
 
 def prefix_end(key: bytes) -> bytes:
-    """Return the range_end that makes a range of a prefix, as in etcd."""
+    """Return the ``range_end`` that selects all keys with this prefix, as in etcd."""
     kept = key.rstrip(b"\xff")
     return kept[:-1] + bytes([kept[-1] + 1]) if kept else b"\0"
 

@@ -1,8 +1,9 @@
-"""Whether operations could have happened one at a time, in an order real time allows (Herlihy & Wing 1990).
+"""Linearizability checker (Herlihy and Wing 1990).
 
-``check`` is the whole interface. It splits a history into independent parts (keys), uses the revisions in
-the answers where the model has them (``revisions``), and searches otherwise (``search``). It is pure: the
-same history gives the same verdict, in the same number of steps, on every machine.
+A history is linearizable if its operations could have happened one at a time, in an order that respects real
+time. ``check`` splits a history into independent parts, such as keys. It uses the revisions in the responses
+if the model has them (``revisions``), and searches otherwise (``search``). It is pure: a history gives the
+same verdict in the same number of steps on every machine.
 """
 
 from collections.abc import Callable, Hashable, Sequence
@@ -20,7 +21,7 @@ from raftkv.lab.checkers.values import show
 from raftkv.lab.checkers.verdict import Validity, Verdict
 
 MAX_STEPS = 2_000_000
-"""Steps for one history unless told otherwise: a second or two."""
+"""Default budget of steps for one history, a second or two of CPU time. Beyond it the verdict is unknown."""
 
 FIRST_PORTION = 5_000
 """Steps that each part gets in the first round; each round gives ``GROWTH`` times more."""
@@ -41,12 +42,12 @@ def check(
     deadline: Deadline | None = None,
     by_revision: bool = True,
 ) -> Verdict:
-    """Say whether the operations could have happened one at a time, each between its call and its answer.
+    """Check whether each operation could have taken effect at one instant between its call and its return.
 
-    The verdict is ``UNKNOWN`` when ``max_steps`` are spent, or when ``deadline``, asked between portions of
-    the search, says that the time is up. ``by_revision=False`` leaves the revisions to the search alone,
-    which comes to the same verdict more slowly. Operations need not be sorted. A read of a value that no
-    operation could have written is found before the search, and takes no steps.
+    The verdict is ``UNKNOWN`` if ``max_steps`` are spent, or if ``deadline``, which is polled between
+    portions of the search, returns true. ``by_revision=False`` uses only the search, which reaches the same
+    verdict more slowly. Operations need not be sorted. A read of a value that no operation could have written
+    is found before the search, and takes no steps.
     """
     operations = relevant(history, model)
     if type(model) is MvccKv and (refutation := _unwritten_value(operations)):
@@ -66,7 +67,7 @@ def check(
 
 
 def relevant(history: Sequence[Operation], model: Model) -> list[Operation]:
-    """Leave out what can't matter: definite failures, and reads that nobody saw answered."""
+    """Drop the operations that cannot matter: definite failures and indeterminate reads."""
     return [
         operation
         for operation in history

@@ -1,4 +1,4 @@
-"""What could have made a gap: unanswered operations, and what each may do to one key."""
+"""Indeterminate operations as candidates for gaps: revisions that no successful operation explains."""
 
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator
@@ -11,14 +11,14 @@ from raftkv.lab.checkers.linearizability.timeline import Timeline, done_with_res
 
 State = Kv | None
 Evidence = dict[int, dict[Hashable, Kv]]
-"""Gap -> the keys that some answer showed with its mod_revision, as they were shown."""
+"""Revision of a gap -> the keys that a response showed with that mod_revision, and their state."""
 
 
 class Step(NamedTuple):
-    """What an operation does to one key: conditions on its mod_revision, then requests with their results.
+    """The effect of an operation on one key: conditions on its mod_revision, then requests with their results.
 
-    ``equal`` are mod_revisions that it must have, ``unequal`` one that it must not have. A result of an
-    operation without an answer is not compared.
+    The key's mod_revision must equal each of ``equal`` and differ from ``unequal``. Results are compared only
+    if the operation was ``answered``.
     """
 
     requests: tuple[tuple[Request, Any], ...]
@@ -37,14 +37,14 @@ def keys_of(operation: Operation) -> list[Hashable]:
 
 
 def writes_of(requests: Iterable[Request]) -> list[Hashable]:
-    """Return the keys that some of the requests put or delete."""
+    """Return the keys that the requests put or delete."""
     return [request[1] for request in requests if request[0] != "get"]
 
 
 def steps_on(key: Hashable, operation: Operation) -> list[Step]:
-    """Return what an operation may do to a key.
+    """Return the possible effects of an operation on a key.
 
-    That is one step, or one for each branch that writes the key of a txn without an answer.
+    That is one step, except for an indeterminate txn, which has one for each branch that writes the key.
     """
     if operation.outcome is Outcome.OK:
         done = [pair for pair in done_with_results(operation) if pair[0][1] == key]
@@ -68,12 +68,13 @@ def _step(key: Hashable, operation: Operation, done: list[tuple[Request, Any]], 
     mods = tuple(mod for compared, mod in compares if compared == key)
     if succeeded:
         return Step(tuple(done), answered, mods)
-    # Of several compares, nobody knows which one failed.
+    # With several compares, it is unknown which one failed.
     return Step(tuple(done), answered, (), mods[0] if len(compares) == len(mods) == 1 else None)
 
 
 def take(step: Step, state: State, revision: int) -> tuple[State, ...]:
-    """Return the state of the key after a step at a revision; nothing if the step contradicts the state."""
+    """Return the key's state after a step at a revision, or an empty tuple if the step contradicts the state.
+    """
     mod = 0 if state is None else state[2]
     if mod == step.unequal or any(mod != wanted for wanted in step.equal):
         return ()
@@ -86,11 +87,11 @@ def take(step: Step, state: State, revision: int) -> tuple[State, ...]:
 
 
 class Filler(NamedTuple):
-    """An unanswered operation, by its place in the timeline's list of them.
+    """An indeterminate operation that may fill a gap. ``number`` is its index in ``Timeline.unanswered``.
 
-    Operations of one ``kind`` are as good as each other in every gap: when each of two was called early
-    enough to have made a gap, each could have made any later one. ``only_for`` is set where the values
-    shown by answers need every such operation: then it can only have made gaps with that evidence.
+    Operations of one ``kind`` are interchangeable in every gap for which both were called early enough.
+    ``only_for`` is a key and value, set if the observed values need every operation that puts this pair. The
+    operation can then fill only gaps with that evidence.
     """
 
     number: int
@@ -101,27 +102,27 @@ class Filler(NamedTuple):
 
 
 class Fillers:
-    """What could have made the gaps of a timeline."""
+    """Index of the indeterminate operations that could have filled the gaps of a timeline."""
 
     def __init__(self, timeline: Timeline, limits: dict[int, float], evidence: Evidence) -> None:
         self._limits = limits
         self._evidence = evidence
         self.wanted = Counter((key, kv[0]) for shown in evidence.values() for key, kv in shown.items())
-        """Pairs of key and value that some answer showed as made in a gap, with the number of these gaps."""
+        """(key, value) -> the number of gaps in which a response shows that it was written."""
         self._held = Counter(pair for operation in timeline.unanswered for pair in _puts(operation))
         self._kinds: dict[Hashable, int] = {}
         self._putters: dict[tuple[Hashable, Hashable], list[Filler]] = {}
-        """Key and value that some answer showed -> what may put it, in the order of calls."""
+        """Observed (key, value) -> the operations that may put it, in call order."""
         self._free: dict[int, list[Filler]] = {}
-        """By kind, what may have made a gap that nobody saw, unless it is in ``_guarded``."""
+        """Kind -> the operations that may fill an unobserved gap, except those in ``_guarded``."""
         self._guarded: dict[Hashable, dict[int, list[Filler]]] = {}
-        """Key -> mod_revision -> the same of what changes nothing if the key has another one."""
+        """Key -> mod_revision -> the txns that write only if the key has that mod_revision."""
         self._steps: dict[Hashable, _KeySteps] = {}
         for number, operation in enumerate(timeline.unanswered):
             self._add(self._filler(number, operation))
 
     def _add(self, filler: Filler) -> None:
-        """Put an operation where the gaps that it may have made are looked for."""
+        """Add an operation to the indexes."""
         for pair in _puts(filler.operation):
             if pair in self.wanted:
                 self._putters.setdefault(pair, []).append(filler)
@@ -141,7 +142,7 @@ class Fillers:
         kind: Hashable = request
         if request[0] == "put":
             pair = (request[1], request[2])
-            if pair not in self.wanted:  # nobody can tell it from another put to this key
+            if pair not in self.wanted:  # indistinguishable from any other unobserved put to this key
                 kind = ("put", request[1])
             elif self.wanted[pair] >= self._held[pair]:
                 only_for = pair
@@ -150,10 +151,10 @@ class Fillers:
         )
 
     def candidates(self, revision: int, used: int, get: Get) -> list[Filler]:
-        """Return what may have made a gap, one operation of each kind, in the order of calls.
+        """Return one operation of each kind that could fill a gap, in call order.
 
-        Those were called early enough, are not among the ``used`` (one bit each), and write the keys that
-        were shown of the gap; ``get`` reads the state before it.
+        A candidate was called early enough, is not in the bit set ``used``, and writes the keys that were
+        observed at the gap. ``get`` reads the state before the gap.
         """
         shown = self._evidence[revision]
         kinds: dict[int, Filler] = {}
@@ -173,12 +174,12 @@ class Fillers:
         return sorted(kinds.values(), key=lambda filler: filler.number)
 
     def _shown_putters(self, shown: dict[Hashable, Kv]) -> list[Filler]:
-        """Return what may put the first of the values that were shown of a gap."""
+        """Return the operations that may put the first of the values observed at a gap."""
         key, kv = next(iter(shown.items()))
         return self._putters.get((key, kv[0]), [])
 
     def _early(self, revision: int, fillers: Iterable[Filler]) -> Iterator[Filler]:
-        """Yield those that were called early enough for a gap."""
+        """Yield the operations that were called early enough to fill a gap."""
         limit = self._limits[revision]
         return takewhile(lambda filler: filler.operation.call <= limit, fillers)
 
@@ -190,7 +191,7 @@ class Fillers:
         return all(key in filler.written for key in shown)
 
     def outcomes(self, key: Hashable, states: list[State], revision: int) -> list[tuple[State, State]]:
-        """Pair each state before a gap with those that the key may have behind it."""
+        """Pair each state of a key before a gap with each state that it may have after the gap."""
         shown = self._evidence[revision]
         pairs = [] if key in shown else [(state, state) for state in states]
         if not shown:
@@ -210,17 +211,17 @@ class Fillers:
 
 
 class _KeySteps:
-    """What operations may do to one key in a gap that nobody saw, one operation of each kind."""
+    """The possible effects on one key in an unobserved gap, from one operation of each kind."""
 
     def __init__(self) -> None:
         self._kinds: set[int] = set()
         self._always: list[tuple[float, Step]] = []
-        """The time of the call, and the step."""
+        """Unconditional steps, each with its operation's call time."""
         self._guarded: dict[int, list[tuple[float, Step]]] = {}
-        """The same by the mod_revision that the key must have."""
+        """Conditional steps, by the mod_revision that the key must have."""
 
     def add(self, key: Hashable, filler: Filler) -> None:
-        """Add the steps of an operation, which was called behind all that were added before."""
+        """Add an operation's steps. Operations must be added in call order."""
         if filler.kind in self._kinds:
             return
         self._kinds.add(filler.kind)
@@ -229,7 +230,7 @@ class _KeySteps:
             steps.append((filler.operation.call, step))
 
     def outcomes(self, states: list[State], revision: int, limit: float) -> list[tuple[State, State]]:
-        """Pair each state with those behind a step of an operation that was called by then."""
+        """Pair each state with its successors under the steps of operations called by ``limit``."""
         return [
             (state, after)
             for state in states
@@ -240,7 +241,7 @@ class _KeySteps:
 
 
 def _puts(operation: Operation) -> list[tuple[Hashable, Hashable]]:
-    """Return the keys that an unanswered operation may put, each with the value."""
+    """Return the (key, value) pairs that an indeterminate operation may put."""
     request = operation.input
     requests = [*request[2], *request[3]] if request[0] == "txn" else [request]
     return list(dict.fromkeys((one[1], one[2]) for one in requests if one[0] == "put"))

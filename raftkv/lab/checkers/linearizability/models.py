@@ -1,7 +1,7 @@
-"""What the checked systems do when nothing is concurrent: one register, a map of strings.
+"""Sequential models of a register and of a map of strings.
 
-A model says how one operation changes a state, or that the state refuses it. States are immutable and
-hashable. The multi-version store of etcd and raftkv is in ``mvcc_kv``.
+A model defines how an operation changes a state, or that the state cannot produce the operation's response.
+States are immutable and hashable. ``mvcc_kv`` has the model of etcd's multi-version store.
 """
 
 from collections.abc import Hashable
@@ -18,11 +18,11 @@ class Refused:
 
 
 REFUSED: Final = Refused()
-"""What ``Model.step`` returns when the answer of the operation can't come from the state."""
+"""Result of ``Model.step`` when the state cannot produce the operation's response."""
 
 
 class Model(Protocol):
-    """The sequential specification that a history is held against."""
+    """The sequential specification against which a history is checked."""
 
     @property
     def name(self) -> str:
@@ -33,29 +33,31 @@ class Model(Protocol):
         """The state before the first operation (of each part)."""
 
     def step(self, state: Any, operation: Operation) -> Hashable:
-        """Return the state after the operation, or ``REFUSED`` when the state could not give its answer.
+        """Return the state after the operation, or ``REFUSED`` if the state cannot produce its response.
 
-        An operation with an unknown outcome has no answer to compare; it is refused nowhere.
+        An indeterminate operation has no response to compare, so it is never refused.
         """
 
     def observes(self, operation: Operation) -> bool:
-        """Tell whether the operation, with the answer it has, leaves every state as it is."""
+        """Return whether the operation, given its response, leaves every state unchanged."""
 
     def part(self, operation: Operation) -> Hashable:
-        """Return what operations must share to depend on each other, such as the key."""
+        """Return the independent part of the history that the operation belongs to, such as its key."""
 
     def leads_to(self, state: Any, observation: Operation) -> bool:
-        """Tell whether the state, or what operations that don't ``set`` make of it, may give this answer."""
+        """Return whether the observation is still possible from this state, without an operation that ``sets`` it.
+        """
 
     def sets(self, operation: Operation, observation: Operation) -> bool:
-        """Tell whether the operation may make a state that leads to this answer out of one that does not."""
+        """Return whether the operation can make the observation possible in a state that does not lead to it.
+        """
 
 
 class CasRegister:
-    """Registers with read, write and compare-and-set, one a key, all with the same initial value.
+    """Independent registers, one per key, with read, write and compare-and-set and the same initial value.
 
     Operations: ``("read", key)`` -> the value; ``("write", key, value)``; ``("cas", key, old, new)`` ->
-    whether it compared equal.
+    whether the comparison succeeded.
     """
 
     name = "cas-register"
@@ -80,7 +82,7 @@ class CasRegister:
         return new if equal else state
 
     def observes(self, operation: Operation) -> bool:
-        """Tell whether this is a read, or a cas that compared unequal."""
+        """Return whether this is a read, or a cas whose comparison failed."""
         return operation.input[0] == "read" or (
             operation.input[0] == "cas" and operation.outcome is Outcome.OK and operation.output is False
         )
@@ -91,11 +93,11 @@ class CasRegister:
         return key
 
     def leads_to(self, state: Hashable, observation: Operation) -> bool:
-        """Tell whether the value is the one read; that a cas compared unequal can come from many."""
+        """Return whether the state is the value that was read. Many states can explain a failed cas."""
         return observation.input[0] == "cas" or bool(state == observation.output)
 
     def sets(self, operation: Operation, observation: Operation) -> bool:
-        """Tell whether this may write the value that was read."""
+        """Return whether the operation may write the value that was read."""
         return operation.input[0] != "read" and bool(operation.input[-1] == observation.output)
 
 
@@ -124,7 +126,7 @@ class KvAppend:
         return REFUSED if operation.outcome is Outcome.OK and not matches else state
 
     def observes(self, operation: Operation) -> bool:
-        """Tell whether this is a get."""
+        """Return whether this is a get."""
         return bool(operation.input[0] == "get")
 
     def part(self, operation: Operation) -> Hashable:
@@ -133,9 +135,9 @@ class KvAppend:
         return key
 
     def leads_to(self, state: str | None, observation: Operation) -> bool:
-        """Tell whether appends could have made the string that was read out of this one."""
+        """Return whether appends could turn this state into the string that was read."""
         return str(observation.output).startswith(state or "")
 
     def sets(self, operation: Operation, observation: Operation) -> bool:
-        """Tell whether this put began the string that was read."""
+        """Return whether this is a put of a prefix of the string that was read."""
         return operation.input[0] == "put" and str(observation.output).startswith(operation.input[2])

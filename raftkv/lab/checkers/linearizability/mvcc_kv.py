@@ -1,19 +1,19 @@
-"""The multi-version store of etcd and raftkv, as far as one client's answer tells of it.
+"""Sequential model of the multi-version store of etcd and raftkv.
 
-Operations (the input of an ``Operation``) and their answers (its output, always ``(revision, result)``):
+The table has each operation's input and its result. The output is always ``(revision, result)``.
 
 ====================================  ===================================================
 ``("get", key)``                      a ``Kv``, or None if absent
 ``("put", key, value)``               None
-``("delete", key)``                   how many keys it deleted: 0 or 1
-``("txn", compares, then, orelse)``   ``(succeeded, (result of each operation done, ...))``
+``("delete", key)``                   the number of keys deleted: 0 or 1
+``("txn", compares, then, orelse)``   ``(succeeded, (result of each request, ...))``
 ====================================  ===================================================
 
-``compares`` is a tuple of ``(key, mod_revision)``, 0 for an absent key, which must all be equal for
-``then`` to be done and not ``orelse``; both are tuples of gets, puts and deletes of any keys, each of which
-sees what those before it did. ``revision`` is the store's after the operation (etcd's header.revision).
-Each operation that changes something adds one to it; a delete of an absent key changes nothing. The
-revision in an answer may be None: then it is not checked.
+``compares`` is a tuple of ``(key, mod_revision)``, with 0 for an absent key. If all of them hold, ``then`` is
+executed, otherwise ``orelse``. Both are tuples of gets, puts and deletes, and each request sees the effects
+of the earlier ones. ``revision`` is the store's revision after the operation (etcd's ``header.revision``), or
+None if it should not be checked. Each operation that changes something increments it; deleting an absent key
+changes nothing.
 """
 
 from collections.abc import Callable, Hashable, Mapping
@@ -24,7 +24,7 @@ from raftkv.lab.checkers.linearizability.models import REFUSED
 
 
 class Kv(NamedTuple):
-    """A key's value and where it comes from, etcd's KeyValue without the key."""
+    """A key's value, revisions and version: etcd's KeyValue without the key."""
 
     value: Hashable
     create_revision: int
@@ -38,7 +38,7 @@ Get = Callable[[Hashable], Kv | None]
 
 
 def apply(get: Get, revision: int, request: Request) -> tuple[Changes, Any]:
-    """Return what a request changes, at ``revision``, and its result; ``get`` reads the state."""
+    """Return the changes that a request makes at ``revision``, and its result. ``get`` reads the state."""
     name = request[0]
     if name == "get":
         return {}, get(request[1])
@@ -77,7 +77,8 @@ def _apply_all(
 
 
 def done_requests(operation: Operation) -> tuple[Request, ...]:
-    """Return the gets, puts and deletes that an answered operation did: of a txn, the branch it tells of."""
+    """Return the gets, puts and deletes that a successful operation executed: for a txn, the chosen branch.
+    """
     request: Request = operation.input
     if request[0] != "txn":
         return (request,)
@@ -86,20 +87,20 @@ def done_requests(operation: Operation) -> tuple[Request, ...]:
 
 
 def result_of(operation: Operation) -> Any:
-    """Return the answer without its revision."""
+    """Return an operation's output without the revision."""
     output: Any = operation.output
     return output[1]
 
 
 def revision_of(operation: Operation) -> int | None:
-    """Return the store's revision that an answered operation tells, or None."""
+    """Return the revision in a successful operation's response, or None."""
     output: Any = operation.output
     found: int | None = output[0]
     return found
 
 
 def changes_state(operation: Operation) -> bool:
-    """Tell from its answer whether an answered operation made a revision of its own."""
+    """Return whether a successful operation created a revision, judging by its response."""
     name = operation.input[0]
     if name == "get":
         return False
@@ -115,21 +116,21 @@ def changes_state(operation: Operation) -> bool:
 
 
 def could_change(request: Request) -> bool:
-    """Tell whether there is a state that the request changes."""
+    """Return whether the request changes at least one possible state."""
     if request[0] == "txn":
         return any(one[0] != "get" for branch in request[2:4] for one in branch)
     return bool(request[0] != "get")
 
 
 class _State(NamedTuple):
-    """A revision and the keys that are there, sorted by their text."""
+    """A revision and the existing keys, sorted by their repr."""
 
     revision: int
     keys: tuple[tuple[Hashable, Kv], ...]
 
 
 class MvccKv:
-    """The store as one object: revisions order all keys, so it can't be checked key by key."""
+    """Model of the whole store. Revisions order all keys, so keys cannot be checked separately."""
 
     name = "mvcc-kv"
     operations = ("get", "put", "delete", "txn")
@@ -144,8 +145,8 @@ class MvccKv:
         changes, result = apply(held.get, state.revision + 1, operation.input)
         revision = state.revision + bool(changes)
         if operation.outcome is Outcome.OK:
-            told = revision_of(operation)
-            if (told is not None and told != revision) or result_of(operation) != result:
+            reported = revision_of(operation)
+            if (reported is not None and reported != revision) or result_of(operation) != result:
                 return REFUSED
         if not changes:
             return state
@@ -154,20 +155,20 @@ class MvccKv:
         return _State(revision, tuple(sorted(left, key=lambda one: repr(one[0]))))
 
     def observes(self, operation: Operation) -> bool:
-        """Tell whether this operation is known to have changed nothing."""
+        """Return whether the operation is known to have changed nothing."""
         if operation.outcome is Outcome.OK:
             return not changes_state(operation)
         return not could_change(operation.input)
 
     def part(self, _operation: Operation) -> Hashable:
-        """Return the same for all: no operation is independent of another."""
+        """Return None: all operations depend on each other."""
         return None
 
     def leads_to(self, state: _State, observation: Operation) -> bool:
-        """Tell whether the revision is not beyond the one that was seen."""
-        told = revision_of(observation)
-        return told is None or state.revision <= told
+        """Return whether the state's revision is at most the observed one."""
+        reported = revision_of(observation)
+        return reported is None or state.revision <= reported
 
     def sets(self, _operation: Operation, _observation: Operation) -> bool:
-        """Tell that nothing brings an earlier revision back."""
+        """Return False: no operation restores an earlier revision."""
         return False

@@ -1,9 +1,8 @@
-"""Unanswered operations, settled by what is known of a store's changes (etcd calls it patching a history).
+"""Resolution of indeterminate operations from the change log, which etcd calls patching a history.
 
-Whoever holds the true list of changes, from the log of a living node, say, knows of most operations without
-an answer what came of them: one whose value was written took effect at that revision, and one whose value
-was never written had no effect. That leaves next to nothing to search for, and it demands more than the
-answers alone: what the log says must fit them.
+The change log decides the outcome of most indeterminate operations. One whose value was written took effect
+at that revision, and one whose value was never written had no effect. That leaves almost nothing to search.
+It also makes the check stricter, because the change log must agree with the responses.
 """
 
 from collections import Counter
@@ -14,19 +13,18 @@ from raftkv.lab.checkers.linearizability.mvcc_kv import Request
 from raftkv.lab.checkers.linearizability.timeline import NEVER
 
 Write = tuple[Hashable, Hashable | None]
-"""A key and the value it was given; None: it was deleted."""
+"""A key and the value written to it; None is a deletion."""
 
 Writes = Mapping[int, Iterable[Write]]
-"""Revision -> what was written at it."""
+"""Revision -> the writes made at it."""
 
 
-def settle(history: Sequence[Operation], writes: Writes) -> list[Operation]:
-    """Return the history (model ``mvcc-kv``) with its unanswered operations settled where the writes tell.
+def patch_history(history: Sequence[Operation], writes: Writes) -> list[Operation]:
+    """Return an ``mvcc-kv`` history with its indeterminate operations resolved where the writes allow it.
 
-    One that took effect becomes an answered operation that never returned, with its revision. One that had no
-    effect is left out. It stays as it is when the writes do not tell: it writes no value that no other
-    operation writes, its value was written at several revisions, both its branches could have written it, or
-    it did a read whose result nobody knows.
+    An operation that took effect becomes a successful one with its revision, which never returned. One that
+    had no effect is dropped. An operation stays indeterminate if it writes no unique value, if its value was
+    written at several revisions, if both of its branches could have written it, or if it includes a read.
     """
     known = {revision: frozenset(found) for revision, found in writes.items()}
     revisions: dict[Write, list[int]] = {}
@@ -36,12 +34,12 @@ def settle(history: Sequence[Operation], writes: Writes) -> list[Operation]:
     writers = Counter(write for operation in history for write in dict.fromkeys(puts_of(operation)))
     settled = []
     for operation in history:
-        if operation.outcome is not Outcome.UNKNOWN or not _tells(operation, writers):
+        if operation.outcome is not Outcome.UNKNOWN or not _is_identifiable(operation, writers):
             settled.append(operation)
             continue
         made = {revision for put in puts_of(operation) for revision in revisions.get(put, ())}
         if len(made) > 1:
-            settled.append(operation)  # done twice; it can stand for one of the two only
+            settled.append(operation)  # applied twice; it can explain only one of the revisions
         elif made:
             [revision] = made
             settled.append(_done(operation, revision, known[revision]))
@@ -59,12 +57,12 @@ def _puts(requests: Iterable[Request]) -> list[Write]:
 
 
 def puts_of(operation: Operation) -> list[Write]:
-    """Return what an operation puts in any of its branches."""
+    """Return the (key, value) pairs that an operation puts in any of its branches."""
     return [put for _, branch in _branches(operation.input) for put in _puts(branch)]
 
 
-def _tells(operation: Operation, writers: Counter[Write]) -> bool:
-    """Whether each branch that could change something puts a value that only this operation puts."""
+def _is_identifiable(operation: Operation, writers: Counter[Write]) -> bool:
+    """Return whether each branch that writes puts a value that no other operation puts."""
     return all(
         any(writers[put] == 1 for put in _puts(branch))
         for _, branch in _branches(operation.input)
@@ -73,7 +71,7 @@ def _tells(operation: Operation, writers: Counter[Write]) -> bool:
 
 
 def _done(operation: Operation, revision: int, written: frozenset[Write]) -> Operation:
-    """Return the operation as answered, if its answer follows from what was written."""
+    """Return the operation as a successful one, if its response follows from the writes."""
     fitting = [
         (succeeded, branch)
         for succeeded, branch in _branches(operation.input)

@@ -1,20 +1,19 @@
-"""Linearizability in one pass, for answers that carry the store's revision.
+"""Linearizability check in one pass, for responses that carry the store's revision.
 
-The revision says where each answered operation belongs: the one that changed the store to revision r is the
-r-th change, and one that changed nothing and saw revision r happened behind that change and before the next
-one. So there is one order up to the places of operations without an answer, and three things are left to
-check:
+The revision fixes the position of each successful operation. The one that changed the store to revision r is
+the r-th change. One that changed nothing and saw revision r happened between that change and the next. So the
+order is known except for the indeterminate operations, and three things remain to check:
 
-1. no revision was made twice, and none is missing that no unanswered operation could have made;
-2. real time: walking the order, nobody returned before something earlier in the order was called;
-3. replay: each answer is what the store at that place gives.
+1. No revision was created twice, and each missing one could come from an indeterminate operation.
+2. Real time: no operation returned before an earlier one in the order was called.
+3. Replay: each response is what the store returns at that position.
 
-A missing revision is a *gap*: an unanswered operation made it. Which one is searched for, but later answers
-mostly tell: whoever sees a key with the gap's mod_revision sees what was put there. When a choice leads
-into a contradiction, the next is tried; before that, each key is followed on its own (``single_key``),
-which finds most histories that no choice can mend. All but that search takes O(n log n).
+A missing revision is a *gap*, which an indeterminate operation must fill. Later responses usually reveal
+which: a read of a key with the gap's mod_revision shows the value that was put. If a choice leads to a
+contradiction, the next one is tried. Before that search, each key is followed separately (``single_key``),
+which refutes most invalid histories. Everything but the search takes O(n log n).
 
-This is exact, not a heuristic: "valid" comes with an order, "invalid" means that there is none.
+The check is exact: "valid" means that an order was found, and "invalid" that none exists.
 """
 
 from collections.abc import Hashable, Sequence
@@ -25,31 +24,31 @@ from raftkv.lab.checkers.linearizability.indeterminate import Evidence, Fillers,
 from raftkv.lab.checkers.linearizability.mvcc_kv import Changes, Kv, MvccKv, apply, result_of
 from raftkv.lab.checkers.linearizability.single_key import Contradiction, Stamp, follow, stamp, visits_of
 from raftkv.lab.checkers.linearizability.timeline import (
-    Place,
+    Slot,
     Timeline,
     evidence_of,
     invalid,
     latest_calls,
-    lay_out,
-    out_of_time,
+    build_timeline,
+    real_time_violation,
 )
 from raftkv.lab.checkers.values import show
 from raftkv.lab.checkers.verdict import Validity, Verdict
 
 
 def check_by_revision(operations: Sequence[Operation], model: MvccKv, max_steps: int) -> Verdict | None:
-    """Return the verdict on a history, or None when it has answers without a revision.
+    """Return the verdict on a history, or None if a response lacks its revision.
 
-    ``operations`` are answered ones and unanswered ones that could change the store. A step is one
-    operation held against one state of the store; the verdict is ``UNKNOWN`` when ``max_steps`` are spent.
+    ``operations`` are the successful ones, and the indeterminate ones that could change the store. A step is
+    one operation compared with one state of the store. The verdict is ``UNKNOWN`` if ``max_steps`` are spent.
     """
-    timeline = lay_out(operations, model)
+    timeline = build_timeline(operations, model)
     if not isinstance(timeline, Timeline):
         return timeline
-    late = out_of_time(timeline)
+    late = real_time_violation(timeline)
     if late is not None:
         return late
-    if not any(place.gap for place in timeline.places):
+    if not any(slot.gap for slot in timeline.slots):
         return _Replay(timeline, _Gaps({}, {}, Fillers(timeline, {}, {}))).run(max_steps)
     limits, evidence = latest_calls(timeline), evidence_of(timeline)
     fillers = Fillers(timeline, limits, evidence)
@@ -60,7 +59,7 @@ def check_by_revision(operations: Sequence[Operation], model: MvccKv, max_steps:
 
 
 class _Gaps(NamedTuple):
-    """What is known of each gap, by revision: what answers showed of it, and keys' stamps behind it."""
+    """What is known about the gaps: the observed writes, each key's possible stamps, and the candidates."""
 
     evidence: Evidence
     stamps: dict[Hashable, dict[int, set[Stamp]]]
@@ -68,7 +67,7 @@ class _Gaps(NamedTuple):
 
 
 def _follow_all(timeline: Timeline, fillers: Fillers) -> dict[Hashable, dict[int, set[Stamp]]] | Verdict:
-    """Follow every key that an unanswered operation could have changed, or that was seen changed by one."""
+    """Follow each key that an indeterminate operation could have changed, or was observed to change."""
     keys = dict.fromkeys(key for operation in timeline.unanswered for key in keys_of(operation))
     keys |= dict.fromkeys(key for key, _ in fillers.wanted)
     stamps = {}
@@ -82,9 +81,9 @@ def _follow_all(timeline: Timeline, fillers: Fillers) -> dict[Hashable, dict[int
 
 
 class _Choice(NamedTuple):
-    """A gap with more than one filler, as it was before one of them was chosen."""
+    """A backtracking point: the state before a gap that has several candidates, and the untried ones."""
 
-    place: int
+    slot: int
     keys: dict[Hashable, Kv | None]
     used: int
     placed: int
@@ -92,14 +91,14 @@ class _Choice(NamedTuple):
 
 
 class _Replay:
-    """Walks the places in order and holds every answer against the store as it is there."""
+    """Replays the revisions in order, and compares each response with the store's state at its position."""
 
     def __init__(self, timeline: Timeline, gaps: _Gaps) -> None:
-        self._places, self._unanswered = timeline
+        self._slots, self._unanswered = timeline
         self._gaps = gaps
         self._keys: dict[Hashable, Kv | None] = {}
         self._used = 0
-        """The unanswered operations that have a place, one bit each."""
+        """Bit set of the indeterminate operations that fill a gap."""
         self._order: list[Operation] = []
         self._choices: list[_Choice] = []
         self._steps = 0
@@ -107,48 +106,51 @@ class _Replay:
 
     def run(self, max_steps: int) -> Verdict:
         index = 0
-        while index < len(self._places):
+        while index < len(self._slots):
             if self._steps > max_steps:
-                return Verdict(Validity.UNKNOWN, self._steps, "no step was left to try more choices")
-            place = self._places[index]
-            refused = self._fill(index) if place.gap else self._change(place)
-            while refused or (refused := self._look(place)):
+                return Verdict(Validity.UNKNOWN, self._steps, "the search budget was spent before all choices were tried")
+            slot = self._slots[index]
+            refused = self._fill(index) if slot.gap else self._change(slot)
+            while refused or (refused := self._check_reads(slot)):
                 if len(self._order) >= len(self._best[0]):
                     self._best = tuple(self._order), refused
                 if not self._choices:
-                    reason = f"its answer is not what the store gives at revision {place.revision}"
+                    reason = f"its answer is not what the store gives at revision {slot.revision}"
                     return Verdict(Validity.INVALID, self._steps, reason, *self._best)
                 index = self._choose_again()
-                place, refused = self._places[index], ()
+                slot, refused = self._slots[index], ()
             index += 1
         return Verdict(Validity.VALID, self._steps)
 
-    def _change(self, place: Place) -> tuple[Operation, ...]:
-        """Apply the answered operation that made a revision; return it if its answer is another one."""
-        operation = place.change
+    def _change(self, slot: Slot) -> tuple[Operation, ...]:
+        """Apply the successful operation that created a revision.
+
+        Return it if its response does not match.
+        """
+        operation = slot.change
         if operation is None:
             return ()
         self._steps += 1
-        changes, result = apply(self._keys.get, place.revision, operation.input)
+        changes, result = apply(self._keys.get, slot.revision, operation.input)
         if not changes or result != result_of(operation):
             return (operation,)
         self._keys.update(changes)
         self._order.append(operation)
         return ()
 
-    def _look(self, place: Place) -> tuple[Operation, ...]:
-        """Compare what was seen at a revision; return the first operation that saw something else."""
-        for operation in place.seen:
+    def _check_reads(self, slot: Slot) -> tuple[Operation, ...]:
+        """Check the reads at a revision. Return the first one that does not match."""
+        for operation in slot.seen:
             self._steps += 1
-            _, result = apply(self._keys.get, place.revision + 1, operation.input)
+            _, result = apply(self._keys.get, slot.revision + 1, operation.input)
             if result != result_of(operation):
                 return (operation,)
             self._order.append(operation)
         return ()
 
     def _fill(self, index: int) -> tuple[Operation, ...]:
-        """Choose an unanswered operation for a gap; if there is none, return what tells of the gap."""
-        left = self._fillers(self._places[index])
+        """Choose an operation for a gap. If there is none, return the operations that reveal the gap."""
+        left = self._fillers(self._slots[index])
         if not left:
             return self._next_answered(index)
         if len(left) > 1:
@@ -158,31 +160,31 @@ class _Replay:
         return ()
 
     def _next_answered(self, index: int) -> tuple[Operation, ...]:
-        """Return the answered operations of the first place at or behind a gap that has any."""
-        answered = (place.change or place.seen for place in self._places[index:])
+        """Return the successful operations of the first revision, at or after a gap, that has any."""
+        answered = (slot.change or slot.seen for slot in self._slots[index:])
         found = next(one for one in answered if one)
         return (found,) if isinstance(found, Operation) else tuple(found)
 
     def _choose_again(self) -> int:
-        """Go back to the last gap with another filler, and take that; return the gap's index."""
+        """Backtrack to the last gap with an untried candidate, apply that, and return the gap's index."""
         choice = self._choices[-1]
         self._keys, self._used = dict(choice.keys), choice.used
         del self._order[choice.placed :]
-        self._apply_filler(choice.place, choice.left.pop())
+        self._apply_filler(choice.slot, choice.left.pop())
         if not choice.left:
             self._choices.pop()
-        return choice.place
+        return choice.slot
 
     def _apply_filler(self, index: int, number: int) -> None:
         operation = self._unanswered[number]
-        changes, _ = apply(self._keys.get, self._places[index].revision, operation.input)
+        changes, _ = apply(self._keys.get, self._slots[index].revision, operation.input)
         self._keys.update(changes)
         self._used |= 1 << number
         self._order.append(operation)
 
-    def _fillers(self, place: Place) -> list[int]:
-        """Return one operation of each kind that could have made a gap, the best guess last."""
-        revision, found = place.revision, []
+    def _fillers(self, slot: Slot) -> list[int]:
+        """Return one operation of each kind that could fill a gap, with the best guess last."""
+        revision, found = slot.revision, []
         for filler in self._gaps.fillers.candidates(revision, self._used, self._keys.get):
             self._steps += 1
             changes, _ = apply(self._keys.get, revision, filler.operation.input)
@@ -191,7 +193,7 @@ class _Replay:
         return found[::-1]
 
     def _fits(self, changes: Changes, revision: int) -> bool:
-        """Tell whether changes are what was shown of a gap, and lead no key to where it can't have been."""
+        """Return whether the changes match the gap's evidence, and leave each key in a possible state."""
         evidence = self._gaps.evidence[revision]
         if any(changes.get(key) != kv for key, kv in evidence.items()):
             return False

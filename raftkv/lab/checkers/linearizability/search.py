@@ -36,7 +36,7 @@ _HEAD = 0
 _REFUSED = -1
 _HASH_BITS = 128
 _LOOK_AHEAD = 2
-"""Observations that are looked at before each placement; more cost more than they save."""
+"""Number of upcoming observations that are tested before each placement. More cost more than they save."""
 
 _Order: TypeAlias = "tuple[_Order, int, int] | None"
 """Placements as a linked list, so that keeping one needs no copy: earlier ones, list entry, state before.
@@ -53,7 +53,7 @@ class DeadEnd(NamedTuple):
 
 
 class _Steps:
-    """The model's steps by number: kinds of operations, states, and what is known of them."""
+    """Memoized model steps, with operation kinds and states interned as integers."""
 
     def __init__(self, model: Model, operations: Sequence[Operation]) -> None:
         self._model = model
@@ -134,9 +134,9 @@ class _Unplaced:
 
 
 class Search:
-    """The search over one independent part of a history; it can be run in portions.
+    """The search over one independent part of a history. It can be paused and resumed.
 
-    The analysis has the operations that matter: answered ones, and those with an unknown outcome that could
+    The analysis supplies the relevant operations: the successful ones, and the indeterminate ones that could
     change a state.
     """
 
@@ -172,7 +172,7 @@ class Search:
         return twins
 
     def _make_list(self, analysis: Analysis) -> None:
-        """Lay out calls and returns; an entry is a position, 0 the head and behind the last one."""
+        """Build the linked list of calls and returns. Entry 0 is both its head and its end."""
         moments: list[tuple[float, int, int]] = []
         for number, operation in enumerate(self._operations):
             moments.append((operation.call, 0, number))
@@ -194,7 +194,7 @@ class Search:
             (self._return if returns else self._call)[number] = entry
 
     def run(self, budget: int) -> bool | None:
-        """Go on for at most ``budget`` steps; return whether an order exists, None if that is still open."""
+        """Continue for at most ``budget`` steps. Return whether an order exists, or None if undecided."""
         following, numbers, opened, observes = self._next, self._number, self._open, self._observes
         known, kinds, width = self._steps.known, self._steps.kinds, self._steps.width
         entry, left = self._entry, budget
@@ -231,7 +231,7 @@ class Search:
         return number in self._twin and not self._placed[self._twin[number]]
 
     def _hopeless(self, entry: int, state: int) -> bool:
-        """Tell whether a placement makes one of the next observations (by their calls) impossible."""
+        """Return whether a placement makes one of the next observations, in call order, impossible."""
         unplaced = self._unplaced
         number = unplaced.observations
         for _ in range(_LOOK_AHEAD):
@@ -263,7 +263,7 @@ class Search:
         return True
 
     def _go_back(self) -> bool:
-        """Take back the last placement that was a choice, and all after it; return False if none was."""
+        """Undo placements up to and including the last one that was a choice. Return False if none was."""
         if self._length > self._longest:
             self._longest, self._dead_end = self._length, (self._order, self._candidates())
         while self._order is not None:
@@ -283,7 +283,7 @@ class Search:
         return False
 
     def _candidates(self) -> list[int]:
-        """Return the operations left that were called before the next return."""
+        """Return the unplaced operations that were called before the next return."""
         found, entry = [], self._next[_HEAD]
         while self._number[entry] >= 0:
             found.append(self._number[entry])

@@ -1,9 +1,9 @@
-"""One key of a history on its own: every state it may have had, whatever filled the gaps.
+"""The possible states of one key throughout a history, under any choice of operations for the gaps.
 
-A relaxation: that an unanswered operation happens at most once, and on all its keys at once, is left out.
-So a key without a possible past proves that the history has no order; and what the states after a gap are
-not, no choice for that gap may make of the key. (The idea is etcd's: a model with a set of states that each
-answer filters.)
+This is a relaxation: it ignores that an indeterminate operation happens at most once, and on all its keys at
+once. A key with no possible sequence of states therefore proves that the history is invalid, and a state that
+is impossible after a gap rules out candidates for that gap. The idea of filtering a set of states by each
+response comes from etcd's robustness tests.
 """
 
 from collections.abc import Hashable, Iterable
@@ -14,18 +14,18 @@ from raftkv.lab.checkers.linearizability.indeterminate import Fillers, State, ke
 from raftkv.lab.checkers.linearizability.timeline import Timeline
 
 Stamp = tuple[int, int, int] | None
-"""What tells states of a key apart at one revision: create_revision, mod_revision, version."""
+"""A key's create_revision, mod_revision and version, or None if it does not exist."""
 
 
 class _Link(NamedTuple):
-    """The states of a key before and after a gap (its revision) or an operation (None), paired."""
+    """Pairs of a key's states before and after a gap (given by its revision) or an operation (None)."""
 
     gap: int | None
     pairs: list[tuple[State, State]]
 
 
 class Contradiction(NamedTuple):
-    """No past of the key explains what this operation saw."""
+    """No sequence of states of the key explains what this operation observed."""
 
     key: Hashable
     operation: Operation
@@ -37,7 +37,7 @@ def stamp(state: State) -> Stamp:
 
 
 class Visit(NamedTuple):
-    """A revision as one key sees it: whether it is a gap, and the answered operations that name the key."""
+    """A revision that may concern a key: whether it is a gap, and the successful operations on the key."""
 
     revision: int
     gap: bool
@@ -45,24 +45,23 @@ class Visit(NamedTuple):
 
 
 def visits_of(timeline: Timeline, keys: Iterable[Hashable]) -> dict[Hashable, list[Visit]]:
-    """Return for each of the keys the places where it is named, and all gaps, in order of revision."""
+    """Return for each key the revisions that name it and all gaps, in revision order."""
     visits: dict[Hashable, list[Visit]] = {key: [] for key in keys}
-    for place in timeline.places:
-        named: dict[Hashable, list[Operation]] = {key: [] for key in visits} if place.gap else {}
-        for operation in place.answered():
+    for slot in timeline.slots:
+        named: dict[Hashable, list[Operation]] = {key: [] for key in visits} if slot.gap else {}
+        for operation in slot.answered():
             for key in keys_of(operation):
                 named.setdefault(key, []).append(operation)
         for key, operations in named.items():
             if key in visits:
-                visits[key].append(Visit(place.revision, place.gap, operations))
+                visits[key].append(Visit(slot.revision, slot.gap, operations))
     return visits
 
 
 def follow(key: Hashable, visits: list[Visit], fillers: Fillers) -> dict[int, set[Stamp]] | Contradiction:
-    """Follow one key through its visits.
+    """Track the possible states of one key.
 
-    Returns for each gap the stamps that the key may have behind it, or the operation at which no state is
-    left.
+    Returns the stamps that the key may have after each gap, or the operation that no state explains.
     """
     states: list[State] = [None]
     links: list[_Link] = []
@@ -86,7 +85,7 @@ def _unique(states: Iterable[State]) -> list[State]:
 
 
 def _stamps(links: list[_Link], last: list[State]) -> dict[int, set[Stamp]]:
-    """Walk back, keeping only the states that lead to one of the last."""
+    """Walk backwards, keeping only the states that lead to a possible final state."""
     alive, stamps = set(last), {}
     for gap, pairs in reversed(links):
         kept = [(before, after) for before, after in pairs if after in alive]

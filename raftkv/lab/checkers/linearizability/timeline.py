@@ -1,4 +1,4 @@
-"""Operations laid out by the revisions in their answers, and what real time says about that layout."""
+"""Operations arranged by the revisions in their responses, and the real-time checks on that arrangement."""
 
 from collections.abc import Hashable, Sequence
 from itertools import takewhile
@@ -19,29 +19,29 @@ from raftkv.lab.checkers.verdict import Validity, Verdict
 NEVER = float("inf")
 
 
-class Place(NamedTuple):
-    """One revision: what made it (None: no answered operation), and what saw it without changing it."""
+class Slot(NamedTuple):
+    """One revision: the successful operation that created it, if any, and those that only observed it."""
 
     revision: int
     change: Operation | None
     seen: list[Operation]
     gap: bool
-    """An operation without an answer must have made it."""
+    """Whether an indeterminate operation must have created it."""
 
     def answered(self) -> list[Operation]:
-        """Return what made it, if answered, and what saw it."""
+        """Return the successful operations at this revision, the change first."""
         return [self.change, *self.seen] if self.change is not None else self.seen
 
 
 class Timeline(NamedTuple):
-    """The places in order of revision, and the unanswered operations in the order of their calls."""
+    """The revisions in order, and the indeterminate operations in call order."""
 
-    places: list[Place]
+    slots: list[Slot]
     unanswered: list[Operation]
 
     def order_before(self, operation: Operation) -> tuple[Operation, ...]:
-        """Return the answered operations before this one of them."""
-        answered = (one for place in self.places for one in place.answered())
+        """Return the successful operations that precede this one."""
+        answered = (one for slot in self.slots for one in slot.answered())
         return tuple(takewhile(lambda one: one is not operation, answered))
 
 
@@ -51,8 +51,8 @@ class _Sorted(NamedTuple):
     unanswered: list[Operation]
 
 
-def lay_out(operations: Sequence[Operation], model: MvccKv) -> Timeline | Verdict | None:
-    """Return the timeline, None when an answer has no revision, or the verdict when revisions contradict."""
+def build_timeline(operations: Sequence[Operation], model: MvccKv) -> Timeline | Verdict | None:
+    """Return the timeline; a verdict if the revisions conflict; or None if a response lacks its revision."""
     groups = _Sorted({}, {}, [])
     for operation in operations:
         if operation.outcome is Outcome.UNKNOWN:
@@ -67,7 +67,7 @@ def lay_out(operations: Sequence[Operation], model: MvccKv) -> Timeline | Verdic
             refused = (groups.changes[revision], operation)
             return invalid(f"two operations made revision {revision}", (), refused)
     groups.unanswered.sort(key=lambda operation: operation.call)
-    return _places(groups, model.initial_revision)
+    return _slots(groups, model.initial_revision)
 
 
 def invalid(reason: str, placed: tuple[Operation, ...], refused: tuple[Operation, ...]) -> Verdict:
@@ -75,8 +75,8 @@ def invalid(reason: str, placed: tuple[Operation, ...], refused: tuple[Operation
     return Verdict(Validity.INVALID, len(placed) + len(refused), reason, placed, refused)
 
 
-def _places(groups: _Sorted, initial: int) -> Timeline | Verdict:
-    """Make the list of places, with a gap for each revision that nobody is known to have made."""
+def _slots(groups: _Sorted, initial: int) -> Timeline | Verdict:
+    """Build the timeline, with a gap for each revision that no successful operation created."""
     changes, seen = groups.changes, groups.seen
     lowest = min([initial, *seen, *(revision - 1 for revision in changes)])
     if lowest < initial:
@@ -90,18 +90,18 @@ def _places(groups: _Sorted, initial: int) -> Timeline | Verdict:
             f"and there are only {len(groups.unanswered)} without an answer"
         )
         return invalid(reason, (), tuple(seen.get(last) or [changes[last]]))
-    places = [Place(initial, None, seen.get(initial, []), gap=False)]
+    slots = [Slot(initial, None, seen.get(initial, []), gap=False)]
     for revision in range(initial + 1, last + 1):
         change = changes.get(revision)
-        places.append(Place(revision, change, seen.get(revision, []), change is None))
-    return Timeline(places, groups.unanswered)
+        slots.append(Slot(revision, change, seen.get(revision, []), change is None))
+    return Timeline(slots, groups.unanswered)
 
 
-def out_of_time(timeline: Timeline) -> Verdict | None:
-    """Return a verdict if revisions put an operation behind one that was called after it had returned."""
+def real_time_violation(timeline: Timeline) -> Verdict | None:
+    """Return an invalid verdict if the revision order contradicts the real-time order."""
     latest: Operation | None = None
-    for place in timeline.places:
-        for rank in ([place.change] if place.change else [], place.seen):
+    for slot in timeline.slots:
+        for rank in ([slot.change] if slot.change else [], slot.seen):
             for operation in rank:
                 if latest is not None and returned(operation) < latest.call:
                     reason = (
@@ -115,32 +115,32 @@ def out_of_time(timeline: Timeline) -> Verdict | None:
 
 
 def returned(operation: Operation) -> float:
-    """Return when the operation returned; ``NEVER`` without an answer."""
+    """Return when the operation returned, or ``NEVER``."""
     return NEVER if operation.returned is None else operation.returned
 
 
 def latest_calls(timeline: Timeline) -> dict[int, float]:
-    """For each gap, the time by which an operation must have been called to have made it.
+    """Return for each gap the latest time at which an operation that fills it can have been called.
 
-    What made the gap comes before all that saw it or came behind, so it was called before any of these
+    That operation precedes all that observed or followed the gap, so it was called before any of them
     returned.
     """
     limits: dict[int, float] = {}
     earliest = NEVER
-    for place in reversed(timeline.places):
-        earliest = min([earliest, *map(returned, place.seen)])
-        if place.gap:
-            limits[place.revision] = earliest
-        if place.change is not None:
-            earliest = min(earliest, returned(place.change))
+    for slot in reversed(timeline.slots):
+        earliest = min([earliest, *map(returned, slot.seen)])
+        if slot.gap:
+            limits[slot.revision] = earliest
+        if slot.change is not None:
+            earliest = min(earliest, returned(slot.change))
     return limits
 
 
 def evidence_of(timeline: Timeline) -> dict[int, dict[Hashable, Kv]]:
-    """For each gap, the keys that some answer showed with its mod_revision, as they were shown."""
-    evidence: dict[int, dict[Hashable, Kv]] = {place.revision: {} for place in timeline.places if place.gap}
-    for place in timeline.places:
-        for operation in place.answered():
+    """Return for each gap the keys that a response showed with the gap's revision as mod_revision."""
+    evidence: dict[int, dict[Hashable, Kv]] = {slot.revision: {} for slot in timeline.slots if slot.gap}
+    for slot in timeline.slots:
+        for operation in slot.answered():
             for request, result in done_with_results(operation):
                 if request[0] == "get" and result is not None and result[2] in evidence:
                     evidence[result[2]].setdefault(request[1], result)
@@ -148,7 +148,7 @@ def evidence_of(timeline: Timeline) -> dict[int, dict[Hashable, Kv]]:
 
 
 def done_with_results(operation: Operation) -> list[tuple[Request, Any]]:
-    """Return the gets, puts and deletes that an answered operation did, each with its result."""
+    """Return the gets, puts and deletes that a successful operation executed, each with its result."""
     result = result_of(operation)
     results = result[1] if operation.input[0] == "txn" else (result,)
     return list(zip(done_requests(operation), results, strict=True))
