@@ -20,7 +20,7 @@ from raftkv.lab.checkers import (
     write_locks,
     write_watches,
 )
-from tests.lab.checkers.told import ok, put
+from tests.lab.checkers.shorthands import ok, put
 
 Output = pytest.CaptureFixture[str]
 

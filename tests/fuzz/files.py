@@ -19,10 +19,11 @@ from raftkv.errors import (
     SnapshotDamaged,
     StorageError,
 )
-from raftkv.lab.checkers.formats import edn, run_files
-from raftkv.lab.checkers.formats.detect import parse_history
+from raftkv.lab.checkers.formats import edn
+from raftkv.lab.checkers.formats import runs_jsonl
+from raftkv.lab.checkers.formats.reader import parse_history
 from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET, parse_records
-from raftkv.lab.checkers.formats.watch_lines import read_watches
+from raftkv.lab.checkers.formats.runs_jsonl import read_watches
 from raftkv.lab.checkers.history import HistoryError
 from raftkv.lab.faults import spec
 from raftkv.lab.replay.file import RecordFile, RecordUnreadable, read_records
@@ -233,9 +234,9 @@ READERS: tuple[Read, ...] = (
         for model in ("cas-register", "kv-append", "mvcc-kv")
     ),
     *(lambda text, model=model: parse_records(text, model) for model in (LIST_APPEND, BANK, SET, COUNTER)),
-    run_files.read_leases,
-    run_files.read_locks,
-    run_files.read_elections,
+    runs_jsonl.read_leases,
+    runs_jsonl.read_locks,
+    runs_jsonl.read_elections,
     read_watches,
 )
 

@@ -11,8 +11,8 @@ from raftkv.lab.chaos.report.folder import HISTORY, RUN, Folder, corruption
 from raftkv.lab.chaos.report.record import Record
 from raftkv.lab.chaos.report.report import write_reports
 from raftkv.lab.chaos.runner import UNTOLD, judge
-from raftkv.lab.checkers.formats.detect import read_history
-from raftkv.lab.checkers.formats.json_lines import NEMESIS
+from raftkv.lab.checkers.formats.reader import read_history
+from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.history import HistoryError, Operation
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv

@@ -18,27 +18,23 @@ from raftkv.lab.checkers.bank import check_bank
 from raftkv.lab.checkers.changes import Change
 from raftkv.lab.checkers.counter import check_counter
 from raftkv.lab.checkers.elle.list_append import check_list_append
-from raftkv.lab.checkers.etcd.election import ElectionRun
-from raftkv.lab.checkers.etcd.election_checks import check_elections
-from raftkv.lab.checkers.etcd.lease import LeaseRun
-from raftkv.lab.checkers.etcd.lease_checks import check_leases
-from raftkv.lab.checkers.etcd.lock import LockRun
-from raftkv.lab.checkers.etcd.lock_checks import check_locks
-from raftkv.lab.checkers.etcd.watch import WatchEvent, WatchReply, WatchRun, WatchStream
-from raftkv.lab.checkers.etcd.watch_checks import check_watches
-from raftkv.lab.checkers.formats.detect import Recorded, parse_history, read_history
-from raftkv.lab.checkers.formats.json_lines import FORMAT
-from raftkv.lab.checkers.formats.json_writer import write_history
+from raftkv.lab.checkers.etcd.election import ElectionRun, check_elections
+from raftkv.lab.checkers.etcd.lease import LeaseRun, check_leases
+from raftkv.lab.checkers.etcd.lock import LockRun, check_locks
+from raftkv.lab.checkers.etcd.watch import WatchEvent, WatchReply, WatchRun, WatchStream, check_watches
+from raftkv.lab.checkers.formats.history_jsonl import FORMAT, write_history
+from raftkv.lab.checkers.formats.reader import Recorded, parse_history, read_history
 from raftkv.lab.checkers.formats.records import Records, parse_records, write_records
-from raftkv.lab.checkers.formats.run_files import (
+from raftkv.lab.checkers.formats.runs_jsonl import (
     read_elections,
     read_leases,
     read_locks,
+    read_watches,
     write_elections,
     write_leases,
     write_locks,
+    write_watches,
 )
-from raftkv.lab.checkers.formats.watch_lines import read_watches, write_watches
 from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import MAX_STEPS, check
 from raftkv.lab.checkers.linearizability.models import REFUSED, CasRegister, KvAppend, Model

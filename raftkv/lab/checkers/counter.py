@@ -91,7 +91,8 @@ def _faults(read: Operation, bounds: tuple[int, int], floor: int, seen: Operatio
         return [Anomaly("out-of-bounds", text, (read,))]
     if seen is not None and value < floor:
         text = (
-            f"{who}, but process {seen.process} had already read {show(seen.output)} " f"(answered at {seen.returned}), so with later additions the counter was at least {floor}"
+            f"{who}, but process {seen.process} had already read {show(seen.output)} "
+            f"(answered at {seen.returned}), so with later additions the counter was at least {floor}"
         )
         return [Anomaly("non-monotonic", text, (read, seen))]
     return []

@@ -4,16 +4,15 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
-from raftkv.lab.checkers.etcd.election_checks import check_elections
-from raftkv.lab.checkers.etcd.lease_checks import check_leases
-from raftkv.lab.checkers.etcd.lock_checks import check_locks
-from raftkv.lab.checkers.etcd.watch_checks import check_watches
-from raftkv.lab.checkers.formats.event_checks import report_events
+from raftkv.lab.checkers.etcd.election import check_elections
+from raftkv.lab.checkers.etcd.lease import check_leases
+from raftkv.lab.checkers.etcd.lock import check_locks
+from raftkv.lab.checkers.etcd.watch import check_watches
+from raftkv.lab.checkers.event_checks import report_events
 from raftkv.lab.checkers.formats.objects import has_objects, read_objects
 from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET
-from raftkv.lab.checkers.formats.run_files import read_elections, read_leases, read_locks
+from raftkv.lab.checkers.formats.runs_jsonl import read_elections, read_leases, read_locks, read_watches
 from raftkv.lab.checkers.formats.sources import read_text
-from raftkv.lab.checkers.formats.watch_lines import read_watches
 from raftkv.lab.checkers.history import HistoryError
 from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
@@ -36,8 +35,8 @@ def _run_report(model: str, examined: Examined, counts: Counts, assumptions: Seq
 
 def _changes(changes: object) -> str:
     if changes is None:
-        return "there is no list of changes, so results are only compared with each other"
-    return "the list of changes is complete and correct"
+        return "there is no change log, so results are only compared with each other"
+    return "the change log is complete and correct"
 
 
 def _report_watches(text: str, name: str, _given: Given) -> Report:

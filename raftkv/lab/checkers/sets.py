@@ -88,7 +88,9 @@ def _duplicated(found: _Set) -> Iterator[Anomaly]:
         output: Any = read.operation.output or ()
         if len(output) > len(read.elements):
             twice = next(one for one, count in Counter(output).items() if count > 1)
-            yield Anomaly("duplicated", f"{_describe(read.operation)} saw {show(twice)} twice", (read.operation,))
+            yield Anomaly(
+                "duplicated", f"{_describe(read.operation)} saw {show(twice)} twice", (read.operation,)
+            )
             return
 
 
@@ -181,9 +183,7 @@ def _out_of_order(found: _Set) -> Iterator[Anomaly]:
         added = [found.adds[element] for element in sorted(read.elements - seen, key=numbers.__getitem__)]
         for add in added:
             if latest is not None and _returned(add) < latest.call:
-                text = (
-                    f"a read saw the later one of {_describe(add)} and {_describe(latest)}, but not the earlier one"
-                )
+                text = f"a read saw {_describe(latest)}, but missed {_describe(add)}, which came first"
                 yield Anomaly("out-of-order", text, (add, latest))
                 return
         latest = max([*added, *([latest] if latest else [])], key=lambda add: add.call, default=None)

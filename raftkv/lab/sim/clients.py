@@ -5,7 +5,7 @@ from random import Random
 from raftkv.lab.sim.scenario import USUAL_WORKLOAD, Scenario
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.kv import KvWorkload
-from raftkv.lab.workloads.lease import LONGEST_TTL
+from raftkv.lab.workloads.lease import MAX_TTL_SECONDS
 from raftkv.lab.workloads.port import Workload
 
 PROBE = "alive"
@@ -34,4 +34,4 @@ def slack_of(scenario: Scenario) -> float:
     """
     jumps = sum(float(fault.words[1]) for fault in scenario.faults if fault.kind == "jump")
     rates = [float(fault.words[1]) for fault in scenario.faults if fault.kind == "drift"]
-    return jumps + LONGEST_TTL * (1 - 1 / max([1.0, *rates]))
+    return jumps + MAX_TTL_SECONDS * (1 - 1 / max([1.0, *rates]))

@@ -57,7 +57,7 @@ class AppendClient(Recorder):
     """One client of the append workload."""
 
     async def run(self, words: Words, port: Port) -> Outcome:
-        """See ``Client``."""
+        """Implement the ``Client`` protocol."""
         items, begun = _items(words), port.now()
         keys = list(dict.fromkeys(key for _, key, _ in items))
         read = txn([], [get(key) for key in keys])
@@ -87,7 +87,7 @@ class AppendClient(Recorder):
 def _items(words: Words) -> Items:
     verb, *texts = words
     if verb != "txn" or not texts:
-        raise ConfigError(f"no client can do {' '.join(words)!r}")
+        raise ConfigError(f"unknown operation {' '.join(words)!r}")
     found: list[tuple[Any, ...]] = []
     for one in texts:
         match one.split(":"):
@@ -119,7 +119,7 @@ class AppendWorkload(Group[AppendClient]):
         return AppendWorkload(clients, lists=random.choice((2, 4, 8)), max_txn_items=random.choice((2, 4)))
 
     def draw(self, random: Random, number: int) -> Words:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         reads_only = random.random() < 0.3
         items = []
         for _ in range(random.randint(1, self._max_txn_items)):
@@ -152,10 +152,10 @@ class AppendWorkload(Group[AppendClient]):
         return [("txn", *(f"r:{key}" for key in mine[at : at + 8])) for at in range(0, len(mine), 8)]
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         history = self.operations()
         return [Finding(LIST_APPEND, check_list_append(history), len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         return {LIST_APPEND: list(write_records(self.operations(), LIST_APPEND))}

@@ -17,11 +17,11 @@ from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.messages import (
     absent,
     answers_of,
+    expect_type,
     found_in,
     get,
     get_all,
     number_in,
-    expect_type,
     put,
     txn,
     unchanged,
@@ -45,7 +45,7 @@ class BankClient(Recorder):
     """One client of the bank."""
 
     async def run(self, words: Words, port: Port) -> Outcome:
-        """See ``Client``."""
+        """Implement the ``Client`` protocol."""
         match words:
             case ("transfer", source, target, amount) if source != target and amount.isdecimal():
                 return await self._transfer(source, target, int(amount), port)
@@ -53,7 +53,7 @@ class BankClient(Recorder):
                 return await self._read(port)
             case ("audit",):
                 return await self._audit(port)
-        raise ConfigError(f"no client can do {' '.join(words)!r}")
+        raise ConfigError(f"unknown operation {' '.join(words)!r}")
 
     async def _transfer(self, source: str, target: str, amount: int, port: Port) -> Outcome:
         """Read both accounts, then write both unless either has changed."""
@@ -117,7 +117,7 @@ class BankWorkload(Group[BankClient]):
         return BankWorkload(clients, accounts=random.choice((2, 3, ACCOUNTS)))
 
     def draw(self, random: Random, number: int) -> Words:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         if random.random() < 0.4:
             return ("read",) if random.random() < 0.5 else ("audit",)
         source, target = random.sample(self._names, 2)
@@ -129,16 +129,16 @@ class BankWorkload(Group[BankClient]):
         await port.call(txn(compares, [put(name, str(BALANCE)) for name in NAMES]))
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         return [("read",)]
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         history = self.operations()
         verdict = check_bank(history, total=TOTAL, accounts=NAMES)
         return [Finding(BANK, verdict, len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         lines = write_records(self.operations(), BANK, total=TOTAL, accounts=list(NAMES))
         return {BANK: list(lines)}

@@ -25,13 +25,13 @@ class CounterClient(Recorder):
     """One client of the counter."""
 
     async def run(self, words: Words, port: Port) -> Outcome:
-        """See ``Client``."""
+        """Implement the ``Client`` protocol."""
         match words:
             case ("add", number) if number.isdecimal():
                 return await self._add(int(number), port)
             case ("read",):
                 return await self._read(port)
-        raise ConfigError(f"no client can do {' '.join(words)!r}")
+        raise ConfigError(f"unknown operation {' '.join(words)!r}")
 
     async def _add(self, number: int, port: Port) -> Outcome:
         request, begun = ("add", number), port.now()
@@ -76,7 +76,7 @@ class CounterWorkload(Group[CounterClient]):
         return CounterWorkload(clients, reads=random.choice((0.2, 0.5, 0.8)))
 
     def draw(self, random: Random, number: int) -> Words:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         if random.random() < self._reads:
             return ("read",)
         return ("add", str(random.randint(1, 9)))
@@ -86,14 +86,14 @@ class CounterWorkload(Group[CounterClient]):
         await clear(port, KEY)
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         return [("read",)]
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         history = self.operations()
         return [Finding(COUNTER, check_counter(history), len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         return {COUNTER: list(write_records(self.operations(), COUNTER))}

@@ -18,9 +18,8 @@ from typing import Any
 
 from raftkv.client.outcome import Refused
 from raftkv.errors import ConfigError, ElectionNoLeader, ElectionNotLeader, RaftKvError
-from raftkv.lab.checkers.etcd.election import ElectionRun
-from raftkv.lab.checkers.etcd.election_checks import check_elections
-from raftkv.lab.checkers.formats.run_files import write_elections
+from raftkv.lab.checkers.etcd.election import ElectionRun, check_elections
+from raftkv.lab.checkers.formats.runs_jsonl import write_elections
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.messages import clear, expect_type, revision_of, token_of
 from raftkv.lab.workloads.outcomes import WrongAnswer, is_definite, left_nothing
@@ -60,7 +59,7 @@ class ElectionClient(Recorder):
         self._leads: LeaderKey | None = None
 
     async def run(self, words: Words, port: Port) -> Outcome:
-        """See ``Client``."""
+        """Implement the ``Client`` protocol."""
         try:
             match words:
                 case ("campaign", value, ttl):
@@ -77,7 +76,7 @@ class ElectionClient(Recorder):
                     return await self._observe(float(seconds), port)
         except RaftKvError as error:  # from a request that is not part of the history
             return Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN
-        raise ConfigError(f"no client can do {' '.join(words)!r}")
+        raise ConfigError(f"unknown operation {' '.join(words)!r}")
 
     async def _campaign(self, value: bytes, ttl: int, port: Port) -> Outcome:
         """Campaign, and verify the key once elected.
@@ -217,7 +216,7 @@ class ElectionWorkload(Group[ElectionClient]):
         return ElectionWorkload(clients, seconds=random.choice((0.2, 1.0, 2.0)))
 
     def draw(self, random: Random, number: int) -> Words:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         self._generated += 1
         value, left = f"c{number}.{self._generated}", self._left.get(number, 0)
         if number % 3 == 2 or (left == 0 and random.random() < 0.3):
@@ -237,16 +236,16 @@ class ElectionWorkload(Group[ElectionClient]):
         await clear(port, NAME.decode())
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         return [("resign",)]
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         run = self._run(truth)
         return [Finding(self.name, check_elections(run), len(run.operations))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         return {self.name: list(write_elections(self._run(truth)))}
 
     def _run(self, truth: Truth | None) -> ElectionRun:

@@ -19,11 +19,11 @@ from raftkv.lab.checkers.sets import check_set
 from raftkv.lab.workloads.messages import (
     answers_of,
     clear,
+    expect_type,
     found_in,
     get,
     get_all,
     number_in,
-    expect_type,
     put,
     txn,
     unchanged,
@@ -43,7 +43,7 @@ class SetClient(Recorder):
     """One client of the set."""
 
     async def run(self, words: Words, port: Port) -> Outcome:
-        """See ``Client``."""
+        """Implement the ``Client`` protocol."""
         match words:
             case ("add", element) if element.isdecimal():
                 return await self._add(element, port)
@@ -51,7 +51,7 @@ class SetClient(Recorder):
                 return await self._insert(element, port)
             case ("read",):
                 return await self._read(port)
-        raise ConfigError(f"no client can do {' '.join(words)!r}")
+        raise ConfigError(f"unknown operation {' '.join(words)!r}")
 
     async def _add(self, element: str, port: Port) -> Outcome:
         request, begun = ("add", int(element)), port.now()
@@ -121,14 +121,14 @@ class SetWorkload(Group[SetClient]):
         await clear(port, "s")
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         return [("read",)]
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         history = self.operations()
         return [Finding(SET, check_set(history), len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         return {SET: list(write_records(self.operations(), SET))}

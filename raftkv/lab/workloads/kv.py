@@ -23,7 +23,7 @@ from random import Random
 from typing import Any
 
 from raftkv.errors import ConfigError, RaftKvError
-from raftkv.lab.checkers.formats.json_writer import write_history
+from raftkv.lab.checkers.formats.history_jsonl import write_history
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.workloads.compactions import Compactions
@@ -61,7 +61,7 @@ class Session(Recorder):
         self.past: list[PastRead] = []
 
     async def run(self, words: Words, port: Port) -> Outcome:
-        """See ``Client``."""
+        """Implement the ``Client`` protocol."""
         if words[0] == "compact":
             return await self._compact(port)
         if words[0] == "past":
@@ -112,7 +112,7 @@ class Session(Recorder):
                 return ("txn", (self._as_seen(source),), then, (("get", source), ("get", target)))
             case ("scan" | "list", *keys) if keys:
                 return ("txn", (), tuple(("get", key) for key in keys), ())
-        raise ConfigError(f"no client can do {' '.join(words)!r}")
+        raise ConfigError(f"unknown operation {' '.join(words)!r}")
 
     def _as_seen(self, key: str) -> tuple[str, int]:
         return key, self.seen.get(key, 0)
@@ -175,7 +175,7 @@ class KvWorkload(Group[Session]):
         return KvWorkload(clients, keys=keys, style=style, size=size, compactions=compactions)
 
     def draw(self, random: Random, number: int) -> Words:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         value = f"c{number}.{self._generated}{self._size}"
         self._generated += 1
         key, chance = random.choice(self._keys), random.random()
@@ -203,7 +203,7 @@ class KvWorkload(Group[Session]):
         self._initial_revision = await clear(port, PREFIX)
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         seen = (key for session in self.sessions for key in session.seen if key.startswith(PREFIX))
         keys = dict.fromkeys((*self._keys, *seen))
         return [("put", self._probe, f"p{number}"), ("scan", *keys, self._probe)]
@@ -213,14 +213,14 @@ class KvWorkload(Group[Session]):
         return self._alone or own or key == self._probe
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         history = self.operations()
         past = [one for session in self.sessions for one in session.past]
         verdict = judge(history, past, truth, self._owns, self._initial_revision)
         return [Finding(MvccKv.name, verdict, len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         history = with_others(self.operations(), truth, self._owns, self._initial_revision)
         return {MvccKv.name: list(write_history(history, MvccKv(self._initial_revision)))}
 

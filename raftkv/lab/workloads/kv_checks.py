@@ -13,7 +13,7 @@ from raftkv.lab.checkers.linearizability.mvcc_kv import (
     result_of,
     revision_of,
 )
-from raftkv.lab.checkers.linearizability.patch import Write, puts_of, patch_history
+from raftkv.lab.checkers.linearizability.patch import Write, patch_history, puts_of
 from raftkv.lab.checkers.linearizability.timeline import NEVER
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Truth
@@ -68,8 +68,7 @@ def judge(
 def with_others(
     history: Sequence[Operation], truth: Truth | None, owns: Owns, initial_revision: int = 1
 ) -> list[Operation]:
-    """Add a placeholder operation, spanning the whole run, for each revision that another workload created.
-    """
+    """Add a placeholder operation, as long as the run, for each revision of another workload."""
     if truth is None:
         return list(history)
     own = {change.revision for change in truth.changes if owns(text(change.key))}
@@ -109,7 +108,7 @@ def durability(history: Sequence[Operation], writes: Writes) -> Anomaly | None:
         revision = revision_of(operation)
         wrote = {(one[1], one[2]) for one in done_requests(operation) if one[0] == "put"}
         if wrote and not wrote <= writes.get(revision or 0, set()):
-            message = f"{plain(operation.input)} was acknowledged at revision {revision}, but is not in the change log"
+            message = f"{plain(operation.input)} was acknowledged at revision {revision}, but was lost"
             return Anomaly("durability", message, (operation,))
     return None
 
@@ -129,7 +128,9 @@ def exactly_once(history: Sequence[Operation], writes: Writes) -> Anomaly | None
     for revision, written in writes.items():
         writer = by_revision.get(revision)
         if writer is not None and (wrote := _reported_writes(writer)) != written:
-            message = f"revision {revision} wrote {_named(written)}, but the response reported {_named(wrote)}"
+            message = (
+                f"revision {revision} wrote {_named(written)}, but the response reported {_named(wrote)}"
+            )
             return Anomaly(EXACTLY_ONCE, message, (writer,))
         for write in sorted(written, key=repr):
             earlier = places.setdefault(write, revision)

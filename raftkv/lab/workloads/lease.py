@@ -20,11 +20,10 @@ from random import Random
 from typing import Any
 
 from raftkv.errors import ConfigError, RaftKvError
-from raftkv.lab.checkers.etcd.lease import LeaseRun
-from raftkv.lab.checkers.etcd.lease_checks import check_leases
-from raftkv.lab.checkers.formats.run_files import write_leases
+from raftkv.lab.checkers.etcd.lease import LeaseRun, check_leases
+from raftkv.lab.checkers.formats.runs_jsonl import write_leases
 from raftkv.lab.checkers.history import Outcome
-from raftkv.lab.workloads.messages import clear, found_in, get, expect_type, put, revision_of
+from raftkv.lab.workloads.messages import clear, expect_type, found_in, get, put, revision_of
 from raftkv.lab.workloads.outcomes import is_definite, no_lease
 from raftkv.lab.workloads.port import Finding, Port, Truth, Words
 from raftkv.lab.workloads.record import MAX_CLIENTS, Group, Recorder, Request
@@ -67,7 +66,7 @@ class LeaseClient(Recorder):
         self.rested_at: float | None = None
 
     async def run(self, words: Words, port: Port) -> Outcome:
-        """See ``Client``."""
+        """Implement the ``Client`` protocol."""
         if words[0] == "rest":
             self.rested_at = port.now() if self.rested_at is None else self.rested_at
             await port.sleep(float(words[1]))
@@ -100,7 +99,7 @@ def _request(words: Words) -> Request:
             return ("put", key.encode(), value.encode(), int(lease))
         case ("get" | "delete", key):
             return (words[0], key.encode())
-    raise ConfigError(f"no client can do {' '.join(words)!r}")
+    raise ConfigError(f"unknown operation {' '.join(words)!r}")
 
 
 def _message(request: Request) -> Any:
@@ -161,7 +160,7 @@ class LeaseWorkload(Group[LeaseClient]):
         return LeaseWorkload(clients, keys=keys, keep_probability=random.choice((0.8, 0.9, 0.98)))
 
     def draw(self, random: Random, number: int) -> Words:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         self._generated += 1
         lease, key, chance = self._held.get(number), random.choice(self._keys), random.random()
         if lease is None or chance > self._keep_probability:
@@ -221,10 +220,10 @@ class LeaseWorkload(Group[LeaseClient]):
         )
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         run = self._run(truth)
         return [Finding(self.name, check_leases(run), len(run.operations))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         return {self.name: list(write_leases(self._run(truth)))}

@@ -20,17 +20,16 @@ from random import Random
 from typing import Any, NamedTuple
 
 from raftkv.errors import ConfigError, RaftKvError
-from raftkv.lab.checkers.etcd.lock import LockRun
-from raftkv.lab.checkers.etcd.lock_checks import check_locks
-from raftkv.lab.checkers.formats.run_files import write_locks
+from raftkv.lab.checkers.etcd.lock import LockRun, check_locks
+from raftkv.lab.checkers.formats.runs_jsonl import write_locks
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.workloads.messages import (
     answers_of,
     clear,
     created_at,
+    expect_type,
     found_in,
     get,
-    expect_type,
     put,
     revision_of,
     token_of,
@@ -75,7 +74,7 @@ class LockClient(Recorder):
         self._held: Held | None = None
 
     async def run(self, words: Words, port: Port) -> Outcome:
-        """See ``Client``."""
+        """Implement the ``Client`` protocol."""
         try:
             match words:
                 case ("acquire", ttl):
@@ -88,7 +87,7 @@ class LockClient(Recorder):
                     return await self._release(port)
         except RaftKvError as error:  # from a request that is not part of the history
             return Outcome.FAIL if is_definite(error) else Outcome.UNKNOWN
-        raise ConfigError(f"no client can do {' '.join(words)!r}")
+        raise ConfigError(f"unknown operation {' '.join(words)!r}")
 
     def _message(self, key: bytes, lease: int) -> LockRequest:
         return LockRequest(name=key, lease=lease)
@@ -185,11 +184,12 @@ class LockWorkload(Group[LockClient]):
     @staticmethod
     def generate(clients: int, random: Random, name: str = FENCED) -> "LockWorkload":
         """Create the workload with a random maximum pause, which may be longer than a lease."""
-        return LockWorkload(clients, name=name, max_pause_seconds=random.choice((0.01, 0.1, MAX_TTL_SECONDS + 1.0)))
+        return LockWorkload(
+            clients, name=name, max_pause_seconds=random.choice((0.01, 0.1, MAX_TTL_SECONDS + 1.0))
+        )
 
     def draw(self, random: Random, number: int) -> Words:
-        """Generate an operation: a client acquires, updates a few times, then releases or abandons the lock.
-        """
+        """Generate an operation. A client acquires, updates a few times, then releases or abandons."""
         self._generated += 1
         left = self._left.get(number, 0)
         if left == 0:
@@ -209,7 +209,7 @@ class LockWorkload(Group[LockClient]):
         await clear(port, self.name)
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         return [("release",)]
 
     def _run(self, truth: Truth | None) -> LockRun:
@@ -219,10 +219,10 @@ class LockWorkload(Group[LockClient]):
         return LockRun(operations, self.name == FENCED, None if truth is None else changes)
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         run = self._run(truth)
         return [Finding(FENCED, check_locks(run), len(run.operations))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         return {FENCED: list(write_locks(self._run(truth)))}

@@ -38,15 +38,15 @@ class MixedClient:
         self._last: Client | None = None
 
     async def run(self, words: Words, port: Port) -> Outcome:
-        """See ``Client``."""
+        """Implement the ``Client`` protocol."""
         return await self._client(words).run(words[1:], port)
 
     def give_up(self, words: Words, begun: float) -> None:
-        """See ``Client``."""
+        """Implement the ``Client`` protocol."""
         self._client(words).give_up(words[1:], begun)
 
     def answer(self) -> object:
-        """See ``Client``."""
+        """Implement the ``Client`` protocol."""
         return self._last.answer() if self._last is not None else None
 
     def _client(self, words: Words) -> Client:
@@ -81,7 +81,7 @@ class MixedWorkload:
         self._used: dict[str, dict[int, None]] = {}
 
     def client(self, number: int) -> MixedClient:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         return MixedClient(lambda name: self._client_of(name, number))
 
     def _client_of(self, name: str, number: int) -> Client:
@@ -97,17 +97,17 @@ class MixedWorkload:
         return TURNS[number % self.clients :: self.clients]
 
     def draw(self, random: Random, number: int) -> Words:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         name = random.choice(self._turns(number))
         return (name, *self._parts[name].draw(random, number))
 
     async def prepare(self, port: Port) -> None:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         for part in self._parts.values():
             await part.prepare(port)
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         names = [name for name, numbers in self._used.items() if number in numbers]
         return [(name, *words) for name in names for words in self._parts[name].last_words(number)]
 
@@ -119,7 +119,7 @@ class MixedWorkload:
         return [one._replace(verdict=NO_CHANGE_LOG) if one.model == MvccKv.name else one for one in found]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         found: dict[str, Sequence[str]] = {}
         for name in self._used:
             found |= self._parts[name].histories(truth)

@@ -109,8 +109,7 @@ class Workload(Protocol):
         ...
 
     def last_words(self, number: int) -> Sequence[Words]:
-        """Return the final operations of client ``number``, each retried until it succeeds after the faults end.
-        """
+        """Return a client's operations for after the faults end. Each is retried until it succeeds."""
         ...
 
     def check(self, truth: Truth | None) -> list[Finding]:

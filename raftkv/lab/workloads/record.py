@@ -50,7 +50,7 @@ class Recorder:
             self.record(sent, begun, None, None, Outcome.UNKNOWN)
 
     def answer(self) -> object:
-        """See ``Client``."""
+        """Implement the ``Client`` protocol."""
         return self._output_of_last
 
     def record(
@@ -58,7 +58,9 @@ class Recorder:
     ) -> Outcome:
         """Add an operation to the history; return its outcome."""
         known = outcome is not Outcome.UNKNOWN
-        begun = max(begun, nextafter(self._free, inf))  # a client's own operations must not touch, which would make them concurrent
+        begun = max(
+            begun, nextafter(self._free, inf)
+        )  # a client's own operations must not touch, which would make them concurrent
         ended = None if ended is None or not known else max(begun, ended)
         self.history.append(Operation(self._process, begun, ended, request, output, outcome))
         self._sent, self._output_of_last = None, output
@@ -93,7 +95,7 @@ class Group(Generic[R]):
         self._begin = begin
 
     def client(self, number: int) -> R:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         session = self._begin(number)
         self.sessions.append(session)
         return session

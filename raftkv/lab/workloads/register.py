@@ -16,7 +16,7 @@ from random import Random
 from typing import Any
 
 from raftkv.errors import ConfigError
-from raftkv.lab.checkers.formats.json_writer import write_history
+from raftkv.lab.checkers.formats.history_jsonl import write_history
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import check
 from raftkv.lab.checkers.linearizability.models import CasRegister
@@ -49,7 +49,7 @@ class RegisterClient(Recorder):
         self.seen: Seen = {}
 
     async def run(self, words: Words, port: Port) -> Outcome:
-        """See ``Client``."""
+        """Implement the ``Client`` protocol."""
         request, begun = self._request(words), port.now()
         response = await self.attempt(port, _message(request), request, begun)
         if isinstance(response, Outcome):
@@ -63,7 +63,7 @@ class RegisterClient(Recorder):
                 return words
             case ("cas", register, value):
                 return ("cas", register, self.seen.get(register), value)
-        raise ConfigError(f"no client can do {' '.join(words)!r}")
+        raise ConfigError(f"unknown operation {' '.join(words)!r}")
 
     def _read(self, request: Request, response: Any) -> Any:
         """Return the operation's output, and remember the register's value. Raises WrongAnswer."""
@@ -115,7 +115,7 @@ class RegisterWorkload(Group[RegisterClient]):
         return RegisterWorkload(clients, registers=random.choice((1, 3, 5)))
 
     def draw(self, random: Random, number: int) -> Words:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         first = self._generated // (ROUND * self._registers) * self._registers
         register = f"{PREFIX}{first + random.randint(1, self._registers)}"
         value, chance = f"c{number}.{self._generated}", random.random()
@@ -134,7 +134,7 @@ class RegisterWorkload(Group[RegisterClient]):
         return [("read", register) for register in list(seen)[-self._registers :]]
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         history = self._history(truth)
         verdict = _verdict(history, truth)
         if verdict.validity is Validity.VALID and truth is not None and (found := misplaced(history, truth)):
@@ -142,7 +142,7 @@ class RegisterWorkload(Group[RegisterClient]):
         return [Finding(CasRegister.name, verdict, len(history))]
 
     def histories(self, truth: Truth | None = None) -> dict[str, Sequence[str]]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         return {CasRegister.name: list(write_history(self._history(truth), CasRegister()))}
 
     def _history(self, truth: Truth | None) -> list[Operation]:

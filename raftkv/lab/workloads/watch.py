@@ -20,9 +20,8 @@ from random import Random
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError, RaftKvError
-from raftkv.lab.checkers.etcd.watch import WatchEvent, WatchReply, WatchRun, WatchStream
-from raftkv.lab.checkers.etcd.watch_checks import check_watches
-from raftkv.lab.checkers.formats.watch_lines import write_watches
+from raftkv.lab.checkers.etcd.watch import WatchEvent, WatchReply, WatchRun, WatchStream, check_watches
+from raftkv.lab.checkers.formats.runs_jsonl import write_watches
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.compactions import Compactions
 from raftkv.lab.workloads.messages import answers_of, clear, end_of, put, revision_of, txn
@@ -192,7 +191,7 @@ class WatchClient(Recorder):
         self._last: dict[str, WatchRecord] = {}
 
     async def run(self, words: Words, port: Port) -> Outcome:
-        """See ``Client``."""
+        """Implement the ``Client`` protocol."""
         match words:
             case ("change", *items) if items:
                 return await self._change(items, port)
@@ -204,7 +203,7 @@ class WatchClient(Recorder):
                 return await self._watch(watched, request, port, WatchLimits(float(seconds), rest))
             case ("catch-up", watched):
                 return await self._catch_up(watched, port)
-        raise ConfigError(f"no client can do {' '.join(words)!r}")
+        raise ConfigError(f"unknown operation {' '.join(words)!r}")
 
     def watched(self) -> list[str]:
         """Return the ranges that this client watched."""
@@ -343,7 +342,7 @@ class WatchWorkload(Group[WatchClient]):
         return WatchWorkload(clients, keys=keys, seconds=seconds, compactions=compactions)
 
     def draw(self, random: Random, number: int) -> Words:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         chance = random.random()
         if chance < 0.02:
             return ("compact",)
@@ -387,7 +386,7 @@ class WatchWorkload(Group[WatchClient]):
         return WatchRun(streams, truth.changes, last, compacted)
 
     def check(self, truth: Truth | None) -> list[Finding]:
-        """See ``Workload``."""
+        """Implement the ``Workload`` protocol."""
         streams = sum(len(session.watches) for session in self.sessions)
         if truth is None:
             return [Finding(self.name, NO_CHANGE_LOG, streams)]

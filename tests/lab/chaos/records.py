@@ -5,7 +5,7 @@ from typing import Any
 
 from raftkv.lab.chaos.report.record import Done, Look, NodeEnd, Record, RunVerdict
 from raftkv.lab.chaos.system import Effect, FaultRecord, NodeState
-from raftkv.lab.checkers.formats.json_writer import write_history
+from raftkv.lab.checkers.formats.history_jsonl import write_history
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict

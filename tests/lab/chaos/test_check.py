@@ -17,7 +17,7 @@ from raftkv.lab.chaos.report.record import NodeEnd, Record, RunVerdict
 from raftkv.lab.chaos.report.report_data import repeat_command
 from raftkv.lab.chaos.runner import UNTOLD, found_one, unchecked, verdict_of
 from raftkv.lab.checkers.etcd.lock import LockRun
-from raftkv.lab.checkers.formats.run_files import write_locks
+from raftkv.lab.checkers.formats.runs_jsonl import write_locks
 from raftkv.lab.checkers.history import HistoryError, Operation
 from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.workloads.port import Finding

@@ -1,4 +1,4 @@
-"""The judge of the checkers: all orders, tried one after the other, as the definition says."""
+"""Reference checker that tries every order, straight from the definition of linearizability."""
 
 from typing import Any
 
@@ -6,7 +6,10 @@ from raftkv.lab.checkers import REFUSED, Model, Operation, Outcome
 
 
 def linearizable(history: list[Operation], model: Model) -> bool:
-    """Tell whether each part has an order (Herlihy & Wing: that is enough); for a handful of operations."""
+    """Return whether each part is linearizable, which suffices (Herlihy and Wing).
+
+    Only for tiny histories.
+    """
     parts: dict[Any, list[Operation]] = {}
     for operation in history:
         if operation.outcome is not Outcome.FAIL:

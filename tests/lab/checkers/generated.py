@@ -1,4 +1,4 @@
-"""Histories made by Hypothesis: right ones, made by a model, and the same with one or two answers changed."""
+"""Hypothesis strategies for valid histories, and for the same with one or two responses changed."""
 
 from typing import Any
 
@@ -33,12 +33,12 @@ REQUESTS = {
     ),
 }
 LAGS = st.sampled_from([0, 0, 1, 2, 5, 9, 14])
-"""Time from a call to the moment of its effect, or from there to the answer; moments are 4 apart."""
+"""Time from a call to its effect, or from the effect to the return. Effects are 4 apart."""
 MODELS: dict[str, Model] = {"mvcc-kv": MvccKv(), "cas-register": CasRegister(), "kv-append": KvAppend()}
 
 
 class Store:
-    """Runs requests one at a time and answers them: what a right system does inside."""
+    """Executes requests one at a time, as a correct system does."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -67,7 +67,7 @@ class Store:
 
 @st.composite
 def histories(draw: st.DrawFn, name: str, most: int = 6) -> list[Operation]:
-    """Draw a history of a model: every operation takes effect at one moment of its own, or is unanswered."""
+    """Generate a valid history: each operation takes effect at its own instant, or is indeterminate."""
     store, history = Store(name), []
     for number in range(draw(st.integers(1, most))):
         request = draw(REQUESTS[name])
@@ -86,7 +86,7 @@ def histories(draw: st.DrawFn, name: str, most: int = 6) -> list[Operation]:
 
 @st.composite
 def changed(draw: st.DrawFn, name: str, operation: Operation, history: list[Operation]) -> Operation:
-    """Draw the operation with another answer, such as one that an equal request got, or at another time."""
+    """Generate a variant of the operation with another response or another time."""
     if operation.outcome is not Outcome.OK:
         return operation._replace(outcome=draw(st.sampled_from([Outcome.FAIL, Outcome.UNKNOWN])))
     answers = [

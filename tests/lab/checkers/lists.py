@@ -1,4 +1,4 @@
-"""Histories of list transactions, written in words, made by Hypothesis, and judged by trying all orders."""
+"""List-append histories: a text notation, Hypothesis strategies, and a brute-force checker."""
 
 from typing import Any
 
@@ -43,9 +43,9 @@ FATES = ["ok"] * 6 + ["lost", "unanswered", "failed"]
 
 @st.composite
 def executions(draw: st.DrawFn, most: int = 6) -> list[Operation]:
-    """Draw what a right system answers: one transaction after the other, some answers lost or late.
+    """Generate a correct system's history, with some responses lost or late.
 
-    The last one reads everything. Clients that have their answer may go on.
+    The last transaction reads everything. A client may continue after it has its response.
     """
     lists: dict[str, tuple[int, ...]] = dict.fromkeys(KEYS, ())
     history: list[Operation] = []
@@ -78,14 +78,14 @@ def executions(draw: st.DrawFn, most: int = 6) -> list[Operation]:
 
 
 def _free_process(history: list[Operation], call: float) -> int:
-    """Return the process of an operation that was over before, if one has not gone on; else a new one."""
+    """Return a process whose last operation has completed, or a new one."""
     last = {one.process: one for one in history}
     busy = [one.process for one in history if one.returned is None or one.returned >= call]
     return next((one for one in last if one not in busy), len(history))
 
 
 def apply(lists: dict[str, tuple[int, ...]], asked: Steps) -> Steps:
-    """Do a transaction and return what it is answered."""
+    """Execute a transaction and return its response."""
     told = []
     for name, key, element in asked:
         if name == "append":
@@ -96,7 +96,7 @@ def apply(lists: dict[str, tuple[int, ...]], asked: Steps) -> Steps:
 
 @st.composite
 def changed_executions(draw: st.DrawFn, most: int = 5) -> list[Operation]:
-    """Draw an execution, mostly with answers, times or outcomes changed, so that it may be wrong."""
+    """Generate a history that may be invalid, by changing responses, times or outcomes."""
     history = draw(executions(most))
     for _ in range(draw(st.sampled_from([0, 1, 1, 2, 3]))):
         place = draw(st.integers(0, len(history) - 1))
@@ -127,7 +127,7 @@ def _changed(draw: st.DrawFn, operation: Operation, place: int) -> Operation:
 
 
 def _other_list(elements: tuple[int, ...]) -> st.SearchStrategy[tuple[int, ...]]:
-    """Return lists much like one: cut, with its elements in another order, or one of them twice."""
+    """Return variants of a list: truncated, reordered, or with a duplicate."""
     cut = st.integers(0, len(elements)).map(lambda length: elements[:length])
     if not elements:
         return st.just((1,))
@@ -135,7 +135,7 @@ def _other_list(elements: tuple[int, ...]) -> st.SearchStrategy[tuple[int, ...]]
 
 
 def has_order(history: list[Operation], *, strict: bool) -> bool:
-    """Tell whether an order of all transactions gives their answers; with ``strict`` real time allows it."""
+    """Return whether some order gives these responses. With ``strict``, it must respect real time."""
     left = [one for one in history if one.outcome is not Outcome.FAIL]
     return _extends(dict.fromkeys(KEYS, ()), left, strict=strict)
 

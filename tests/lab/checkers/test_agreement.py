@@ -1,4 +1,4 @@
-"""Three judges agree: the search, the pass by revision, and all orders tried one after the other."""
+"""The search, the check by revision and the brute-force checker agree."""
 
 import pytest
 from hypothesis import HealthCheck, assume, event, given, settings
@@ -24,7 +24,7 @@ def test_all_checkers_agree_on_small_histories(name: str, data: st.DataObject) -
 
 @given(history=histories("mvcc-kv", most=25))
 @MANY
-def test_the_pass_by_revision_and_the_search_agree_on_longer_histories(history: list[Operation]) -> None:
+def test_revision_check_and_search_agree_on_longer_histories(history: list[Operation]) -> None:
     model = MvccKv()
     searched = check(history, model, by_revision=False, max_steps=50_000).validity
     assume(searched is not Validity.UNKNOWN)
@@ -34,7 +34,7 @@ def test_the_pass_by_revision_and_the_search_agree_on_longer_histories(history: 
 @pytest.mark.parametrize("name", sorted(MODELS))
 @given(data=st.data())
 @MANY
-def test_a_written_history_reads_as_the_same_one(name: str, data: st.DataObject) -> None:
+def test_written_history_round_trips(name: str, data: st.DataObject) -> None:
     history, model = data.draw(histories(name)), MODELS[name]
     read = parse_history("\n".join(write_history(history, model)), name)
     kept = [one for one in history if one.outcome is not Outcome.FAIL or one.input[0] != "cas"]

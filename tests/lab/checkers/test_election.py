@@ -1,6 +1,6 @@
-"""Each rule of elections: the smallest history that breaks it, and right ones beside it.
+"""The smallest history that shows each election anomaly, and valid ones close to it.
 
-Candidates 2 and 3 stand in the election e. The first leads, proclaims something in revision 4, and resigns in
+Candidates 2 and 3 campaign in the election e. The first leads, proclaims at revision 4, and resigns at
 revision 5; then the second leads.
 """
 
@@ -16,7 +16,7 @@ from raftkv.lab.checkers import (
     read_elections,
     write_elections,
 )
-from tests.lab.checkers.told import deleted, failed, names, ok, put, unknown
+from tests.lab.checkers.shorthands import deleted, failed, names, ok, put, unknown
 
 Leader = tuple[bytes, int, int, bytes]
 
@@ -77,7 +77,7 @@ def broken(*operations: Operation, changes: list[Change] | None = None) -> set[s
 
 
 @pytest.mark.parametrize("changes", [None, CHANGES])
-def test_one_after_the_other_is_valid(changes: list[Change] | None) -> None:
+def test_consecutive_leaders_are_valid(changes: list[Change] | None) -> None:
     assert broken(*RIGHT, changes=changes) == set()
     doubts = (
         unknown(3, "campaign", b"e", b"x"),
@@ -133,7 +133,7 @@ def test_a_candidate_whose_key_is_gone_is_not_elected() -> None:
     assert broken(SECOND, changes=both) == {"ghost"}
 
 
-def test_a_deposed_leader_proclaims_nothing() -> None:
+def test_a_deposed_leader_cannot_proclaim() -> None:
     assert broken(FIRST, SECOND, proclaim(8, 9, 2, 4)) == {"deposed"}
     assert broken(FIRST, SECOND, proclaim(6, 9, 2, 4)) == set(), "at once"
     assert broken(FIRST, SECOND, proclaim(8, 9, 2, 0, succeeded=False)) == set()
@@ -156,7 +156,7 @@ def test_a_leader_has_the_value_that_it_proclaimed() -> None:
     assert broken(unknown(0, "campaign", b"e", b"v2"), read(1, 2, 3, leader(2))) == set()
 
 
-def test_an_acknowledged_value_is_what_is_read_from_then_on() -> None:
+def test_reads_return_the_latest_acknowledged_value() -> None:
     told = proclaim(1, 2, 2, 4)
     assert broken(FIRST, told, read(3, 4, 4, leader(2))) == {"stale"}
     assert broken(FIRST, told, read(1.5, 4, 3, leader(2))) == set()
@@ -169,7 +169,7 @@ def test_an_observer_sees_leaders_and_values_in_their_order() -> None:
     assert broken(observe(0, 9, leader(2, 4), leader(3))) == set()
 
 
-def test_reads_are_held_against_the_list() -> None:
+def test_reads_are_compared_with_the_change_log() -> None:
     assert broken(read(1, 2, 5, leader(3)), changes=CHANGES) == set()
     assert broken(read(1, 2, 4, leader(3)), changes=CHANGES) == {"wrong"}
     assert broken(read(1, 2, 4, None), changes=CHANGES) == {"wrong"}
@@ -179,12 +179,12 @@ def test_reads_are_held_against_the_list() -> None:
     assert broken(observe(1, 2, leader(2, 3, b"x")), changes=CHANGES) == {"value"}
 
 
-def test_what_was_acknowledged_is_in_the_list() -> None:
+def test_acknowledged_writes_must_be_in_the_change_log() -> None:
     assert broken(campaign(0, 1, 2), changes=[]) == {"lost"}
     assert broken(proclaim(0, 1, 2, 9), changes=CHANGES) == {"lost"}
     assert broken(unknown(0, "proclaim", b"e", 2, b"p9"), changes=CHANGES) == set()
 
 
-def test_elections_do_not_mix() -> None:
+def test_elections_are_independent() -> None:
     others: list[Any] = [one._replace(input=(one.input[0], b"f", *one.input[2:])) for one in RIGHT[:2]]
     assert broken(read(8, 9, 3, leader(2)), *others) == set()

@@ -1,4 +1,4 @@
-"""Bank, set and counter: each anomaly in its smallest history, and beside it one that is right."""
+"""Bank, set and counter checkers: the smallest history with each anomaly, and a valid one close to it."""
 
 from typing import Any
 
@@ -23,7 +23,7 @@ LAGS = st.sampled_from([0, 0, 1, 2, 5, 9, 14])
 
 
 def add(value: int, call: int, returned: int | None, outcome: Outcome = Outcome.OK) -> Operation:
-    """An addition; without a return nobody knows what came of it."""
+    """An addition, which is indeterminate if it has no return time."""
     found = Outcome.UNKNOWN if returned is None else outcome
     return Operation(0, call, returned, ("add", value), None, found)
 
@@ -57,13 +57,13 @@ def test_each_anomaly_of_a_bank(name: str, wrong: Any, right: Any) -> None:
     assert names(check_bank([bank(5, 5), transfer, bank(*right, call=9)])) == []
 
 
-def test_a_bank_is_told_what_the_first_read_should_have_seen() -> None:
+def test_bank_uses_the_given_total_and_accounts() -> None:
     assert names(check_bank([bank(5, 5)], total=11)) == ["wrong-total"]
     assert names(check_bank([bank(5, 5)], accounts=["a", "b", "c"])) == ["nil-balance"]
     assert names(check_bank([bank(5, 5), bank(12, -2)], negative_balances=True)) == []
 
 
-def test_an_anomaly_says_who_saw_what() -> None:
+def test_anomaly_text_names_the_process_and_the_value() -> None:
     [found] = check_bank([bank(5, 5), bank(4, 7, call=9)]).anomalies
     assert found.text == (
         "the read of process 1, called at 9 and answered at 10, "
@@ -73,7 +73,7 @@ def test_an_anomaly_says_who_saw_what() -> None:
 
 
 @pytest.mark.parametrize("judge", [check_bank, check_set])
-def test_nothing_read_is_no_pass(judge: Any) -> None:
+def test_history_without_reads_is_not_valid(judge: Any) -> None:
     lost = Operation(1, 0, None, ("read",), None, Outcome.UNKNOWN)
     assert judge([lost]).validity is Validity.UNKNOWN
 
@@ -116,12 +116,12 @@ def test_each_anomaly_of_a_set(name: str, wrong: list[Operation], right: list[Op
     assert names(check_set(right)) == []
 
 
-def test_what_became_of_the_adds_is_counted() -> None:
+def test_adds_are_counted_by_outcome() -> None:
     history = [add(1, 0, 1), add(2, 0, None), add(3, 0, None), read((1, 2), 2, 3), add(4, 4, 5)]
     assert count_set(history) == {"acknowledged": 2, "recovered": 1, "never_read": 1}
 
 
-def test_an_element_that_is_added_twice_makes_a_history_useless() -> None:
+def test_adding_an_element_twice_is_refused() -> None:
     with pytest.raises(HistoryError, match="both add 1"):
         check_set([add(1, 0, 1), add(1, 2, 3)])
 
@@ -156,7 +156,7 @@ def test_a_counter_need_not_begin_at_zero_and_may_go_down() -> None:
     assert names(check_counter([add(-1, 0, None), read(0, 1, 2), read(-1, 3, 4)])) == []
 
 
-def test_a_counter_nobody_read_contradicts_nothing_and_the_reason_says_so() -> None:
+def test_unread_counter_is_valid_with_a_reason() -> None:
     verdict = check_counter([add(1, 0, 1)])
     assert verdict.validity is Validity.VALID
     assert verdict.reason.startswith("no read was answered")
@@ -164,7 +164,7 @@ def test_a_counter_nobody_read_contradicts_nothing_and_the_reason_says_so() -> N
 
 @st.composite
 def executions(draw: st.DrawFn, kind: str) -> list[Operation]:
-    """Draw what a right set or counter answers, one thing after the other."""
+    """Generate the sequential history of a correct set or counter."""
     elements: tuple[int, ...] = ()
     history: list[Operation] = []
     for number in range(draw(st.integers(1, 6))):
@@ -185,19 +185,19 @@ def executions(draw: st.DrawFn, kind: str) -> list[Operation]:
 
 @given(history=executions("set"))
 @MANY
-def test_what_a_right_set_answers_is_valid(history: list[Operation]) -> None:
+def test_correct_set_is_valid(history: list[Operation]) -> None:
     assert names(check_set(history)) == []
 
 
 @given(history=executions("counter"))
 @MANY
-def test_what_a_right_counter_answers_is_valid(history: list[Operation]) -> None:
+def test_correct_counter_is_valid(history: list[Operation]) -> None:
     assert names(check_counter(history)) == []
 
 
 @given(data=st.data())
 @settings(MANY, max_examples=600)
-def test_the_verdict_on_a_set_is_that_of_trying_all_orders(data: st.DataObject) -> None:
+def test_set_verdict_matches_brute_force(data: st.DataObject) -> None:
     history = data.draw(executions("set"))
     for _ in range(data.draw(st.sampled_from([0, 1, 1, 2]))):
         place = data.draw(st.integers(0, len(history) - 1))
@@ -219,7 +219,7 @@ def changed(draw: st.DrawFn, operation: Operation) -> Operation:
 
 
 def has_order(left: list[Operation], held: frozenset[int]) -> bool:
-    """Tell whether an order of adds and reads gives these answers; for a handful of operations."""
+    """Return whether some order of adds and reads gives these responses. Only for tiny histories."""
     left = [one for one in left if one.outcome is not Outcome.FAIL]
     returns = [one.returned for one in left if one.outcome is Outcome.OK and one.returned is not None]
     if not returns:
@@ -236,9 +236,7 @@ def has_order(left: list[Operation], held: frozenset[int]) -> bool:
 @pytest.mark.parametrize("fault", ["lost", "resurrected", "twice"])
 @given(history=executions("set"), data=st.data())
 @settings(MANY, max_examples=40)
-def test_every_fault_put_into_a_set_is_found(
-    fault: str, history: list[Operation], data: st.DataObject
-) -> None:
+def test_every_injected_set_fault_is_found(fault: str, history: list[Operation], data: st.DataObject) -> None:
     elements: Any = history[-1].output
     if fault == "resurrected":
         history = [*history, add(50, 70, 71, Outcome.FAIL), read((*elements, 50), 80, 81)]

@@ -1,4 +1,4 @@
-"""The three formats, read and refused."""
+"""Reading Jepsen's log, EDN and JSON, and rejecting malformed input."""
 
 from pathlib import Path
 
@@ -33,7 +33,7 @@ INFO  jepsen.util - 4\t:ok\t:read\tnil
 """
 
 
-def test_the_log_of_jepsen_is_read_and_other_lines_are_noise() -> None:
+def test_jepsen_log_is_read_and_other_lines_are_ignored() -> None:
     operations, model = parse_history(LOG, "cas-register")
     assert operations == [
         Operation(0, 0, 2, ("write", None, 3)),
@@ -68,7 +68,7 @@ def test_in_edn_a_failure_did_not_happen_and_a_read_of_nil_saw_no_value() -> Non
     assert model.initial is None
 
 
-def test_a_map_a_line_is_edn_too() -> None:
+def test_edn_with_one_map_per_line_is_read() -> None:
     text = (
         '{:process 0, :type :invoke, :f :append, :key "a", :value "x"}\n'
         '{:process 0, :type :ok, :f :append, :key "a", :value "x"}\n'
@@ -83,7 +83,7 @@ def test_a_map_a_line_is_edn_too() -> None:
 HEADER = '{"format":"history/1","model":"mvcc-kv","initial_revision":7}\n'
 
 
-def test_json_lines_of_the_store_are_read_with_answers_in_the_shape_of_the_model() -> None:
+def test_mvcc_json_lines_are_read_in_the_models_shape() -> None:
     text = HEADER + (
         '{"process":0,"type":"invoke","op":["txn","k",0,[["put","k","v"],["get","k"]],[["delete","k"]]]}\n'
         '{"process":0,"type":"ok","op":["txn","k",0,[["put","k","v"],["get","k"]],[["delete","k"]]],'
@@ -103,7 +103,7 @@ def test_json_lines_of_the_store_are_read_with_answers_in_the_shape_of_the_model
     assert model.initial_revision == 7
 
 
-def test_true_is_not_one() -> None:
+def test_true_differs_from_1() -> None:
     text = '{"format":"history/1","model":"cas-register","initial":true}\n'
     assert parse_history(text, "cas-register").model.initial not in (1, True)
 
@@ -120,7 +120,7 @@ REGISTER = '{"format":"history/1","model":"cas-register"}\n'
         ("cas-register", "[{:process 0,", "f:1: the text ends inside a value"),
         ("cas-register", "[\n{:process 0 :type :invoke :f :read}", "f:2: the text ends before ']'"),
         ("cas-register", "{:process 0 :type}", "f:1: a map has a key without a value"),
-        ("cas-register", '{:process 0\n"open', "f:2: can't read '\"open'"),
+        ("cas-register", '{:process 0\n"open', "f:2: cannot read '\"open'"),
         ("cas-register", "{:process 0 :type :begin :f :read}", "f:1: an event needs"),
         ("cas-register", "{:process 0 :type :invoke :f :cas :value 3}", r"f:1: cas takes \[from to\]"),
         (
@@ -199,12 +199,12 @@ REGISTER = '{"format":"history/1","model":"cas-register"}\n'
         ),
     ],
 )
-def test_what_is_no_history_is_refused_with_file_and_line(model: str, text: str, message: str) -> None:
+def test_malformed_history_is_refused_with_file_and_line(model: str, text: str, message: str) -> None:
     with pytest.raises(HistoryError, match=message):
         parse_history(text, model, "f")
 
 
-def test_a_file_that_is_no_text_is_refused(tmp_path: Path) -> None:
+def test_binary_file_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "h"
     path.write_bytes(b"JEPSEN\0\0\0\1")
     with pytest.raises(HistoryError, match="h: not a text file"):
@@ -217,7 +217,7 @@ def test_a_byte_order_mark_and_windows_line_ends_do_no_harm(tmp_path: Path) -> N
     assert read_history(path, "cas-register").operations == parse_history(LOG, "cas-register").operations
 
 
-def test_a_line_separator_inside_a_value_ends_no_line() -> None:
+def test_unicode_line_separator_in_a_value_does_not_end_the_line() -> None:
     text = REGISTER + '{"process":1,"type":"invoke","f":"write","value":"a\u2028b"}'
     assert parse_history(text, "cas-register").operations[0].input == ("write", None, "a\u2028b")
 
@@ -231,7 +231,7 @@ NOT_JSON = {
 
 
 @pytest.mark.parametrize("model", NOT_JSON)
-def test_numbers_that_compare_with_nothing_are_refused(model: str, tmp_path: Path) -> None:
+def test_nan_and_infinity_are_refused(model: str, tmp_path: Path) -> None:
     file = tmp_path / "history"
     file.write_text(HEAD % model + NOT_JSON[model])
     with pytest.raises(HistoryError, match=r"history:2: invalid JSON: (NaN|Infinity) is not a JSON number"):

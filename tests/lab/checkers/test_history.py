@@ -1,4 +1,4 @@
-"""Events become operations, and recorders' mistakes are named."""
+"""Pairing events into operations, and the errors for recorders' mistakes."""
 
 import pytest
 

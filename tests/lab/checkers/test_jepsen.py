@@ -1,4 +1,4 @@
-"""What Jepsen's own runs leave behind: independent keys, ``history.txt``, JSON without a header."""
+"""Files that Jepsen writes: independent keys, ``history.txt``, and JSON without a header."""
 
 import json
 from collections.abc import Callable
@@ -42,7 +42,7 @@ def verdict(model: str, text: str) -> Verdict:
 
 
 @pytest.mark.parametrize("form", [as_json, as_edn, as_text])
-def test_independent_registers_are_told_apart(form: Callable[..., str]) -> None:
+def test_independent_registers_are_separated(form: Callable[..., str]) -> None:
     writes = (*done("write", [1, 3]), *done("cas", [1, [3, 4]]), *done("write", [2, 5]))
     assert verdict("cas-register", form(*writes)).validity is Validity.VALID
     assert verdict("cas-register", form(*writes, *read(1, 4))).validity is Validity.VALID
@@ -71,7 +71,7 @@ def test_independent_sets_and_counters_are_checked_one_by_one(model: str, right:
     assert [one.text[:7] for one in found.anomalies] == ["key 2: "]
 
 
-def test_a_cas_that_failed_with_an_error_has_compared_nothing() -> None:
+def test_cas_that_failed_with_an_error_is_not_a_comparison() -> None:
     text = as_text(*done("write", 3), *done("read", 3), ("invoke", "cas", [3, 4]), ("fail", "cas", [3, 4]))
     for error in ("", "nil", ":value-mismatch"):
         assert verdict("cas-register", f"{text}\t{error}").validity is Validity.INVALID
@@ -92,7 +92,7 @@ def test_a_string_keeps_its_colon(seen: str, validity: Validity) -> None:
     assert verdict("kv-append", text).validity is validity
 
 
-def test_what_the_report_in_a_log_repeats_is_not_read_again() -> None:
+def test_events_repeated_in_a_logs_report_are_not_read_twice() -> None:
     bare = as_text(*done("write", 1))
     log = "".join(f"INFO jepsen.util - {line}\n" for line in bare.splitlines())
     assert len(parse_history(f"{log}Linearizable prefix was:\n{bare}", "cas-register").operations) == 1
@@ -112,12 +112,12 @@ def test_a_swap_of_pairs_has_no_key() -> None:
     assert verdict("cas-register", text).validity is Validity.VALID
 
 
-def test_a_value_may_have_what_a_header_has() -> None:
+def test_event_with_header_fields_is_not_a_header() -> None:
     line = as_json(("invoke", "write", {"format": 1}))[1:-1]
     assert len(parse_history(line, "cas-register").operations) == 1
 
 
-def test_a_key_that_is_in_doubt_is_refused() -> None:
+def test_ambiguous_key_is_refused() -> None:
     with pytest.raises(HistoryError, match="f:2: key 2 completes key 1 of line 1"):
         verdict("set", as_edn(("invoke", "read", [1, None]), ("ok", "read", [2, []])))
     with pytest.raises(HistoryError, match="f:2: some operations have a key"):

@@ -1,4 +1,4 @@
-"""Every recorded history gets the verdict that is known of it."""
+"""Every recorded history gets its known verdict."""
 
 import json
 from pathlib import Path

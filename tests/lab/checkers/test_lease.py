@@ -1,6 +1,6 @@
-"""Each rule of leases: the smallest history that breaks it, and right ones beside it.
+"""The smallest history that shows each lease anomaly, and valid ones close to it.
 
-Lease 7 is granted 5 seconds at 0 by revision 1, and holds the keys a and b from revisions 2 and 3 on.
+Lease 7 is granted for 5 seconds at time 0 and revision 1. The keys a and b are attached at revisions 2 and 3.
 """
 
 from typing import Any
@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from raftkv.lab.checkers import Change, LeaseRun, Operation, check_leases, read_leases, write_leases
-from tests.lab.checkers.told import deleted, failed, names, ok, put, unknown
+from tests.lab.checkers.shorthands import deleted, failed, names, ok, put, unknown
 
 GRANT = ok(0, 0.1, "grant", 7, 5, told=(1, 5))
 PUT_A = ok(0.2, 0.3, "put", b"a", b"v", 7, told=(2,))
@@ -40,21 +40,21 @@ def broken(*operations: Operation, changes: list[Change] | None = None, **parame
     return names(check_leases(run))
 
 
-def test_a_lease_that_runs_out_in_time_is_valid() -> None:
+def test_timely_expiry_is_valid() -> None:
     assert broken(get(5.1, 5.2, None), changes=[*CHANGES, *GONE]) == set()
     assert broken(get(5.1, 5.2, None)) == set()
     assert broken(keepalive(2, 2.1), get(7.1, 7.2, None), changes=[*CHANGES, *GONE]) == set()
 
 
 @pytest.mark.parametrize("changes", [None, [*CHANGES, *GONE]])
-def test_an_early_end_is_found(changes: list[Change] | None) -> None:
+def test_early_expiry_is_found(changes: list[Change] | None) -> None:
     assert broken(get(4.8, 4.9, None), changes=changes) == {"early"}
     assert broken(get(4.8, 4.9, None), changes=changes, slack=0.2) == set()
     assert broken(get(4.8, 5, None), changes=changes) == set(), "it may have ended at 5"
 
 
 @pytest.mark.parametrize("changes", [None, [*CHANGES, *GONE]])
-def test_the_time_counts_from_the_last_keepalive_that_was_answered(changes: list[Change] | None) -> None:
+def test_ttl_counts_from_the_last_acknowledged_keepalive(changes: list[Change] | None) -> None:
     assert broken(keepalive(3, 4.5), get(7.8, 7.9, None), changes=changes) == {"early"}
     assert broken(keepalive(3, 4.5), get(8, 8.1, None), changes=changes) == set()
     assert broken(unknown(3, "keepalive", 7), get(7.8, 7.9, None), changes=changes) == set()
@@ -77,7 +77,7 @@ def test_a_client_may_delete_a_key_of_a_lease(delete: Operation) -> None:
     assert broken(delete, get(1.2, 1.3, None), changes=both) == {"early"}, "b went too"
 
 
-def test_a_delete_in_doubt_explains_nothing_that_had_happened_before_it() -> None:
+def test_indeterminate_delete_does_not_explain_an_earlier_deletion() -> None:
     changes, seen = [*CHANGES, *deleted(4, b"a")], get(1.2, 1.3, None)
     assert broken(seen, unknown(1.4, "delete", b"a"), changes=changes) == {"early", "split"}
     assert broken(seen, unknown(1.2, "delete", b"a"), changes=changes) == set()
@@ -101,7 +101,7 @@ def test_a_key_that_was_put_again_belongs_to_its_new_lease() -> None:
 LATE = {"quiet_from": 0.0, "grace": 1.0}
 
 
-def test_a_lease_that_lives_too_long_is_found_by_what_was_seen() -> None:
+def test_late_expiry_is_found_from_responses() -> None:
     shown = (b"v", 2, 7)
     assert broken(get(6.2, 6.3, shown), **LATE) == {"eternal"}
     assert broken(look(6.2, 6.3, 0), **LATE) == {"eternal"}
@@ -112,7 +112,7 @@ def test_a_lease_that_lives_too_long_is_found_by_what_was_seen() -> None:
     assert broken(get(6.6, 6.7, shown), quiet_from=0.5, grace=1.0) == {"eternal"}
 
 
-def test_each_keepalive_that_may_have_come_lets_it_live_on() -> None:
+def test_indeterminate_keepalive_may_extend_the_lease() -> None:
     shown = (b"v", 2, 7)
     assert broken(keepalive(4, 4.1), get(10, 10.1, shown), **LATE) == set()
     assert broken(keepalive(4, 4.1), get(10.2, 10.3, shown), **LATE) == {"eternal"}
@@ -122,7 +122,7 @@ def test_each_keepalive_that_may_have_come_lets_it_live_on() -> None:
     assert broken(failed(4, 4.1, "keepalive", 7), get(6.2, 6.3, shown), **LATE) == {"eternal"}
 
 
-def test_a_lease_that_lives_too_long_is_found_in_the_list() -> None:
+def test_late_expiry_is_found_from_the_change_log() -> None:
     other = ok(8, 8.1, "get", b"x", told=(3, None))
     assert broken(other, changes=CHANGES, **LATE) == {"eternal"}
     assert broken(other, changes=[*CHANGES, *GONE], **LATE) == set()
@@ -131,7 +131,7 @@ def test_a_lease_that_lives_too_long_is_found_in_the_list() -> None:
     assert broken(other, changes=CHANGES, quiet_from=2.2, grace=1.0) == set()
 
 
-def test_a_grant_in_doubt_counts_too() -> None:
+def test_indeterminate_grant_counts() -> None:
     other = ok(8, 8.1, "get", b"x", told=(9, None))
     grant = unknown(0.6, "grant", 8, 2)
     assert broken(grant, other, changes=[*CHANGES, *GONE, put(9, b"c", lease=8)], **LATE) == set()
@@ -140,7 +140,7 @@ def test_a_grant_in_doubt_counts_too() -> None:
     }
 
 
-def test_the_keys_of_a_lease_go_in_one_revision() -> None:
+def test_keys_of_a_lease_are_deleted_in_one_revision() -> None:
     parted = [*CHANGES, *deleted(4, b"a"), *deleted(5, b"b")]
     assert broken(get(6, 6.1, None), changes=parted) == {"split"}
     assert broken(revoke(1, 1.1, 5), changes=parted) == {"split"}
@@ -154,7 +154,7 @@ def test_a_revoke_that_deletes_nothing_is_found() -> None:
 
 
 @pytest.mark.parametrize("told", [None, (b"w", 2, 7), (b"v", 3, 7), (b"v", 2, 8)])
-def test_a_read_that_is_not_as_the_list_has_it_is_found(told: tuple[Any, ...] | None) -> None:
+def test_read_that_contradicts_the_change_log_is_found(told: tuple[Any, ...] | None) -> None:
     changes = [*CHANGES, put(4, b"b", b"w"), *deleted(5, b"a")]
     late = [ok(6, 6.1, "get", b"a", told=(4, told))]
     assert broken(*late, changes=changes) == {"wrong"}
@@ -172,7 +172,7 @@ END = (
 
 
 @pytest.mark.parametrize("end", END, ids=lambda end: end.input[0])
-def test_what_is_gone_does_not_come_back(end: Operation) -> None:
+def test_ended_lease_does_not_come_back(end: Operation) -> None:
     assert broken(end, keepalive(1.2, 1.3, 0)) == set()
     assert broken(end, keepalive(1.2, 1.3)) == {"revived"}
     assert broken(end, keepalive(1.0, 1.3)) == set(), "both at once"
@@ -183,7 +183,7 @@ def test_what_is_gone_does_not_come_back(end: Operation) -> None:
     assert broken(end, unknown(1.2, "keepalive", 7)) == set()
 
 
-def test_a_lease_that_is_not_there_yet_may_come() -> None:
+def test_not_found_before_the_grant_is_valid() -> None:
     absent = ok(1, 1.1, "keepalive", 9, told=(3, 0))
     there = ok(2, 2.1, "keepalive", 9, told=(3, 5))
     assert broken(unknown(0.9, "grant", 9, 5), absent, there) == set()
@@ -194,7 +194,7 @@ def test_a_lease_that_is_not_there_yet_may_come() -> None:
     assert broken(unknown(0.7, "grant", 9, 5), earlier, absent, there) == {"revived"}
 
 
-def test_the_list_shows_what_came_back() -> None:
+def test_change_log_reveals_a_revived_lease() -> None:
     changes = [*CHANGES, *GONE]
     assert broken(revoke(1, 1.1), changes=[*changes, put(5, b"c", lease=7)]) == {"revived"}
     assert broken(get(6, 6.1, (b"v", 2, 7)), changes=changes) == {"undead", "wrong"}
@@ -213,7 +213,7 @@ def test_the_time_left_grows_by_a_refresh_or_a_new_leader_only() -> None:
     assert broken(look(3, 3.1, 10)) == set(), "a new leader adds some"
 
 
-def test_an_acknowledged_put_is_in_the_list_with_its_lease() -> None:
+def test_acknowledged_put_must_be_in_the_change_log_with_its_lease() -> None:
     assert broken(changes=CHANGES) == set()
     assert broken(changes=CHANGES[:1]) == {"lost"}
     assert broken(changes=[put(2, b"a"), CHANGES[1]]) == {"lost"}

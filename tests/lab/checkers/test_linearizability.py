@@ -1,4 +1,4 @@
-"""The public check: what it reports, what it costs, and what it does when the budget ends."""
+"""The public ``check``: its verdicts, its cost, and its behaviour when the budget is spent."""
 
 import random
 
@@ -19,7 +19,7 @@ def write(
 
 
 def hard(writers: int, key: object = "x") -> list[Operation]:
-    """Make a history with many orders, none of which ends well: the last reads see two values in turn."""
+    """Build an invalid history with many orders to try: the last reads alternate between two values."""
     writes = [write(number, 0, number, key, returned=100) for number in range(writers)]
     reads = [read(writers, 10 + 2 * number, number % writers, key) for number in range(writers)]
     return [*writes, *reads, *(read(writers, 200 + 2 * at, at % 2, key) for at in range(3))]
@@ -67,7 +67,7 @@ def test_appends_are_kept_in_order() -> None:
     )
 
 
-def test_when_the_steps_are_spent_the_verdict_is_unknown_and_no_pass() -> None:
+def test_spent_budget_gives_unknown() -> None:
     verdict = check(hard(12), CasRegister(), max_steps=1_000)
     assert verdict.validity is Validity.UNKNOWN
     assert verdict.steps == 1_000
@@ -93,7 +93,7 @@ def test_when_the_time_is_up_the_verdict_is_unknown() -> None:
     assert verdict.steps == FIRST_PORTION + 4 * FIRST_PORTION
 
 
-def test_one_key_without_an_order_decides_however_hard_the_others_are() -> None:
+def test_one_invalid_key_decides_however_hard_the_others_are() -> None:
     easy = [write(50, 0, 1, "y"), read(50, 10, None, "y")]
     verdict = check([*hard(14), *easy], CasRegister())
     assert verdict.validity is Validity.INVALID

@@ -1,4 +1,4 @@
-"""Transactions over lists: each anomaly in its smallest history, and beside it one that is right."""
+"""List-append checker: the smallest history with each anomaly, and a valid one close to it."""
 
 from typing import Any
 
@@ -38,7 +38,7 @@ FOUND = {
 """Anomaly -> a history that has it, and no other one that does not follow from it."""
 
 FOLLOWS = {"G1b": ["G-single"]}
-"""Who sees a part of a transaction has not seen the rest."""
+"""A reader that sees only part of a transaction has missed the rest."""
 
 RIGHT = {
     "G0": ["0 0-9 x+1 y+1", "1 0-9 x+2 y+2", "2 0-9 x=1,2 y=1,2"],
@@ -71,7 +71,7 @@ def names(history: list[Operation]) -> list[str]:
 
 
 @pytest.mark.parametrize("name", FOUND)
-def test_each_anomaly_is_found_alone_and_not_in_the_right_history(name: str) -> None:
+def test_each_anomaly_is_found_alone_and_not_in_the_valid_history(name: str) -> None:
     verdict = check_list_append(txns(*FOUND[name]))
     assert [one.name for one in verdict.anomalies] == sorted([name, *FOLLOWS.get(name, [])])
     assert verdict.validity is Validity.INVALID
@@ -81,7 +81,7 @@ def test_each_anomaly_is_found_alone_and_not_in_the_right_history(name: str) -> 
     assert has_order(txns(*RIGHT[name]), strict=True)
 
 
-def test_right_histories_differ_from_wrong_ones_in_one_transaction() -> None:
+def test_valid_and_invalid_histories_differ_in_one_transaction() -> None:
     for name, wrong in FOUND.items():
         assert sum(one != other for one, other in zip(wrong, RIGHT[name], strict=True)) == 1, name
 
@@ -103,12 +103,12 @@ def test_right_histories_differ_from_wrong_ones_in_one_transaction() -> None:
         ("G0", ["0 0-9 x+1 y+2 x=1", "1 0-9 x+3 y+4 y=4"]),
     ],
 )
-def test_other_faces_of_the_anomalies(name: str, lines: list[str]) -> None:
+def test_variants_of_the_anomalies(name: str, lines: list[str]) -> None:
     assert name in names(txns(*lines))
     assert not has_order(txns(*lines), strict=True)
 
 
-def test_an_unknown_outcome_nobody_saw_is_no_lost_append() -> None:
+def test_unobserved_indeterminate_append_is_not_lost() -> None:
     history = txns("0 0-? x+1", "1 5-6 x=", "2 7-8 x+2", "3 9-10 x=2")
     assert check_list_append(history).validity is Validity.VALID
 
@@ -118,7 +118,7 @@ def test_an_unknown_outcome_may_come_late() -> None:
     assert check_list_append(history).validity is Validity.VALID
 
 
-def test_a_cycle_is_told_in_sentences() -> None:
+def test_cycle_is_explained_in_sentences() -> None:
     [found] = check_list_append(txns("4 0-9 x+4 y+5", "7 0-9 x=4 y=")).anomalies
     assert found.text.splitlines() == [
         "T1 is process 7: read x [4], read y []; called at 0, answered at 9",
@@ -156,20 +156,20 @@ def test_the_reason_says_whether_only_real_time_is_broken() -> None:
     assert skew.reason == "not serializable: G2-item"
 
 
-def test_an_element_that_two_transactions_append_makes_a_history_useless() -> None:
+def test_appending_an_element_twice_is_refused() -> None:
     with pytest.raises(HistoryError, match="called at 0 and 5: both append 1 to x"):
         check_list_append(txns("0 0-9 x+1", "1 5-9 x+1"))
 
 
 @given(history=executions(most=12))
 @MANY
-def test_what_a_right_system_answers_is_valid(history: list[Operation]) -> None:
+def test_correct_system_is_valid(history: list[Operation]) -> None:
     assert check_list_append(history).validity is Validity.VALID
 
 
 @given(history=changed_executions())
 @settings(MANY, max_examples=600)
-def test_the_verdict_is_that_of_trying_all_orders(history: list[Operation]) -> None:
+def test_verdict_matches_brute_force(history: list[Operation]) -> None:
     verdict = check_list_append(history)
     wanted = has_order(history, strict=True)
     event(f"{wanted} {[one.name for one in verdict.anomalies]}")
@@ -188,9 +188,7 @@ def read_again(history: list[Operation], key: str, elements: tuple[Any, ...]) ->
 )
 @given(history=executions(most=8), data=st.data())
 @settings(MANY, max_examples=60)
-def test_every_fault_that_is_put_in_is_found(
-    fault: str, history: list[Operation], data: st.DataObject
-) -> None:
+def test_every_injected_fault_is_found(fault: str, history: list[Operation], data: st.DataObject) -> None:
     final: Any = history[-1].output
     lists = {key: elements for _, key, elements in final}
     key = data.draw(st.sampled_from(KEYS))

@@ -1,7 +1,7 @@
-"""Each rule of locks: the smallest history that breaks it, and right ones beside it.
+"""The smallest history that shows each lock anomaly, and valid ones close to it.
 
-Two holders of the lock l: the first with token 2, the second, who waits for the first, with token 3. The
-first key goes at revision 5. Both count in c.
+The lock l has two holders: first token 2, then token 3. The first key is deleted at revision 5. Both holders
+increment the key c.
 """
 
 import json
@@ -19,7 +19,7 @@ from raftkv.lab.checkers import (
     read_locks,
     write_locks,
 )
-from tests.lab.checkers.told import deleted, failed, names, ok, put, unknown
+from tests.lab.checkers.shorthands import deleted, failed, names, ok, put, unknown
 
 
 def acquire(call: float, returned: float, token: int, revision: int) -> Operation:
@@ -58,7 +58,7 @@ def broken(*operations: Operation, fenced: bool = True, changes: list[Change] | 
 
 @pytest.mark.parametrize("fenced", [True, False])
 @pytest.mark.parametrize("changes", [None, CHANGES])
-def test_one_after_the_other_is_valid(fenced: bool, changes: list[Change] | None) -> None:
+def test_consecutive_holders_are_valid(fenced: bool, changes: list[Change] | None) -> None:
     assert broken(*RIGHT, fenced=fenced, changes=changes) == set()
     in_doubt = unknown(4, "release", b"l", 2)
     assert broken(FIRST, SECOND, *WRITES, in_doubt, fenced=fenced, changes=changes) == set()
@@ -72,7 +72,7 @@ def test_tokens_grow_in_the_order_of_acquisition() -> None:
     assert broken(acquire(0, 1, 3, 3), acquire(2, 3, 2, 4)._replace(input=("acquire", b"m"))) == set()
 
 
-def test_a_guarded_update_after_a_newer_token_was_used_is_found() -> None:
+def test_fenced_update_after_a_newer_token_is_found() -> None:
     late, early = update(6.5, 9, 2, 6, 7), update(5.5, 9, 2, 6, 7)
     assert broken(FIRST, SECOND, WRITES[1], late) == {"fencing"}
     assert broken(FIRST, SECOND, WRITES[1], early) == {"fencing"}, "by its revision"
@@ -80,13 +80,13 @@ def test_a_guarded_update_after_a_newer_token_was_used_is_found() -> None:
     assert broken(FIRST, SECOND, update(5.5, 9, 2, 0, 4)) == set(), "called before"
 
 
-def test_a_guarded_update_that_did_not_succeed_or_is_in_doubt_is_right() -> None:
+def test_failed_or_indeterminate_fenced_update_is_valid() -> None:
     words = ("update", b"l", 2, b"c", 6, b"late")
     for late in (ok(6.5, 9, *words, told=(7, False)), unknown(6.5, *words), failed(6.5, 9, *words)):
         assert broken(*RIGHT, late, changes=CHANGES) == set()
 
 
-def test_a_guarded_update_needs_its_lock_key() -> None:
+def test_fenced_update_needs_its_lock_key() -> None:
     changes = [*CHANGES[:2], *deleted(4, b"l/2"), put(5, b"c", b"5 by 2")]
     assert broken(FIRST, update(2, 3, 2, 0, 5), changes=changes) == {"fencing"}
     assert broken(FIRST, update(2, 3, 2, 0, 5)) == set()
@@ -102,7 +102,7 @@ def test_the_lock_is_given_to_the_front_of_the_queue(fenced: bool) -> None:
 
 
 @pytest.mark.parametrize("fenced", [True, False])
-def test_the_lock_is_not_given_to_one_whose_key_is_gone(fenced: bool) -> None:
+def test_lock_is_not_granted_to_a_deleted_key(fenced: bool) -> None:
     changes = [*CHANGES[:2], *deleted(4, b"l/3"), *deleted(5, b"l/2")]
     assert broken(SECOND, changes=changes, fenced=fenced) == {"ghost"}
     assert broken(SECOND, changes=CHANGES[:1], fenced=fenced) == {"ghost"}
@@ -110,7 +110,7 @@ def test_the_lock_is_not_given_to_one_whose_key_is_gone(fenced: bool) -> None:
     assert broken(SECOND, changes=both, fenced=fenced) == {"ghost"}
 
 
-def test_two_who_believe_in_the_lock_are_an_anomaly_without_fencing_only() -> None:
+def test_overlapping_holders_are_an_anomaly_only_without_fencing() -> None:
     both = (FIRST, SECOND)
     assert broken(*both) == set()
     assert broken(*both, fenced=False) == {"overlap"}
@@ -134,7 +134,7 @@ def test_an_overwritten_update_is_found(fenced: bool) -> None:
     assert broken(*RIGHT[:2], WRITES[0], elsewhere, RIGHT[4], fenced=fenced) == set()
 
 
-def test_an_update_in_doubt_counts_if_the_list_has_it() -> None:
+def test_indeterminate_update_counts_if_it_is_in_the_change_log() -> None:
     in_doubt = unknown(2, "update", b"l", 2, b"c", 0, b"4 by 2")
     unread = update(7, 8, 3, 0, 6)
     rest = (FIRST, SECOND, in_doubt, RIGHT[4])
@@ -146,7 +146,7 @@ def test_an_update_in_doubt_counts_if_the_list_has_it() -> None:
     assert broken(FIRST, in_doubt, own, changes=changes) == set(), "its own, which came late"
 
 
-def test_an_acknowledged_update_is_in_the_list() -> None:
+def test_acknowledged_update_must_be_in_the_change_log() -> None:
     changes = [change for change in CHANGES if change.value != b"6 by 3"]
     assert broken(*RIGHT, changes=changes) == {"lost"}
 
@@ -173,7 +173,7 @@ def test_the_verdict_says_that_a_lock_without_fencing_has_to_fail() -> None:
         ({"outcome": "maybe"}, "h:2: expected an outcome of ok, fail or unknown"),
     ],
 )
-def test_what_is_no_operation_is_refused_with_its_place(line: dict[str, Any], message: str) -> None:
+def test_malformed_operation_is_refused_with_its_location(line: dict[str, Any], message: str) -> None:
 
     right = {
         "process": 1,

@@ -1,11 +1,11 @@
-"""Bugs put into the checker, one at a time: a check that ignores what it does not know is found out."""
+"""Mutants of the checker that mishandle indeterminate operations, which the tests must detect."""
 
 from collections.abc import Callable, Sequence
 
 import pytest
 
 from raftkv.lab.checkers import Model, Operation, Outcome
-from raftkv.lab.checkers.formats import detect as formats
+from raftkv.lab.checkers.formats import reader as formats
 from raftkv.lab.checkers.linearizability import check as linearizability
 from tests.lab.checkers import test_unknown_outcomes as claims
 from tests.lab.checkers.test_known_histories import check_recorded, recorded
@@ -14,7 +14,7 @@ Patch = pytest.MonkeyPatch
 
 
 def h1_unknown_outcomes_ignored(patch: Patch) -> None:
-    """H1: operations without an answer are left out of the check."""
+    """H1: indeterminate operations are dropped from the check."""
     relevant = linearizability.relevant
 
     def answered(history: Sequence[Operation], model: Model) -> list[Operation]:
@@ -24,7 +24,7 @@ def h1_unknown_outcomes_ignored(patch: Patch) -> None:
 
 
 def h2_time_out_is_a_failure(patch: Patch) -> None:
-    """H2: the reader takes a time-out for a definite failure."""
+    """H2: the reader treats a timeout as a definite failure."""
     pair_events = formats.pair_events
 
     def failed(events: object) -> list[Operation]:

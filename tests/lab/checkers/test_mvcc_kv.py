@@ -1,4 +1,4 @@
-"""The model of the multi-version store, held against the store itself and against etcd's rules."""
+"""The model of the multi-version store, compared with the real store and with etcd's rules."""
 
 from typing import Any
 
@@ -31,7 +31,7 @@ def message(request: tuple[Any, ...]) -> RequestOp:
 
 
 def result(answer: Any) -> Any:
-    """What the store's answer to one operation is in the model."""
+    """Convert the store's response to one operation to the model's output."""
     if answer.response_range is not None:
         found = answer.response_range.kvs
         return None if not found else Kv(*stamped(found[0]))
@@ -73,7 +73,7 @@ def test_a_revision_that_is_not_the_next_one_is_refused() -> None:
         assert (after is REFUSED) is refused
 
 
-def test_an_answer_without_a_revision_is_held_against_the_rest() -> None:
+def test_response_without_a_revision_is_still_checked() -> None:
     model = MvccKv()
     assert model.step(model.initial, Operation(0, 0, 1, ("get", "k"), (None, None))) == model.initial
     seen = Kv("v", 2, 2, 1)
@@ -85,7 +85,7 @@ def test_a_delete_of_an_absent_key_makes_no_revision() -> None:
     assert apply({"k": Kv("v", 2, 2, 1)}.get, 3, ("delete", "k")) == ({"k": None}, 1)
 
 
-def test_a_key_that_comes_back_begins_anew() -> None:
+def test_recreated_key_starts_at_version_1() -> None:
     put = ("put", "k", "w")
     assert apply({"k": Kv("v", 2, 3, 2)}.get, 7, put) == ({"k": Kv("w", 2, 7, 3)}, None)
     assert apply({"k": None}.get, 7, put) == ({"k": Kv("w", 7, 7, 1)}, None)
@@ -98,7 +98,7 @@ def test_operations_of_a_txn_see_those_before_them() -> None:
     assert answer == (True, (None, Kv(1, 5, 5, 1), 1, None))
 
 
-def test_only_what_can_change_nothing_is_an_observation() -> None:
+def test_only_operations_that_cannot_write_are_observations() -> None:
     model = MvccKv()
 
     def observes(request: tuple[Any, ...], output: Any, outcome: Outcome = Outcome.OK) -> bool:

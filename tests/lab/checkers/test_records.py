@@ -1,4 +1,4 @@
-"""Histories of transactions, banks, sets and counters: read, refused, and written."""
+"""Reading, rejecting and writing list-append, bank, set and counter histories."""
 
 from typing import Any
 
@@ -140,7 +140,7 @@ INVOKE = '{"process":1,"type":"invoke",'
         ),
     ],
 )
-def test_what_is_no_history_is_refused_with_file_and_line(model: str, text: str, message: str) -> None:
+def test_malformed_history_is_refused_with_file_and_line(model: str, text: str, message: str) -> None:
     with pytest.raises(HistoryError, match=message):
         MODELS[model](text, "f", Given())
 
@@ -163,9 +163,7 @@ def test_what_is_no_history_is_refused_with_file_and_line(model: str, text: str,
         ("counter", {"initial": 3}, [Operation(0, 0, 1, ("add", 4)), Operation(0, 2, 3, ("read",), 7)]),
     ],
 )
-def test_a_written_history_reads_as_the_same_one(
-    model: str, header: dict[str, Any], operations: list[Operation]
-) -> None:
+def test_written_history_round_trips(model: str, header: dict[str, Any], operations: list[Operation]) -> None:
     lines = list(write_records(operations, model, **header))
     read = parse_records("\n".join(lines), model)
     assert kinds(read.operations) == kinds(operations)
@@ -173,7 +171,7 @@ def test_a_written_history_reads_as_the_same_one(
     assert MODELS[model]("\n".join(lines), "f", Given()).verdict.reason == ""
 
 
-def test_who_goes_on_at_the_instant_of_the_last_answer_is_answered_first() -> None:
+def test_completion_precedes_the_same_process_call_at_one_instant() -> None:
     touching = [
         Operation(0, 0, 5, ("append", "k", "a")),
         Operation(0, 5, 5, ("append", "k", "b")),
@@ -193,8 +191,8 @@ def test_who_goes_on_at_the_instant_of_the_last_answer_is_answered_first() -> No
     assert ends(third) < after.call
 
 
-def test_of_two_that_go_on_at_one_instant_one_has_another_number_in_the_file() -> None:
-    """Each touches both of the other, and no order of lines says that but for another process."""
+def test_second_back_to_back_process_at_one_instant_is_renumbered() -> None:
+    """Each operation touches both of the other process, which line order can express only by renumbering."""
     chains = [
         Operation(process, call, call + 5, ("append", "k", f"{process}.{call}"))
         for process in (0, 1, 2)
@@ -208,7 +206,7 @@ def test_of_two_that_go_on_at_one_instant_one_has_another_number_in_the_file() -
                 assert one.call < ends(other)
 
 
-def test_who_goes_on_after_an_unknown_outcome_has_another_number_in_the_file() -> None:
+def test_process_is_renumbered_after_an_indeterminate_operation() -> None:
     unknown = Operation(0, 0, 5, ("append", "k", "a"), None, Outcome.UNKNOWN)
     operations = [unknown, Operation(0, 5, 6, ("get", "k"), "")]
     read = parse_history("\n".join(write_history(operations, KvAppend())), "kv-append").operations

@@ -1,4 +1,4 @@
-"""Bounds between times and revisions, against the plain way to find them."""
+"""Bounds between times and revisions, compared with a naive computation."""
 
 from random import Random
 
@@ -6,7 +6,7 @@ import pytest
 
 from raftkv.lab.checkers import Outcome
 from raftkv.lab.checkers.etcd.revision_times import NEVER, Answered, RevisionTimes, returned
-from tests.lab.checkers.told import ok, unknown
+from tests.lab.checkers.shorthands import ok, unknown
 
 
 @pytest.mark.parametrize("seed", range(20))

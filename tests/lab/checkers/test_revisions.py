@@ -1,4 +1,4 @@
-"""The pass over histories whose answers carry revisions: each way to say no, and how gaps are filled."""
+"""The check by revision: each reason for an invalid verdict, and how gaps are filled."""
 
 from typing import Any
 
@@ -22,7 +22,7 @@ def unanswered(call: float, *request: Any) -> Operation:
 
 
 def judged(*history: Operation) -> Verdict:
-    """The verdict, with which the search alone agrees."""
+    """Return the verdict, after asserting that the search alone agrees."""
     verdict = check(history, MODEL)
     assert check(history, MODEL, by_revision=False).validity is verdict.validity
     return verdict
@@ -39,7 +39,7 @@ def test_two_operations_with_one_revision_are_refused() -> None:
     assert refusal(first, second) == ("two operations made revision 2", (first, second))
 
 
-def test_a_revision_that_nobody_can_have_made_is_refused() -> None:
+def test_revision_that_no_operation_can_have_created_is_refused() -> None:
     seen = get(10, 4, "a", 2, 2, 1)
     reason, refused = refusal(put(0, 2, "a"), unanswered(0, "put", "k", "x"), seen)
     assert reason == (
@@ -92,7 +92,7 @@ def test_one_put_does_not_fill_two_gaps_though_each_on_its_own_would_do() -> Non
     assert judged(*lost, unanswered(0, "put", "k", "b"), *seen).validity is Validity.VALID
 
 
-def test_of_two_equal_puts_one_may_fill_a_gap_that_nobody_saw() -> None:
+def test_one_of_two_equal_puts_may_fill_an_unobserved_gap() -> None:
     lost = [unanswered(0, "put", "k", "a"), unanswered(0, "put", "k", "a")]
     assert judged(*lost, get(10, 3, "a", 2, 3, 2)).validity is Validity.VALID
     assert judged(*lost, get(10, 3, "a", 3, 3, 1)).validity is Validity.INVALID
@@ -112,7 +112,7 @@ def test_an_operation_called_too_late_fills_no_gap() -> None:
     assert judged(get(0, 2, "a", 2, 2, 1), unanswered(1, "put", "k", "a")).validity is Validity.VALID
 
 
-def test_a_wrong_choice_for_a_gap_is_taken_back() -> None:
+def test_wrong_choice_for_a_gap_is_backtracked() -> None:
     """Revisions 2 and 3 are made by both, but only if the txn, called second, comes first."""
     create = unanswered(2, "txn", (("k", 0),), (("put", "k", "new"),), ())
     assert judged(unanswered(0, "put", "k", "x"), create, put(3, 4, "a")).validity is Validity.VALID

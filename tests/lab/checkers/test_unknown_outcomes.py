@@ -1,4 +1,4 @@
-"""What a history says about an operation that was not answered, and what it does not say."""
+"""What a history does and does not imply about an indeterminate operation."""
 
 from pathlib import Path
 
@@ -72,7 +72,7 @@ def test_two_equal_unanswered_writes_can_both_take_effect() -> None:
     assert verdict_of(lost[0], *again) is Validity.INVALID
 
 
-def test_a_time_out_in_a_log_is_an_unknown_outcome() -> None:
+def test_timeout_in_a_log_is_indeterminate() -> None:
     operations, model = parse_history(LOG, "cas-register", str(Path("log")))
     assert check(operations, model).validity is Validity.VALID
 

@@ -1,4 +1,4 @@
-"""Each guarantee of a watch: the smallest history that breaks it, and right ones beside it."""
+"""The smallest history that violates each watch guarantee, and valid ones close to it."""
 
 import json
 from pathlib import Path
@@ -15,7 +15,7 @@ from raftkv.lab.checkers import (
     read_watches,
     write_watches,
 )
-from raftkv.lab.checkers.formats.watch_lines import prefix_end
+from raftkv.lab.checkers.formats.runs_jsonl import prefix_end
 from tests.lab.checkers.watching import changes_of, check, events_of, names, note, refusal, reply, watch
 
 FOLDER = Path(__file__).parent / "watches"
@@ -59,7 +59,7 @@ def test_no_recorded_watch_is_left_out() -> None:
         (reply(A2), reply(A3, fragment=True)),
     ],
 )
-def test_what_a_right_server_sends_is_valid(replies: Any) -> None:
+def test_correct_server_is_valid(replies: Any) -> None:
     assert broken(*replies) == set()
 
 
@@ -107,7 +107,7 @@ def test_a_filter_leaves_out_keys_and_kinds() -> None:
     assert broken(reply(A2), reply(A3, B3), reply(B4), kinds=("put",)) == {"filter", "reliable"}
 
 
-def test_what_was_there_before_may_be_forgotten_by_a_compaction_only() -> None:
+def test_previous_value_may_be_missing_only_after_a_compaction() -> None:
     bare = A3._replace(previous=None)
     assert broken(reply(bare, B3), start=3, compacted=3) == set()
     assert broken(reply(bare, B3), start=3, compacted=2) == {"prev_kv"}
@@ -138,7 +138,7 @@ def test_the_compacted_error_must_be_true() -> None:
     assert broken(reply(A2), reply(A3, B3), refusal(5)) == set()
 
 
-def test_a_watch_of_the_future_gets_nothing_from_before() -> None:
+def test_future_watch_gets_no_earlier_events() -> None:
     assert broken(reply(B5), start=5, created=3) == set()
     assert broken(note(4), reply(B5), start=5, created=3) == set()
     assert broken(reply(B4), reply(B5), start=5, created=3) == {"future", "reliable"}
@@ -146,7 +146,7 @@ def test_a_watch_of_the_future_gets_nothing_from_before() -> None:
     assert broken(note(3), reply(B5), start=5, created=4) == set(), "5 is the next one"
 
 
-def test_a_watcher_that_should_have_caught_up_has_to() -> None:
+def test_final_watcher_must_catch_up() -> None:
     assert broken(reply(*EVENTS), final=True) == set()
     assert broken(reply(A2), final=True) == {"converged"}
     assert broken(reply(A2)) == set()
@@ -164,11 +164,11 @@ def test_the_text_says_which_watch_and_what() -> None:
     assert text(key=b"a", range_end=b"c") == f"watch 0 of keys from 'a' to before 'c' {missing}"
     [anomaly] = check(CHANGES, watch(note(2), key=b"a", range_end=b"")).anomalies
     assert anomaly.text == (
-        "watch 0 of 'a' from revision 2: a progress note at 2 came before the put of 'a' at 2"
+        "watch 0 of 'a' from revision 2: a progress notification at 2 came before the put of 'a' at 2"
     )
 
 
-def test_a_wrong_watch_is_an_operation_where_its_time_is_known() -> None:
+def test_invalid_watch_is_reported_as_an_operation_if_it_has_times() -> None:
     [anomaly] = check(CHANGES, watch(reply(A2), reply(A3), watch=7, called=1.5, ended=2.0)).anomalies
     [operation] = anomaly.operations
     assert (operation.process, operation.call, operation.returned) == (7, 1.5, 2.0)
@@ -177,7 +177,7 @@ def test_a_wrong_watch_is_an_operation_where_its_time_is_known() -> None:
     assert anomaly.operations == ()
 
 
-def test_a_file_is_written_as_it_is_read() -> None:
+def test_file_round_trips() -> None:
     text = (FOLDER / "watch_030.jsonl").read_text(encoding="utf-8")
     run = read_watches(text)
     again = read_watches("\n".join(write_watches(run)))
@@ -213,8 +213,8 @@ HEADER = '{"format":"history/1","model":"watch"}\n'
         ("{", "h:1: invalid JSON"),
         ('{"format":"x"}', "h:1: the first line must be a header"),
         ('{"format":"history/1","model":"lock"}', "h:1: a history of 'lock', not of 'watch'"),
-        (HEADER, "h: watches can't be checked without the list of changes"),
-        (HEADER + '{"persisted":[{"rev":2}]}', 'h:2: in the list of changes: the field "key" is missing'),
+        (HEADER, "h: watches cannot be checked without the change log"),
+        (HEADER + '{"persisted":[{"rev":2}]}', 'h:2: in the change log: the field "key" is missing'),
         (HEADER + '{"persisted":[]}\n{"watch":0}', 'h:3: the field "key" is missing'),
         (
             HEADER + '{"persisted":[]}\n{"watch":0,"key":"a","start":"2","responses":[]}',
@@ -226,7 +226,7 @@ HEADER = '{"format":"history/1","model":"watch"}\n'
         ),
     ],
 )
-def test_what_is_no_history_of_watches_is_refused_with_its_place(text: str, message: str) -> None:
+def test_malformed_watch_history_is_refused_with_its_location(text: str, message: str) -> None:
     with pytest.raises(HistoryError) as caught:
         read_watches(text, "h")
     assert str(caught.value).startswith(message)

@@ -1,4 +1,4 @@
-"""Watches that a right server might serve are valid, and what is broken in one is named."""
+"""Generated watch streams of a correct server are valid, and each injected fault is named."""
 
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -17,7 +17,7 @@ Draw = Callable[[st.SearchStrategy[Any]], Any]
 
 @st.composite
 def writes(draw: Draw) -> list[list[tuple[bytes, bytes | None]]]:
-    """Transactions that put and delete; only what is there is deleted, and every value is another one."""
+    """Transactions that put unique values and delete existing keys."""
     there: set[bytes] = set()
     done = []
     for number in range(draw(st.integers(1, 12))):
@@ -31,7 +31,7 @@ def writes(draw: Draw) -> list[list[tuple[bytes, bytes | None]]]:
 
 
 class Served(NamedTuple):
-    """A true list, the streams of one watch with its resumptions, and what was compacted at the end."""
+    """A change log, the streams of one watch with its resumptions, and the final compaction."""
 
     changes: list[Change]
     streams: list[WatchStream]
@@ -61,7 +61,7 @@ def served(draw: Draw) -> Served:
 
 
 def replies_of(draw: Draw, events: list[WatchEvent], start: int) -> tuple[list[WatchReply], int]:
-    """Return the responses of one connection and the revision up to which all has come."""
+    """Return one connection's responses, and the revision up to which they are complete."""
     replies: list[WatchReply] = []
     batch: list[WatchEvent] = []
     seen = start - 1
@@ -85,7 +85,7 @@ def replies_of(draw: Draw, events: list[WatchEvent], start: int) -> tuple[list[W
 
 @settings(max_examples=150, deadline=None)
 @given(served())
-def test_what_a_right_server_might_serve_is_valid(case: Served) -> None:
+def test_correct_server_is_valid(case: Served) -> None:
     verdict = check(case.changes, *case.streams, compacted=case.compacted)
     assert verdict.anomalies == ()
 
@@ -193,7 +193,7 @@ BUGS: dict[str, Callable[[Draw, Groups, list[Change]], list[WatchReply]]] = {
 
 @settings(max_examples=200, deadline=None)
 @given(broken())
-def test_what_is_broken_is_named(case: tuple[list[Change], Broken]) -> None:
+def test_injected_fault_is_named(case: tuple[list[Change], Broken]) -> None:
     changes, (stream, guarantee) = case
     assert guarantee in names(check(changes, stream))
 

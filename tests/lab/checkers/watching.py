@@ -1,4 +1,4 @@
-"""A store that makes a true list of changes, and watches of it as a right server serves them."""
+"""A store that produces a change log, and the watch streams that a correct server would send."""
 
 from collections.abc import Iterable, Sequence
 
@@ -11,7 +11,7 @@ Write = tuple[bytes, bytes | None]
 
 
 def changes_of(writes: Iterable[Sequence[Write]]) -> list[Change]:
-    """Return the list of changes of transactions, from revision 2 on."""
+    """Return the change log of transactions, from revision 2 on."""
     created: dict[bytes, int] = {}
     changes = []
     for revision, group in enumerate(writes, 2):

@@ -72,7 +72,7 @@ def test_generated_scenarios_are_valid_files(profile, tmp_path):
         ("at 0.1 slow-disk n1 very", "'very' is not a factor"),
         ("at 0.1 cut n1-n2", "use n1>n2"),
         ("at 0.1 weather rain", "use 1ms..30ms"),
-        ("at 0.1 c1 via n1 fly k1", "no client can do 'fly k1'"),
+        ("at 0.1 c1 via n1 fly k1", "unknown operation 'fly k1'"),
         ("at 0.1 c1 via n1 past", "is missing or not a number"),
         ("heal at 0 with n1", "to start"),
         ("heal at 1 with n1,n2", "'n1,n2' is no member"),

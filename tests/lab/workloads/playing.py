@@ -1,4 +1,4 @@
-"""A workload played against a simulated cluster without faults, by way of ports that may lie."""
+"""Runs a workload against a simulated cluster without faults, through ports that may lie."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -19,8 +19,8 @@ from raftkv.schema.watch import WatchCreateRequest, WatchResponse
 from tests.lab.sim.stage import Stage
 
 
-class Lens:
-    """A port that passes everything on; a test bends it."""
+class ForwardingPort:
+    """A port that forwards everything. Tests subclass it to distort responses."""
 
     def __init__(self, port: Port) -> None:
         self.port = port
@@ -42,17 +42,17 @@ class Lens:
 
 
 class Played:
-    """What came of it. ``message``: the words of each client, in order, with their outcome.
+    """The result of a run.
 
-    ``odd``: answers that were none to their request.
+    ``outcomes`` has each client's operations and outcomes; ``odd`` has invalid responses.
     """
 
     def __init__(
-        self, workload: Workload, truth: Truth, message: list[tuple[int, Words, Outcome]], odd: list[str]
+        self, workload: Workload, truth: Truth, outcomes: list[tuple[int, Words, Outcome]], odd: list[str]
     ) -> None:
         self.workload = workload
         self.truth = truth
-        self.message = message
+        self.outcomes = outcomes
         self.odd = odd
 
     def findings(self) -> list[Finding]:
@@ -80,19 +80,19 @@ def play(
     patience: float = 5.0,
     last: bool = True,
 ) -> Played:
-    """Let clients do ``words`` things each, and their last words; all against three members."""
+    """Let each client run ``words`` operations and then its final ones, against three members."""
     stage = Stage(Scenario(seed=seed))
     try:
         stage.leader()
         if isinstance(workload, str):
             workload = make(workload, clients=clients, random=Random(f"{seed}:make"))
-        message: list[tuple[int, Words, Outcome]] = []
-        work = _Play(stage, workload, message, bend, patience)
+        outcomes: list[tuple[int, Words, Outcome]] = []
+        work = _Play(stage, workload, outcomes, bend, patience)
         stage.loop.run_until_complete(work.all(seed, clients, words, last=last))
         ledger = stage.world.observer.ledger
         replay = Replay(ledger.committed, ledger.configuration_at)
         replay.run()
-        return Played(workload, replay.truth, message, work.odd)
+        return Played(workload, replay.truth, outcomes, work.odd)
     finally:
         stage.close()
 
@@ -102,13 +102,13 @@ class _Play:
         self,
         stage: Stage,
         workload: Workload,
-        message: list[tuple[int, Words, Outcome]],
+        outcomes: list[tuple[int, Words, Outcome]],
         bend: Callable[[Port], Port],
         patience: float,
     ) -> None:
         self._stage = stage
         self._workload = workload
-        self._said = message
+        self._outcomes = outcomes
         self._bend = bend
         self._patience = patience
         self.odd: list[str] = []
@@ -149,5 +149,5 @@ class _Play:
             outcome = Outcome.UNKNOWN
             if isinstance(error, WrongAnswer):
                 self.odd.append(str(error))
-        self._said.append((number, words, outcome))
+        self._outcomes.append((number, words, outcome))
         return outcome is Outcome.OK

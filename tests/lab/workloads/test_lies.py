@@ -1,4 +1,4 @@
-"""A port that lies is found out: each lie is one that a broken store would tell."""
+"""The workloads detect a port that lies as a broken store would."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -31,7 +31,7 @@ from raftkv.schema.lease import (
 )
 from raftkv.schema.lock import LockRequest, LockResponse
 from raftkv.schema.watch import WatchCreateRequest, WatchResponse
-from tests.lab.workloads.playing import Lens, play
+from tests.lab.workloads.playing import ForwardingPort, play
 
 
 def writes(message: Any) -> bool:
@@ -42,7 +42,7 @@ def writes(message: Any) -> bool:
     return isinstance(message, puts)
 
 
-class Now(Lens):
+class Now(ForwardingPort):
     """Lies from the n-th request of a kind on, ``every`` so often."""
 
     every = 5
@@ -57,7 +57,7 @@ class Now(Lens):
 
 
 class LostWrites(Now):
-    """Acknowledges writes that it does not pass on: as an earlier one was answered."""
+    """Acknowledges writes without forwarding them, by repeating an earlier response."""
 
     last: Any = None
 
@@ -72,7 +72,7 @@ class LostWrites(Now):
         return await self.port.call(message)
 
     def fits(self, message: Any) -> bool:
-        """Whether the answer before has the shape of one to this."""
+        """Whether the previous response has the right shape for this request."""
         before = self.last[0]
         if type(before) is not type(message) or not isinstance(message, TxnRequest):
             return type(before) is type(message)
@@ -84,7 +84,7 @@ class LostWrites(Now):
 
 
 class StaleReads(Now):
-    """Answers reads as it did some time ago."""
+    """Returns stale responses to reads."""
 
     every = 3
 
@@ -106,7 +106,7 @@ class StaleReads(Now):
 
 
 class DoneTwice(Now):
-    """Passes writes without a guard on twice, and what was said to have failed as well."""
+    """Forwards unconditional writes twice, and also writes that were reported as failed."""
 
     async def call(self, message: Any) -> Any:
         answer = await self.port.call(message)
@@ -117,7 +117,7 @@ class DoneTwice(Now):
 
 
 class FalseFailures(Now):
-    """Says of writes that they certainly had no effect, though they had."""
+    """Reports writes as definitely failed although they took effect."""
 
     every = 3
 
@@ -128,8 +128,8 @@ class FalseFailures(Now):
         return answer
 
 
-class Unguarded(Lens):
-    """Ignores the guards of txns."""
+class Unguarded(ForwardingPort):
+    """Ignores the compares of txns."""
 
     async def call(self, message: Any) -> Any:
         if isinstance(message, TxnRequest) and writes(message):
@@ -138,7 +138,7 @@ class Unguarded(Lens):
         return await self.port.call(message)
 
 
-class TornReads(Lens):
+class TornReads(ForwardingPort):
     """Reads the keys of a txn, and of a range, one after the other."""
 
     async def call(self, message: Any) -> Any:
@@ -201,10 +201,10 @@ def test_a_lie_is_found_in_a_mixed_run(lie: Callable[[Port], Port]) -> None:
 
 
 @pytest.mark.parametrize("lie", [StaleReads, LostWrites, FalseFailures])
-def test_the_keys_of_a_mixed_run_are_held_against_revisions_that_others_made(
+def test_mixed_run_checks_kv_against_other_workloads_revisions(
     lie: Callable[[Port], Port], long: bool
 ) -> None:
-    """The answers to its own keys alone are bent, and its own check says so."""
+    """Only the responses for the kv keys are distorted, and the kv check reports it."""
 
     class KeysOnly(lie):  # type: ignore[misc, valid-type]
         async def call(self, message: Any) -> Any:
@@ -219,7 +219,7 @@ def test_the_keys_of_a_mixed_run_are_held_against_revisions_that_others_made(
     assert wrong == {"mvcc-kv"}
 
 
-def test_without_the_list_of_changes_the_keys_of_a_mixed_run_are_never_passed() -> None:
+def test_mixed_run_without_a_change_log_never_passes_kv() -> None:
     found = {finding.model: finding.verdict for finding in play("mixed", clients=12).workload.check(None)}
     assert found["mvcc-kv"].validity is Validity.UNKNOWN
     assert found["watch"].validity is Validity.UNKNOWN
@@ -230,7 +230,7 @@ def test_without_the_list_of_changes_the_keys_of_a_mixed_run_are_never_passed() 
 
 
 class Doubtful(Now):
-    """Says of some requests that nobody knows, some of which were done."""
+    """Reports some requests as indeterminate, and executes some of those."""
 
     every = 4
 
@@ -243,7 +243,7 @@ class Doubtful(Now):
 
 
 @pytest.mark.parametrize("name", [name for name in NAMES if name != "unfenced"])
-def test_what_nobody_knows_is_no_contradiction(name: str) -> None:
+def test_indeterminate_outcomes_are_not_anomalies(name: str) -> None:
     found = play(name, bend=Doubtful)
     assert found.validity() is Validity.VALID, found.explained()
 
@@ -251,8 +251,8 @@ def test_what_nobody_knows_is_no_contradiction(name: str) -> None:
 # ---------------------------------------------------------------- watches
 
 
-class BentWatch(Lens):
-    """Bends what watches bring."""
+class BentWatch(ForwardingPort):
+    """Distorts watch responses."""
 
     async def bent(self, responses: AsyncIterator[WatchResponse]) -> AsyncIterator[WatchResponse]:
         raise NotImplementedError
@@ -305,7 +305,7 @@ class WrongPairsBefore(BentWatch):
 
 
 class DeafWatch(BentWatch):
-    """Brings what is there, and nothing that comes later."""
+    """Delivers the existing history, but no later events."""
 
     async def bent(self, responses: AsyncIterator[WatchResponse]) -> AsyncIterator[WatchResponse]:
         async for one in responses:
@@ -324,7 +324,7 @@ class DeafWatch(BentWatch):
         (DeafWatch, {"converged"}),
     ],
 )
-def test_a_bent_watch_is_found(lie: Callable[[Port], Port], names: set[str]) -> None:
+def test_distorted_watch_is_found(lie: Callable[[Port], Port], names: set[str]) -> None:
     found = play("watch", bend=lie, words=30)
     assert found.anomalies() & names, found.explained()
 
@@ -332,7 +332,7 @@ def test_a_bent_watch_is_found(lie: Callable[[Port], Port], names: set[str]) -> 
 # ---------------------------------------------------------------- leases, locks, elections
 
 
-class EndsLeases(Lens):
+class EndsLeases(ForwardingPort):
     """Ends a lease half way."""
 
     async def call(self, message: Any) -> Any:
@@ -342,7 +342,7 @@ class EndsLeases(Lens):
         return answer
 
 
-class LongLeases(Lens):
+class LongLeases(ForwardingPort):
     """Gives more time than it says."""
 
     async def call(self, message: Any) -> Any:
@@ -352,7 +352,7 @@ class LongLeases(Lens):
         return await self.port.call(message)
 
 
-class LooseLock(Lens):
+class LooseLock(ForwardingPort):
     """Gives the lock to everybody at once."""
 
     async def call(self, message: Any) -> Any:
@@ -363,8 +363,8 @@ class LooseLock(Lens):
         return LockResponse(put.header, key)
 
 
-class LooseElection(Lens):
-    """Elects everybody at once."""
+class LooseElection(ForwardingPort):
+    """Elects every candidate immediately."""
 
     async def call(self, message: Any) -> Any:
         if not isinstance(message, CampaignRequest):
@@ -375,7 +375,7 @@ class LooseElection(Lens):
 
 
 class OldLeaders(StaleReads):
-    """Says who led some time ago."""
+    """Reports a former leader."""
 
     async def call(self, message: Any) -> Any:
         answer = await self.port.call(message)
@@ -398,17 +398,17 @@ class OldLeaders(StaleReads):
         ("election", OldLeaders),
     ],
 )
-def test_what_leases_stand_for_is_seen_to(name: str, lie: Callable[[Port], Port]) -> None:
+def test_lease_lock_and_election_lies_are_found(name: str, lie: Callable[[Port], Port]) -> None:
     assert is_found(name, lie)
 
 
-def test_a_lock_whose_guards_are_ignored_is_found() -> None:
+def test_lock_with_ignored_compares_is_found() -> None:
     found = play(LockWorkload(4, max_pause_seconds=5.0), bend=Unguarded, words=30)
     assert found.validity() is Validity.INVALID, found.explained()
 
 
 class Confused(Now):
-    """Does what it is asked for, and answers some requests with what is no answer to them."""
+    """Executes requests, but gives some of them a response of the wrong shape."""
 
     every = 4
 
@@ -420,7 +420,7 @@ class Confused(Now):
 
 
 @pytest.mark.parametrize("name", [name for name in NAMES if name != "unfenced"])
-def test_what_was_answered_by_no_answer_may_have_happened(name: str) -> None:
+def test_operation_with_an_invalid_response_is_indeterminate(name: str) -> None:
     found = play(name, bend=Confused)
     assert found.odd
     assert found.validity() is Validity.VALID, found.explained()

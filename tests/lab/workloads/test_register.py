@@ -1,4 +1,4 @@
-"""Where the true order of the writes is known, registers need no long search, and nothing wrong passes."""
+"""With the change log's order, registers need no long search, and invalid histories still fail."""
 
 from random import Random
 
@@ -13,7 +13,7 @@ CLIENTS = 64
 
 
 class World:
-    """One register, which many clients ask at the same moments; what they are told is in a random order."""
+    """One register that many clients use concurrently, with the operations taking effect in random order."""
 
     def __init__(self, random: Random) -> None:
         self._random = random
@@ -42,7 +42,9 @@ class World:
                 self._write(name)
         self._seen[client] = self._value
 
-    def _output_of_last(self, client: int, at: float, request: tuple[str | None, ...], output: object) -> None:
+    def _output_of_last(
+        self, client: int, at: float, request: tuple[str | None, ...], output: object
+    ) -> None:
         call = at + self._random.uniform(0, 0.5)
         self.history.append(Operation(client, call, at + 0.9, request, output, Outcome.OK))
 
@@ -59,8 +61,8 @@ def workload_of(history: list[Operation]) -> RegisterWorkload:
     return workload
 
 
-def test_many_clients_at_once_need_no_search_in_the_true_order() -> None:
-    """A false alarm of seed 7002 of the profile register: no order was found in 2,000,000 steps."""
+def test_many_concurrent_clients_need_no_search_with_the_change_log() -> None:
+    """Without the change log's order, such a history can exhaust the search budget: a false alarm."""
     for seed in range(20):
         world = World(Random(seed))
         verdict = check(narrowed(world.history, world.truth()), CasRegister(), max_steps=20_000)
@@ -69,13 +71,13 @@ def test_many_clients_at_once_need_no_search_in_the_true_order() -> None:
         assert finding.verdict.validity is Validity.VALID
 
 
-def test_without_the_true_order_some_of_them_do() -> None:
+def test_without_the_change_log_some_histories_exhaust_the_search() -> None:
     worlds = [World(Random(seed)) for seed in range(5)]
     found = [check(world.history, CasRegister(), max_steps=20_000).validity for world in worlds]
     assert Validity.UNKNOWN in found and Validity.INVALID not in found
 
 
-def test_no_operation_gets_more_time_than_it_had() -> None:
+def test_narrowing_never_widens_an_operation() -> None:
     world = World(Random(1))
     before = {(one.process, int(one.call)): one for one in world.history}
     for one in narrowed(world.history, world.truth()):
@@ -85,7 +87,7 @@ def test_no_operation_gets_more_time_than_it_had() -> None:
         assert (one.input, one.output) == (whole.input, whole.output)
 
 
-def test_a_stale_read_is_refused_all_the_same() -> None:
+def test_stale_read_is_still_refused() -> None:
     history = [
         Operation(1, 0.0, 1.0, ("write", "r1", "a"), None, Outcome.OK),
         Operation(1, 2.0, 3.0, ("write", "r1", "b"), None, Outcome.OK),

@@ -1,4 +1,4 @@
-"""What becomes of streams that break: a watch that was there is no operation of which nobody knows."""
+"""Broken streams: a watch that was created is not indeterminate."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -28,7 +28,7 @@ OBSERVE = ("observe", "0.05")
 
 
 class Streams:
-    """A port whose streams do not open, or bring something and then break or are silent."""
+    """A port whose streams fail to open, or deliver something and then break or stay silent."""
 
     def __init__(
         self, responses: list[Any], *, opens: RaftKvError | bool = True, ends: RaftKvError | None = None
@@ -82,7 +82,7 @@ class Streams:
 async def test_a_watch_counts_as_answered_once_it_was_created(port: Streams, outcome: Outcome) -> None:
     client = WatchClient(0, Compactions())
     assert await client.run(WATCH, port) is outcome
-    assert len(client.tapes) == (outcome is Outcome.OK)
+    assert len(client.watches) == (outcome is Outcome.OK)
 
 
 @pytest.mark.parametrize(
@@ -98,15 +98,13 @@ async def test_a_watch_counts_as_answered_once_it_was_created(port: Streams, out
         pytest.param(Streams([], opens=NotSent("refused")), Outcome.FAIL, id="refused"),
     ],
 )
-async def test_leaders_that_were_seen_are_written_down_however_it_ended(
-    port: Streams, outcome: Outcome
-) -> None:
+async def test_observed_leaders_are_recorded_however_the_stream_ends(port: Streams, outcome: Outcome) -> None:
     client = ElectionClient(0)
     assert await client.run(OBSERVE, port) is outcome
     assert len(client.history) == (outcome is Outcome.OK)
 
 
-async def test_who_catches_up_goes_on_after_a_stream_that_broke() -> None:
+async def test_catch_up_resumes_after_a_broken_stream() -> None:
     class Written(Streams):
         async def call(self, message: Any) -> Any:
             return WatchResponse(HEADER)
@@ -114,5 +112,5 @@ async def test_who_catches_up_goes_on_after_a_stream_that_broke() -> None:
     client = WatchClient(0, Compactions())
     words: Words = ("catch-up", "w1")
     assert await client.run(words, Written([CREATED], ends=LOST)) is Outcome.UNKNOWN
-    assert not client.tapes[0].waited_in_vain
+    assert not client.watches[0].timed_out
     assert await client.run(words, Written([CREATED, WatchResponse(HEADER)], ends=LOST)) is Outcome.OK

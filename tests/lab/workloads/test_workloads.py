@@ -1,4 +1,4 @@
-"""Every workload is right about a cluster that is, and says so when a port lies."""
+"""Every workload finds a correct cluster valid, and is deterministic."""
 
 from random import Random
 from typing import Any
@@ -16,11 +16,11 @@ RIGHT = [name for name in NAMES if name != "unfenced"]
 
 
 @pytest.mark.parametrize("name", RIGHT)
-def test_a_workload_on_a_right_cluster_is_valid(name: str) -> None:
+def test_workload_on_a_correct_cluster_is_valid(name: str) -> None:
     played = play(name)
     assert played.validity() is Validity.VALID, played.explained()
     assert all(finding.operations for finding in played.findings())
-    done = [outcome for _, _, outcome in played.message]
+    done = [outcome for _, _, outcome in played.outcomes]
     assert done.count(Outcome.OK) > 0.7 * len(done)
 
 
@@ -36,14 +36,14 @@ def test_its_histories_are_read_and_found_valid(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_the_same_chance_gives_the_same_words_and_answers(name: str) -> None:
+def test_same_seed_gives_the_same_operations_and_responses(name: str) -> None:
     one, other = play(name, seed=5, words=15), play(name, seed=5, words=15)
-    assert one.message == other.message
+    assert one.outcomes == other.outcomes
     assert one.workload.histories(one.truth) == other.workload.histories(other.truth)
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_words_can_stand_in_a_scenario(name: str) -> None:
+def test_operations_can_be_written_in_a_scenario(name: str) -> None:
     workload, random = make(name, clients=6, random=Random(1)), Random(2)
     for number in range(6):
         for _ in range(60):
@@ -52,7 +52,7 @@ def test_words_can_stand_in_a_scenario(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", RIGHT)
-def test_what_no_client_can_do_is_named(name: str) -> None:
+def test_unknown_operation_is_named(name: str) -> None:
     workload = make(name, clients=1, random=Random(1))
     attempt: Any = workload.client(0).run(("fly", "away"), None)  # type: ignore[arg-type]
     with pytest.raises(ConfigError, match="fly"):
@@ -64,7 +64,7 @@ def test_a_workload_that_does_not_exist_is_named() -> None:
         make("chess", clients=1, random=Random(1))
 
 
-def test_a_client_of_a_mixed_run_that_is_of_no_part_is_named() -> None:
+def test_unknown_part_of_a_mixed_run_is_named() -> None:
     client = make("mixed", clients=1, random=Random(1)).client(0)
     with pytest.raises(ConfigError, match="'chess' is no part of a mixed workload"):
         client.give_up(("chess", "e4"), 1.0)
@@ -76,8 +76,8 @@ def test_few_clients_do_all_parts_of_a_mixed_run_in_turn() -> None:
     assert names == set(NAMES) - {"unfenced", "mixed"}
 
 
-def test_a_lock_without_fencing_fails_when_a_holder_stands_still() -> None:
-    """It is no fault of the store: a lease ends, whoever still believes in it."""
+def test_unfenced_lock_fails_when_a_holder_pauses() -> None:
+    """The store is not at fault: a lease expires even if its holder still believes in it."""
     found = [play("unfenced", seed=seed) for seed in (1, 2, 3)]
     assert Validity.INVALID in [one.validity() for one in found]
     reasons = [finding.verdict.reason for one in found for finding in one.findings()]

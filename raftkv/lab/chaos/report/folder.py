@@ -23,7 +23,7 @@ from typing import Any, TypeVar
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.report.record import FORMAT, Done, Look, NodeEnd, Record, RunVerdict
 from raftkv.lab.chaos.system import Effect, FaultRecord, NodeState
-from raftkv.lab.checkers.formats.json_lines import NEMESIS
+from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.history import HistoryError, Operation
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.workloads.port import Finding

@@ -209,7 +209,11 @@ def _shortest_path(
             steps += 1
             length = lengths[node] + (edge.kind != ON)
             target = edge.target
-            if not edge.kind & (kinds | ON) or length > max_length or length >= lengths.get(target, max_length + 1):
+            if (
+                not edge.kind & (kinds | ON)
+                or length > max_length
+                or length >= lengths.get(target, max_length + 1)
+            ):
                 continue
             if limit is None or ranks is None or ranks[target] <= limit:
                 lengths[target] = length

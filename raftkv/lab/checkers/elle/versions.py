@@ -79,7 +79,8 @@ def _reader_of(order: VersionOrder, longest: Sequence[Read]) -> Read:
 
 def _incompatible(found: Transactions, order: VersionOrder, stray: Read) -> Anomaly:
     longest = _reader_of(order, order.reads)
-    text = f"T1 read {show_name(order.key)} as {format_list(stray.elements)}, T2 as {format_list(order.elements)}: "
+    text = f"T1 read {show_name(order.key)} as {format_list(stray.elements)}, "
+    text += f"T2 as {format_list(order.elements)}: "
     pair = [found.operations[stray.reader], found.operations[longest.reader]]
     return anomaly("incompatible-order", [text + "neither is a prefix of the other"], pair)
 

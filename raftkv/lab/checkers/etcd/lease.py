@@ -33,12 +33,17 @@ A lease has ended if it was revoked, expired, or was not found after it had been
 not final, because an indeterminate grant may still take effect.
 """
 
-from collections.abc import Sequence
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import accumulate, groupby, pairwise
 from typing import NamedTuple
 
 from raftkv.lab.checkers.changes import Change
-from raftkv.lab.checkers.history import Operation
+from raftkv.lab.checkers.etcd.revision_times import NEVER, Answered, RevisionTimes, returned
+from raftkv.lab.checkers.findings import Findings, as_display, describe, output_of
+from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.shapes import Maybe, Shapes
+from raftkv.lab.checkers.verdict import Verdict
 
 LEASE_SHAPES: Shapes = {
     "grant": ((int, int), (int, int)),
@@ -66,3 +71,382 @@ class LeaseRun(NamedTuple):
     grace: float = 5.0
     slack: float = 0.0
     in_flight: float = 10.0
+
+
+def check_leases(run: LeaseRun) -> Verdict:
+    """Check a run against its change log, or by the responses alone if it has none."""
+    check = _Check(run)
+    for lease, seen in check.leases.items():
+        check.stays_ended(lease, seen)
+        check.expires(lease, seen)
+        check.never_grows(lease, seen)
+    if run.changes is None:
+        check.reads_are_not_early()
+    else:
+        check.against(run.changes)
+    return check.findings.verdict(len(run.operations) + len(run.changes or ()))
+
+
+class Refresh(NamedTuple):
+    """A grant or keepalive that may have restarted a lease's TTL, between ``call`` and ``latest``."""
+
+    call: float
+    latest: float
+
+
+class LeaseOperations:
+    """The operations on one lease, in call order.
+
+    ``ttl`` is the largest TTL that was requested or granted. The lease cannot expire before ``not_before``.
+    """
+
+    def __init__(self) -> None:
+        self.ttl = 0
+        self.not_before = -NEVER
+        self.refreshed_by: Operation | None = None
+        self.refreshes: list[Refresh] = []
+        self.alive: list[Operation] = []
+        self.gone: list[Operation] = []
+        self.revokes: list[Operation] = []
+        self._latest: list[float] = []
+
+    def deadline(self, call: float) -> float:
+        """Return when the lease must have expired, given the refreshes called before ``call``."""
+        if not self._latest:
+            self._latest = list(accumulate((one.latest for one in self.refreshes), max))
+        before = bisect_left(self.refreshes, call, key=lambda one: one.call)
+        return self._latest[before - 1] + self.ttl if before else NEVER
+
+    def end(self) -> Operation | None:
+        """Return the first operation to return that proves that the lease has ended.
+
+        "No such lease" is also the response before the grant, so it counts only after the lease was seen.
+        """
+        known = min(map(returned, self.alive), default=NEVER)
+        final = [one for one in self.gone if one.call > known or (one.input[0] == "revoke" and found(one))]
+        return min(final, key=returned, default=None)
+
+
+def found(operation: Operation) -> bool:
+    """Return whether a successful operation found its lease."""
+    name, output = operation.input[0], output_of(operation)
+    if name in ("grant", "keepalive"):
+        return bool(output[1] > 0)
+    return bool(output[2] > 0) if name == "timetolive" else bool(output[0] > 0)
+
+
+def lease_of(operation: Operation) -> int:
+    """Return the lease that an operation names or that a read returned, or 0."""
+    name, arguments = operation.input[0], operation.input[1:]
+    if name == "put":
+        return int(arguments[2])
+    if name in ("get", "delete"):
+        shown = output_of(operation)[1] if name == "get" and operation.outcome is Outcome.OK else None
+        return 0 if shown is None else int(shown[2])
+    return int(arguments[0])
+
+
+def group_by_lease(operations: Iterable[Operation], in_flight: float) -> dict[int, LeaseOperations]:
+    """Group operations by lease. An unanswered refresh may take effect up to ``in_flight`` after its call."""
+    leases: dict[int, LeaseOperations] = {}
+    for operation in sorted(operations, key=lambda one: one.call):
+        lease = lease_of(operation)
+        if lease and operation.outcome is not Outcome.FAIL:
+            _add_operation(leases.setdefault(lease, LeaseOperations()), operation, in_flight)
+    return leases
+
+
+def _add_operation(seen: LeaseOperations, operation: Operation, in_flight: float) -> None:
+    name, answered = operation.input[0], operation.outcome is Outcome.OK
+    if name == "revoke":
+        seen.revokes.append(operation)
+    if name == "grant":
+        seen.ttl = max(seen.ttl, int(operation.input[2]))
+    if answered:
+        ends = name == "revoke" or not found(operation)
+        (seen.gone if ends else seen.alive).append(operation)
+    if name not in ("grant", "keepalive") or (answered and not found(operation)):
+        return
+    latest = returned(operation) if answered else operation.call + in_flight
+    seen.refreshes.append(Refresh(operation.call, latest))
+    if answered:
+        seconds = int(output_of(operation)[1])
+        seen.ttl = max(seen.ttl, seconds)
+        if operation.call + seconds > seen.not_before:
+            seen.not_before, seen.refreshed_by = operation.call + seconds, operation
+
+
+class Attachment(NamedTuple):
+    """The revisions from ``first`` up to ``until`` during which a key was attached to a lease."""
+
+    key: bytes
+    first: int
+    until: float = NEVER
+
+
+class LeaseEnd(NamedTuple):
+    """A revision that deleted ``keys`` of a lease.
+
+    ``left`` are the keys that were still attached afterwards.
+    """
+
+    lease: int
+    revision: int
+    keys: tuple[bytes, ...]
+    left: tuple[bytes, ...]
+
+
+class Attachments:
+    """Key attachments from the change log.
+
+    ``ends`` is in revision order; ``late`` has puts to ended leases.
+    """
+
+    def __init__(self, changes: Sequence[Change], by_client: Callable[[Change], bool]) -> None:
+        """``by_client`` returns whether a deletion may have been requested by a client."""
+        self.of: dict[int, list[Attachment]] = {}
+        self.ends: list[LeaseEnd] = []
+        self.ended: dict[int, int] = {}
+        self.late: list[Change] = []
+        self._by_client = by_client
+        self._lease: dict[bytes, tuple[int, int]] = {}
+        self._keys: dict[int, dict[bytes, int]] = {}
+        for revision, group in groupby(changes, key=lambda change: change.revision):
+            self._revision(revision, list(group))
+        for lease, keys in self._keys.items():
+            self.of.setdefault(lease, []).extend(Attachment(key, first) for key, first in keys.items())
+
+    def _revision(self, revision: int, changes: Sequence[Change]) -> None:
+        expired: dict[int, list[bytes]] = {}
+        for change in changes:
+            lease = self._detach(change)
+            if change.value is not None and change.lease:
+                self._attach(change)
+            elif change.value is None and lease and not self._by_client(change):
+                expired.setdefault(lease, []).append(change.key)
+        for lease, keys in expired.items():
+            self.ends.append(LeaseEnd(lease, revision, tuple(keys), tuple(self._keys[lease])))
+            self.ended.setdefault(lease, revision)
+
+    def _detach(self, change: Change) -> int:
+        lease, first = self._lease.pop(change.key, (0, 0))
+        if lease:
+            del self._keys[lease][change.key]
+            self.of.setdefault(lease, []).append(Attachment(change.key, first, change.revision))
+        return lease
+
+    def _attach(self, change: Change) -> None:
+        if change.lease in self.ended:
+            self.late.append(change)
+        self._lease[change.key] = (change.lease, change.revision)
+        self._keys.setdefault(change.lease, {})[change.key] = change.revision
+
+
+KeyState = tuple[bytes, int, int] | None
+"""The value, mod revision and lease that a read returned, or None if the key did not exist."""
+
+
+class _Check:
+    """Checks for one run. ``_changing`` has each key's puts and deletes that may have taken effect."""
+
+    def __init__(self, run: LeaseRun) -> None:
+        self.leases = group_by_lease(run.operations, run.in_flight)
+        self.findings = Findings()
+        self._run = run
+        self._answered = [one for one in run.operations if one.outcome is Outcome.OK]
+        self._ended = max(map(returned, self._answered), default=-NEVER)
+        self._times = RevisionTimes(Answered(one, output_of(one)[0]) for one in self._answered)
+        self._changing: dict[bytes, list[Operation]] = {}
+        self._deleted: set[tuple[bytes, int]] = set()
+        """Key and revision of each acknowledged delete."""
+        self._first_indeterminate_delete: dict[bytes, float] = {}
+        for one in sorted(run.operations, key=lambda one: one.call):
+            if one.input[0] in ("put", "delete") and one.outcome is not Outcome.FAIL:
+                self._changing.setdefault(one.input[1], []).append(one)
+            if one.input[0] == "delete" and one.outcome is Outcome.OK:
+                self._deleted.add((one.input[1], _deleted_at(one)))
+            elif one.input[0] == "delete" and one.outcome is Outcome.UNKNOWN:
+                self._first_indeterminate_delete.setdefault(one.input[1], one.call)
+
+    # ---------------------------------------------------------------- checks of the responses
+
+    def stays_ended(self, lease: int, seen: LeaseOperations) -> None:
+        """Find operations that saw a lease after it had ended."""
+        end = seen.end()
+        if end is None:
+            return
+        for one in seen.alive:
+            if one.call > returned(end):
+                name = {"timetolive": "stale", "get": "undead"}.get(one.input[0], "revived")
+                text = f"lease {lease} had ended ({describe(end)}), but existed later ({describe(one)})"
+                self.findings.add(name, text, end, one)
+
+    def expires(self, lease: int, seen: LeaseOperations) -> None:
+        """Find operations that saw a lease after it must have expired."""
+        if self._run.quiet_from is None:
+            return
+        for one in seen.alive:
+            deadline = max(seen.deadline(one.call), self._run.quiet_from + seen.ttl) + self._run.grace
+            if one.call > deadline:
+                text = f"lease {lease} of {seen.ttl} s was still there at {one.call:.3f} ({describe(one)})"
+                self.findings.add("eternal", f"{text}, it had to be gone by {deadline:.3f}", one)
+
+    def never_grows(self, lease: int, seen: LeaseOperations) -> None:
+        """Check that the remaining TTL does not grow between consecutive responses.
+
+        A new leader restarts the TTL. Growth is therefore allowed if the remainder is at least the granted
+        TTL, minus the time since the first call, minus a second for rounding.
+        """
+        queries = [one for one in seen.alive if one.input[0] == "timetolive"]
+        for one in queries:
+            _, left, granted = output_of(one)
+            if left > granted + self._run.grace:
+                text = f"lease {lease} of {granted} s had {left} s left ({describe(one)})"
+                self.findings.add("grows", text, one)
+        for one, other in pairwise(queries):
+            before, (_, left, granted) = output_of(one)[1], output_of(other)
+            after_restart = granted - (returned(other) - one.call) - 1
+            if returned(one) >= other.call or left <= before or left >= after_restart:
+                continue
+            if not any(it.call <= returned(other) and it.latest >= one.call for it in seen.refreshes):
+                text = f"lease {lease} had {before} s left and then {left} s, and nobody had renewed it"
+                self.findings.add("grows", text, one, other)
+
+    def reads_are_not_early(self) -> None:
+        """Find keys that disappeared before their lease could expire.
+
+        This is certain only for keys that were written once and never deleted by a client.
+        """
+        for one in self._answered:
+            if one.input[0] != "get" or output_of(one)[1] is not None:
+                continue
+            changing = self._changing.get(one.input[1], [])
+            if len(changing) != 1 or changing[0].input[0] != "put" or returned(changing[0]) >= one.call:
+                continue
+            put = changing[0]
+            if put.outcome is Outcome.OK and lease_of(put) and found(put):
+                self._early(lease_of(put), one, f"a read did not find {as_display(one.input[1])!r}")
+
+    def _early(self, lease: int, proof: Operation, what: str) -> None:
+        """Report a deletion, known when ``proof`` returned, if the lease cannot have expired by then."""
+        seen = self.leases.get(lease)
+        if seen is None or seen.refreshed_by is None or returned(proof) >= seen.not_before - self._run.slack:
+            return
+        if any(one.call <= returned(proof) and self._may_end(one) for one in seen.revokes):
+            return
+        text = f"{what} by {returned(proof):.3f}, but lease {lease} could not run out before"
+        because = f"{seen.not_before:.3f} ({describe(seen.refreshed_by)})"
+        self.findings.add("early", f"{text} {because}", seen.refreshed_by, proof)
+
+    @staticmethod
+    def _may_end(revoke: Operation) -> bool:
+        return revoke.outcome is Outcome.UNKNOWN or found(revoke)
+
+    # ---------------------------------------------------------------- checks against the change log
+
+    def against(self, changes: Sequence[Change]) -> None:
+        """Check the run against the change log."""
+        attachments = Attachments(changes, self._may_be_by_client)
+        for end in attachments.ends:
+            self._end(end, attachments)
+        for change in attachments.late:
+            text = f"lease {change.lease} ended at revision {attachments.ended[change.lease]}, and"
+            self.findings.add(
+                "revived", f"{text} {as_display(change.key)!r} was attached to it at {change.revision}"
+            )
+        for lease, attachment in (
+            (lease, attachment) for lease, of in attachments.of.items() for attachment in of
+        ):
+            self._attachment(lease, attachment)
+        self._puts(changes)
+        self._reads(changes)
+        for one in self._answered:
+            lease = lease_of(one) if one.input[0] == "get" else 0
+            if lease in attachments.ended and output_of(one)[0] >= attachments.ended[lease]:
+                text = f"lease {lease} ended at revision {attachments.ended[lease]}, and then {describe(one)}"
+                self.findings.add("undead", text, one)
+
+    def _may_be_by_client(self, deletion: Change) -> bool:
+        """Return whether a client's delete, acknowledged or indeterminate, may explain a deletion."""
+        if (deletion.key, deletion.revision) in self._deleted:
+            return True
+        proof = self._times.reached(deletion.revision)
+        call = self._first_indeterminate_delete.get(deletion.key)
+        return call is not None and (proof is None or call <= returned(proof))
+
+    def _end(self, end: LeaseEnd, attachments: Attachments) -> None:
+        keys = ", ".join(as_display(key) for key in end.keys)
+        if end.left or attachments.ended[end.lease] != end.revision:
+            left = ", ".join(as_display(key) for key in end.left) or "the others earlier"
+            text = f"revision {end.revision} deleted {keys} of lease {end.lease}, but not all: {left}"
+            self.findings.add("split", text)
+        proof = self._times.reached(end.revision)
+        if proof is not None:
+            self._early(end.lease, proof, f"revision {end.revision} had deleted {keys}")
+
+    def _attachment(self, lease: int, attachment: Attachment) -> None:
+        seen = self.leases.get(lease)
+        if seen is None:
+            return
+        key = as_display(attachment.key)
+        for one in seen.revokes:
+            revision = output_of(one)[0] if one.outcome is Outcome.OK else 0
+            if revision and attachment.first <= revision < attachment.until:
+                text = f"lease {lease} was revoked by revision {revision}, but {key!r} existed"
+                self.findings.add("revoke", text, one)
+            elif revision and attachment.first > revision:
+                text = f"lease {lease} was revoked by revision {revision}, and {key!r} attached at"
+                self.findings.add("revived", f"{text} {attachment.first}", one)
+        if attachment.until == NEVER and self._run.quiet_from is not None:
+            self._outlives(lease, seen, attachment)
+
+    def _outlives(self, lease: int, seen: LeaseOperations, attachment: Attachment) -> None:
+        """Check a key that still exists at the end of the change log."""
+        ended = self._ended
+        deadline = max(seen.deadline(NEVER), (self._run.quiet_from or 0) + seen.ttl) + self._run.grace
+        if ended > deadline:
+            text = f"{as_display(attachment.key)!r} of lease {lease} existed at the end, at {ended:.3f}"
+            self.findings.add("eternal", f"{text}, it had to be gone by {deadline:.3f}")
+
+    def _puts(self, changes: Sequence[Change]) -> None:
+        facts = {(one.revision, one.key): (one.value, one.lease) for one in changes}
+        for one in self._acknowledged():
+            _, key, value, lease = one.input
+            fact = facts.get((output_of(one)[0], key))
+            if fact != (value, lease):
+                what = (
+                    "there is no such change"
+                    if fact is None
+                    else f"it is {as_display(fact[0])!r} with lease {fact[1]}"
+                )
+                self.findings.add(
+                    "lost", f"{describe(one)} was acknowledged, but in the change log {what}", one
+                )
+
+    def _reads(self, changes: Sequence[Change]) -> None:
+        """Compare each read with the key's state at the revision of its response."""
+        states: dict[bytes, list[tuple[int, KeyState]]] = {}
+        for change in changes:
+            shows = None if change.value is None else (change.value, change.revision, change.lease)
+            states.setdefault(change.key, []).append((change.revision, shows))
+        for one in (one for one in self._answered if one.input[0] == "get"):
+            revision, observed = output_of(one)
+            history = states.get(one.input[1], [])
+            before = bisect_right(history, revision, key=lambda state: state[0])
+            true = history[before - 1][1] if before else None
+            if observed != true:
+                there = (
+                    "nothing"
+                    if true is None
+                    else f"{as_display(true[0])!r} of {true[1]} with lease {true[2]}"
+                )
+                self.findings.add("wrong", f"{describe(one)}, but the change log has {there}", one)
+
+    def _acknowledged(self) -> Iterator[Operation]:
+        return (one for one in self._answered if one.input[0] == "put" and found(one))
+
+
+def _deleted_at(delete: Operation) -> int:
+    """Return the revision at which a successful delete removed its key, or 0 if the key did not exist."""
+    revision, count = output_of(delete)
+    return int(revision) if count else 0

@@ -82,7 +82,7 @@ class Reader:
         while self._at < len(self._text):
             found = _TOKEN.match(self._text, self._at)
             if found is None:
-                raise EdnError(self._line, f"can't read {self._text[self._at : self._at + 20]!r}")
+                raise EdnError(self._line, f"cannot read {self._text[self._at : self._at + 20]!r}")
             kind, text = str(found.lastgroup), found[0]
             self._at = found.end()
             self._line += text.count("\n") if kind in ("space", "string", "regex") else 0

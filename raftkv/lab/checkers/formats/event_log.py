@@ -7,8 +7,8 @@ from itertools import chain
 from typing import Any, Final, Literal, NamedTuple
 
 from raftkv.lab.checkers.formats.extra_fields import ExtraFields
+from raftkv.lab.checkers.formats.history_jsonl import NEMESIS, check_header
 from raftkv.lab.checkers.formats.jepsen import is_log, json_log_objects, log_objects
-from raftkv.lab.checkers.formats.json_lines import NEMESIS, check_header
 from raftkv.lab.checkers.formats.objects import read_objects
 from raftkv.lab.checkers.formats.timestamps import parse_timestamp
 from raftkv.lab.checkers.history import HistoryError, NamedProcess

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
 from raftkv.lab.checkers.formats.event_log import MISSING, ClientEvent, EventLog
-from raftkv.lab.checkers.formats.json_lines import mvcc_request, mvcc_result
+from raftkv.lab.checkers.formats.history_jsonl import mvcc_request, mvcc_result
 from raftkv.lab.checkers.history import Event, HistoryError
 from raftkv.lab.checkers.values import WRONG, ShapeError, cause, frozen, sequence, show, whole
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from raftkv.lab.checkers.formats import edn
-from raftkv.lab.checkers.formats.json_lines import json_error, reject_constant
+from raftkv.lab.checkers.formats.history_jsonl import json_error, reject_constant
 from raftkv.lab.checkers.history import HistoryError
 
 _JSON = re.compile(r'\s*(?P<array>\[)?\s*\{\s*"')

@@ -19,9 +19,9 @@ A read of null has the output None.
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-from raftkv.lab.checkers.formats.detect import read_operations
 from raftkv.lab.checkers.formats.event_log import Order, read_events
-from raftkv.lab.checkers.formats.json_writer import event_type, write_events
+from raftkv.lab.checkers.formats.history_jsonl import event_type, write_events
+from raftkv.lab.checkers.formats.reader import read_operations
 from raftkv.lab.checkers.history import Operation
 
 LIST_APPEND, BANK, SET, COUNTER = "list-append", "bank", "set", "counter"

@@ -15,7 +15,7 @@ Evidence = dict[int, dict[Hashable, Kv]]
 
 
 class Step(NamedTuple):
-    """The effect of an operation on one key: conditions on its mod_revision, then requests with their results.
+    """An operation's effect on one key: conditions on its mod_revision, then requests and their results.
 
     The key's mod_revision must equal each of ``equal`` and differ from ``unequal``. Results are compared only
     if the operation was ``answered``.
@@ -73,8 +73,7 @@ def _step(key: Hashable, operation: Operation, done: list[tuple[Request, Any]], 
 
 
 def take(step: Step, state: State, revision: int) -> tuple[State, ...]:
-    """Return the key's state after a step at a revision, or an empty tuple if the step contradicts the state.
-    """
+    """Return the key's state after a step at a revision, or () if the step contradicts the state."""
     mod = 0 if state is None else state[2]
     if mod == step.unequal or any(mod != wanted for wanted in step.equal):
         return ()

@@ -45,12 +45,10 @@ class Model(Protocol):
         """Return the independent part of the history that the operation belongs to, such as its key."""
 
     def leads_to(self, state: Any, observation: Operation) -> bool:
-        """Return whether the observation is still possible from this state, without an operation that ``sets`` it.
-        """
+        """Return whether the observation is possible from this state unless an operation ``sets`` it."""
 
     def sets(self, operation: Operation, observation: Operation) -> bool:
-        """Return whether the operation can make the observation possible in a state that does not lead to it.
-        """
+        """Return whether the operation can make an otherwise impossible observation possible."""
 
 
 class CasRegister:

@@ -77,8 +77,7 @@ def _apply_all(
 
 
 def done_requests(operation: Operation) -> tuple[Request, ...]:
-    """Return the gets, puts and deletes that a successful operation executed: for a txn, the chosen branch.
-    """
+    """Return the gets, puts and deletes that a successful operation executed, including those in a txn."""
     request: Request = operation.input
     if request[0] != "txn":
         return (request,)

@@ -7,9 +7,9 @@ from functools import cached_property
 from heapq import heapify, heappop, heappush
 from itertools import accumulate
 
-from raftkv.lab.checkers.analysis import NEVER, Analysis, Refutation
 from raftkv.lab.checkers.etcd.revision_times import returned
 from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.linearizability.analysis import NEVER, Analysis, Refutation
 from raftkv.lab.checkers.linearizability.models import Model
 from raftkv.lab.checkers.values import show
 

@@ -26,10 +26,10 @@ from raftkv.lab.checkers.linearizability.single_key import Contradiction, Stamp,
 from raftkv.lab.checkers.linearizability.timeline import (
     Slot,
     Timeline,
+    build_timeline,
     evidence_of,
     invalid,
     latest_calls,
-    build_timeline,
     real_time_violation,
 )
 from raftkv.lab.checkers.values import show
@@ -108,7 +108,9 @@ class _Replay:
         index = 0
         while index < len(self._slots):
             if self._steps > max_steps:
-                return Verdict(Validity.UNKNOWN, self._steps, "the search budget was spent before all choices were tried")
+                return Verdict(
+                    Validity.UNKNOWN, self._steps, "the search budget was spent before all choices were tried"
+                )
             slot = self._slots[index]
             refused = self._fill(index) if slot.gap else self._change(slot)
             while refused or (refused := self._check_reads(slot)):

@@ -1,4 +1,4 @@
-"""Operations of leases, locks and elections, in short."""
+"""Shorthands for lease, lock and election operations."""
 
 from typing import Any
 

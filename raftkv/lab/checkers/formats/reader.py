@@ -8,10 +8,10 @@ from typing import Any, NamedTuple
 from raftkv.lab.checkers.formats.event_log import EventLog, Order, read_events
 from raftkv.lab.checkers.formats.event_shapes import model_events
 from raftkv.lab.checkers.formats.sources import read_text
+from raftkv.lab.checkers.formats.value_shapes import check_value_shapes
 from raftkv.lab.checkers.history import HistoryError, Operation, Outcome, pair_events
 from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend, Model
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
-from raftkv.lab.checkers.value_shapes import check_value_shapes
 from raftkv.lab.checkers.values import frozen, show
 
 

@@ -10,8 +10,8 @@ from raftkv.lab.checkers import assumptions
 from raftkv.lab.checkers.bank import check_bank
 from raftkv.lab.checkers.counter import check_counter
 from raftkv.lab.checkers.elle.list_append import check_list_append, is_serializable
-from raftkv.lab.checkers.formats.detect import is_null_read, make_model, read_operations
 from raftkv.lab.checkers.formats.event_log import EventLog, Order, read_events
+from raftkv.lab.checkers.formats.reader import is_null_read, make_model, read_operations
 from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET, Records
 from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import MAX_STEPS, check

@@ -1,4 +1,4 @@
-"""No false alarm: what clients of a right store are told is valid, with lost answers and late effects."""
+"""No false alarms: a correct store's histories are valid, even with lost responses and late effects."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ from raftkv.lab.checkers import (
     check_leases,
     check_locks,
 )
-from tests.lab.checkers.right_world import Steps, World
+from tests.lab.checkers.correct_store import Steps, World
 
 SEEDS = range(40)
 
@@ -22,7 +22,7 @@ SEEDS = range(40)
 
 
 def lease_server(world: World) -> Steps:
-    """Let leases run out, late as a busy leader does; now and then a new leader gives all time again."""
+    """Expire leases, late as a busy leader does. Sometimes a new leader restarts all TTLs."""
     while True:
         yield 0.1
         for lease, (_, ends) in list(world.leases.items()):
@@ -108,11 +108,11 @@ def test_leases(seed: int) -> None:
     assert check_leases(run._replace(changes=None)).anomalies == ()
 
 
-# -------------------------------------------------------------------- those who wait in line
+# -------------------------------------------------------------------- locks and elections
 
 
 def wait_in_line(world: World, prefix: bytes, key: bytes, value: bytes) -> Steps:
-    """Stand in line; return the token once at the front, None when the key is gone before."""
+    """Join the queue. Return the token once at the front, or None if the key is deleted first."""
     world.write({key: value})
     token = world.keys[key].create_revision
     while True:
@@ -125,7 +125,7 @@ def wait_in_line(world: World, prefix: bytes, key: bytes, value: bytes) -> Steps
 
 
 def reaper(world: World, prefix: bytes) -> Steps:
-    """Let the keys of some who wait or hold go, as when their leases run out."""
+    """Delete the keys of some waiters or holders, as if their leases had expired."""
     while True:
         yield world.random.uniform(0.2, 2)
         there = sorted(key for key in world.keys if key.startswith(prefix))

@@ -2,8 +2,8 @@
 
 from collections.abc import Hashable, Iterable, Sequence
 
-from raftkv.lab.checkers.analysis import Analysis, Refutation
 from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.linearizability.analysis import Analysis, Refutation
 from raftkv.lab.checkers.linearizability.models import Model
 from raftkv.lab.checkers.values import show
 

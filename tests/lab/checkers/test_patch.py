@@ -1,4 +1,4 @@
-"""Unanswered operations and the list of changes: what it tells is taken in, and no more."""
+"""Patching a history: indeterminate operations are resolved only as far as the change log allows."""
 
 from dataclasses import dataclass, field
 from typing import Any
@@ -19,22 +19,22 @@ CAS = PUT._replace(input=("txn", (("k", 0),), (("put", "k", "v"),), (("get", "k"
 MOVE = PUT._replace(input=("txn", (("k", 2),), (("delete", "k"), ("put", "l", "v")), (("get", "k"),)))
 
 
-def test_a_write_that_is_there_took_effect_at_its_revision_and_never_returned() -> None:
+def test_logged_write_took_effect_at_its_revision_and_never_returned() -> None:
     [settled] = patch_history([PUT], {7: [("k", "v")]})
     assert settled == PUT._replace(output=(7, None), returned=NEVER, outcome=Outcome.OK)
 
 
-def test_a_write_that_is_not_there_had_no_effect() -> None:
+def test_unlogged_write_had_no_effect() -> None:
     assert patch_history([PUT, CAS._replace(input=(*PUT.input[:2], "w"))], {7: [("k", "other")]}) == []
 
 
-def test_a_txn_whose_value_is_there_did_that_branch() -> None:
+def test_txn_whose_value_is_logged_took_that_branch() -> None:
     [settled] = patch_history([CAS], {2: [("k", "v")]})
     assert settled.output == (2, (True, (None,)))
 
 
 @pytest.mark.parametrize(("written", "deleted"), [([("l", "v"), ("k", None)], 1), ([("l", "v")], 0)])
-def test_what_a_txn_deleted_is_seen_in_what_was_written(written: Any, deleted: int) -> None:
+def test_txn_deletions_are_taken_from_the_change_log(written: Any, deleted: int) -> None:
     [settled] = patch_history([MOVE], {3: written})
     assert settled.output == (3, (True, (deleted, None)))
 
@@ -46,7 +46,7 @@ def test_what_a_txn_deleted_is_seen_in_what_was_written(written: Any, deleted: i
         CAS._replace(input=("txn", (("k", 0),), (("put", "k", "v"),), (("delete", "k"),))),
     ],
 )
-def test_what_no_value_tells_of_stays_open(operation: Operation) -> None:
+def test_operation_without_a_unique_value_stays_indeterminate(operation: Operation) -> None:
     assert patch_history([operation], {2: [("l", "x")]}) == [operation]
 
 
@@ -63,7 +63,7 @@ def test_a_value_that_both_branches_write_leaves_the_branch_open() -> None:
     assert patch_history([both], {2: [("k", "v")]}) == [both]
 
 
-def test_a_value_that_two_operations_write_tells_nothing() -> None:
+def test_value_written_by_two_operations_resolves_neither() -> None:
     again = PUT._replace(process=2)
     assert patch_history([PUT, again], {2: [("k", "v")]}) == [PUT, again]
 
@@ -82,7 +82,7 @@ def test_an_answered_operation_is_left_alone() -> None:
 
 @dataclass
 class Recording:
-    """A store that keeps what it wrote: the requests happen one at a time, in order."""
+    """A store that executes requests one at a time and keeps a change log."""
 
     history: list[Operation] = field(default_factory=list)
     writes: dict[int, list[tuple[Any, Any]]] = field(default_factory=dict)
@@ -99,7 +99,7 @@ class Recording:
 
 
 def unique(request: tuple[Any, ...], number: int) -> tuple[Any, ...]:
-    """Return the request with values that no other one writes."""
+    """Return the request with unique values."""
     if request[0] == "put":
         return (*request[:2], f"v{number}")
     if request[0] != "txn":
@@ -126,15 +126,15 @@ def recordings(draw: st.DrawFn) -> Recording:
 
 
 @given(recordings())
-def test_what_really_happened_has_an_order_once_it_is_settled(recording: Recording) -> None:
+def test_patched_real_history_is_valid(recording: Recording) -> None:
     settled = patch_history(recording.history, recording.writes)
     verdict = check(settled, MODEL)
     assert verdict.validity is Validity.VALID, verdict
 
 
 @given(recordings(), st.data())
-def test_settling_finds_no_order_where_there_is_none(recording: Recording, data: st.DataObject) -> None:
-    """It may only refuse more: whatever the writes say, an order of the settled is one of the whole."""
+def test_patching_never_makes_an_invalid_history_valid(recording: Recording, data: st.DataObject) -> None:
+    """Patching is only stricter: a linearization of the patched history is also one of the original."""
     history = list(recording.history)
     place = data.draw(st.integers(0, len(history) - 1))
     if history[place].outcome is Outcome.OK:

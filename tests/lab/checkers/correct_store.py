@@ -1,4 +1,4 @@
-"""A small store with leases that does nothing wrong, and clients of it whose answers get lost."""
+"""A small, correct store with leases, whose responses to clients may get lost."""
 
 from collections.abc import Callable, Generator
 from heapq import heappop, heappush
@@ -9,11 +9,11 @@ from typing import Any
 from raftkv.lab.checkers import Change, Operation, Outcome
 
 Steps = Generator[float, None, Any]
-"""A client: yields how many seconds it waits."""
+"""A client: a generator that yields the seconds that it waits."""
 
 
 class World:
-    """The store, its clock, and what its clients wrote down."""
+    """The store, its clock, and the clients' history."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
@@ -23,7 +23,7 @@ class World:
         self.operations: list[Operation] = []
         self.keys: dict[bytes, Change] = {}
         self.leases: dict[int, tuple[int, float]] = {}
-        """id -> seconds granted, and when it runs out"""
+        """Lease id -> granted seconds and expiry time."""
         self._asked: dict[int, tuple[float, tuple[Any, ...]]] = {}
         self._waiting: list[tuple[float, int, Steps]] = []
         self._numbers = count(1)
@@ -32,7 +32,7 @@ class World:
         heappush(self._waiting, (self.now + delay, next(self._numbers), steps))
 
     def run(self, until: float) -> None:
-        """Let time pass; what is not answered by then is unknown."""
+        """Advance the clock. Operations that are still in flight then are indeterminate."""
         while self._waiting and self._waiting[0][0] < until:
             self.now, _, steps = heappop(self._waiting)
             try:
@@ -46,7 +46,7 @@ class World:
         return self.random.uniform(0.001, 0.3)
 
     def value(self) -> bytes:
-        """Return a value that nobody else has."""
+        """Return a unique value."""
         return b"v%d" % next(self._numbers)
 
     # ---------------------------------------------------------------- the store
@@ -78,7 +78,7 @@ class World:
     # ---------------------------------------------------------------- clients
 
     def ask(self, words: tuple[Any, ...], effect: Callable[[], tuple[Any, ...]], loss: float = 0.1) -> Steps:
-        """Do one operation, and return what was told; None: nobody knows, or it never came."""
+        """Run one operation and return its response, or None if it is indeterminate."""
         begun, number = self.now, next(self._numbers)
         self._asked[number] = (begun, words)
         told = yield from self._answer(effect, loss)
