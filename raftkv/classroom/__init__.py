@@ -1,66 +1,77 @@
-"""Exercises: write Raft yourself, and see why it broke.
+"""The course: exercises in which a student writes parts of Raft and gets a failure report for each bug.
 
-How to add an exercise
-======================
+Terms used in this package:
 
-An exercise is a package ``raftkv/classroom/exercises/exNN_name/``. It is found by listing the folder: no
-other module has to be touched. Copy ``ex02_vote``, put the new name and number into all of its files (the
-teacher's guide, docs/classroom.md, has the commands), and change it. It holds
+=============  ==========================================================================================
+answer         the student's file
+``Card``       a failure report
+``Claim``      a property that an answer must satisfy: an invariant of Raft, or the subject of a test case
+``rules``      the methods that the student writes. A ``Rule`` object, in contrast, is an invariant
+``own``        the reference implementation
+``Stage``      a test harness that runs the commands of a script
+twist          a variant of an exercise in which one rule of Raft is changed
+=============  ==========================================================================================
+
+Adding an exercise
+==================
+
+An exercise is a package ``raftkv/classroom/exercises/exNN_name/``. Exercises are discovered by listing that
+directory, so no other module changes. Copy ``ex02_vote``, replace the name and number in all of its files
+(docs/classroom.md has the commands), and edit it. The package contains:
 
 ``__init__.py``
-    ``EXERCISE``, an ``Exercise`` (``raftkv.classroom.exercise``): title, seam (what the student replaces),
-    minutes, and ``check``. For rules of the core also the base class that the student fills in: raftkv's
-    own core with the rule *taken out* (it raises ``NotWritten``), so that ``super()`` is no answer. Answers
-    are held to the type that it returns by its signature, a plain one like ``bool``. What the student is not
-    to write, but needs, may be a further method of the base.
+    ``EXERCISE``, an ``Exercise`` (``raftkv.classroom.exercise``) with the title, what the student writes, the
+    estimated minutes and the ``check``. An exercise on the core also defines the student's base class:
+    raftkv's core with the methods in question replaced by ``raise NotWritten``, so that ``super()`` is not an
+    answer. The results of the student's methods are checked against the base class's return annotations,
+    which must be plain types such as ``bool``. The base class may also provide helper methods.
 ``text.md``
-    One page: the goal, what Raft says in plain words, what to write. Then ``## Hint 1`` to ``## Hint 3``,
-    and ``## Why NAME`` for claims that deserve a reason (``raftkv learn why NAME``; also for rules that
-    other exercises share).
+    A one-page task: the goal, what Raft says, and what to write. It is followed by ``## Hint 1`` to
+    ``## Hint 3``, and by ``## Why NAME`` for each property that needs an explanation (shown by ``raftkv learn
+    why NAME``). NAME may also be a shared invariant.
 ``stub.py``, ``solution.py``
-    What the student begins with, and one right answer: the same methods with their types. For rules of the
-    core the class is ``MyRaft``, so that the same file runs in ``raftkv sim run --core
-    exNN_name.py:MyRaft``, in ``raftkv up --core`` and in ``raftkv chaos run --core``.
+    The student's starting point and the reference solution, with the same annotated methods. In an exercise
+    on the core the class is ``MyRaft``, so that the file also runs in ``raftkv sim run --core
+    exNN_name.py:MyRaft``, ``raftkv up --core`` and ``raftkv chaos run --core``.
 ``cases.txt``
-    For rules of the core: schedules written by hand, see below.
+    Fixed test scripts; see below.
 
-And its tests: ``tests/classroom/wrong/NN/*.py``, answers that begin with ``# breaks RULE``, the name that
-their card has to show; and ``tests/classroom/right/NN/*.py``, right answers written differently.
-``tests/classroom/test_exercises.py`` finds them. ``python -m tests.classroom.mutants N`` mutates the
-solution and lists the mutants that the check misses. The guide has a board plan for each exercise.
+Its tests are ``tests/classroom/wrong/NN/*.py``, wrong answers whose first line ``# breaks NAME`` gives the
+property that their report must name, and ``tests/classroom/right/NN/*.py``, other correct answers.
+``tests/classroom/test_exercises.py`` finds both. ``python -m tests.classroom.mutants N`` mutates the solution
+and lists the mutants that the check misses. Each exercise also has a lesson plan in docs/classroom.md.
 
-A check
--------
+Checks
+------
 
-``check(answer, effort)`` gets the student's file, loaded (``answer.module``, ``answer.path``), and returns
-a ``Card`` that says what is wrong, or None. The same answer and effort must give the same card: no clock,
-no order of sets. Show the fastest and plainest failure first; a check takes about a second if all is right.
+``check(answer, effort)`` receives the loaded file (``answer.module``, ``answer.path``) and returns a ``Card``
+or None. It must be deterministic, so it must not read the clock or depend on the order of a set. Test for the
+fastest and simplest failures first. A correct answer should pass in about a second.
 
-*Rules of the core* have their check ready, ``CoreRules`` (``raftkv.classroom.core_rules``): cases, then
-random schedules; what fails is cut short and told beside what raftkv's own core does. Give it the base, the
-names of the rules, the cases; ``kinds=`` if other things have to happen in random schedules
-(``raftkv.lab.rafttest.schedules`` has them: snapshots, changes of the members, reads ...; each has to return its
-command and carry out none itself).
+*Methods of the core* use ``CoreRules`` (``raftkv.classroom.core_rules``). It runs the cases and then random
+schedules, shrinks a failing schedule, and compares the run with raftkv's core. Pass it the base class, the
+method names and the cases. Pass ``kinds=`` if the random schedules need further actions, such as snapshots,
+membership changes or reads (``raftkv.lab.rafttest.schedules``). An action returns a command without running it.
 
-*Other classes* (recovery from a log, a session table, a watch hub) get the same from ``ScriptCheck``
-(``raftkv.classroom.script_check``), if the exercise says what its commands mean: a ``Stage`` of some forty
-lines that puts the student's class, or raftkv's own, to work (``put a 1``, ``crash keeping 5``), tells in
-``lines`` what happened, and raises ``Broken`` if that is wrong. ``core_rules.py`` and ``core_stage.py`` are
-the example.
+*Other classes* (log recovery, a session table, a watch hub) get the same from ``ScriptCheck``
+(``raftkv.classroom.script_check``). The exercise defines its commands (``put a 1``, ``crash keeping 5``) in a
+``Stage`` of about forty lines, which runs them on the student's class or the reference, puts the output into
+``lines``, and raises ``Broken`` on a failure. ``core_rules.py`` and ``core_stage.py`` are an example.
 
-*Anything else* (a quiz, rules to write) is a function. It makes its ``Card`` of a ``Claim`` (name, section,
-sentence), what was seen, and steps. ``Watch``, ``no_endless_call`` and ``place_of``
-(``raftkv.classroom.answer``) tell what the student's code did; ``shrink`` cuts a script short. To be graded
-it needs ``EXERCISE.examine``, which asks a file that is locked up, and ``boxed.py``, which answers there: see
-``raftkv.classroom.grading.package``, and ``ex00_tape`` for the shortest one.
+*Anything else* (a quiz, or invariants to write) is a function that builds its ``Card`` from a ``Claim``, a
+description of what was observed, and steps. ``CallTracer``, ``no_endless_call`` and ``place_of``
+(``raftkv.classroom.answer``) observe the student's code, and ``shrink`` minimizes a script. For grading, such
+an exercise needs ``EXERCISE.examine``, which queries the sandboxed file, and ``boxed.py``, which answers inside
+the sandbox. See ``raftkv.classroom.grading.package``; ``ex00_tape`` is the shortest example.
 
 Cases
 -----
 
-Blocks between empty lines: ``# NAME SECTION: sentence`` and commands; for a rule of
-``raftkv.lab.invariants.rules`` its name is enough. The core's commands are those of ``raftkv.lab.rafttest.script``, and
-``settle`` (all faults end). ``expect n2 ...`` demands that these words were told since the last ``expect``,
-or are part of n2's status. Whatever breaks in a case is told under the case's name::
+Cases are separated by blank lines. Each starts with ``# NAME SECTION: sentence``, where SECTION is a section
+of the thesis; reports add the paper's. For an invariant of ``raftkv.lab.invariants.rules``, ``# NAME`` is
+enough. The commands for a core are those of ``raftkv.lab.rafttest.script``, plus ``settle``, which ends all
+faults. ``expect n2 ...`` requires its text to occur in the output since the previous ``expect``, or in n2's
+status. Any failure in a case is reported under the case's name::
 
     # one_vote_a_term
     cluster 3
@@ -70,6 +81,6 @@ or are part of n2's status. Whatever breaks in a case is told under the case's n
     deliver n3->n2
     expect n2 does not vote for n3 in term 2
 
-``python -m raftkv.classroom.rehearse N`` plays the cases of exercise N with raftkv's own code and prints all
-that is told, which is what an ``expect`` can ask for.
+``python -m raftkv.classroom.rehearse N`` runs the cases of exercise N on the reference implementation and
+prints the output that an ``expect`` can match.
 """

@@ -1,6 +1,7 @@
-"""The student's file: how it is loaded, and what is seen of it while it runs.
+"""Loads a student's file and traces it while it runs.
 
-It runs in this process, so all here is about honest mistakes: an endless loop, a look at the clock.
+The file runs in this process, so this module guards only against honest mistakes such as an infinite loop or
+reading the clock. Untrusted code runs in the sandbox of ``raftkv.classroom.grading``.
 """
 
 import ast
@@ -23,48 +24,48 @@ from raftkv.classroom.claims import LOADS, RETURNS
 from raftkv.text import decode
 
 LONGEST_CALL = 0.5
-"""Seconds of computing after which a call counts as endless; a sound one takes some microseconds."""
+"""CPU time after which a call is interrupted with ``Endless``. A correct call takes microseconds."""
 
 LONGEST_WAIT = 1.0
-"""Seconds, whatever it does in them, after which a call counts as endless."""
+"""Wall-clock time after which a call is interrupted, whether it computes or blocks."""
 
 LONGEST_LOAD = 4.0
-"""The same for the file as a whole, which may import something large on a busy machine."""
+"""Wall-clock limit for loading the file, which may import a large module on a busy machine."""
 
-ENDLESS = "this call does not end"
+ENDLESS = "this call never returns"
 
 NOT_RETURNED = " did not return"
-"""Ends what is told of a call that an exception went through."""
+"""Suffix of the trace line for a call that raised an exception."""
 
 LOST = signal.SIGPROF
-"""Ends a process in which a call can't be ended."""
+"""Signal that kills the process when a call cannot be interrupted."""
 
 MOST_CAUGHT = 4
-"""How often a call may catch that it is to end."""
+"""Number of times a call may catch ``Endless`` before the process is killed."""
 
 AGAIN = 0.004
-"""Seconds until it is looked again whether a call may be ended now."""
+"""Delay before the next attempt to interrupt a call that is inside the tracer."""
 
 IMPURE = frozenset(("time", "random", "datetime", "io", "_io", "os", "posix", "pathlib", "socket", "_socket"))
-"""Modules that a core has no business with: what it needs of them comes from its host."""
+"""Modules that a core must not call. It gets time, randomness and storage from its host."""
 
 
-OWN_CHANCE = random._inst  # noqa: SLF001 (it has no other name)
-"""The generator behind ``random.random()`` and its like."""
+OWN_CHANCE = random._inst  # noqa: SLF001 (it has no public name)
+"""The generator behind the module-level functions of ``random``."""
 
 
 RETURN_CODES = {dis.opmap[name] for name in ("RETURN_VALUE", "RETURN_CONST") if name in dis.opmap}
 
 
 class Answer(NamedTuple):
-    """A student's file, loaded."""
+    """A student's file and the module that was loaded from it."""
 
     path: Path
     module: ModuleType
 
 
 class Endless(BaseException):
-    """Raised inside a call that does not end; no ``except Exception`` of the student's catches it."""
+    """Raised inside a call that does not return. ``except Exception`` does not catch it."""
 
 
 def decode_source(data: bytes) -> str:
@@ -101,14 +102,14 @@ def run_source(source: str, path: Path) -> Answer:
 
 
 def load(path: Path) -> Answer | Card:
-    """Run a student's file and return it, or a card that says why that fails."""
+    """Load a student's file. Return a failure report if it cannot be loaded."""
     try:
         source = read_source(path)
     except OSError as error:
         return Card(LOADS, f"the file cannot be read: {error.strerror}.", path.name)
     except ValueError as error:
         return Card(LOADS, f"{error}.", path.name)
-    # Tracebacks and pdb would read the file again, and know fewer encodings.
+    # Otherwise tracebacks and pdb would read the file again, and they support fewer encodings.
     linecache.cache[str(path)] = len(source), None, StringIO(source).readlines(), str(path)
     try:
         with no_endless_call(path, LONGEST_LOAD):
@@ -119,17 +120,17 @@ def load(path: Path) -> Answer | Card:
         return Card(RETURNS, f"{error}.", place_of(error, path))
     except KeyboardInterrupt:
         raise
-    except BaseException as error:  # noqa: BLE001 (whatever a student's file may raise, SystemExit too)
+    except BaseException as error:  # noqa: BLE001 (student code can raise anything, even SystemExit)
         return Card(LOADS, described(error), place_of(error, path))
 
 
 def described(error: BaseException) -> str:
-    """Return an exception as Python writes it at the end of a traceback."""
+    """Format an exception like the last line of a traceback."""
     return "".join(traceback.format_exception_only(error)).strip()
 
 
 def place_of(error: BaseException | None, path: Path) -> str:
-    """Return the innermost line of the student's file that an exception came through, or ""."""
+    """Return the innermost location in the student's file in an exception's traceback, or ""."""
     if error is None:
         return ""
     frames = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename == str(path)]
@@ -139,7 +140,10 @@ def place_of(error: BaseException | None, path: Path) -> str:
 
 
 def line_of(frames: Sequence[traceback.FrameSummary], path: Path) -> str:
-    """Return where calls do not end, of which these are in the student's file, the outermost first; or ""."""
+    """Return the location to report for a call that does not return, or "".
+
+    ``frames`` are the stack frames in the student's file, outermost first.
+    """
     return _loop_in(frames, path) or (_written(frames[-1], path) if frames else "")
 
 
@@ -148,7 +152,10 @@ def _written(frame: traceback.FrameSummary, path: Path) -> str:
 
 
 def _loop_in(frames: Sequence[traceback.FrameSummary], path: Path) -> str:
-    """Return where the outermost loop under way begins, or "": at which of its lines it was is chance."""
+    """Return the first line of the outermost running loop, or "".
+
+    The line at which the loop was interrupted varies from run to run.
+    """
     tree = ast.parse(read_source(path))
     loops = [node for node in ast.walk(tree) if isinstance(node, ast.While | ast.For)]
     for frame in frames:
@@ -161,9 +168,9 @@ def _loop_in(frames: Sequence[traceback.FrameSummary], path: Path) -> str:
 
 @contextmanager
 def no_endless_call(path: Path, longest_wait: float = LONGEST_WAIT) -> Iterator[None]:
-    """Raise ``Endless`` inside a call into the student's file that computes or waits for too long.
+    """Raise ``Endless`` inside any call into the student's file that computes or blocks for too long.
 
-    One that catches it, and goes on, is ended with the whole process.
+    If the call keeps catching the exception, the whole process is killed.
     """
     ticks, caught = 4, 0
     timers = {
@@ -179,7 +186,7 @@ def no_endless_call(path: Path, longest_wait: float = LONGEST_WAIT) -> Iterator[
         calls.append(_outermost(frame, str(path)))
         if calls[-1] is None or not all(one is calls[-1] for one in calls):
             return
-        if _is_watched_now(frame):  # an exception there would end the watch; it is left in a moment
+        if _is_watched_now(frame):  # an exception in the tracer would disable it; retry shortly
             signal.setitimer(timer, AGAIN, interval)
             return
         caught += 1
@@ -199,7 +206,7 @@ def no_endless_call(path: Path, longest_wait: float = LONGEST_WAIT) -> Iterator[
 
 
 def _outermost(frame: FrameType | None, file: str) -> FrameType | None:
-    """Return the call into ``file`` from which all others came that are under way, if there is one."""
+    """Return the outermost stack frame that belongs to ``file``, or None."""
     found = None
     while frame is not None:
         if frame.f_code.co_filename == file:
@@ -209,23 +216,24 @@ def _outermost(frame: FrameType | None, file: str) -> FrameType | None:
 
 
 def _is_watched_now(frame: FrameType | None) -> bool:
-    """Tell whether a ``Watch`` is just looking at something."""
+    """Return whether the stack is inside a ``CallTracer`` callback."""
     while frame is not None:
-        if frame.f_code is Watch._see.__code__:  # noqa: SLF001 (of this module)
+        if frame.f_code is Watch._see.__code__:  # noqa: SLF001 (defined in this module)
             return True
         frame = frame.f_back
     return False
 
 
 class Impure(BaseException):
-    """Raised in the place of what a core must not do."""
+    """Raised instead of running a call that a core must not make."""
 
 
 class Watch:
-    """While it is entered: tells which functions of the student's file returned what, and at which line.
+    """Context manager that reports what the student's functions return, and at which line.
 
-    ``impure`` is the first thing that one of them did and a core must not do: read a clock, draw chance of
-    its own, touch a file or a socket. With ``strict`` it is not done: it may well take its time.
+    Each report is passed to ``tell``. ``impure`` describes the first forbidden call: reading a clock, using
+    unseeded randomness, or accessing a file or socket. With ``strict``, such a call raises ``Impure`` instead
+    of running, because it might block.
     """
 
     def __init__(self, path: Path, *, strict: bool = False) -> None:
@@ -233,7 +241,7 @@ class Watch:
         self._file, self._name = str(path), path.name
         self.tell: Callable[[str], None] = lambda text: None
         self.place = ""
-        """Where the last of these functions ended."""
+        """Location at which the most recent traced function returned."""
         self.impure = self.impure_place = ""
 
     def __enter__(self) -> "Watch":
@@ -256,11 +264,11 @@ class Watch:
             self._returned(frame, value)
 
     def _returned(self, frame: FrameType, value: object) -> None:
-        if _outermost(frame.f_back, self._file) is None:  # else it is a helper of another one
+        if _outermost(frame.f_back, self._file) is None:  # skip the student's own helper functions
             self.place = self._place(frame)
             if frame.f_code.co_code[frame.f_lasti] in RETURN_CODES:
                 self.tell(f"{self.place} returned {value!r:.60}")
-            else:  # an exception goes through it, and tells where
+            else:  # an exception is propagating; its traceback has the line
                 self.tell(f"{self._name} {frame.f_code.co_name}{NOT_RETURNED}")
 
     def _accuse(self, frame: FrameType, callee: str) -> None:
@@ -279,7 +287,7 @@ def _is_impure(function: BuiltinFunctionType) -> bool:
     if isinstance(owner, random.Random):
         return owner is OWN_CHANCE
     if isinstance(owner, BytesIO | StringIO):
-        return False  # they look like files, and are none
+        return False  # in-memory streams are not files
     module = function.__module__ or getattr(owner, "__module__", None) or type(owner).__module__
     return module in IMPURE
 

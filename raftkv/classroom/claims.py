@@ -1,4 +1,4 @@
-"""What an answer is held to, by the names that cards use."""
+"""The properties that answers are checked against, and their sections in the paper and the thesis."""
 
 import re
 from collections.abc import Iterable
@@ -8,7 +8,11 @@ from raftkv.lab.invariants.rules import RULES, Rule
 
 
 class Claim(NamedTuple):
-    """Something that has to hold. ``section`` is one of the thesis, or ``CONTRACT``."""
+    """A property that an answer must satisfy.
+
+    ``section`` is a section of the thesis, or a label such as ``CONTRACT``. ``cite`` adds the paper's section
+    for display.
+    """
 
     name: str
     section: str
@@ -30,32 +34,58 @@ IN_THE_THESIS = {
     "7": "5",
     "8": "6",
 }
-"""Sections of the Raft paper, and those of the thesis that say the same."""
+"""The corresponding thesis section for each section of the Raft paper (extended version)."""
+
+
+_PAPER_SECTIONS = {f"§{thesis}": f"§{paper}" for paper, thesis in IN_THE_THESIS.items()} | {
+    "§3.8": "Figure 2",
+    "§4.2.1": "§6",
+    "§4.2.2": "§6",
+    "§4.2.3": "§6",
+    "§5.1": "§7",
+    "§6.3": "§8",
+    "§6.4": "§8",
+    "figure 3.1": "Figure 2",
+    "figure 3.6": "Figure 7",
+}
+"""The place in the paper for a section or figure of the thesis. Some topics are only in the thesis."""
+
+
+def cite(section: str) -> str:
+    """Expand a ``Claim.section`` for display: ``§3.4`` becomes ``paper §5.2, thesis §3.4``."""
+
+    def both(found: re.Match[str]) -> str:
+        paper, thesis = _PAPER_SECTIONS.get(found[0]), f"thesis {found[0].capitalize()}"
+        return f"paper {paper}, {thesis}" if paper else thesis
+
+    return re.sub(r"(§|figure )[\d.]+", both, section)
 
 
 def claims_in(section: str, claims: Iterable[Claim]) -> list[Claim]:
-    """Return those of a section, like ``5.4.1``, of the thesis or of the paper, and of all below it."""
+    """Return the properties under a section of the paper or the thesis, such as ``5.4.1``."""
     meant = [re.escape(one) for one in (section, IN_THE_THESIS.get(section)) if one]
     return [claim for claim in claims if re.match(rf"§({'|'.join(meant)})(?!\d)", claim.section)]
 
 
 def claim_of(rule: Rule) -> Claim:
-    """Return a rule of the thesis as a claim."""
+    """Convert an invariant to a ``Claim``."""
     return Claim(rule.name, rule.section, rule.text)
 
 
 CONTRACT = "contract"
-"""Of claims about how a core behaves to who calls it, and not about Raft: ``raftkv.raft.contract``."""
+"""Section label for properties of the core's interface (``raftkv.raft.contract``) rather than of Raft."""
 
-LOADS = Claim("file_loads", CONTRACT, "The file is a Python module with what the exercise asks for.")
-WRITTEN = Claim("written", CONTRACT, "Each rule that is yours to write is written.")
-RIGHT_TYPE = Claim("right_type", CONTRACT, "A rule returns what its signature says.")
-NO_EXCEPTION = Claim("no_exception", CONTRACT, "Whatever arrives, your code raises nothing.")
-RETURNS = Claim("returns", CONTRACT, "A call ends; it waits for nothing.")
-PURE = Claim("pure", CONTRACT, "A core reads no clock, draws no chance of its own, touches no file.")
-REPEATABLE = Claim("repeatable", CONTRACT, "The same calls lead to the same effects, also the next time.")
-NO_BREAKPOINT = Claim("no_breakpoint", CONTRACT, "A check runs unattended: it cannot stop in a debugger.")
-PROGRESS = Claim("progress", "§3.9", "When faults end, the members elect a leader and go on.")
+LOADS = Claim(
+    "file_loads", CONTRACT, "The file is a valid Python module that defines what the exercise asks for."
+)
+WRITTEN = Claim("written", CONTRACT, "Every part of the exercise is implemented.")
+RIGHT_TYPE = Claim("right_type", CONTRACT, "A method returns the type that its signature declares.")
+NO_EXCEPTION = Claim("no_exception", CONTRACT, "Your code raises no unexpected exception on any input.")
+RETURNS = Claim("returns", CONTRACT, "Every call returns without blocking.")
+PURE = Claim("pure", CONTRACT, "A core does not read the clock, use its own randomness or do I/O.")
+REPEATABLE = Claim("repeatable", CONTRACT, "The same sequence of calls always has the same effects.")
+NO_BREAKPOINT = Claim("no_breakpoint", CONTRACT, "A check runs unattended, so it cannot stop in a debugger.")
+PROGRESS = Claim("progress", "§3.9", "Once all faults end, the cluster elects a leader and commits entries.")
 
 CLAIMS = {
     claim.name: claim
@@ -64,4 +94,4 @@ CLAIMS = {
         *(LOADS, WRITTEN, RIGHT_TYPE, NO_EXCEPTION, RETURNS, PURE, REPEATABLE, NO_BREAKPOINT, PROGRESS),
     )
 }
-"""All that are not of one exercise alone."""
+"""The properties that all exercises share, by name."""

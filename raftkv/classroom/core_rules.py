@@ -1,4 +1,4 @@
-"""The seam of most exercises: the student writes one or a few rules of the core, as methods of a subclass."""
+"""The check for exercises in which the student overrides a few methods of the Raft core."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -14,15 +14,15 @@ from raftkv.raft import make_core
 
 
 class CoreRules(ScriptCheck):
-    """Checks a class ``MyRaft`` that fills in ``rules`` of ``base``, the core without them.
+    """Check for a class ``MyRaft`` that implements the methods ``rules``, which ``base`` leaves out.
 
-    ``kinds`` is what may happen in random schedules, each of ``length`` steps; there are ``seeds`` of them.
-    One of ``settled`` goes on until all faults have ended, which takes as long as four others. In the same
-    time many short ones find more than a few long ones.
+    It runs ``seeds`` random schedules of ``length`` steps, drawn from the actions in ``kinds``. One in
+    ``settled`` schedules ends with ``settle``, which costs as much as four schedules. In the same time, many
+    short schedules find more bugs than a few long ones.
     """
 
     declares_parts = False
-    """Whether the answer's own ``parts`` decide what it is asked for, instead of those of ``own``."""
+    """If true, the answer's ``parts`` decide which features are tested. Otherwise those of ``own`` do."""
 
     def __init__(
         self,

@@ -1,7 +1,7 @@
-"""The stage of exercises on the core: a few bare cores under a network and disks that are moved by hand.
+"""Test cluster for exercises on the core: bare cores whose network and disks a script controls.
 
-The commands are those of ``raftkv.lab.rafttest.script``, and ``settle``: all faults end, and the members have to
-elect a leader and go on. After every step all rules of ``raftkv.lab.invariants.rules`` are checked.
+It accepts the commands of ``raftkv.lab.rafttest.script`` and also ``settle``, which ends all faults and
+requires the cluster to elect a leader and make progress. Every invariant is checked after every step.
 """
 
 from collections.abc import Callable, Iterator
@@ -24,11 +24,14 @@ ASSERTED = {
     ("log", "truncate_from"): CLAIMS["log_is_ordered"],
     ("log", "append"): CLAIMS["log_is_ordered"],
 }
-"""What an assertion in the core itself stands for, by module and function: it is quicker than the rules."""
+"""The invariant that each assertion in the core enforces, by module and function.
+
+These assertions fail before the invariant checker sees the step.
+"""
 
 
 class CoreStage:
-    """A cluster of cores that ``make`` builds; see ``raftkv.classroom.script.Stage``."""
+    """A cluster of cores built by ``make``. Implements ``raftkv.classroom.script.Stage``."""
 
     def __init__(
         self,
@@ -38,7 +41,7 @@ class CoreStage:
         silent: bool = False,
         observer: Callable[[], Observer] = Observer,
     ) -> None:
-        """Begin with the command ``cluster ...``. ``silent``: nothing is told, which is quicker."""
+        """Build the cluster from the command ``cluster ...``. ``silent`` skips the output, for speed."""
         words = begin.split()
         with as_claims():
             self.schedule = Schedule(
@@ -68,13 +71,13 @@ class CoreStage:
                 self.status()
 
     def status(self) -> list[str]:
-        """See ``Stage``: a line a member."""
+        """Return one status line for each server."""
         return self.schedule.story.run("status")
 
 
 @contextmanager
 def as_claims() -> Iterator[None]:
-    """Make claims of broken rules and of assertions."""
+    """Convert invariant violations and failed assertions to ``Broken``."""
     try:
         yield
     except Impossible:
@@ -88,9 +91,9 @@ def as_claims() -> Iterator[None]:
 
 
 def _asserted(error: AssertionError) -> Claim:
-    """Return what an assertion stands for, by where it was made."""
+    """Return the property that a failed assertion enforces, judging by where it was raised."""
     trace = error.__traceback__
-    assert trace is not None, "an error that was caught has a traceback"
+    assert trace is not None, "a caught exception has a traceback"
     while trace.tb_next is not None:
         trace = trace.tb_next
     code = trace.tb_frame.f_code
@@ -100,7 +103,7 @@ def _asserted(error: AssertionError) -> Claim:
 
 
 def simpler(command: str, script: Script) -> list[str]:
-    """Return commands that may do as well as one of a script, the simplest first."""
+    """Return simpler replacements for a command to try while shrinking, simplest first."""
     verb, *words = command.split()
     match verb, len(words):
         case "cluster", _:

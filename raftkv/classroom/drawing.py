@@ -1,10 +1,11 @@
-"""Draws the run of a card, who sent what to whom and every log: as it was, and under raftkv's own core."""
+"""Timelines of a failing run, with its messages and logs, for the student's core and the reference."""
 
 from collections import defaultdict, deque
 from typing import Any
 
 from raftkv.classroom.answer import Answer, no_endless_call
 from raftkv.classroom.card import Card
+from raftkv.classroom.claims import cite
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.core_stage import CoreStage
 from raftkv.classroom.exercise import Lesson
@@ -20,11 +21,11 @@ from raftkv.trace import Event
 from raftkv.viewer import Document
 
 COMMAND_SECONDS, STEP_SECONDS = 0.03, 0.002
-"""Between two commands of a script, and between what one of them makes happen: no clock runs in a story."""
+"""Spacing on the time axis between commands, and between the steps of one. Scripts have no real clock."""
 
 
 class _DrawingTape(Tape):
-    """Hands what it sees to a picture. ``now`` is where it is drawn."""
+    """Adds the events of a run to a timeline. ``now`` is the current position on its time axis."""
 
     def __init__(self) -> None:
         self.picture = Picture()
@@ -48,7 +49,7 @@ class _DrawingTape(Tape):
 
     def arrived(self, message: Message) -> None:
         self.picture.arrived(self._next(), self._numbers[message].popleft())
-        self.now -= STEP_SECONDS  # it is taken in the same instant
+        self.now -= STEP_SECONDS  # the receiver handles it at the same instant
 
     def lost(self, message: Message, why: str) -> None:
         self.picture.lost(self._next(), self._numbers[message].popleft(), why)
@@ -58,18 +59,18 @@ class _DrawingTape(Tape):
 
 
 def drawings(lesson: Lesson, answer: Answer, card: Card) -> tuple[Document, ...]:
-    """Return the student's run and raftkv's own, as ``raftkv.viewer`` draws them, with where they part.
+    """Return timelines of the student's run and the reference run, as documents for ``raftkv.viewer``.
 
-    Nothing for a card that is not about a cluster of cores.
+    Both mark the step where the runs diverge. The result is empty if the report is not about a cluster.
     """
     found = [check for check in checks_of(lesson).values() if isinstance(check, CoreRules)]
     if not found or not card.steps or not card.steps[0].command.startswith("cluster "):
         return ()
     check, code = found[0], found[0].code_of(answer)
-    assert not isinstance(code, Card), "it got a card of a run"
+    assert not isinstance(code, Card), "the answer loaded, since the report has steps"
     with no_endless_call(answer.path):
         yours = _draw(check, code, card, "your code", failed=True)
-    return yours, _draw(check, check.own, card, "raftkv's own code", failed=False)
+    return yours, _draw(check, check.own, card, "reference implementation", failed=False)
 
 
 def _draw(check: CoreRules, code: Any, card: Card, title: str, *, failed: bool) -> Document:
@@ -89,13 +90,13 @@ def _draw(check: CoreRules, code: Any, card: Card, title: str, *, failed: bool) 
     if failed:
         last = tape.picture.noted(tape.now, "", card.detail)
         failure = {"step": last, "check": card.claim.name, "rule": card.claim.text}
-        failure |= {"source": card.claim.section, "detail": card.detail}
+        failure |= {"source": cite(card.claim.section), "detail": card.detail}
     facts = [["steps", str(len(card.steps))]]
     return tape.picture.drawn(title, facts, tape.now + COMMAND_SECONDS, failure) | {"checked": failed}
 
 
 def _can_go_on(stage: CoreStage, command: str) -> bool:
-    """Carry out a command of a card, and say whether nothing broke: what it was, the card has told."""
+    """Run one command of a report and return whether it succeeded. The report already has the error."""
     if command.startswith(EXPECT):
         return True
     try:
@@ -104,6 +105,6 @@ def _can_go_on(stage: CoreStage, command: str) -> bool:
         return True
     except KeyboardInterrupt:
         raise
-    except BaseException:  # noqa: BLE001 (whatever a student's file may raise, SystemExit too)
+    except BaseException:  # noqa: BLE001 (student code can raise anything, even SystemExit)
         return False
     return True

@@ -1,4 +1,4 @@
-"""What an exercise is. How to add one: the docstring of ``raftkv.classroom``."""
+"""Exercise definitions and their discovery. ``raftkv.classroom`` explains how to add an exercise."""
 
 import importlib
 import re
@@ -17,21 +17,22 @@ FOLDER = Path(__file__).parent / "exercises"
 
 
 class NotWritten(NotImplementedError):
-    """Raised by a rule that an exercise took out of the core: it is the student's to write."""
+    """Raised by a base class method that the student has to implement."""
 
 
 class Effort(NamedTuple):
-    """How long to look for a failure: from which ``seed`` on, and whether for some seconds or a minute."""
+    """How to search for a failure: the first ``seed``, and whether to run ``long`` (about a minute)."""
 
     seed: int = 0
     long: bool = False
 
 
 class Submission(NamedTuple):
-    """A file that is locked up, for exercises that are graded by questions.
+    """A sandboxed answer to an exercise that is graded by queries instead of scripts.
 
-    ``seed``: chooses what is not known before. ``ask`` returns an answer of the exercise's ``Witness``; it
-    raises ``raftkv.classroom.script.Broken`` if that does, or if there is no sound answer.
+    ``seed`` selects the hidden tests. ``ask`` sends a query to the exercise's ``Witness`` in the sandbox and
+    returns the response. It raises ``raftkv.classroom.script.Broken`` if the ``Witness`` does, or if the
+    response is invalid.
     """
 
     file: str
@@ -41,19 +42,19 @@ class Submission(NamedTuple):
 
 
 class Exercise(NamedTuple):
-    """What the package of an exercise says about it, as its ``EXERCISE``.
+    """The definition of an exercise, which its package exports as ``EXERCISE``.
 
-    ``seam``: what the student's file replaces. ``check`` returns what is wrong with an answer, or None; the
-    same answer and effort always give the same card. ``claims``: what its cards may name besides the rules of
-    ``raftkv.lab.invariants.rules``. ``debug``: plays the steps of a card up to one, stops there in the student's
-    code, and returns what came of it; None where that makes no sense.
-
-    ``examine``: returns what is wrong with a submission that is graded, and the seed that shows it, if it is
-    not played from cases; see ``raftkv.classroom.grading.package`` for what stands in its place then.
-    ``withheld``: functions that are an answer too, by module; submissions find them without a body.
-
-    ``twists``: the same exercise with a changed rule, by names that the package has for their checks.
-    ``changes``: for one of them, the class with the methods that the solution has to have then.
+    - ``seam``: a short description of what the student writes.
+    - ``check``: returns the failure report for an answer, or None. It must be deterministic.
+    - ``claims``: the properties that its reports can name, besides the shared invariants.
+    - ``debug``: replays a report up to a given step, stops in the student's code there, and returns the
+      outcome. None if the exercise has no steps to debug.
+    - ``examine``: grades a submission to an exercise without cases, and returns the failure with its seed.
+      ``raftkv.classroom.grading.package`` describes what runs in the sandbox.
+    - ``withheld``: names of further functions that would give the answer away, by module. Their bodies are
+      removed from the sandbox's copy of raftkv.
+    - ``twists``: variants of the exercise with one changed rule, by the name of their check in the package.
+    - ``changes``: for a twist, the class whose methods the solution must add.
     """
 
     title: str
@@ -69,7 +70,7 @@ class Exercise(NamedTuple):
 
 
 class Lesson(NamedTuple):
-    """An exercise and its folder; ``name`` is also that of the student's file."""
+    """An exercise and its files. ``name`` is the name of both its package and the student's file."""
 
     number: int
     name: str
@@ -77,62 +78,62 @@ class Lesson(NamedTuple):
 
     @property
     def package(self) -> ModuleType:
-        """Its module, loaded when somebody asks: who checks one exercise does not wait for all others."""
+        """The exercise's package. It is imported on first use, so that one check does not load them all."""
         return importlib.import_module(f"raftkv.classroom.exercises.{self.name}")
 
     @property
     def exercise(self) -> Exercise:
-        """What the package says about itself."""
+        """The exercise's definition, with the twist applied."""
         exercise: Exercise = self.package.EXERCISE
         return exercise.twists[self.twist] if self.twist else exercise
 
     def twisted(self, twist: str) -> "Lesson":
-        """Return the exercise with a twist, or as it is if it has none of this name."""
+        """Return the lesson with a twist applied, or unchanged if it has no twist of that name."""
         return self._replace(twist=twist) if twist and twist in self.exercise.twists else self
 
     @property
     def folder(self) -> Path:
-        """Where its files are."""
+        """The directory that contains the exercise's files."""
         return FOLDER / self.name
 
     @property
     def stub(self) -> Path:
-        """What the student begins with."""
+        """The file that the student starts from."""
         return self.folder / "stub.py"
 
     @property
     def solution(self) -> Path:
-        """One right answer."""
+        """The file with the reference solution."""
         return self.folder / "solution.py"
 
     @property
     def answer(self) -> str:
-        """The solution's text. What a twist changes comes at its end."""
+        """The source of the reference solution, followed by the twist's overrides, if any."""
         answer = self.solution.read_text(encoding="utf-8")
         if self.exercise.changes is None:
             return answer
-        from inspect import getsource  # only this needs it, and it takes a while
+        from inspect import getsource  # slow to import, and needed only here
 
         _, _, changes = getsource(self.exercise.changes).partition("\n")
         return f"{answer}\n\nclass MyRaft(MyRaft):\n{changes}"
 
     @property
     def text(self) -> str:
-        """The page that explains the task."""
+        """The task description, without hints and explanations."""
         twist = f"\n## Your twist: {self.twist}\n\n{self.why(self.twist)}\n" if self.twist else ""
         return self._parts()[0].strip() + "\n" + twist
 
     @property
     def hints(self) -> tuple[str, ...]:
-        """Hints, the one that tells least first."""
+        """The hints, from least to most revealing."""
         return tuple(self._under("Hint "))
 
     def why(self, claim: str) -> str:
-        """Return why a claim has to hold, or "" if the page says nothing of it."""
+        """Return the explanation of a property, or "" if ``text.md`` has none."""
         return next(self._under(f"Why {claim}\n"), "")
 
     def _under(self, title: str) -> Iterator[str]:
-        """Yield what stands under the headings that begin so."""
+        """Yield the body of each section whose heading starts with ``title``."""
         for part in self._parts()[1:]:
             if part.startswith(title):
                 yield part.partition("\n")[2].strip()
@@ -144,6 +145,6 @@ class Lesson(NamedTuple):
 
 @cache
 def lessons() -> dict[int, Lesson]:
-    """Return all exercises by number: each folder ``exNN_name`` is one."""
+    """Return all exercises by number, one for each directory ``exNN_name``."""
     names = sorted(folder.name for folder in FOLDER.glob("ex[0-9][0-9]_*"))
     return {int(name[2:4]): Lesson(int(name[2:4]), name) for name in names}

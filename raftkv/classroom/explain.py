@@ -1,4 +1,4 @@
-"""Makes a card of a failing schedule: plays it once more, and then with raftkv's own code."""
+"""Builds a failure report by replaying the script on the student's code and on the reference."""
 
 import re
 from collections.abc import Callable, Iterable, Iterator
@@ -16,11 +16,11 @@ from raftkv.lab.ddmin import Script
 MakeStage = Callable[[str], Stage]
 
 ACCESSOR = re.compile(r"\.py:\d+ (status|ready|applied|parts|term|slice|first_index|last_index)\b")
-"""A call that only looks at a core written from an empty file. A check makes dozens in each step."""
+"""Matches read-only calls into a core written from scratch. Reports omit them: each step has dozens."""
 
 
 def card_of(failure: Failure, yours: MakeStage, own_code: MakeStage, answer: Path, origin: str) -> Card:
-    """Return the card of a failure: the steps, the lines of the student's file, where the two part."""
+    """Build the report for a failure, with the student's calls and the step where the runs diverge."""
     steps, places = _steps(failure.script, yours, Watch(answer, strict=failure.claim == PURE), answer)
     own, _ = _steps(failure.script, own_code, Watch(answer), answer)
     parting = _parting(steps, own)
@@ -32,7 +32,7 @@ def card_of(failure: Failure, yours: MakeStage, own_code: MakeStage, answer: Pat
 
 
 def with_cause(steps: list[CardStep], failure: Failure) -> tuple[CardStep, ...]:
-    """Return the steps; if the student's code broke off in the last one, that says where and how."""
+    """Return the steps, adding the error to the last one if the student's code aborted there."""
     if failure.claim.section != CONTRACT or not failure.place or not steps:
         return tuple(steps)
     *before, last = steps
@@ -42,7 +42,7 @@ def with_cause(steps: list[CardStep], failure: Failure) -> tuple[CardStep, ...]:
 
 
 def _steps(script: Script, make: MakeStage, watch: Watch, answer: Path) -> tuple[list[CardStep], list[str]]:
-    """Play a schedule; return what was told of each command, and where the student's code ended in it."""
+    """Replay a script. Return each step's output, and where the student's code last returned in it."""
     steps: list[CardStep] = []
     places: list[str] = []
     printed = StringIO()
@@ -62,7 +62,7 @@ def _steps(script: Script, make: MakeStage, watch: Watch, answer: Path) -> tuple
 
 
 def _events_of(lines: Iterable[str]) -> Iterator[Line]:
-    """Yield what happened; what the student's code did several times in a row is told once."""
+    """Yield the output lines, collapsing consecutive identical calls into one line with a count."""
     for line, same in groupby(lines):
         count = len(list(same))
         if isinstance(line, CodeLine):
@@ -89,18 +89,18 @@ def _events(step: CardStep) -> tuple[str, ...]:
 
 
 def _difference(step: CardStep, own: CardStep) -> tuple[str, ...]:
-    """Return what raftkv's own code does from where the two part, as far as it is of interest."""
+    """Describe briefly how the reference differs in the step where the runs diverge."""
     mine, others = _events(step), _events(own)
     same = next(
         (n for n, (a, b) in enumerate(zip(mine, others, strict=False)) if a != b), min(len(mine), len(others))
     )
     if same == len(others) or others[same] in mine[same:]:
-        return (f"not: {mine[same]}",)  # all else may well come about in both
+        return (f"this does not happen: {mine[same]}",)  # the other events may occur in both runs
     return others[same : same + 2]
 
 
 def _parting(steps: list[CardStep], own: list[CardStep]) -> int | None:
-    """Return the first step in which the two do different things."""
+    """Return the index of the first step whose events differ, or None."""
     pairs = zip(steps, own, strict=False)
     return next(
         (position for position, (one, other) in enumerate(pairs) if _events(one) != _events(other)), None

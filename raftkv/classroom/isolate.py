@@ -1,8 +1,8 @@
-"""Checks a student's file in a process of its own, so that there is a card whatever the file does.
+"""Checks a student's file in a child process, so that even a crash or a hang produces a report.
 
-``no_endless_call`` ends calls that run or wait in Python. What computes inside one function of C for ever, as
-``sum(iter(int, 1))`` does, hears of no signal, and some mistakes end the interpreter itself. Then the process
-leaves a note of where it was, and dies; the one that waits for it makes a card of the note.
+``no_endless_call`` interrupts calls that loop or block in Python code. A loop inside a single C function,
+such as ``sum(iter(int, 1))``, never runs signal handlers, and some mistakes crash the interpreter. In those
+cases the child dumps its stack and dies, and the parent builds the report from the dump.
 """
 
 import faulthandler
@@ -27,18 +27,21 @@ from raftkv.classroom.exercise import Effort, Lesson
 from raftkv.classroom.script import no_breakpoint
 
 STUCK_SECONDS = 1.0
-"""Of computing, in which no other thread of Python had a turn: a function of C that does not end."""
+"""CPU time without a thread switch after which the child is killed as stuck in a C function."""
 
 FRAME = re.compile(r'^  File "(.*)", line (\d+) in (.*)$', re.M)
-"""A line of what ``faulthandler`` writes, the innermost call first."""
+"""One frame of a ``faulthandler`` dump, which lists the innermost frame first."""
 
 
 def verdict(file: Path, lesson: Lesson, effort: Effort) -> Card | None:
-    """Return what is wrong with an answer, or None: the same each time, so that nothing has to be kept."""
+    """Check an answer and return its failure report, or None.
+
+    The result is deterministic, so callers recompute it instead of storing it.
+    """
     path = file.resolve()
 
     def check() -> Card | None:
-        importlib.import_module("pdb")  # before the answer does, so that its set_trace is refused too
+        importlib.import_module("pdb")  # import it first, so that its set_trace is disabled too
         with no_breakpoint():
             answer = load(path)
             return answer if isinstance(answer, Card) else lesson.exercise.check(answer, effort)
@@ -56,7 +59,7 @@ def verdict(file: Path, lesson: Lesson, effort: Effort) -> Card | None:
 
 
 def _run(check: Callable[[], Card | None], result: IO[bytes], note: IO[bytes]) -> int:
-    """Run a check in a copy of this process, and return how that ended."""
+    """Run a check in a forked child and return the child's wait status."""
     sys.stdout.flush()
     child = os.fork()
     if child == 0:
@@ -64,15 +67,15 @@ def _run(check: Callable[[], Card | None], result: IO[bytes], note: IO[bytes]) -
     try:
         return os.waitpid(child, 0)[1]
     except KeyboardInterrupt:
-        os.kill(child, signal.SIGINT)  # it may have a cluster to stop, and ends soon whatever it does
+        os.kill(child, signal.SIGINT)  # not SIGKILL: it may have a cluster to stop, and exits soon
         os.waitpid(child, 0)
         raise
 
 
 def _be_checked(check: Callable[[], Card | None], result: IO[bytes], note: IO[bytes]) -> NoReturn:
     try:
-        os.setpgid(0, 0)  # Ctrl-C goes to the parent, which tells us
-        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # who asks for input gets an error at once
+        os.setpgid(0, 0)  # Ctrl-C goes to the parent, which forwards it
+        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # input() fails instead of blocking
         signal.signal(signal.SIGINT, signal.default_int_handler)
         faulthandler.enable(note)
         faulthandler.register(LOST, note, chain=True)
@@ -81,7 +84,7 @@ def _be_checked(check: Callable[[], Card | None], result: IO[bytes], note: IO[by
         result.flush()
         sys.stdout.flush()
     finally:
-        os._exit(0)  # the rest of the program is the parent's
+        os._exit(0)  # never return into the parent's code
 
 
 def _outcome(check: Callable[[], Card | None]) -> tuple[Card | None, Exception | None]:
@@ -93,14 +96,14 @@ def _outcome(check: Callable[[], Card | None]) -> tuple[Card | None, Exception |
 
 
 def _put_off() -> None:
-    """Put off the signal that ends this process, again and again, for as long as Python gives us a turn."""
+    """Keep restarting the kill timer. It fires only if this thread stops being scheduled."""
     while True:
         signal.setitimer(signal.ITIMER_PROF, STUCK_SECONDS)
         time.sleep(STUCK_SECONDS / 8)
 
 
 def _lost(status: int, note: str, path: Path) -> Card:
-    """Return the card of a process that ended without a verdict."""
+    """Build the report for a child that died without a result."""
     found: list[Any] = FRAME.findall(note)
     frames = [
         traceback.FrameSummary(str(path), int(line), name)
@@ -111,9 +114,12 @@ def _lost(status: int, note: str, path: Path) -> Card:
     if os.WIFSIGNALED(status) and os.WTERMSIG(status) == LOST:
         return Card(RETURNS, f"{ENDLESS}.", place)
     how = signal.strsignal(os.WTERMSIG(status)) if os.WIFSIGNALED(status) else "an exit"
-    return Card(NO_EXCEPTION, f"it ended all of Python ({how}).", place)
+    return Card(NO_EXCEPTION, f"it terminated the Python process ({how}).", place)
 
 
 def _is(file: str, path: Path) -> bool:
-    """Tell whether a frame is of the student's file. Its folder is not compared: the note has only ASCII."""
+    """Return whether a frame belongs to the student's file.
+
+    Only the file name is compared, because ``faulthandler`` escapes non-ASCII directory names.
+    """
     return file.rpartition("/")[2] == path.name

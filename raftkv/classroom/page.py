@@ -1,9 +1,10 @@
-"""Draws a card as a page that needs nothing but a browser: the same text as in the terminal, side by side."""
+"""Renders a failure report as a self-contained HTML page, with the two implementations side by side."""
 
 from collections.abc import Sequence
 from html import escape
 
 from raftkv.classroom.card import Card, CardStep
+from raftkv.classroom.claims import cite
 from raftkv.viewer import Document, render
 
 STYLE = """\
@@ -22,20 +23,20 @@ pre { margin: 0; white-space: pre-wrap; } .code { color: #0550ae; font-weight: 6
 
 
 def page(card: Card, title: str, drawings: Sequence[Document] = ()) -> str:
-    """Return the page of a card, with drawings of its run side by side."""
+    """Return the HTML page for a report, with the timelines of its runs side by side."""
     drawn = "\n".join(map(_drawing, drawings))
     beside = f"<div class=drawings>\n{drawn}\n</div>" if drawings else ""
     steps = "\n".join(map(_step, card.steps))
     place = f"<p>Look at <span class=code>{escape(card.place)}</span>.</p>" if card.place else ""
-    broken = "<p class=broken>Here it is broken.</p>" if card.steps else ""
+    broken = "<p class=broken>The check fails here.</p>" if card.steps else ""
     return f"""\
 <!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
 <title>{escape(title)}</title>
 <style>{STYLE}</style>
-<h1>{escape(card.claim.name)} ({escape(card.claim.section)})</h1>
-<p>The rule: {escape(card.claim.text)}</p>
-<p>Here: {escape(card.detail)}</p>
+<h1>{escape(card.claim.name)} ({escape(cite(card.claim.section))})</h1>
+<p>Required: {escape(card.claim.text)}</p>
+<p>Observed: {escape(card.detail)}</p>
 {place}
 <ol>
 {steps}
@@ -48,7 +49,7 @@ def page(card: Card, title: str, drawings: Sequence[Document] = ()) -> str:
 
 
 def _drawing(document: Document) -> str:
-    """Return a drawing as a page in the page: the arrow keys go through its steps."""
+    """Embed a timeline in an iframe. The arrow keys step through it."""
     return f'<iframe title="{escape(document["title"])}" srcdoc="{escape(render(document))}"></iframe>'
 
 
@@ -62,6 +63,6 @@ def _step(step: CardStep) -> str:
         own = escape("\n".join(step.instead))
         told = (
             f"<div class=two><div class=yours>your code{told}</div>"
-            f"<div class=own>raftkv's own code<pre>{own}</pre></div></div>"
+            f"<div class=own>reference implementation<pre>{own}</pre></div></div>"
         )
     return f"<li><b>{escape(step.command)}</b>{told}</li>"

@@ -1,9 +1,10 @@
-"""``python -m raftkv.classroom.rehearse N``: plays the cases of exercise N with raftkv's own code.
+"""Runs the cases of exercise N on the reference implementation: ``python -m raftkv.classroom.rehearse N``.
 
-For who writes one: it prints what an ``expect`` can ask for, and marks a case that raftkv itself fails.
+This is a tool for exercise authors. It prints the output that an ``expect`` can match, and marks any case
+that the reference fails.
 """
 
-# ruff: noqa: T201 (it is a command)
+# ruff: noqa: T201 (a command-line tool)
 
 import sys
 from functools import partial
@@ -16,15 +17,15 @@ from raftkv.classroom.script_check import Case, ScriptCheck
 
 
 def main(number: int) -> int:
-    """Print all cases of an exercise; return how many fail."""
+    """Run and print all cases of an exercise, and return the number that fail."""
     package = import_module(f"raftkv.classroom.exercises.{lessons()[number].name}")
-    checks = [one for one in vars(package).values() if isinstance(one, ScriptCheck)]  # one a half
+    checks = [one for one in vars(package).values() if isinstance(one, ScriptCheck)]  # one per part
     assert checks, "this exercise has no cases"
     return sum(_rehearse(check, case) for check in checks for case in check.all_cases())
 
 
 def _rehearse(check: ScriptCheck, case: Case) -> bool:
-    """Print a case; return whether it fails."""
+    """Run and print a case, and return whether it fails."""
     print(f"# {case.claim.name}")
     failure = play(partial(check.stage, check.own), case.script, Path(), told=_print)
     print(f"FAILS: {failure.detail}\n" if failure else "")

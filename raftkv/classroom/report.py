@@ -1,4 +1,4 @@
-"""What a student has done so far, as a file to hand in: Markdown, so that anybody can read it."""
+"""A student's progress report, as a Markdown file to hand in."""
 
 from collections.abc import Sequence
 from hashlib import sha256
@@ -10,7 +10,7 @@ from raftkv.classroom.workspace import Desk
 HEAD = """\
 # Exercises
 
-Each answer was checked when this was written. `raftkv grade` checks the files themselves.
+Each answer was checked when this report was written. `raftkv grade` checks the files independently.
 
 | exercise | state | checks | hints | solution | file |
 |---|---|---|---|---|---|
@@ -18,7 +18,7 @@ Each answer was checked when this was written. `raftkv grade` checks the files t
 
 
 def report(desk: Desk, lessons: Sequence[Lesson]) -> str:
-    """Return a line for each exercise that was begun: right, or which rule is broken; and what it took."""
+    """Return a table with the current result and the effort for each exercise that was started."""
     return HEAD + "".join(_row(desk, lesson) for lesson in lessons if desk.file(lesson).exists())
 
 

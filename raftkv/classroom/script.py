@@ -1,8 +1,8 @@
-"""Plays scripts: commands, one a line, that make a student's code do something.
+"""Runs scripts: sequences of one-line commands that exercise a student's code.
 
-A script is plain data, so it can be read, kept, cut shorter and played again. Its first command sets the
-stage. What the commands mean is known to the ``Stage`` alone, but for one: ``expect n2 ...`` demands that
-these words were told since the last ``expect``, or are part of a line of the status that begins with ``n2``.
+A script is plain data, so it can be read, stored, shrunk and replayed. Its first command creates the test
+harness (``Stage``), which interprets all other commands except ``expect``. ``expect n2 ...`` requires its
+text to occur in the output since the previous ``expect``, or in a status line that starts with ``n2``.
 """
 
 import sys
@@ -19,33 +19,33 @@ from raftkv.lab.rafttest.group import Impossible
 
 EXPECT = "expect "
 
-NOT_THERE = "it relies on a function of raftkv that is an answer itself, and is not there."
+NOT_THERE = "it calls a function of raftkv that would give the answer away and is withheld."
 
 USE_PDB = "it calls the debugger. Remove that call; `raftkv learn pdb N STEP` stops in your code at a step."
 
-UNEXPECTED = Claim("unexpected", "exercise", "What a script expects is told.")
+UNEXPECTED = Claim("unexpected", "exercise", "The run produces the output that the script expects.")
 
 
 class Stage(Protocol):
-    """What a script is played on: somebody's code, with the little that it needs around it."""
+    """A test harness that runs script commands against the code under test."""
 
     @property
     def lines(self) -> list[str]:
-        """What the last command made happen; always the same list."""
+        """The output of the last command. This is always the same list object."""
 
     def do(self, command: str) -> None:
-        """Carry out a command.
+        """Run one command.
 
-        Raises Impossible if it makes no sense now, and Broken if it shows that the code is wrong. All else
-        that it raises counts as raised by the student's code.
+        Raises Impossible if the command does not apply in the current state, and Broken if it shows that the
+        code is wrong. Any other exception is attributed to the student's code.
         """
 
     def status(self) -> list[str]:
-        """Return how things are now; each line begins with the name of what it is about."""
+        """Return the current state, as lines that each start with the name of their subject."""
 
 
 class Broken(Exception):
-    """Something did not hold. ``place``: where in the student's file, if that is not where it came from."""
+    """A property was violated. ``place`` overrides the location from the traceback."""
 
     def __init__(self, claim: Claim, detail: str, place: str = "") -> None:
         super().__init__(detail)
@@ -74,7 +74,7 @@ def no_breakpoint() -> Iterator[None]:
 
 
 class Failure(NamedTuple):
-    """A claim that did not hold, and the commands up to the one that showed it."""
+    """A violated property, and the script up to the command that revealed it."""
 
     claim: Claim
     detail: str
@@ -83,18 +83,18 @@ class Failure(NamedTuple):
 
 
 class Found(NamedTuple):
-    """A failure, and the seed that showed it (None: any check does)."""
+    """A failure and the seed that reproduces it. The seed is None if every check reproduces it."""
 
     failure: Failure
     seed: int | None = None
 
 
 class CodeLine(str):
-    """A line that says what the student's code did."""
+    """An output line that describes a call into the student's code."""
 
 
 Told = Callable[[str, list[str]], None]
-"""Hears of each command, and what it made happen."""
+"""Callback that receives each command and its output."""
 
 
 def play(
@@ -106,10 +106,10 @@ def play(
     watch: Watch | None = None,
     draw: Callable[[Stage], Iterable[str]] = lambda stage: (),
 ) -> Failure | None:
-    """Play a script and return what breaks first, or None. What is impossible is left out.
+    """Run a script and return its first failure, or None. Impossible commands are skipped.
 
-    ``make`` sets the stage by the first command. What ``watch`` sees becomes part of what is told. ``draw``
-    goes on with commands that may depend on how things are by then.
+    ``make`` builds the harness from the first command. Calls traced by ``watch`` are added to the output.
+    ``draw`` yields further commands after the script, and these may depend on the harness's state.
     """
     done, heard = [script[0]], list[str]()
     try:
@@ -126,13 +126,13 @@ def play(
                     told(command, stage.lines)
     except KeyboardInterrupt:
         raise
-    except BaseException as error:  # noqa: BLE001 (whatever a student's file may raise, SystemExit too)
+    except BaseException as error:  # noqa: BLE001 (student code can raise anything, even SystemExit)
         return judged(error, tuple(done), answer)
     return None
 
 
 def _begin(make: Callable[[str], Stage], command: str, told: Told, watch: Watch | None) -> Stage:
-    """Set the stage. What the student's code does meanwhile is told too, and all the more if it fails."""
+    """Build the harness, and report the student's calls during construction even if it fails."""
     lines: list[str] = []
     if watch is not None:
         watch.tell = lambda text: lines.append(CodeLine(text))
@@ -155,12 +155,12 @@ def _do(stage: Stage, command: str, heard: list[str]) -> None:
     status = [line for line in stage.status() if line.startswith(f"{subject} ")]
     stage.lines[:] = status
     if not any(text in line for line in (*heard, *status)):
-        raise Broken(UNEXPECTED, f"it should have come to this: {text.rstrip(',')}")
+        raise Broken(UNEXPECTED, f"expected, but not observed: {text.rstrip(',')}")
     heard.clear()
 
 
 def judged(error: BaseException, script: Script, answer: Path) -> Failure:
-    """Return what an error says about the student's code."""
+    """Convert an exception from a run into a ``Failure``."""
     place = place_of(error, answer)
     match error:
         case Broken():
@@ -171,12 +171,12 @@ def judged(error: BaseException, script: Script, answer: Path) -> Failure:
         case BreakpointReached():
             return Failure(NO_BREAKPOINT, USE_PDB, place, script)
         case NotImplementedError():
-            missing = f"{place.partition(' ')[2]} is not written yet." if place else NOT_THERE
+            missing = f"{place.partition(' ')[2]} is not implemented yet." if place else NOT_THERE
             return Failure(WRITTEN, missing, place, script)
         case _:
             return Failure(NO_EXCEPTION, described(error), place, script)
 
 
 def wrong_type(text: str, place: str) -> Broken:
-    """Return the error for a rule that returned something else than its signature says."""
+    """Return the error for a method whose result does not have its declared type."""
     return Broken(RIGHT_TYPE, text, place)

@@ -1,7 +1,7 @@
-"""The check of an exercise that is played as scripts: cases first, then random ones.
+"""The check for script-based exercises: fixed cases first, and then random scripts.
 
-What fails is cut down to a few steps and told beside what raftkv's own code does in them. A subclass says
-what the commands mean: ``raftkv.classroom.core_rules`` for rules of the core.
+A failing random script is shrunk to a few steps, and the report compares each failure with the reference
+implementation. Subclasses define the commands; ``raftkv.classroom.core_rules`` does so for the Raft core.
 """
 
 import functools
@@ -33,23 +33,23 @@ from raftkv.classroom.script import Broken, Failure, Stage, play, wrong_type
 from raftkv.lab.ddmin import MOST_TRIES, Script, shrink
 
 TRIES = {RETURNS: 6, PROGRESS: 40}
-"""Scripts to play to cut one short, where each takes long; else ``MOST_TRIES``."""
+"""Reduced number of shrinking attempts for the properties whose failing runs are slow."""
 
 LONG = 60
-"""How many times as many random scripts ``--long`` plays."""
+"""``--long`` runs this many times as many random scripts."""
 
 
 class Case(NamedTuple):
-    """A script written by hand, and what it shows."""
+    """A fixed test script and the property that it tests."""
 
     claim: Claim
     script: Script
 
 
 def read_cases(path: Path) -> tuple[Case, ...]:
-    """Read cases: blocks between empty lines, each with ``# NAME SECTION: sentence`` and its commands.
+    """Parse a cases file: blocks separated by blank lines, each ``# NAME SECTION: sentence`` and commands.
 
-    For a rule of ``raftkv.lab.invariants.rules`` its name is enough.
+    For a shared invariant, ``# NAME`` is enough.
     """
     return tuple(_read_case(block) for block in path.read_text(encoding="utf-8").strip().split("\n\n"))
 
@@ -63,18 +63,21 @@ def _read_case(block: str) -> Case:
 
 
 class ScriptCheck(ABC):
-    """Checks a class ``name`` that fills in ``rules`` of ``base``; ``own`` is raftkv's, to compare with."""
+    """Check for a class ``name`` that implements the methods ``rules`` of ``base``.
+
+    ``own`` is the reference implementation.
+    """
 
     def __init__(
         self, name: str, base: type, rules: Sequence[str], own: Any, cases: Path, *, seeds: int
     ) -> None:
-        """Take ``seeds`` random scripts: so many that all takes about a second."""
+        """Choose ``seeds``, the number of random scripts, so that the check takes about a second."""
         self.name, self.base, self.rules, self.own = name, base, tuple(rules), own
         self.cases, self.seeds = cases, seeds
 
     @abstractmethod
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> Stage:
-        """Set the stage for somebody's class by the first command. ``silent``: nobody looks at the lines."""
+        """Build the harness for a class from the first command. With ``silent``, output is not needed."""
 
     @abstractmethod
     def begin(self, seed: int) -> str:
@@ -82,26 +85,26 @@ class ScriptCheck(ABC):
 
     @abstractmethod
     def draw(self, rng: Random, stage: Stage) -> Iterable[str]:
-        """Yield the other ones; each was carried out before the next is asked for."""
+        """Yield the remaining commands of a random script. Each runs before the next is requested."""
 
     def simpler(self, command: str, script: Script) -> list[str]:
-        """Return commands that may do as well as one of a script, the simplest first."""
+        """Return simpler replacements for a command to try while shrinking, simplest first."""
         return []
 
     def all_cases(self) -> tuple[Case, ...]:
-        """Return the cases, in the order in which they are played."""
+        """Return the cases in the order in which they run."""
         return read_cases(self.cases)
 
     @property
     def claims(self) -> tuple[Claim, ...]:
-        """What the cases are about."""
+        """The properties that the cases test."""
         return tuple(case.claim for case in self.all_cases())
 
     def __call__(self, answer: Answer, effort: Effort) -> Card | None:
-        """Return what is wrong with an answer, or None."""
+        """Check an answer and return its failure report, or None."""
         if isinstance(code := self.code_of(answer), Card):
             return code
-        with redirect_stdout(StringIO()):  # what a student prints is shown with the steps of the card
+        with redirect_stdout(StringIO()):  # the student's prints appear in the report's steps instead
             for case in self.all_cases():
                 if (card := self._check_case(case, code, answer.path)) is not None:
                     return card
@@ -111,19 +114,19 @@ class ScriptCheck(ABC):
         return None
 
     def code_of(self, answer: Answer) -> type | Card:
-        """Return the class of an answer, whose rules say so if they return something of the wrong type."""
+        """Return the answer's class with return-type checks added, or a report if the class is missing."""
         found = getattr(answer.module, self.name, None)
         if not isinstance(found, type) or not issubclass(found, self.base):
             return Card(LOADS, f"there is no class {self.name}({self.base.__name__}).", answer.path.name)
         return _typed(found, self.base, self.rules)
 
     def debug(self, answer: Answer, card: Card, step: int) -> str:
-        """Play the steps of a card; at ``step`` (from 1 on) let pdb stop in the rules that it calls."""
-        from pdb import Pdb  # only this needs it, and every check would wait for it
+        """Replay a report, and stop pdb in the student's methods at ``step`` (counted from 1)."""
+        from pdb import Pdb  # slow to import, and needed only here
 
         code: type = getattr(answer.module, self.name)
         debugger = Pdb()
-        debugger.rcLines.append("continue")  # to the first of these places
+        debugger.rcLines.append("continue")  # run to the first breakpoint
         for rule in self.rules:
             body = getattr(code, rule).__code__
             lines = (line for _, _, line in body.co_lines() if line and line > body.co_firstlineno)
@@ -135,12 +138,12 @@ class ScriptCheck(ABC):
                 stage.do(earlier.command)
             debugger.runcall(stage.do, card.steps[step - 1].command)
         except Broken as error:
-            return f"{error.claim.name} is broken: {error}"
+            return f"{error.claim.name} is violated: {error}"
         except KeyboardInterrupt:
             raise
-        except BaseException as error:  # noqa: BLE001 (whatever a student's file may raise, SystemExit too)
+        except BaseException as error:  # noqa: BLE001 (student code can raise anything, even SystemExit)
             return described(error)
-        return "nothing is broken so far"
+        return "no failure up to this step"
 
     def _check_case(self, case: Case, code: type, path: Path) -> Card | None:
         watch = Watch(path, strict=True)
@@ -154,12 +157,12 @@ class ScriptCheck(ABC):
         if failure.claim == WRITTEN:
             return Card(WRITTEN, failure.detail, failure.place)
         if failure.claim.section != CONTRACT and failure.claim not in self.claims:
-            # Whatever else it breaks: this is what the case is about. A rule that has a case keeps its name.
+            # Report the failure under the case's property, unless the violated one has a case of its own.
             failure = failure._replace(claim=case.claim)
         return self._told(failure, code, path, f"found by the case {case.claim.name}")
 
     def _check_seed(self, seed: int, code: type, path: Path) -> Card | None:
-        """Play a random script; cut it short if it fails."""
+        """Run a random script, and shrink it if it fails."""
         silent = functools.partial(self.stage, code, silent=True)
         rng = Random(seed)
         failure = play(silent, (self.begin(seed),), path, draw=lambda stage: self.draw(rng, stage))
@@ -171,11 +174,11 @@ class ScriptCheck(ABC):
             return again.script if again is not None and again.claim == failure.claim else None
 
         if fails(failure.script) is None:
-            return Card(REPEATABLE, f"{failure.claim.name} was broken, and not when all was played again.")
+            return Card(REPEATABLE, f"{failure.claim.name} was violated, but not when the run was repeated.")
         short = shrink(failure.script, fails, self.simpler, TRIES.get(failure.claim, MOST_TRIES))
         again = play(silent, short, path)
-        assert again is not None, "what was cut down last fails"
-        origin = f"found with seed {seed}; {len(failure.script)} steps cut down to {len(short)}"
+        assert again is not None, "the shrunk script still fails"
+        origin = f"found with seed {seed}; {len(failure.script)} steps shrunk to {len(short)}"
         return self._told(again, code, path, origin)
 
     def _told(self, failure: Failure, code: type, path: Path, origin: str) -> Card:
@@ -184,27 +187,27 @@ class ScriptCheck(ABC):
 
 
 def _typed(code: type, base: type, rules: Sequence[str]) -> type:
-    """Return the same class, but a rule that returns something else than that of ``base`` says so."""
+    """Return a subclass whose methods check their results against the return types in ``base``."""
     return type(code.__name__, (code,), {rule: _checked(code, base, rule) for rule in rules})
 
 
 def _checked(code: type, base: type, name: str) -> Callable[..., Any]:
     rule = getattr(code, name)
-    wanted = typing.get_type_hints(getattr(base, name))["return"]  # students may write no types
+    wanted = typing.get_type_hints(getattr(base, name))["return"]  # students may omit annotations
 
     @functools.wraps(rule)
     def call(*arguments: Any) -> Any:
         result = rule(*arguments)
         if wanted is not type(None) and not isinstance(result, wanted):
             place = f"{Path(rule.__code__.co_filename).name}:{rule.__code__.co_firstlineno} {name}"
-            raise wrong_type(f"{name} returned {result!r}, which is no {wanted.__name__}", place)
+            raise wrong_type(f"{name} returned {result!r}, but must return {wanted.__name__}", place)
         return result
 
     return call
 
 
 def checks_of(lesson: Lesson) -> dict[str, ScriptCheck]:
-    """Return the checks of an exercise that are played as scripts, by their names in its package."""
+    """Return the script-based checks of an exercise, by their names in its package."""
     checks = {name: value for name, value in vars(lesson.package).items() if isinstance(value, ScriptCheck)}
     if lesson.twist:
         return {lesson.twist: checks[lesson.twist]}

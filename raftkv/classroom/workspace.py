@@ -1,4 +1,4 @@
-"""The student's folder: a file for each exercise that was begun, and in ``learn.json`` what was reached."""
+"""The student's working directory: one file per started exercise, and the progress in ``learn.json``."""
 
 import json
 from pathlib import Path
@@ -10,34 +10,38 @@ from raftkv.lab.cluster.errors import verb
 
 
 class Desk:
-    """The folder that a student works in."""
+    """The directory in which a student works."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._notes = folder / "learn.json"
 
     def file(self, lesson: Lesson) -> Path:
-        """Return where the answer to an exercise is, or will be."""
+        """Return the path of the answer to an exercise, whether or not it exists."""
         return self._folder / f"{lesson.name}.py"
 
     def begun(self, lesson: Lesson) -> Path:
-        """Return the file of an exercise. Raises ConfigError if it was not begun."""
+        """Return the path of the answer. Raises ConfigError if the exercise was not started."""
         file = self.file(lesson)
         if not file.is_file():
-            raise ConfigError(f"there is no {file}: begin with {verb(f'learn start {lesson.number}')}")
+            raise ConfigError(
+                f"there is no {file}: start the exercise with {verb(f'learn start {lesson.number}')}"
+            )
         return file
 
     def start(self, lesson: Lesson) -> Path:
-        """Put the stub of an exercise into the folder. Raises ConfigError if there is an answer already."""
+        """Copy an exercise's stub into the directory. Raises ConfigError if an answer already exists."""
         file = self.file(lesson)
         if file.exists():
-            raise ConfigError(f"{file} is there; {verb(f'learn reset {lesson.number}')} begins again")
+            raise ConfigError(
+                f"{file} already exists; to start over, run {verb(f'learn reset {lesson.number}')}"
+            )
         stub = lesson.stub.read_text(encoding="utf-8")
         file.write_text(stub.replace("``raftkv learn", f"``{verb('learn')}"), encoding="utf-8")
         return file
 
     def reset(self, lesson: Lesson) -> Path:
-        """Begin an exercise again, and return where the answer so far is kept."""
+        """Replace the answer with a fresh stub, and return the path of the backup."""
         file = self.begun(lesson)
         kept = file.with_suffix(".py.old")
         file.replace(kept)
@@ -45,21 +49,21 @@ class Desk:
         return kept
 
     def note(self, lesson: Lesson, **news: Any) -> None:
-        """Keep something about an exercise."""
+        """Update an exercise's fields in ``learn.json``."""
         notes = self._read()
         notes.setdefault(lesson.name, {}).update(news)
         self._notes.write_text(json.dumps(notes, indent=2, sort_keys=True) + "\n", encoding="utf-8")
 
     def noted(self, lesson: Lesson, what: str) -> int:
-        """Return a number that was kept about an exercise, 0 if there is none."""
+        """Return a numeric field of an exercise from ``learn.json``, or 0 if it is not set."""
         return int(self._read().get(lesson.name, {}).get(what, 0))
 
     def with_twist(self, lesson: Lesson) -> Lesson:
-        """Return an exercise with the twist that was noted for it, if there is one."""
+        """Return the exercise with the twist that ``learn.json`` records for it, if any."""
         return lesson.twisted(self._read().get(lesson.name, {}).get("twist", ""))
 
     def state(self, lesson: Lesson) -> str:
-        """Return how far an exercise is, in a word."""
+        """Return the progress of an exercise: "passed", "begun" or ""."""
         if self.noted(lesson, "passed"):
             return "passed"
         return "begun" if self.file(lesson).exists() else ""

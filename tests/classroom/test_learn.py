@@ -33,7 +33,7 @@ def test_from_the_first_look_to_the_solution(desk: Path, capsys: pytest.CaptureF
     assert main(["learn", "start", "2"]) == 0
     assert "What to write" in capsys.readouterr().out
     assert main(["learn", "check", "2"]) == 1
-    assert "grant_vote is not written yet" in capsys.readouterr().out
+    assert "grant_vote is not implemented yet" in capsys.readouterr().out
     assert main(["learn", "solution", "2"]) == 2, "not before it is passed"
     assert main(["learn", "solution", "2", "--give-up"]) == 0
     solution = capsys.readouterr().out
@@ -55,7 +55,7 @@ def test_a_card_names_a_rule_that_can_be_asked_about(desk: Path, capsys: pytest.
     assert "ex02_vote.py:10 grant_vote returned True" in printed
     assert "raftkv learn why one_vote_a_term" in printed
     assert main(["learn", "why", "one_vote_a_term"]) == 0
-    assert "Any two majorities share a member" in capsys.readouterr().out
+    assert "Any two majorities overlap" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("section", ["5.4.1", "§5.4.1", "3.6.1"])
@@ -66,9 +66,9 @@ def test_a_section_can_be_asked_about(section: str, capsys: pytest.CaptureFixtur
 
 
 def test_a_section_of_thesis_and_paper_is_looked_up_in_both(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["learn", "why", "5.3"]) == 0
+    assert main(["learn", "why", "5.1"]) == 0
     told = capsys.readouterr().out
-    assert "§5.3 newer_entries_stay: " in told and "§3.5 log_matching: " in told
+    assert "§5.1 newer_entries_stay: " in told and "§3.3 term_grows: " in told
 
 
 def test_commands_are_told_as_they_have_to_be_typed(
@@ -84,7 +84,7 @@ def test_commands_are_told_as_they_have_to_be_typed(
 
 def test_what_only_the_wrong_answer_does_is_named() -> None:
     card = check(6, HERE / "wrong" / "06" / "counts_older_terms.py")
-    assert card is not None and card.steps[-1].instead == ("not: n1 applies [2:2 2.2]",)
+    assert card is not None and card.steps[-1].instead == ("this does not happen: n1 applies [2:2 2.2]",)
 
 
 def test_a_failure_can_be_drawn_and_gone_through(
@@ -157,7 +157,7 @@ def test_pdb_stops_in_the_rule_at_a_step(desk: Path) -> None:
         command, cwd=desk, input="p message.source\nclear\ny\nc\n", capture_output=True, text=True, check=True
     )
     assert "ex02_vote.py(10)grant_vote()" in done.stdout
-    assert "(Pdb) 3" in done.stdout and "vote_stays is broken: n2: voted for 1" in done.stdout
+    assert "(Pdb) 3" in done.stdout and "vote_stays is violated: n2: voted for 1" in done.stdout
 
 
 def test_a_report_tells_what_is_right_now(desk: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -169,8 +169,8 @@ def test_a_report_tells_what_is_right_now(desk: Path, capsys: pytest.CaptureFixt
     assert main(["learn", "report"]) == 0
     rows = [line.strip("|").split("|") for line in (desk / "learn-report.md").read_text().splitlines()]
     told = {row[0].strip(): [cell.strip() for cell in row[1:5]] for row in rows if len(row) > 4}
-    assert told["2. The vote"] == ["one_vote_a_term", "1", "1", "read"]
-    assert told["4. The log"] == ["right", "0", "0", ""]
+    assert told["2. Granting votes"] == ["one_vote_a_term", "1", "1", "read"]
+    assert told["4. AppendEntries on the follower"] == ["right", "0", "0", ""]
 
 
 def test_hints_tell_more_each_time(capsys: pytest.CaptureFixture[str]) -> None:
@@ -243,7 +243,7 @@ def test_an_exit_is_no_way_out(
     file.write_text(answer, encoding="utf-8")
     assert main(["learn", "check", str(number)]) == 1
     told = capsys.readouterr().out
-    assert "Here: SystemExit" in told and f"Look at {file.name}:{place}." in told
+    assert "Observed: SystemExit" in told and f"Look at {file.name}:{place}." in told
     assert main(["learn", "report"]) == 0
     assert file.name in (desk / "learn-report.md").read_text(encoding="utf-8")
 
@@ -251,8 +251,8 @@ def test_an_exit_is_no_way_out(
 @pytest.mark.parametrize(
     ("number", "base", "method", "told"),
     [
-        (2, "RaftWithoutVote", "grant_vote(self, message): return 'yes'", "'yes', which is no bool"),
-        (6, "RaftWithoutCommit", "committed_up_to(self, indexes): max(indexes)", "None, which is no int"),
+        (2, "RaftWithoutVote", "grant_vote(self, message): return 'yes'", "'yes', but must return bool"),
+        (6, "RaftWithoutCommit", "committed_up_to(self, indexes): max(indexes)", "None, but must return int"),
     ],
 )
 def test_a_wrong_type_is_told_of_methods_without_types_too(

@@ -41,7 +41,7 @@ def test_a_run_in_which_enough_was_done_and_nothing_found_leaves_nothing(
 @pytest.mark.parametrize(
     ("record", "detail"),
     [
-        (Record({}, operations=[DONE, LOST], verdict=RunVerdict.WEAK), "only 1 operations were done"),
+        (Record({}, operations=[DONE, LOST], verdict=RunVerdict.WEAK), "only 1 operations succeeded"),
         (Record({}, error="n3 ended while it started"), "n3 ended while it started"),
         (
             Record(

@@ -58,7 +58,7 @@ def test_the_answers_for_the_teacher_are_what_raft_says(long: bool) -> None:
             votes = [result == "True" for _, rule, result in ends if rule == "grant_vote"]
             assert [deserves_vote(told) for told in VOTE.finditer(question.text)] == votes
             seen |= set(votes)
-            if "breaks vote_" in question.answer:
+            if "violates vote_" in question.answer:
                 assert "Then it returned False." in question.text, "only a vote too many does harm at once"
     assert seen == {True, False}
 
@@ -78,13 +78,13 @@ def test_questions_are_for_the_teacher_alone_and_the_same_each_time(tmp_path: Pa
     anna, bert, cleo = (grade.questions for grade in one)
     assert (len(anna), len(set(anna + bert)), cleo) == (KINDS, 2 * KINDS, ()), "each has their own"
     for form in ("csv", "junit", "classroom"):
-        assert "asks your" not in FORMATS[form](one, single=False)
+        assert "calls your" not in FORMATS[form](one, single=False)
     tests = [
         test
         for all_ in json.loads(FORMATS["gradescope"](one, single=False)).values()
         for test in all_["tests"]
     ]
-    assert {test["visibility"] for test in tests if "asks your" in test["output"]} == {"hidden"}
+    assert {test["visibility"] for test in tests if "calls your" in test["output"]} == {"hidden"}
     assert all(anna[0].text[:40] in unescape(FORMATS[form](one, single=False)) for form in ("html", "review"))
 
 

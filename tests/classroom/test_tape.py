@@ -26,7 +26,7 @@ deliver n1->n2
 deliver n2->n1
 deliver n1->n2
 deliver n2->n1
-# the network parts n1 from n2 and n3
+# a partition separates n1 from n2 and n3
 partition n1 | n2 n3
 # a client writes b at n1
 propose n1 b
@@ -49,7 +49,7 @@ drop n3->n2
 # a client writes d at n2
 propose n2 d
 drop n2->n3
-# the network is whole again
+# the partition heals
 heal
 """
 
@@ -110,5 +110,5 @@ def test_a_wrong_answer_is_told_the_line_to_look_at(
     for action in ("check", "step", "show"):
         main(["learn", action, "0"])
     told = capsys.readouterr().out
-    assert told.count("Line 22 of the tape") == 2
-    assert "Line 22 of the tape" in file.with_suffix(".html").read_text(encoding="utf-8")
+    assert told.count("Line 22 of the trace") == 2
+    assert "Line 22 of the trace" in file.with_suffix(".html").read_text(encoding="utf-8")

@@ -75,15 +75,15 @@ def test_a_student_works_on_their_twist(
     monkeypatch.chdir(tmp_path)
     assert main(["learn", "start", "14", "--twist", "nothing"]) == 2
     assert main(["learn", "start", "14", "--twist", "witness"]) == 0
-    assert "## Your twist: witness\n\n§3.4 lets any member stand" in capsys.readouterr().out
+    assert "## Your twist: witness\n\nStandard Raft (paper §5.2" in capsys.readouterr().out
     file = tmp_path / f"{CLUSTER.name}.py"
     file.write_text(CLUSTER.solution.read_text(encoding="utf-8"), encoding="utf-8")
     assert main(["learn", "check", "14"]) == 1
-    assert capsys.readouterr().out.startswith("WRONG  witness  (twist of §3.4)")
+    assert capsys.readouterr().out.startswith("WRONG  witness  (twist of paper §5.2, thesis §3.4)")
     assert main(["learn", "show", "14"]) == 0
     capsys.readouterr()
     assert main(["learn", "solution", "14", "--give-up"]) == 0
     file.write_text(capsys.readouterr().out, encoding="utf-8")
     assert main(["learn", "check", "14"]) == 0
-    assert "Your cluster (witness)" in capsys.readouterr().out
+    assert "A complete Raft core (witness)" in capsys.readouterr().out
     assert main(["learn", "check", "14", "--twist", ""]) == 1, "a member that is alone stands for election"

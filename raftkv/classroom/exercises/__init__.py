@@ -1,1 +1,1 @@
-"""One package an exercise; how to add one: the docstring of ``raftkv.classroom``."""
+"""One package per exercise. ``raftkv.classroom`` explains how to add one."""

@@ -1,44 +1,42 @@
-"""Grading: a submission only answers questions, and everything is decided outside of it.
+"""Grading: a submission runs in a sandbox and only answers requests; the grader decides everything.
 
 ::
 
-    judge (this process, trusted)              inside (a process of its own, not trusted)
-      scripts, network, disks, rules     <--     scripts, the student's class, in a locked box,
-      answers read from the pipe                 on a copy of the package without the solutions
+    judge (this process, trusted)               worker (a sandboxed process, untrusted)
+      scripts, network, disks, invariants  <--    scripts and the student's class,
+      responses read from the pipe                on a copy of raftkv without the solutions
 
-Both play the same scripts as ``raftkv learn check``. In the box the student's code answers what it is
-asked, and each answer goes into a pipe: what a call of the core returned, what it sent, how the member is
-now. The judge asks the same questions, takes the answers from the pipe, and checks the rules against them.
-So nothing that a submission prints, returns or writes into the pipe says that it is right: it would have to
-answer as a correct core answers.
+Both processes run the same scripts as ``raftkv learn check``. In the worker, the student's code handles each
+call, and the result goes into a pipe: the return value, the messages sent, and the core's status. The judge
+makes the same calls, takes their results from the pipe, and checks the invariants on them. A submission
+therefore cannot claim success by printing, returning or writing anything. To pass, it must respond as a
+correct core does.
 
-An exercise that is not played from cases (a quiz, rules to write) sends its questions through the pipe.
+An exercise without cases (the quiz, or invariants to write) sends explicit queries through the pipe.
 
 ================  =======================================================================================
-``package``       the copy of raftkv that a submission sees: the bodies of the rules it is to write are gone
-``box``           locks a process: no files, sockets, processes, threads; bounded memory and time
-``inside``        what runs in the box: loads the submission, and answers
-``scripts``       all that a submission is put to, played on both sides
-``values``        what goes through the pipe; it can't carry code
-``news``          what is new in a member's status, as such values
-``far``           something in a box, used as if it were here
-``far_core``      a core in a box, as the harness knows cores; ``talking_core`` is its other end
-``outside``       starts a box, reads, and stops waiting for who does not answer
-``recall``        what a submission's rules were asked in a run, and what they answered
-``questions``     makes questions of that, for the teacher to ask
-``structure``     fingerprints of a program, taken in the box; ``likeness`` compares those of a class
-``judge``         grades a class; salt and student choose the random scripts
+``package``       builds the sandbox's copy of raftkv, without the functions that the student must write
+``sandbox``       locks down a process: no files, sockets, processes or threads; bounded memory and CPU
+``worker``        the sandboxed process, which loads the submission and responds
+``supervisor``    starts a worker, reads its responses and enforces timeouts
+``scripts``       the sequence of scripts that both processes run
+``codec``         serialization for the pipe, which cannot carry code
+``remote``        proxies for objects and cores in the sandbox
+``judge``         grades a class; the salt and the student's id select the random scripts
+``call_log``      records the calls of a submission's methods during a run
+``questions``     turns those calls into follow-up questions for the teacher to ask
+``similarity``    fingerprints answers and compares them within a class
 ``roster_file``   reads a roster; ``spreadsheet`` reads and writes CSV
 ``uploads``       lists and reads the files in a directory or zip archive
 ``submissions``   groups those files by owner, and picks the answer to each exercise
 ``matching``      matches owners to the students on a roster
 ``roster``        joins these into the students of a class, with warnings about files that are not graded
-``gradebooks``    import files for Canvas and Moodle
-``formats``       grades as Gradescope, GitHub Classroom, JUnit, CSV and HTML (``class_page``) want them
-``review``        the questions, and what is alike, as text
+``gradebooks``    writes import files for Canvas and Moodle
+``formats``       writes grades for Gradescope, GitHub Classroom, JUnit, CSV and HTML (``class_page``)
+``review``        writes the follow-up questions and the similar answers as text
 ================  =======================================================================================
 
-The box is made of limits of the system, which hold for any code, and of a hook that ends the process at the
-first thing that no exercise needs. Neither is a virtual machine: who expects attacks on the interpreter
-itself runs ``raftkv grade`` in a container.
+The sandbox consists of operating-system resource limits, which bind any code, and an audit hook, which
+terminates the process at the first action that no exercise needs. It is not a virtual machine. If you expect
+attacks on the interpreter itself, run ``raftkv grade`` in a container.
 """

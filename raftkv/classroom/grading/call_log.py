@@ -1,6 +1,6 @@
-"""What a student's rules were asked in a random run, and what came of it.
+"""Records the calls of a student's methods during a random run, with their outcomes, as text.
 
-Played in the box with a submission, and outside of it with the solution. All is told as text.
+It runs in the sandbox for a submission, and in the grader for the reference solution.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -9,6 +9,7 @@ from functools import wraps
 from typing import Any, NamedTuple, get_args
 
 from raftkv.classroom.answer import Answer, Watch
+from raftkv.classroom.claims import cite
 from raftkv.classroom.grading.far import ADDRESS
 from raftkv.classroom.grading.scripts import play_seed
 from raftkv.classroom.script import Stage
@@ -23,17 +24,17 @@ from raftkv.lab.rafttest.describe import (
 from raftkv.raft import Configuration, Entry, Message, Snapshot
 
 MOST_CALLS = 300
-"""Of a run; they go through the pipe in one message."""
+"""Calls recorded per run; later ones are ignored. They must fit in one message."""
 
 MOST_LETTERS = 100
-"""Of a value; of a longer list its end is shown, as histories grow there."""
+"""Characters shown of a value. A longer list shows its last items, because histories grow at the end."""
 
 State = tuple[tuple[str, str], ...]
-"""Names and values."""
+"""Attribute names with their formatted values."""
 
 
 class Call(NamedTuple):
-    """A rule was asked in a step of a run. ``state``: what it could look at; ``place``: where it answered."""
+    """One call of a student's method. ``state`` is what it could read, and ``place`` where it returned."""
 
     step: int
     command: str
@@ -46,9 +47,9 @@ class Call(NamedTuple):
 
 
 class Wanted(NamedTuple):
-    """Which ``rules`` to listen to, in the run of which ``seed``; ``fields`` are the state that they go by.
+    """A request to record the methods ``rules`` and the attributes ``fields`` in the run of ``seed``.
 
-    ``turned``: the number of a call that is to answer yes for no, or no for yes.
+    ``inverted`` is the number of a call whose boolean result is negated.
     """
 
     rules: tuple[str, ...]
@@ -58,15 +59,15 @@ class Wanted(NamedTuple):
 
 
 def recall(check: ScriptCheck, answer: Answer, wanted: Wanted) -> tuple[str, tuple[Call, ...]]:
-    """Play a random run with a right answer; return what broke, or "", and what its rules were asked."""
+    """Run a random script on a correct answer. Return the violated property or "", and the calls."""
     recorder = _Recorder(check, answer, wanted)
     failure = play_seed(check, recorder.stage, wanted.seed, answer.path, told=recorder.end_step)
-    broken = f"{failure.claim.name} ({failure.claim.section}): {failure.detail}" if failure else ""
+    broken = f"{failure.claim.name} ({cite(failure.claim.section)}): {failure.detail}" if failure else ""
     return broken, tuple(recorder.calls)
 
 
 class _Recorder:
-    """Listens to rules. What they ask each other is left out."""
+    """Records calls to the student's methods, except those that the methods make to each other."""
 
     def __init__(self, check: ScriptCheck, answer: Answer, wanted: Wanted) -> None:
         self.calls: list[Call] = []
@@ -77,9 +78,9 @@ class _Recorder:
         self._is_inside = False
 
     def stage(self, begin: str) -> Stage:
-        """Set the stage for the same class, whose rules are listened to."""
+        """Build the harness on a subclass whose methods record their calls."""
         code = self._check.code_of(self._answer)
-        assert isinstance(code, type), "it was right"
+        assert isinstance(code, type), "the answer has passed its check"
         rules = {
             rule: self._listen(getattr(code, rule)) for rule in self._wanted.rules if hasattr(code, rule)
         }
@@ -88,7 +89,7 @@ class _Recorder:
         return stage
 
     def end_step(self, command: str, lines: Sequence[str]) -> None:
-        """Note with which command the latest calls came."""
+        """Label the calls since the previous step with this step's number and command."""
         self._steps += 1
         latest = self.calls[self._told :]
         self.calls[self._told :] = [one._replace(step=self._steps, command=command) for one in latest]
@@ -133,7 +134,7 @@ def _changes(before: State, after: State) -> Iterator[str]:
 
 
 def shown(value: Any) -> str:
-    """Return a value as a reader wants it, or "" if there is nothing to see."""
+    """Format a value for a question. Return "" if it has only a default ``repr``."""
     match value:
         case Configuration():
             text = describe_configuration(value)

@@ -1,9 +1,10 @@
-"""The page of a class: who has which exercise right, and which rules are broken most."""
+"""HTML report for a class: the result of each student and exercise, and the most common failures."""
 
 from collections import Counter
 from collections.abc import Callable, Sequence
 from html import escape
 
+from raftkv.classroom.claims import cite
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.judge import Grade
 from raftkv.classroom.grading.likeness import HINT
@@ -31,7 +32,7 @@ Explained = Callable[[Grade], str]
 def class_page(
     students: Sequence[tuple[Student, Sequence[Grade]]], explained: Explained, warnings: Sequence[str]
 ) -> str:
-    """Return a page that needs nothing but a browser."""
+    """Return the report as a self-contained HTML page."""
     titles = {grade.exercise: lessons()[grade.exercise].exercise.title for grade in students[0][1]}
     exercises = "".join(f"<th>{number}. {escape(title)}</th>" for number, title in titles.items())
     rows = "\n".join(_row(student, own, explained) for student, own in students)
@@ -51,7 +52,7 @@ def class_page(
 {rows}
 <tr><th>right</th>{right}<td></td></tr>
 </table>
-{_warnings(warnings)}<h2>Most broken rules</h2>
+{_warnings(warnings)}<h2>Most common failures</h2>
 {_most_broken(grades)}
 {_much_alike(grades)}
 </html>
@@ -89,33 +90,31 @@ def _cell(grade: Grade, why: str) -> str:
 
 
 def _questions(grade: Grade) -> str:
-    """Return what to ask a student whose answer is right, with what to expect."""
+    """Render the follow-up questions for a correct answer, with the expected responses."""
     asked = "".join(f"<p>{escape(one.text)}<p><i>{escape(one.answer)}</i>" for one in grade.questions)
     return asked and f"<details><summary>right</summary>{asked}</details>"
 
 
 def _much_alike(grades: Sequence[Grade]) -> str:
-    """Return which answers share their structure, if there are any."""
+    """Render the table of structurally similar answers, or "" if there are none."""
     rows = "\n".join(
         f"<tr><td class=number>{grade.exercise}</td><td>{escape(one.student)}: {one.lines}</td>"
         f"<td>{escape(one.other)}: {one.other_lines}</td><td class=number>{one.common} of {one.own}</td></tr>"
         for grade in sorted(grades, key=lambda grade: grade.exercise)
         for one in grade.likenesses
     )
-    head = "<tr><th>exercise</th><th>lines of</th><th>and of</th><th>fingerprints</th></tr>"
-    return rows and f"<h2>Much alike</h2>\n<p>{HINT}</p>\n<table>\n{head}\n{rows}\n</table>"
+    head = "<tr><th>exercise</th><th>student: lines</th><th>resembles</th><th>shared fingerprints</th></tr>"
+    return rows and f"<h2>Similar answers</h2>\n<p>{HINT}</p>\n<table>\n{head}\n{rows}\n</table>"
 
 
 def _most_broken(grades: Sequence[Grade]) -> str:
-    """Return how many broke each rule, the most broken one first."""
+    """Render the number of students who violated each property, most frequent first."""
     broken = Counter((grade.exercise, grade.rule, grade.section) for grade in grades if grade.rule)
     if not broken:
         return "<p>None.</p>"
     rows = "\n".join(
-        f"<tr><td>{escape(rule)}</td><td>{escape(section)}</td><td class=number>{exercise}</td>"
+        f"<tr><td>{escape(rule)}</td><td>{escape(cite(section))}</td><td class=number>{exercise}</td>"
         f"<td class=number>{count}</td></tr>"
         for (exercise, rule, section), count in sorted(broken.items(), key=lambda one: (-one[1], one[0]))
     )
-    return (
-        f"<table>\n<tr><th>rule</th><th>section</th><th>exercise</th><th>students</th></tr>\n{rows}\n</table>"
-    )
+    return f"<table>\n<tr><th>property</th><th>section</th><th>exercise</th><th>students</th></tr>\n{rows}\n</table>"

@@ -1,7 +1,10 @@
-"""Something of a submission, used as if it were here.
+"""Proxies through which the grader uses objects in the sandboxed submission.
 
-The same scripts are played on both sides: in the box each question is answered, and here the same question
-finds the answer that came out of it.
+The supervisor and the worker run the same scripts, so requests are never sent. The worker executes each call
+and streams the response, and the supervisor's identical call consumes that response.
+
+The module has three parts: generic proxies (``RemoteObject``), the delta encoding of a core's status, and the
+two ends of a remote core (``CoreEndpoint`` in the worker, ``RemoteCore`` in both).
 """
 
 import re
@@ -16,34 +19,36 @@ from raftkv.classroom.grading.values import unpack
 from raftkv.classroom.script import Broken
 from raftkv.errors import RaftKvError
 
-SPEAKS = Claim("speaks", CONTRACT, "What comes back is what was asked for.")
+SPEAKS = Claim("speaks", CONTRACT, "The submission's process sends a valid response to each request.")
 
+MALFORMED = "the response is malformed"
 EXERCISES = "raftkv.classroom.exercises."
 
 MOST_LETTERS = 400
-"""Of a text that came out of a box."""
+"""Characters kept of each string in a failure from the sandbox. The rest is truncated."""
 
 ADDRESS = re.compile(r" at 0x[0-9a-f]+")
-"""Where an object is in memory: another place each time."""
+"""Matches the memory address in a ``repr``, which differs between runs."""
 
 
 def can_be_raised(kind: type[BaseException]) -> bool:
-    """Say whether a rule may have to raise an exception: one of an exercise, or of raftkv's errors."""
+    """Return whether a student's method may raise this type: an exercise's exception or a raftkv error."""
     return kind.__module__.startswith(EXERCISES) or issubclass(kind, RaftKvError)
 
 
 class Lent:
-    """Objects of an exercise's stage that were handed to the student's code, which may call their methods.
+    """Registry of the harness objects that are passed to the student's code, which may call their methods.
 
-    Both sides lend the same ones in the same order, so numbers name them. In the box a call is told and done
-    at once; here it is done when it is read. Only methods with public names can be called.
+    Both processes register the same objects in the same order, so a number identifies each. The worker
+    reports a call and executes it immediately; the supervisor executes it when it reads the report. Only
+    public methods can be called.
     """
 
     def __init__(self) -> None:
         self._lent: list[Any] = []
 
     def lend(self, argument: Any) -> int | None:
-        """Return the number of an argument that is such an object; None for a plain value."""
+        """Register an argument and return its handle, or None if it is a plain value."""
         if not type(argument).__module__.startswith(EXERCISES) or isinstance(argument, tuple | Enum):
             return None
         for number, one in enumerate(self._lent):
@@ -53,9 +58,9 @@ class Lent:
         return len(self._lent) - 1
 
     def call(self, number: int, method: str, arguments: tuple[Any, ...]) -> None:
-        """Carry out a call that was made in the box; whatever it raises was raised there too."""
+        """Repeat a call that was made in the sandbox. Expected exceptions were raised there too."""
         if method.startswith("_"):
-            raise Broken(SPEAKS, "the answer makes no sense")
+            raise Broken(SPEAKS, MALFORMED)
         try:
             getattr(self._lent[number], method)(*arguments)
         except BaseException as error:
@@ -64,28 +69,28 @@ class Lent:
 
 
 class Asks(Protocol):
-    """Who finds an answer."""
+    """The source of responses for a ``RemoteObject``."""
 
     gone: list[int]
-    """Numbers of things that nobody needs any more."""
+    """Numbers of the remote objects whose proxies were garbage-collected."""
 
     def ask(self, verb: str, number: int, *rest: Any) -> Any:
-        """Ask for something of thing ``number``. Raises Broken if the answer says so, or makes no sense."""
+        """Run a request on object ``number``. Raises Broken for a failure or a malformed response."""
 
 
 def read_answer(data: bytes) -> tuple[Any, ...]:
-    """Return an answer: its kind, and what belongs to it. Raises Broken if it makes no sense."""
+    """Decode a response into a tuple of its kind and its fields. Raises Broken if it is malformed."""
     try:
         answer = unpack(data)
     except Exception as error:
-        raise Broken(SPEAKS, "the answer makes no sense") from error
+        raise Broken(SPEAKS, MALFORMED) from error
     if type(answer) is not tuple or not answer:
-        raise Broken(SPEAKS, "the answer makes no sense")
+        raise Broken(SPEAKS, MALFORMED)
     return answer
 
 
 def value_of(answer: tuple[Any, ...]) -> Any:
-    """Return what an answer holds, or raise what it says."""
+    """Return the value of a response, or raise the error that it reports."""
     kind, *rest = answer
     match kind, rest:
         case "ok", [value]:
@@ -96,23 +101,23 @@ def value_of(answer: tuple[Any, ...]) -> Any:
         case "raised", [str(name), str(text)]:
             raise _raised(name, text)
         case "forbidden", [str(what)]:
-            raise Broken(PURE, f"it tried {what:.100}")
-    raise Broken(SPEAKS, "the answer makes no sense")
+            raise Broken(PURE, f"it attempted a forbidden action: {what:.100}")
+    raise Broken(SPEAKS, MALFORMED)
 
 
 def _raised(name: str, text: str) -> BaseException:
-    """Return an exception that an exercise has for its rules to raise."""
+    """Rebuild an exception from the sandbox. Return Broken if its type is not an allowed one."""
     module, _, kind = name.partition(":")
     found = getattr(sys.modules.get(module), kind, None)
     if not isinstance(found, type) or not issubclass(found, BaseException) or not can_be_raised(found):
-        return Broken(SPEAKS, "the answer makes no sense")
+        return Broken(SPEAKS, MALFORMED)
     error = found.__new__(found)
     error.args = (text,)
     return error
 
 
 class FarThing:
-    """Something in a box, used as if it were here: called, asked for attributes, told new ones."""
+    """Proxy for an object in the sandbox. It forwards calls, attribute reads and attribute writes."""
 
     def __init__(self, asks: Asks, number: int) -> None:
         vars(self).update(_asks=asks, _number=number, _methods={})
@@ -121,7 +126,7 @@ class FarThing:
         self._asks.gone.append(self._number)
 
     def __call__(self, *arguments: Any) -> "FarThing":
-        """Make something of it (a class)."""
+        """Instantiate the remote class and return a proxy for the instance."""
         return FarThing(self._asks, self._asks.ask("make", self._number, *arguments))
 
     def __getattr__(self, name: str) -> Any:

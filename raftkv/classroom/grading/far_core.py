@@ -1,4 +1,4 @@
-"""A core in a box, as the harness knows cores: an answer brings all that the harness asks next."""
+"""Placeholder."""
 
 from collections import deque
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ from raftkv.trace import Emit
 
 
 class FarCores:
-    """Makes cores in a box; see ``CoreMaker``. ``parts``: what they have to have."""
+    """Factory of cores in the sandbox; see ``CoreMaker``. ``parts`` are the features to test."""
 
     def __init__(self, code: FarThing, parts: frozenset[Part]) -> None:
         self._code = code
@@ -34,7 +34,7 @@ class FarCores:
         emit: Emit,
         **options: Any,
     ) -> "FarCore":
-        """Make the core of a member. All cores of a group draw from one generator, which is in the box."""
+        """Create a member's core. All cores of a cluster share one random generator in the sandbox."""
         state = None
         if rng is not self._chance:
             self._chance, self._number = rng, self._number + 1
@@ -44,7 +44,10 @@ class FarCores:
 
 
 class FarCore:
-    """One core; fulfils ``raftkv.raft.Consensus``."""
+    """Proxy for one core in the sandbox. Implements ``raftkv.raft.Consensus``.
+
+    Each response carries everything that the harness reads next, so ``status`` needs no request.
+    """
 
     def __init__(self, far: FarThing, parts: frozenset[Part], emit: Emit) -> None:
         self.parts = parts
@@ -62,12 +65,12 @@ class FarCore:
     def _call(self, method: str, *arguments: Any) -> None:
         account = self._far.call(method, *arguments)
         if not isinstance(account, Account):
-            raise TypeError("that is no account of a call")
+            raise TypeError("the response is not a CallResult")
         if account.news != NOTHING:
             self._told.hear(account.news)
         for event in account.events:
             self._emit(event)
-        while None in self._ready:  # it was true before this call
+        while None in self._ready:  # "nothing is ready" held only before this call
             self._ready.remove(None)
         self._ready += account.ready
         if account.refusal is not None:
@@ -75,60 +78,60 @@ class FarCore:
 
     @property
     def leader(self) -> int:
-        """See ``Consensus``; so all others."""
+        """See ``Consensus``."""
         return self._told.status.leader
 
     @property
     def current_term(self) -> int:
-        """See there."""
+        """See ``Consensus``."""
         return self._told.status.term
 
     def status(self) -> Status:
-        """See there."""
+        """See ``Consensus``."""
         return self._told.status
 
     def ready(self) -> Ready | None:
-        """See there."""
+        """See ``Consensus``."""
         if not self._ready:
             self._call("ready")
         return self._ready.popleft()
 
     def tick(self, intervals: int = 1) -> None:
-        """See there."""
+        """See ``Consensus``."""
         self._call("tick", intervals)
 
     def step(self, message: Message) -> None:
-        """See there."""
+        """See ``Consensus``."""
         self._call("step", message)
 
     def propose(self, data: bytes) -> None:
-        """See there."""
+        """See ``Consensus``."""
         self._call("propose", data)
 
     def read_index(self, context: int) -> None:
-        """See there."""
+        """See ``Consensus``."""
         self._call("read_index", context)
 
     def propose_change(self, change: Change, context: bytes) -> None:
-        """See there."""
+        """See ``Consensus``."""
         self._call("propose_change", change, context)
 
     def transfer_leadership(self, target: int) -> None:
-        """See there."""
+        """See ``Consensus``."""
         self._call("transfer_leadership", target)
 
     def report(self, peer: int, event: PeerEvent) -> None:
-        """See there."""
+        """See ``Consensus``."""
         self._call("report", peer, event)
 
     def persisted(self, number: int) -> None:
-        """See there."""
+        """See ``Consensus``."""
         self._call("persisted", number)
 
     def applied(self, index: int) -> None:
-        """See there."""
+        """See ``Consensus``."""
         self._call("applied", index)
 
     def compacted(self, snapshot: Snapshot, first_index: int) -> None:
-        """See there."""
+        """See ``Consensus``."""
         self._call("compacted", snapshot, first_index)

@@ -1,4 +1,4 @@
-"""Grades in the forms that others read. No times, no paths, no order of chance: equal grades, equal bytes."""
+"""Output formats for grades. They contain no times, paths or random order: equal grades give equal bytes."""
 
 import json
 from collections.abc import Callable, Sequence
@@ -6,7 +6,7 @@ from itertools import groupby
 from typing import Any
 from xml.etree import ElementTree
 
-from raftkv.classroom.claims import PURE
+from raftkv.classroom.claims import PURE, cite
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.class_page import class_page
 from raftkv.classroom.grading.judge import Grade
@@ -15,27 +15,27 @@ from raftkv.classroom.grading.spreadsheet import write_csv
 
 
 def explained(grade: Grade) -> str:
-    """Return in words why an exercise was not right, or "" if it was."""
+    """Return the explanation of a failed exercise, or "" if it passed."""
     if grade.points == grade.most:
         return ""
-    rule = f"{grade.rule} ({grade.section}): " if grade.rule else ""
+    rule = f"{grade.rule} ({cite(grade.section)}): " if grade.rule else ""
     place = f" Look at {grade.place}." if grade.place else ""
     seed = "" if grade.seed is None else f" --seed {grade.seed}"
-    # Not of what was stopped in the box: "learn check" would let it have its way.
+    # Do not suggest rerunning code that the sandbox stopped, because "learn check" has no sandbox.
     can_be_seen = grade.rule not in ("", PURE.name)
     twist = lessons()[grade.exercise].twisted(grade.student.twist).twist
     flags = f"{f' --twist {twist}' if twist else ''}{seed}"
-    again = f" To see it: raftkv learn check {grade.exercise}{flags}" if can_be_seen else ""
+    again = f" To reproduce it: raftkv learn check {grade.exercise}{flags}" if can_be_seen else ""
     return f"{rule}{grade.why}{place}{again}"
 
 
 def name_of(grade: Grade) -> str:
-    """Return how an exercise is called in lists."""
+    """Return the exercise's number and title."""
     return f"{grade.exercise}. {grade.title}"
 
 
 def gradescope(grades: Sequence[Grade], *, single: bool) -> str:
-    """Return results.json; of several students an object with one for each."""
+    """Return Gradescope's results.json, or for a class an object with one result per student."""
     return _json(grades, _gradescope, single=single)
 
 
@@ -54,9 +54,9 @@ def _gradescope(grades: Sequence[Grade]) -> dict[str, Any]:
     ]
     tests += [
         {
-            "name": f"{grade.title}: to ask the student",
+            "name": f"{grade.title}: follow-up questions",
             "output": "\n\n".join(f"{one.text}\n{one.answer}" for one in grade.questions),
-            "visibility": "hidden",  # the staff sees it, students never do
+            "visibility": "hidden",  # visible to staff only
         }
         for grade in grades
         if grade.questions
@@ -65,7 +65,7 @@ def _gradescope(grades: Sequence[Grade]) -> dict[str, Any]:
 
 
 def classroom(grades: Sequence[Grade], *, single: bool) -> str:
-    """Return what GitHub Classroom's reporter reads; of several students an object with one for each."""
+    """Return the input of GitHub Classroom's reporter, or for a class an object with one per student."""
     return _json(grades, _classroom, single=single)
 
 
@@ -91,12 +91,12 @@ def _json(grades: Sequence[Grade], form: Callable[[Sequence[Grade]], Any], *, si
 
 
 def by_student(grades: Sequence[Grade]) -> list[tuple[Any, list[Grade]]]:
-    """Return the students, each with their grades."""
+    """Group consecutive grades by student."""
     return [(student, list(own)) for student, own in groupby(grades, lambda grade: grade.student)]
 
 
 def junit(grades: Sequence[Grade], *, single: bool) -> str:
-    """Return JUnit's XML: a suite for each student, a case for each exercise."""
+    """Return JUnit XML, with a test suite per student and a test case per exercise."""
     root = ElementTree.Element("testsuites", name="raftkv grade")
     for student, own in by_student(grades):
         failures = str(sum(not grade.points for grade in own))
@@ -112,7 +112,7 @@ def junit(grades: Sequence[Grade], *, single: bool) -> str:
 
 
 def table(grades: Sequence[Grade], *, single: bool) -> str:
-    """Return CSV: a line for each student, with the points of each exercise and their sum."""
+    """Return CSV with one row per student: the points for each exercise, and the total."""
     students = by_student(grades)
     has_twists = any(student.twist for student, _ in students)
     exercises = [f"exercise {grade.exercise}" for grade in students[0][1]]
@@ -124,7 +124,7 @@ def table(grades: Sequence[Grade], *, single: bool) -> str:
 
 
 def html(grades: Sequence[Grade], *, single: bool, warnings: Sequence[str] = ()) -> str:
-    """Return the page of the class."""
+    """Return the HTML report for the class."""
     return class_page([(student, own) for student, own in by_student(grades)], explained, warnings)
 
 
@@ -136,7 +136,7 @@ FORMATS: dict[str, Callable[..., str]] = {
     "html": html,
     "review": review,
 }
-"""By the names that ``raftkv grade --out`` takes."""
+"""The formatters, by the names that ``raftkv grade --out`` accepts."""
 
 FILES = {
     "gradescope": "gradescope.json",
@@ -146,4 +146,4 @@ FILES = {
     "html": "class.html",
     "review": "review.txt",
 }
-"""What ``raftkv grade --into`` calls them."""
+"""The file name of each format under ``raftkv grade --into``."""

@@ -120,7 +120,7 @@ class Gradebook:
         return top, {row.id: [*keys[row.id], row.name, None] for row in rows}
 
     def _compare(self, theirs: float | None) -> None:
-        """Scale to the assignment's maximum if that was asked for, or else warn if it differs from ours."""
+        """Scale to the assignment's maximum if ``--scale`` was given, or else warn if the maximums differ."""
         ours = self._target.maximum
         if self._target.scale:
             if not theirs:
@@ -139,7 +139,7 @@ class Gradebook:
 
 
 def _login(row: Row) -> str:
-    """Return a student's login. A directory name stands for it if there is nothing else."""
+    """Return a student's login, or else the directory name."""
     return row.fields.get("login") or row.fields.get("directory") or ("" if row.fields else row.id)
 
 

@@ -1,7 +1,7 @@
-"""Grades submissions: each gets its own hidden schedules, and each exercise is right or not.
+"""Grades submissions. Each student gets their own hidden schedules, and each exercise is pass or fail.
 
-A rule that holds in nine cases of ten loses data in the tenth, so there are no points for nearly. The
-points of an exercise are its minutes, divided by ten.
+There is no partial credit, because an implementation that is right nine times in ten still loses data. An
+exercise is worth one point per ten minutes of its estimated time.
 """
 
 import os
@@ -32,22 +32,22 @@ from raftkv.classroom.script import Broken, Failure, Found
 from raftkv.classroom.script_check import ScriptCheck, checks_of
 
 JUDGE_SECONDS = 120.0
-"""Of computing in this process for one check; a hundred times of what a sound answer needs."""
+"""CPU time in the grader after which one check fails. A correct answer needs about 1 % of it."""
 
 MOST_SEED = 1 << 31
 
 HIDDEN = 2
-"""How many times as many random schedules as in ``raftkv learn check``: here nobody waits for them."""
+"""Grading runs this many times as many random schedules as ``raftkv learn check``."""
 
 
 class Grade(NamedTuple):
-    """What a student gets for an exercise, of ``most`` points; if it is not all, why.
+    """A student's result for one exercise.
 
-    ``rule`` and ``section``: what was broken ("" where nothing was played). ``seed``: shows it again with
-    ``raftkv learn check N --seed SEED``; None if any check does.
+    ``rule`` and ``section`` identify the violated property, and are "" if nothing was run. ``seed``
+    reproduces the failure with ``raftkv learn check N --seed SEED``; it is None if any seed does.
 
-    For the teacher alone: ``questions`` to who was right, and ``likenesses`` to other answers. Both change no
-    points.
+    ``questions`` (follow-up questions on a correct answer) and ``similarities`` are for the teacher only, and
+    do not affect the points.
     """
 
     student: Student
@@ -65,7 +65,7 @@ class Grade(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """What was found wrong with a submission, or None; its fingerprints; and what to ask who was right."""
+    """The outcome of running one submission: its failure or None, fingerprints and follow-up questions."""
 
     found: Found | None
     structure: Structure
@@ -73,20 +73,20 @@ class Seen(NamedTuple):
 
 
 def can_be_graded() -> list[int]:
-    """Return the numbers of the exercises that ``grade`` can judge."""
+    """Return the numbers of the exercises that ``grade`` supports."""
     return [number for number, lesson in lessons().items() if checks_of(lesson) or lesson.exercise.examine]
 
 
 def points_of(lesson: Lesson) -> int:
-    """Return the points for a right answer."""
+    """Return the points for a correct answer."""
     return lesson.exercise.minutes // 10
 
 
 def grade(students: Sequence[Student], exercises: Sequence[int], salt: str, jobs: int = 0) -> list[Grade]:
-    """Grade all students in these exercises: student by student, in order.
+    """Grade these exercises for all students, and return the grades ordered by student.
 
-    The same salt, names, files and version give the same grades. ``jobs``: how many are judged at a time
-    (0: one a processor).
+    The same salt, ids, files and raftkv version give the same grades. ``jobs`` is the number of submissions
+    to grade concurrently; 0 means one per CPU.
     """
     with TemporaryDirectory(prefix="raftkv-grade-") as folder:
         copies = Path(folder)
@@ -103,7 +103,7 @@ def grade(students: Sequence[Student], exercises: Sequence[int], salt: str, jobs
 
 
 def _likenesses(exercise: int, seen: Sequence[tuple[Grade, Structure]]) -> dict[str, list[Likeness]]:
-    """Return by student whom they are like; of two, the first one has it."""
+    """Return the similar answers by student. Each pair is listed under its first student."""
     answers = {one.student.id: structure for one, structure in seen if one.exercise == exercise}
     found = defaultdict[str, list[Likeness]](list)
     for one in likenesses(lessons()[exercise], answers):
@@ -123,13 +123,13 @@ def _grade(student: Student, exercise: int, copies: Path, salt: str) -> tuple[Gr
     if found is None:
         return grade._replace(points=most, questions=questions), structure
     claim, detail, place, _ = found.failure
-    why = f"{claim.text} Here: {detail}"
+    why = f"{claim.text} Observed: {detail}"
     wrong = grade._replace(rule=claim.name, section=claim.section, why=why, place=place, seed=found.seed)
     return wrong, structure
 
 
 def _look(lesson: Lesson, student: Student, source: str, package: Path, salt: str) -> Seen:
-    """Put a submission to all that there is."""
+    """Run all checks of an exercise on a submission, each in a new sandbox."""
     file = f"{lesson.name}.py"
     if (examine := lesson.exercise.examine) is not None:
         seed = _first_seed(salt, student.id, lesson.name)
@@ -151,22 +151,22 @@ def _look(lesson: Lesson, student: Student, source: str, package: Path, salt: st
 
 
 def _ask_back(lesson: Lesson, check: ScriptCheck, task: Task, box: Box) -> list[Question]:
-    """Return questions on what was right; none, if what the box tells makes no sense."""
+    """Return follow-up questions on a correct answer, or none if the sandbox misbehaves."""
     box.seconds = RUN_SECONDS
     try:
         return Examiner(lesson, check, task.seeds, box.question).questions()
-    except Exception:  # noqa: BLE001 (a box may say anything; the points are given)
+    except Exception:  # noqa: BLE001 (untrusted input; the points are already awarded)
         return []
 
 
 def _first_seed(*words: str) -> int:
-    """Return where a student's schedules begin: nobody knows without the salt, and nobody has another's."""
+    """Derive a student's first seed. It differs by student and is unpredictable without the salt."""
     digest = sha256("\0".join(words).encode()).digest()
     return int.from_bytes(digest[:8], "big") % MOST_SEED
 
 
 def _judged(judge: Callable[[], Found | None]) -> Found | None:
-    """Return what is found, whatever a box leads to."""
+    """Run ``judge``, and convert any exception that the sandbox's output causes into a failure."""
     try:
         with _no_endless_judging():
             return judge()
@@ -174,16 +174,16 @@ def _judged(judge: Callable[[], Found | None]) -> Found | None:
         raise
     except Broken as error:
         return Found(Failure(error.claim, f"{error}.", error.place, ()))
-    except BaseException as error:  # noqa: BLE001 (a box may say anything, so that anything may be raised)
-        return Found(Failure(SPEAKS, f"that leads to {type(error).__name__}.", "", ()))
+    except BaseException as error:  # noqa: BLE001 (untrusted input can cause any exception)
+        return Found(Failure(SPEAKS, f"its responses caused {type(error).__name__} in the grader.", "", ()))
 
 
 @contextmanager
 def _no_endless_judging() -> Iterator[None]:
-    """Give up on answers that keep the rules busy for too long; whoever does that is wrong."""
+    """Raise ``Endless`` if a submission's responses keep the grader busy for ``JUDGE_SECONDS``."""
 
     def give_up(signum: int, frame: FrameType | None) -> None:
-        raise Endless("the answers lead to no end")
+        raise Endless("checking the responses takes too long")
 
     before = signal.signal(signal.SIGPROF, give_up)
     signal.setitimer(signal.ITIMER_PROF, JUDGE_SECONDS)

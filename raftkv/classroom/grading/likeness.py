@@ -1,8 +1,4 @@
-"""Looks for answers that have more structure in common than is usual in the class. It accuses nobody.
-
-What the stub holds does not count, and the more answers have a fingerprint, the less it counts: right answers
-to a short exercise look alike. What the solution holds counts only beside the solution itself.
-"""
+"""Placeholder."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -13,20 +9,26 @@ from raftkv.classroom.exercise import Lesson
 from raftkv.classroom.grading.structure import Lines, Structure, fingerprints
 
 LEAST = 12
-"""Fingerprints in common that are worth a look. One that two have counts 1, one that four have a half."""
+"""Weighted count of shared fingerprints from which a pair is reported.
+
+A fingerprint that n answers have weighs 2/n.
+"""
 
 SHARE = 0.8
-"""Of the smaller answer's fingerprints, also needed. Answers written independently shared up to 0.75."""
+"""Fraction of the smaller answer's fingerprints that must also be shared.
+
+Independent model-written answers shared up to 0.75.
+"""
 
 SOLUTION = "raftkv's solution"
 
 HINT = """\
-These answers share more of their structure than is usual in this class. That is a hint and no proof: right
-answers may look alike, the more so the shorter they are. A person has to decide: ask both the questions."""
+These answers share more of their structure than is usual in this class. This is not proof of copying: correct
+answers can look alike, especially short ones. Ask both students the follow-up questions before you decide."""
 
 
 class Likeness(NamedTuple):
-    """An answer is like that of ``other``: ``common`` of the ``own`` fingerprints of the smaller one."""
+    """Two similar answers. They share ``common`` of the ``own`` fingerprints of the smaller one."""
 
     student: str
     other: str
@@ -37,7 +39,7 @@ class Likeness(NamedTuple):
 
 
 def likenesses(lesson: Lesson, answers: Mapping[str, Structure]) -> list[Likeness]:
-    """Return who is like the solution, and which two are like each other."""
+    """Return the answers that resemble the solution, and the pairs that resemble each other."""
     stub, solution = (
         fingerprints(file.read_text(encoding="utf-8")) for file in (lesson.stub, lesson.solution)
     )
@@ -56,7 +58,7 @@ def _without(prints: Structure, others: Structure) -> Structure:
 def _compared(
     one: tuple[str, Structure], other: tuple[str, Structure], holders: Mapping[int, int]
 ) -> Iterator[Likeness]:
-    """Yield what is to be said of two answers, if anything."""
+    """Yield a ``Similarity`` if two answers exceed both thresholds."""
     (student, prints), (another, others) = one, other
     common, own = sorted(prints.keys() & others.keys()), min(len(prints), len(others))
     if len(common) >= SHARE * own and sum(2 / holders[each] for each in common) >= LEAST:
@@ -65,7 +67,7 @@ def _compared(
 
 
 def _joined(spans: list[Lines]) -> str:
-    """Return lines as ``3-7, 12``."""
+    """Format line ranges as ``3-7, 12``."""
     lines = sorted({line for first, last in spans for line in range(first, last + 1)})
     starts = [line for line in lines if line - 1 not in lines]
     ends = [line for line in lines if line + 1 not in lines]

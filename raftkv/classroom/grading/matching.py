@@ -31,7 +31,7 @@ class By(IntEnum):
 
 
 class Match(NamedTuple):
-    """The students that an owner may be. With a ``problem`` the submission is graded for none of them."""
+    """The candidate students for an owner. If there is a ``problem``, the submission is not graded."""
 
     rows: Sequence[Row]
     by: By
@@ -50,7 +50,7 @@ class RosterIndex:
                 self._index[entry].append(row)
 
     def has(self, name: str) -> bool:
-        """Tell whether a directory name points to any student."""
+        """Return whether a directory name matches any student."""
         return bool(self._by_name(name).rows)
 
     def match(self, owners: Iterable[Owner]) -> dict[Owner, Match]:
@@ -141,6 +141,6 @@ def _forms(name: str) -> set[str]:
 
 
 def _fits(row: Row, name: str) -> bool:
-    """Tell whether a name in a download does not contradict a student's name."""
+    """Return whether a name in a download is consistent with a student's name."""
     is_anonymous = not row.name or bool(PARTICIPANT.fullmatch(name))
     return is_anonymous or all(word in folded(name) for word in words(row.name))

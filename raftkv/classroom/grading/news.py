@@ -1,4 +1,4 @@
-"""What is new in a member's status, as plain values: one side tells it, the other one puts it together."""
+"""Placeholder."""
 
 from typing import Any, NamedTuple
 
@@ -8,11 +8,11 @@ from raftkv.raft.log import RaftLog
 LOG = Status._fields.index("log")
 
 UNKNOWN = object()
-"""What nobody was told yet."""
+"""Sentinel for a field that has not been sent yet."""
 
 
 class LogChange(NamedTuple):
-    """How a log differs from what was told last: ``same`` entries are as they were, ``entries`` follow."""
+    """Change to a log since the last delta: the first ``same`` entries are kept and ``entries`` follow."""
 
     base_index: int
     base_term: int
@@ -21,20 +21,20 @@ class LogChange(NamedTuple):
 
 
 News = tuple[tuple[tuple[int, Any], ...], LogChange | None]
-"""The new fields by position, but for the log; and what is new in that, None if it is as before."""
+"""The changed status fields by position, and the change to the log or None."""
 
 NOTHING: News = (), None
 
 
 class StatusTeller:
-    """Says of each status what is new since the last one."""
+    """Encodes each status of a core as a delta from the previous one."""
 
     def __init__(self) -> None:
         self._status: tuple[Any, ...] = (UNKNOWN,) * len(Status._fields)
         self._log: tuple[int, list[Entry]] = 0, []
 
     def news(self, status: Status) -> News:
-        """Return what is new."""
+        """Return the delta from the previous status."""
         log, change = status.log, None
         first, entries = log.first_index, log.slice(log.first_index, log.last_index)
         if (first, entries) != self._log:
@@ -54,7 +54,7 @@ class StatusTeller:
 
 
 class StatusListener:
-    """Puts the news together to a ``status`` again."""
+    """Rebuilds a core's ``status`` from deltas."""
 
     def __init__(self) -> None:
         self._entries: list[Entry] = []
@@ -63,7 +63,7 @@ class StatusListener:
         self.status = Status._make(self._fields)
 
     def hear(self, news: News) -> None:
-        """Take in what is new."""
+        """Update ``status`` from the next delta."""
         fields, change = news
         for place, value in fields:
             if place != LOG:

@@ -1,7 +1,7 @@
-"""The copy of the package that a submission sees: without the answers.
+"""Builds the copy of raftkv that runs in the sandbox, with the answers removed.
 
-An exercise that is graded by questions has a ``boxed.py``: that stands in the place of its package. It holds
-what students import from there, and ``Witness``, which gets the submission and answers the questions.
+An exercise that is graded by queries has a ``boxed.py``, which replaces its package in the copy. That module
+defines the names that students import, and ``Witness``, which wraps the submission and answers the queries.
 """
 
 import ast
@@ -24,13 +24,20 @@ for name in names: importlib.import_module(name)
 for name, module in sys.modules.items():
     if name.partition(".")[0] == "raftkv" and getattr(module, "__file__", None): print(module.__file__)
 """
-"""Prints what ``names`` load. With a folder, its modules are found though its package is never run."""
+"""Script that prints the files loaded by ``names``.
+
+Given a directory, it skips the package's ``__init__``.
+"""
 
 BOXED = "boxed"
 
 
 def write_copy(lesson: Lesson, target: Path) -> None:
-    """Copy what an exercise needs into a folder; functions named like those it asks for lose their body."""
+    """Copy the modules that an exercise needs to ``target``, without the functions that are answers.
+
+    The body is removed from every function that is ``withheld`` or has the name of a method that the student
+    writes. Raises LookupError if ``withheld`` is out of date.
+    """
     names = {
         name for file in lesson.folder.glob("*.py") for name in asked_for(file.read_text(encoding="utf-8"))
     }
@@ -47,18 +54,18 @@ def write_copy(lesson: Lesson, target: Path) -> None:
 
 
 def file_of(module: str) -> Path:
-    """Return the file of a module of raftkv."""
+    """Return the path of a raftkv module."""
     return ROOT.joinpath(*module.split(".")).with_suffix(".py")
 
 
 def asked_for(source: str) -> set[str]:
-    """Return the functions of an exercise that are the student's to write: they raise ``NotWritten``."""
+    """Return the names of the functions that the student writes: those that raise ``NotWritten``."""
     functions = [node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.FunctionDef)]
     return {one.name for one in functions if ast.unparse(one.body[-1]).startswith("raise NotWritten(")}
 
 
 def _needed(lesson: Lesson) -> list[Path]:
-    """Return the modules that are loaded in the box, and no others."""
+    """Return the files of exactly the modules that the worker loads."""
     package, inside = f"raftkv.classroom.exercises.{lesson.name}", "raftkv.classroom.grading.worker"
     boxed = (lesson.folder / f"{BOXED}.py").exists()
     names = [str(lesson.folder), inside, f"{package}.{BOXED}"] if boxed else ["", inside, package]
@@ -73,13 +80,13 @@ def _needed(lesson: Lesson) -> list[Path]:
 
 
 def without(source: str, names: Collection[str]) -> str:
-    """Return a module's source in which functions of these names do nothing but raise; docstrings stay."""
+    """Replace the bodies of the named functions with a ``raise``, keeping docstrings and line numbers."""
     lines = source.splitlines()
     for function in ast.walk(ast.parse(source)):
         if isinstance(function, ast.FunctionDef) and function.name in names:
             says = ast.get_docstring(function) is not None and len(function.body) > 1
             first, last = function.body[says], function.body[-1]
-            assert last.end_lineno is not None, "what was parsed has places"
+            assert last.end_lineno is not None, "parsed nodes have line numbers"
             gone = [""] * (last.end_lineno - first.lineno)
             raises = " " * first.col_offset + "raise NotImplementedError"
             lines[first.lineno - 1 : last.end_lineno] = [raises, *gone]

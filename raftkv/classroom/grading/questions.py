@@ -1,7 +1,7 @@
-"""Questions to a student about what their own rules did in hidden runs, with the answers for the teacher.
+"""Follow-up questions about what a student's methods did in hidden runs, with answers for the teacher.
 
-Who wrote a rule can say why it answered so; who copied it has to think. The same runs are played with the
-solution: it says what a right rule does there, and what breaks if it does the opposite.
+A student who wrote a method can explain its result more easily than one who copied it. The same runs are
+repeated with the reference solution, which shows the correct result and what the opposite result would break.
 """
 
 import ast
@@ -20,41 +20,41 @@ from raftkv.classroom.grading.call_log import MOST_CALLS, Call, Wanted, recall
 from raftkv.classroom.script_check import ScriptCheck
 
 RUNS = 2
-"""To choose from, at least."""
+"""Minimum number of runs from which calls are collected."""
 
 MOST_RUNS = 24
-"""Where a rule is seldom asked: some runs are over before there is a leader."""
+"""Maximum number of runs, for methods that are rarely called. Some runs end before a leader is elected."""
 
 ENOUGH = 30
-"""Different calls, of which questions are made."""
+"""Number of distinct calls after which collecting stops."""
 
 RUN_SECONDS = 3.0
-"""Of computing in the box for a run; the longest takes a third of one."""
+"""CPU time limit for one run in the sandbox. The longest takes about a third of a second."""
 
 KINDS = 3
-"""Of questions: why and what if, what comes of it, what makes the difference."""
+"""Number of question types: explain a result, predict a result, and compare two calls."""
 
 MOST_TURNED = 3
-"""Answers that are turned around, until that breaks something."""
+"""Number of boolean results to try inverting, in search of one that violates a property."""
 
 MOST_COMPARED = 40
-"""Calls in which two are looked for that differ."""
+"""Number of calls that are searched for a pair with different results."""
 
 NAMED = re.compile(r"``(?:self\.)?(\w+)\b(?!\()")
-"""A field in the text of a stub: what a rule is to go by."""
+"""Matches an attribute name in a stub's docstrings. Questions show the values of these attributes."""
 
 OPPOSITE = {"it returned True": "False", "it returned False": "True"}
 
 
 class Question(NamedTuple):
-    """Something to ask a student, and what to expect."""
+    """A question for a student, and the expected answer."""
 
     text: str
     answer: str
 
 
 class Asked(NamedTuple):
-    """A call of a student's rule, and the solution's that was asked the same: ``number`` in its run."""
+    """A call of a student's method, and the solution's call with the same input: ``number`` in its run."""
 
     yours: Call
     own: Call
@@ -63,36 +63,36 @@ class Asked(NamedTuple):
 
     @property
     def kind(self) -> tuple[str, str]:
-        """Which line answered, and roughly what."""
+        """The line that returned and the outcome without its numbers, for grouping similar calls."""
         return self.yours.place, re.sub(r"\d+", "", self.yours.outcome)[:20]
 
     @property
     def scene(self) -> str:
-        """What the rule was asked, and what it could look at."""
+        """A description of the call's arguments and the state that it could read."""
         call = self.yours
-        member = f"{call.member} asks " if call.member else ""
+        member = f"{call.member} calls " if call.member else ""
         state = ", ".join(f"{field} is {value}" for field, value in call.state)
         where = f", where {state}" if state else ""
         return f"Step {call.step:d}, {call.command:.200}: {member}your {call.rule}({call.arguments}){where}."
 
     @property
     def end(self) -> str:
-        """Where it answered, and what came of it."""
+        """A description of where the call returned and its outcome."""
         other = "" if self.yours.outcome == self.own.outcome else f" (the solution: {self.own.outcome})"
         return f"{self.yours.place:.200}: {self.yours.outcome:.200}{other}."
 
 
 class Examiner:
-    """Asks about the rules of one check. ``listen`` is ``recall`` of the submission."""
+    """Generates the questions for one check. ``listen`` runs ``record_calls`` on the submission."""
 
     def __init__(
         self, lesson: Lesson, check: ScriptCheck, seeds: Sequence[int], listen: Callable[[Wanted], Any]
     ) -> None:
-        with TemporaryDirectory() as folder:  # with a twist the solution is in no file
+        with TemporaryDirectory() as folder:  # the solution to a twist has no file of its own
             file = Path(folder, "solution.py")
             file.write_text(lesson.answer, encoding="utf-8")
             solution = load(file)
-        assert isinstance(solution, Answer), "it is tested"
+        assert isinstance(solution, Answer), "the reference solution loads"
         self._check, self._solution = check, solution
         rules, fields = to_write(lesson, check)
         calls = dict[Any, Asked]()
@@ -105,7 +105,7 @@ class Examiner:
         self._calls = _ranked(list(calls.values()), seeds[0])
 
     def questions(self) -> list[Question]:
-        """Return a question of each kind; none if the student's rules were asked too little."""
+        """Return one question of each type, or none if there were too few calls."""
         if len(self._calls) < KINDS:
             return []
         first, broken = self._turned()
@@ -115,9 +115,9 @@ class Examiner:
         return [self._why(first, broken), self._what(second), self._difference(*pair)]
 
     def _turned(self) -> tuple[Asked, str]:
-        """Return a call, if possible one where the opposite answer breaks something, and what that is."""
+        """Pick a call, preferably one whose opposite result violates a property, and return both."""
         turnable = [one for one in self._calls if one.yours.outcome == one.own.outcome in OPPOSITE]
-        turnable.sort(key=lambda one: one.yours.outcome)  # a no first: a yes in its place does more harm
+        turnable.sort(key=lambda one: one.yours.outcome)  # False first: a wrong True does more harm
         for one in turnable[:MOST_TURNED]:
             broken, _ = recall(self._check, self._solution, one.wanted._replace(turned=one.number))
             if broken:
@@ -126,34 +126,34 @@ class Examiner:
 
     def _why(self, one: Asked, broken: str) -> Question:
         opposite = OPPOSITE.get(one.yours.outcome)
-        risk = f", and what could go wrong had it returned {opposite}" if opposite else ""
-        breaks = f" With {opposite} this run breaks {broken}" if broken else ""
-        text = f"{one.scene} Then {one.yours.outcome:.200}. What decided that{risk}?"
+        risk = f", and what could go wrong if it returned {opposite}" if opposite else ""
+        breaks = f" With {opposite} this run violates {broken}" if broken else ""
+        text = f"{one.scene} Then {one.yours.outcome:.200}. Why{risk}?"
         return Question(text, f"{one.end} {self._rule(one)}{breaks}")
 
     def _what(self, one: Asked) -> Question:
-        return Question(f"{one.scene} What comes of it, and why?", f"{one.end} {self._rule(one)}")
+        return Question(f"{one.scene} What is the result, and why?", f"{one.end} {self._rule(one)}")
 
     def _difference(self, one: Asked, other: Asked | None = None) -> Question:
         if other is None:
             return self._what(one)
         text = " ".join(f"{each.scene} Then {each.yours.outcome:.200}." for each in (one, other))
-        return Question(f"{text} What makes the difference?", f"{one.end} {other.end} {self._rule(one)}")
+        return Question(f"{text} Why do the results differ?", f"{one.end} {other.end} {self._rule(one)}")
 
     def _rule(self, one: Asked) -> str:
-        """Return what the solution says of its rule."""
+        """Return the summary line of the solution's method."""
         says: str = getattr(getattr(self._solution.module, self._check.name), one.own.rule).__doc__
         return f"The rule: {says.splitlines()[0]}"
 
 
 def mixed(asked: Sequence[list[Question]]) -> tuple[Question, ...]:
-    """Return a question of each kind, from the checks of an exercise in turn."""
+    """Return one question of each type, taken from the exercise's checks in rotation."""
     rows = [row for row in asked if row]
     return tuple(rows[kind % len(rows)][kind] for kind in range(KINDS)) if rows else ()
 
 
 def to_write(lesson: Lesson, check: ScriptCheck) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the rules that a student writes, and the fields that the stub's text names."""
+    """Return the methods that the student writes, and the attributes that the stub's docstrings name."""
     stub = ast.parse(lesson.stub.read_text(encoding="utf-8"))
     (code,) = (one for one in stub.body if isinstance(one, ast.ClassDef) and one.name == check.name)
     rules = tuple(one.name for one in code.body if isinstance(one, ast.FunctionDef))
@@ -165,7 +165,7 @@ def _question(call: Call) -> tuple[Any, ...]:
 
 
 def _alike(wanted: Wanted, yours: Sequence[Call], own: Sequence[Call]) -> Iterator[Asked]:
-    """Yield the calls that the solution had too, each with the nearest one in its run."""
+    """Yield the student's calls that the solution also received, each paired with the nearest match."""
     numbers = defaultdict[Any, list[int]](list)
     for number, one in enumerate(own):
         numbers[_question(one)].append(number)
@@ -176,7 +176,7 @@ def _alike(wanted: Wanted, yours: Sequence[Call], own: Sequence[Call]) -> Iterat
 
 
 def _ranked(calls: list[Asked], seed: int) -> list[Asked]:
-    """Return the calls, those first where the solution does the same, and which are rare."""
+    """Sort the calls: first those that agree with the solution, and among them the rarest kinds."""
     Random(seed).shuffle(calls)
     kinds = Counter(one.kind for one in calls)
     return sorted(calls, key=lambda one: (one.yours.outcome != one.own.outcome, kinds[one.kind]))

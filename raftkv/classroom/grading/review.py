@@ -1,4 +1,4 @@
-"""What a teacher may want to talk about with whom, as text: it is not for students, and changes no points."""
+"""Text report for the teacher, with follow-up questions and similar answers. It affects no points."""
 
 from collections.abc import Iterator, Sequence
 from textwrap import fill
@@ -10,7 +10,7 @@ WIDTH = 110
 
 
 def review(grades: Sequence[Grade], *, single: bool) -> str:
-    """Return the questions to each student, and then which answers are much alike."""
+    """Return the questions for each student, followed by the list of similar answers."""
     asked = [line for grade in grades for line in _questions(grade)]
     alike = [
         f"  exercise {grade.exercise}, {one.common} of {one.own} fingerprints: "
@@ -18,7 +18,7 @@ def review(grades: Sequence[Grade], *, single: bool) -> str:
         for grade in sorted(grades, key=lambda grade: grade.exercise)
         for one in grade.likenesses
     ]
-    return "\n".join([*asked, "Much alike", *([*alike, "", HINT] if alike else ["  no answers"])]) + "\n"
+    return "\n".join([*asked, "Similar answers", *([*alike, "", HINT] if alike else ["  none"])]) + "\n"
 
 
 def _questions(grade: Grade) -> Iterator[str]:
@@ -31,5 +31,5 @@ def _questions(grade: Grade) -> Iterator[str]:
 
 
 def printable(text: str) -> str:
-    """Return a text without what neither a terminal nor XML should get; a submission may have written it."""
+    """Replace unprintable characters, so that text from a submission is safe in a terminal and in XML."""
     return "".join(letter if letter.isprintable() else " " for letter in text)

@@ -28,11 +28,11 @@ WORK = (".py", ".ipynb", ".rar", ".7z", ".tar", ".gz", ".tgz")
 
 
 class Student(NamedTuple):
-    """A student. ``id`` is unique in the class, and chooses the hidden schedules together with the salt.
+    """A student. ``id`` is unique in the class, and selects the hidden schedules together with the salt.
 
-    ``folder``: where the files were found. ``twist``: the changed rule that they were given, see
-    ``Exercise.twists``. ``answers``: by exercise. ``others``: files that are not named after an exercise.
-    ``doubt``: why a submission that may be theirs is not graded.
+    ``folder`` is the directory in which the files were found. ``twist`` is the assigned twist
+    (``Exercise.twists``). ``answers`` is keyed by exercise, and ``others`` lists files that are not named
+    after one. ``doubt`` explains why a submission that may be theirs is not graded.
     """
 
     id: str
@@ -54,10 +54,10 @@ class Class(NamedTuple):
 
 
 def read_class(source: Path, roster: Path | None, *, single: bool = False) -> Class:
-    """Return the students in the order of the roster, or else of their names.
+    """Return the students in roster order, or sorted by name if there is no roster.
 
-    Without a roster each directory or name in a download is a student, unless answers lie directly in
-    ``source``. Raises ConfigError if there is nobody.
+    Without a roster, each directory or name in a download is a student, unless answers are directly in
+    ``source``. Raises ConfigError if there are no students.
     """
     uploads = list_uploads(source)
     if roster is not None:
@@ -176,7 +176,7 @@ def file_warnings(student: Student, exercises: Collection[int]) -> Iterator[str]
 
 
 def is_undecided(student: Student, exercise: int) -> bool:
-    """Tell whether the teacher has to sort out files before the student's 0 points mean anything."""
+    """Return whether the teacher must resolve unclear files before the student's 0 points are final."""
     if exercise in student.answers:
         return bool(student.answers[exercise].problem)
     return bool(student.doubt or (student.others and not student.answers))
@@ -195,12 +195,12 @@ def read_submission(student: Student, lesson: Lesson) -> str:
 
 
 def all_twists() -> list[str]:
-    """Return the names of the twists that there are."""
+    """Return the names of all twists."""
     return [twist for lesson in lessons().values() for twist in lesson.exercise.twists]
 
 
 def hand_out(students: Sequence[Student], salt: str) -> str:
-    """Return a roster in which everybody has a twist, and each is there as often. Who has one keeps it."""
+    """Return a CSV roster that assigns the twists evenly. Students who have a twist keep it."""
     chosen = {one.id: one.twist for one in students if one.twist}
     for student in sorted(students, key=lambda one: sha256(f"{salt}\0{one.id}".encode()).digest()):
         count = Counter(chosen.values())

@@ -130,7 +130,7 @@ def _rows(text: str) -> list[Row]:
 
 
 def _is_student(line: Line, lines: Sequence[Line]) -> bool:
-    """Tell whether a row that has words of a header is a student's, because it resembles the other rows."""
+    """Return whether a row with header words is really a student, because it resembles the other rows."""
     if any(map(ADDRESS.fullmatch, line.cells)):
         return True
     starts_as_header = FIELDS.get(folded(line.cells[0])) in ("student", "directory", "id")

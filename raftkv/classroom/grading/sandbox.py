@@ -1,9 +1,11 @@
-"""Locks the process that a submission runs in.
+"""Locks down the process in which a submission runs.
 
-First limits of the system, which no code can lift again: no new file, socket, process or thread, not a byte
-into a file, bounded memory and computing. Who started this as root becomes nobody. What needs none of these
-(to kill, to delete, to wait, to look at the clock) ends the process: as a call that Python tells its audit
-hooks of, or because the function was replaced.
+The first layer consists of resource limits, which no code can raise again: no new file, socket, process or
+thread, no writes to files, and bounded memory and CPU time. A process that runs as root switches to the user
+nobody.
+
+The second layer covers actions that those limits allow, such as killing, deleting, sleeping or reading the
+clock. They terminate the process, either through an audit hook or because the function was replaced.
 """
 
 import _thread
@@ -21,7 +23,10 @@ from typing import Any, NoReturn
 from raftkv.classroom.answer import OWN_CHANCE
 
 COMPUTING_SECONDS = 60
-"""For all of an exercise; one answer has far less, see ``outside``."""
+"""CPU time for a whole exercise, after which the system kills the process.
+
+The ``supervisor`` enforces a much lower limit on each response.
+"""
 
 MEMORY_BYTES = 400 << 20
 
@@ -35,29 +40,29 @@ ALLOWED = frozenset(
         "array.__new__",
         "builtins.id",
         "compile",
-        "exec",  # a dataclass and a named tuple are made so
+        "exec",  # dataclasses and named tuples are built with it
         "object.__getattr__",
         "sys._getframe",
         "sys._getframemodulename",  # named tuples use it from Python 3.12 on
-        "sys.setprofile",  # ``recall`` looks which line answers
+        "sys.setprofile",  # the call log traces which line returns
     )
 )
-"""What Python tells of harmless things."""
+"""Audit events that are harmless. Any other event terminates the process."""
 
 SETTABLE = frozenset(("__bases__", "__defaults__", "__doc__", "__module__", "__name__", "__qualname__"))
 """Attributes that dataclasses and named tuples set, and whose assignment Python reports to audit hooks."""
 
 HARMLESS = frozenset(("fspath",))
-"""Functions that are needed to raise an exception, or to name a file."""
+"""Functions that are not replaced, because raising an exception or formatting a path needs them."""
 
 MAKERS = ("create_builtin", "create_dynamic")
-"""Functions that make a module anew, with all that was taken from it; Python tells nobody of that."""
+"""Functions that would recreate a module with its original functions, and that raise no audit event."""
 
 Stop = Callable[[str], NoReturn]
 
 
 def lock(stop: Stop) -> None:
-    """Lock this process, for good. ``stop`` is called with what was tried, and has to end it."""
+    """Lock down this process permanently. ``stop`` gets each forbidden action and must exit."""
     limits = {
         resource.RLIMIT_CPU: COMPUTING_SECONDS,
         resource.RLIMIT_FSIZE: 0,
@@ -66,18 +71,18 @@ def lock(stop: Stop) -> None:
         resource.RLIMIT_NOFILE: 0,
     }
     if os.geteuid() == 0:
-        with suppress(OSError):  # a root who may not do that, as in some containers, has little to give away
+        with suppress(OSError):  # in some containers root may not do this, and has few privileges anyway
             os.setgroups([])
             os.setgid(NOBODY)
             os.setuid(NOBODY)
-    linecache.updatecache = lambda filename, module_globals=None: []  # tracebacks do without the source
+    linecache.updatecache = lambda filename, module_globals=None: []  # tracebacks must not open source files
     linecache.checkcache = lambda filename=None: None
     for module in (os, sys.modules["posix"], time, _thread):
         _disarm(module, _functions(module), stop)
     shared = [
         name for name, one in _functions(random).items() if getattr(one, "__self__", None) is OWN_CHANCE
     ]
-    _disarm(random, shared, stop)  # a Random of its own, with a seed, is sound
+    _disarm(random, shared, stop)  # a seeded Random instance stays allowed
     _disarm(sys.modules["_imp"], MAKERS, stop)
     _limit_memory()
     for limit, maximum in limits.items():
@@ -130,7 +135,7 @@ def _functions(module: ModuleType) -> dict[str, Any]:
 
 
 def _disarm(module: ModuleType, names: Iterable[str], stop: Stop) -> None:
-    """Put what ends the process in the place of functions of a module."""
+    """Replace functions of a module with ones that terminate the process."""
     for name in names:
         if name not in HARMLESS and not name.startswith("__"):
             setattr(module, name, _forbidden(f"{module.__name__}.{name}()", stop))
@@ -144,7 +149,7 @@ def _forbidden(what: str, stop: Stop) -> Callable[..., NoReturn]:
 
 
 def _hook(stop: Stop) -> Callable[[str, tuple[Any, ...]], None]:
-    allowed, settable = ALLOWED, SETTABLE  # a submission can rebind the module's names, but not these
+    allowed, settable = ALLOWED, SETTABLE  # a submission can rebind globals, but not these locals
 
     def hear(event: str, arguments: tuple[Any, ...]) -> None:
         if event not in allowed and not (event == "object.__setattr__" and arguments[1] in settable):

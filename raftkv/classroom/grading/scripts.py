@@ -1,4 +1,4 @@
-"""All scripts of an exercise, one after the other, until one fails. Played in the box and outside of it."""
+"""Runs all scripts of an exercise until one fails. The supervisor and the worker both run this code."""
 
 from collections.abc import Callable
 from functools import partial
@@ -16,7 +16,7 @@ from raftkv.lab.rafttest.group import parts_of
 
 
 class Task(NamedTuple):
-    """What a submission is put to: its file's name and content, cases, and seeds of random scripts."""
+    """A grading task: the submission's file name and source, the cases, and the seeds of random scripts."""
 
     file: str
     source: str
@@ -25,7 +25,7 @@ class Task(NamedTuple):
 
 
 def first_failure(check: ScriptCheck, asks: Asks, task: Task) -> Found | None:
-    """Load a submission, play all cases and then random scripts; return what breaks first."""
+    """Load a submission, run the cases and then the random scripts, and return the first failure."""
     path = Path(task.file)
     try:
         declared = asks.ask("load", 0, task.source)
@@ -46,7 +46,7 @@ def first_failure(check: ScriptCheck, asks: Asks, task: Task) -> Found | None:
 
 
 def _named(failure: Failure, case: Case, cases: tuple[Case, ...]) -> Failure:
-    """Return a failure under the name that ``raftkv learn check`` gives it."""
+    """Label a failure with the same property that ``raftkv learn check`` would report."""
     is_named = failure.claim.section == CONTRACT or failure.claim in [one.claim for one in cases]
     return failure if is_named else failure._replace(claim=case.claim)
 
@@ -58,6 +58,6 @@ def play_seed(
     path: Path,
     told: Told = lambda command, lines: None,
 ) -> Failure | None:
-    """Play a random script; return what breaks in it."""
+    """Run a random script and return its failure, or None."""
     rng = Random(seed)
     return play(make, (check.begin(seed),), path, told=told, draw=lambda stage: check.draw(rng, stage))

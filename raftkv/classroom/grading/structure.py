@@ -1,11 +1,16 @@
-"""Fingerprints of a program's structure: names, values, types, texts, layout and order don't count.
+"""Detects answers that share more structure than is usual in a class. The result is not an accusation.
 
-Each function is a row of kinds of syntax, as ``ast`` tells them. All pieces of ``PIECE`` in a row are hashed,
-and of each ``WINDOW`` hashes in a row the least one is kept, so that whatever two programs share over
-``PIECE + WINDOW - 1`` kinds gives them a fingerprint in common. This is winnowing: Schleimer, Wilkerson and
-Aiken, "Winnowing: Local Algorithms for Document Fingerprinting", SIGMOD 2003.
+Fingerprints ignore names, values, types, docstrings, layout and the order of functions. Each function becomes
+a sequence of ``ast`` node types. Every run of ``GRAM`` types is hashed, and the minimum of each ``WINDOW``
+consecutive hashes is kept. Two programs that share ``GRAM + WINDOW - 1`` consecutive types therefore share a
+fingerprint. This is winnowing: Schleimer, Wilkerson and Aiken, "Winnowing: Local Algorithms for Document
+Fingerprinting", SIGMOD 2003.
 
-Runs in the box, before anything of the submission does: to read hostile source may take all memory, too.
+A submission is fingerprinted in the sandbox before any of it runs, because parsing hostile source can exhaust
+memory.
+
+The comparison ignores the stub's fingerprints, and counts the solution's only against the solution itself. A
+fingerprint weighs less the more answers have it, because correct answers to a short exercise look alike.
 """
 
 import ast
@@ -18,22 +23,22 @@ PIECE, WINDOW = 8, 4
 HASH_BYTES = 4
 
 MOST = 1000
-"""Fingerprints of a submission, the least ones: the same choice for all. A whole core has 200."""
+"""Fingerprints kept per submission: the smallest hashes, so all keep the same ones. A whole core has 200."""
 
 Lines = tuple[int, int]
-"""The first and the last one."""
+"""The first and last line of a range."""
 
 Structure = dict[int, Lines]
-"""Fingerprints, and where they are."""
+"""The line range of each fingerprint."""
 
 FUNCTIONS = ast.FunctionDef | ast.AsyncFunctionDef
 
 NO_STRUCTURE = ast.expr_context | ast.arguments | FUNCTIONS
-"""A function within another one is a row of its own."""
+"""Node types to skip. A nested function is fingerprinted separately."""
 
 
 def fingerprints(source: str) -> Structure:
-    """Return the fingerprints; none, if it is no Python or too deep to be read."""
+    """Return the fingerprints of a program, or none if it is invalid or too deeply nested."""
     try:
         functions = [one for one in ast.walk(ast.parse(source)) if isinstance(one, FUNCTIONS)]
     except (SyntaxError, ValueError, RecursionError, MemoryError):
@@ -48,7 +53,7 @@ def fingerprints(source: str) -> Structure:
 
 
 def _winnowed(kinds: Sequence[str]) -> set[tuple[int, int]]:
-    """Return the hashes that are kept of a row, each with where its piece begins."""
+    """Return the selected hashes of a sequence, each with its start position."""
     row = b"".join(map(_hashed, kinds))
     starts = range(0, len(row) - HASH_BYTES * PIECE + 1, HASH_BYTES)
     pieces = [(zlib.crc32(row[start : start + HASH_BYTES * PIECE]), start // HASH_BYTES) for start in starts]
@@ -62,7 +67,7 @@ def _hashed(kind: str) -> bytes:
 
 
 def _kinds(function: ast.AST) -> Iterator[tuple[str, int]]:
-    """Yield the kinds of syntax in a function, each with its line, in the order of the text."""
+    """Yield the type and line of each syntax node in a function, in source order."""
     rest: list[ast.AST] = function.body[::-1]  # type: ignore[attr-defined]
     line = 0
     while rest:
@@ -71,6 +76,6 @@ def _kinds(function: ast.AST) -> Iterator[tuple[str, int]]:
         if is_text or isinstance(node, NO_STRUCTURE):
             continue
         line = getattr(node, "lineno", line)
-        yield type(node).__name__.removeprefix("Ann"), line  # an assignment with a type is one
+        yield type(node).__name__.removeprefix("Ann"), line  # an annotated assignment counts as a plain one
         typed = node.annotation if isinstance(node, ast.AnnAssign) else None
         rest += [child for child in ast.iter_child_nodes(node) if child is not typed][::-1]

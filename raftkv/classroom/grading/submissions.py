@@ -69,7 +69,7 @@ class Choice(NamedTuple):
 def by_owner(
     uploads: Sequence[Upload], is_student: Callable[[str], bool], parent: Parts = ()
 ) -> dict[Owner, list[Handed]]:
-    """Group uploads by their first name below ``parent``. ``is_student`` tells a student's directory."""
+    """Group uploads by their first path component below ``parent``. ``is_student`` tests a directory name."""
     groups, depth = defaultdict[str, list[Upload]](list), len(parent)
     for upload in uploads:
         if len(upload.parts) > depth:
@@ -100,7 +100,7 @@ def _owner(top: str, group: Sequence[Upload], parent: Parts) -> tuple[Owner, str
 
 
 def _is_class(group: Sequence[Upload], is_student: Callable[[str], bool], depth: int, *, alone: bool) -> bool:
-    """Tell whether a directory or archive holds submissions, as an unpacked download does."""
+    """Return whether a directory or archive holds several submissions, like an unpacked download."""
     parent, inside = group[0].parts[: depth + 1], defaultdict[str, list[Upload]](list)
     for upload in group:
         if upload.exercise is not None and upload.parts != parent:

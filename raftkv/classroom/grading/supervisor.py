@@ -1,7 +1,7 @@
-"""Starts a box with a submission in it, asks, and stops waiting for who does not answer.
+"""The trusted side of the sandbox: starts the worker, reads its responses and enforces timeouts.
 
-Nothing rests on the box behaving: it may answer nonsense, too much, or nothing. Whatever happens, the process
-is gone when the ``with`` block ends, and it can have started no other one.
+The worker may send malformed data, too much data or nothing. In every case it is dead when the ``with`` block
+ends, and it cannot have started another process.
 """
 
 import os
@@ -25,35 +25,38 @@ from raftkv.classroom.script import Broken
 from raftkv.errors import ConfigError
 
 ANSWER_SECONDS = 1.0
-"""Of computing for one answer; a sound one takes some microseconds, the first one some milliseconds."""
+"""CPU time for one response, after which the submission fails.
+
+A correct one takes microseconds, or milliseconds for the first.
+"""
 
 READ_SECONDS = 10.0
-"""The same for reading the source, before anything of it runs; the longest one takes one."""
+"""CPU time limit for fingerprinting the source before it runs. The longest allowed file takes 1 s."""
 
 LOOK_SECONDS = 0.1
 
 READ_BYTES = 1 << 16
 
 IDLE_LOOKS = 10
-"""Looks in a row that find the process asleep, and no answer: it waits for something that can't come."""
+"""Consecutive polls that find the worker asleep, after which it counts as blocked forever."""
 
 MOST_LOOKS = 600
-"""Looks at all; they end the waiting where the system does not tell how a process is."""
+"""Polls after which waiting ends in any case, for systems that do not report a process's state."""
 
 MOST_ANSWERED = 64 << 20
-"""Bytes in all answers together; a check needs a tenth of it."""
+"""Total size of all responses, beyond which the submission fails. A check needs about a tenth of it."""
 
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 """Some Pythons on macOS have no poll()."""
 
-STAYS = Claim("stays", CONTRACT, "A core answers as long as it is asked.")
+STAYS = Claim("stays", CONTRACT, "The submission's process stays alive until the check ends.")
 
 
 class Box:
-    """A process with a submission in it. Asking raises Broken when it is wrong."""
+    """A worker process that runs one submission. Requests raise Broken when the submission fails."""
 
     def __init__(self, package: Path) -> None:
-        """Start it on a copy of the package."""
+        """Start the worker on the copy of raftkv in ``package``."""
         path = os.pathsep.join((str(package), str(Path(msgpack.__file__).parents[1])))
         self._process = subprocess.Popen(
             [sys.executable, "-c", "from raftkv.classroom.grading.worker import main; main()"],
@@ -73,9 +76,9 @@ class Box:
         self._buffer = bytearray()
         self.seconds = READ_SECONDS
         self.structure: Structure = {}
-        """The submission's fingerprints, from ``begin`` on."""
+        """The submission's fingerprints, set by ``begin``."""
         self.gone: list[int] = []
-        """Numbers of things in the box that nobody needs any more."""
+        """See ``Channel``."""
 
     def __enter__(self) -> "Box":
         return self
@@ -88,22 +91,24 @@ class Box:
             pipe.close()
 
     def begin(self, exercise: str, check: str, task: Task) -> None:
-        """Lock the box, and put a submission in. Raises ConfigError if this system can't lock one."""
+        """Lock down the worker and send it a submission. Raises ConfigError if the lock-down fails."""
         try:
             self._send(framed((exercise, check)))
             self._answer()
         except (Broken, OSError) as error:
-            raise ConfigError(f"no submission can be locked up here, so none is run: {error}") from None
+            raise ConfigError(
+                f"the sandbox is not available on this system, so no submission is run: {error}"
+            ) from None
         self._watched = self._process.pid
         self._send(framed(task))
         try:
             self.structure = value_of(self._answer())
-        except Broken:  # the source alone was too much
+        except Broken:  # parsing the source already exceeded a limit
             self._process.kill()
         self.seconds = ANSWER_SECONDS
 
     def ask(self, verb: str, number: int, *rest: Any) -> Any:
-        """Return the next answer: the box plays the same scripts, and knows the question."""
+        """Return the next response. The request is not sent, because the worker runs the same scripts."""
         for argument in rest:
             self._lent.lend(argument)
         while (answer := self._answer())[0] == "called":
@@ -111,7 +116,7 @@ class Box:
         return value_of(answer)
 
     def question(self, *words: Any) -> Any:
-        """Ask a ``Witness`` something. Raises Broken if it does, or if there is no sound answer."""
+        """Send a query to the ``Witness``. Raises Broken if it does, or if the response is invalid."""
         self._send(framed(words))
         return value_of(self._answer())
 
@@ -119,11 +124,11 @@ class Box:
         length = int.from_bytes(self._take(LENGTH_BYTES), "big")
         self._left -= length
         if length > MOST_BYTES or self._left < 0:
-            raise Broken(SPEAKS, "it sends without end")
+            raise Broken(SPEAKS, "it sends too much data")
         return read_answer(self._take(length))
 
     def _send(self, data: bytes) -> None:
-        with suppress(BrokenPipeError):  # it ended, and may have said why
+        with suppress(BrokenPipeError):  # the worker exited; its last response may say why
             while data:
                 _wait(self._requests, selectors.EVENT_WRITE, self._watched, self.seconds)
                 data = data[os.write(self._requests, data) :]
@@ -133,7 +138,7 @@ class Box:
             _wait(self._answers, selectors.EVENT_READ, self._watched, self.seconds)
             part = os.read(self._answers, READ_BYTES)
             if not part:
-                raise Broken(STAYS, "the process with the submission ended")
+                raise Broken(STAYS, "the submission's process exited")
             self._buffer += part
         data = bytes(self._buffer[:length])
         del self._buffer[:length]
@@ -141,26 +146,27 @@ class Box:
 
 
 def _wait(pipe: int, event: int, process: int, seconds: float) -> None:
-    """Wait until a pipe is ready. Raises Broken if that makes no sense any longer, by what the process does.
+    """Wait until a pipe is ready. Raises Broken if the worker exceeds a limit or is blocked.
 
-    Not by the clock, which a busy machine bends. Process 0: nothing of a submission runs yet.
+    The limits use the worker's CPU time and state, because wall-clock time depends on the machine's load.
+    ``process`` is 0 until the submission has been sent.
     """
     selector, looks = _Selector(), list[_Look]()
     selector.register(pipe, event)
     while not selector.select(LOOK_SECONDS):
         looks.append(_look(process))
         if looks[-1].resident_bytes > MEMORY_BYTES:  # the system did not enforce the limit
-            raise Broken(STAYS, "the process with the submission used too much memory")
+            raise Broken(STAYS, "the submission's process used too much memory")
         if looks[-1].computed - looks[0].computed > seconds:
-            raise Broken(RETURNS, "a call did not end")
+            raise Broken(RETURNS, "a call did not return")
         if len(looks) >= IDLE_LOOKS and all(one.sleeps for one in looks[-IDLE_LOOKS:]):
-            raise Broken(RETURNS, "a call waits for something that does not come")
+            raise Broken(RETURNS, "a call is blocked forever")
         if len(looks) > MOST_LOOKS:
-            raise Broken(RETURNS, "there was no answer")
+            raise Broken(RETURNS, "the submission's process did not respond")
 
 
 class _Look(NamedTuple):
-    """What a process does: seconds of computing so far, and whether it waits for something."""
+    """A sample of a process: its CPU seconds so far, whether it is asleep, and its memory use."""
 
     computed: float
     sleeps: bool
@@ -170,7 +176,7 @@ class _Look(NamedTuple):
 def _look(process: int) -> _Look:
     try:
         stat = Path(f"/proc/{process}/stat").read_text(encoding="ascii", errors="replace")
-    except OSError:  # it is gone, or this system does not tell
+    except OSError:  # the process is gone, or there is no /proc
         return _look_with_ps(process) if process else _Look(0, sleeps=False)
     state, *numbers = stat.rpartition(")")[2].split()
     computed = (int(numbers[10]) + int(numbers[11])) / os.sysconf("SC_CLK_TCK")

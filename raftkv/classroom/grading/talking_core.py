@@ -1,4 +1,4 @@
-"""A student's core, with all that a host wants to know after a call told at once, as plain values."""
+"""Placeholder."""
 
 from random import Random
 from typing import Any, NamedTuple
@@ -12,9 +12,11 @@ from raftkv.trace import Event
 
 
 class Account(NamedTuple):
-    """What a call of a core came to. ``ready`` are the effects due, up to one that has to be applied first.
+    """The result of one call of a core, with everything that the host reads afterwards.
 
-    ``refusal``: why it was refused, or None; ``removed``: because the member was removed.
+    ``ready`` holds the pending effects, up to the first whose entries must be applied before the next.
+    ``refusal`` is the error text if the call was refused, and ``removed`` is true if the error was
+    ``MemberRemoved``.
     """
 
     refusal: str | None
@@ -25,7 +27,7 @@ class Account(NamedTuple):
 
 
 class TalkingCore:
-    """A student's core, with all that a host wants to know after a call told at once."""
+    """The worker's wrapper around a student's core. It returns a ``CallResult`` for each call."""
 
     def __init__(
         self,
@@ -35,7 +37,7 @@ class TalkingCore:
         disk: tuple[int, tuple[Entry, ...], HardState],
         options: dict[str, Any],
     ) -> None:
-        """Take ``chance``: the number of a generator that several cores share, and its state at first."""
+        """Create the core. ``chance`` is the number and initial state of a shared random generator."""
         number, state = chance
         if number not in chances:
             chances[number] = LongestTimeouts() if state is None else Random()
@@ -53,7 +55,7 @@ class TalkingCore:
             )
 
     def call(self, method: str, *arguments: Any) -> Account:
-        """Make one call of the contract."""
+        """Call one method of ``Consensus``, and collect the resulting events, effects and status."""
         refusal, removed = None, False
         with as_claims():
             try:
@@ -68,7 +70,7 @@ class TalkingCore:
         return Account(refusal, removed, events, ready, news)
 
     def tune(self, name: str, value: Any) -> None:
-        """Set an attribute of the core, as an exercise may do before it begins."""
+        """Set an attribute of the core, as an exercise may do before a run."""
         setattr(self._core, name, value)
 
     def _gather(self) -> list[Ready | None]:

@@ -29,7 +29,7 @@ MAX_ARCHIVE_BYTES = 200_000_000
 """Limit on the answers in one archive, unpacked. An archive with more is not read."""
 
 MAX_INNER_BYTES = 20_000_000
-"""The same for an archive inside an archive, and the limit on its own size."""
+"""The same limit for a nested archive, and also the limit on its packed size."""
 
 MAX_NAME = 1000
 """Characters in one file name. An archive with a longer one counts as damaged."""
@@ -81,7 +81,7 @@ def split_name(name: str) -> tuple[int | None, str]:
 
 
 def list_uploads(source: Path) -> list[Upload]:
-    """Return all that is in a directory or archive, sorted. Raises ConfigError if it cannot be read."""
+    """Return the sorted contents of a directory or archive. Raises ConfigError if it cannot be read."""
     if source.is_dir():
         uploads = list(_directory(source, ()))
     elif source.is_file():

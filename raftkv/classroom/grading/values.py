@@ -1,7 +1,7 @@
-"""What goes over the pipe: plain values, and the small immutable types of raftkv.
+"""Serialization for the sandbox's pipe: plain values and raftkv's small immutable types.
 
-Made for reading what somebody hostile wrote: a value names a type, and only named tuples and enumerations of
-raftkv that are loaded already are found. Nothing is called but their constructors.
+The decoder must be safe on hostile input. A message names its types, and only named tuples and enums from
+raftkv modules that are already loaded are accepted. Decoding calls nothing but their constructors.
 """
 
 import sys
@@ -14,29 +14,30 @@ import msgpack
 SIMPLE = frozenset((int, str, bytes, bool, float, type(None)))
 
 TUPLE, LIST, CHOICE = 0, 1, 2
-"""What an array holds, as its first item; else that is the name of a named tuple."""
+"""Type tags for the first item of an array. Any other first item is the name of a named tuple."""
 
 LENGTH_BYTES = 4
 
 MOST_BYTES = 1 << 20
-"""Of one message."""
+"""Size limit of one message. A larger one is rejected."""
 
 PACKER = msgpack.Packer()
 
 
 def framed(value: object) -> bytes:
-    """Return a value as bytes, with its length before it.
+    """Encode a value with a length prefix.
 
-    Raises TypeError if it is no plain one, OverflowError for huge numbers, ValueError if it is too long.
+    Raises TypeError for an unsupported type, OverflowError for a huge integer, and ValueError if the message
+    is too large.
     """
     data: bytes = PACKER.pack(_plain(value))
     if len(data) > MOST_BYTES:
-        raise ValueError(f"{len(data)} bytes in one message")
+        raise ValueError(f"a message of {len(data)} bytes is too large")
     return len(data).to_bytes(LENGTH_BYTES, "big") + data
 
 
 def unpack(data: bytes) -> Any:
-    """Return the value of ``framed`` without its length. Raises some exception if it makes no sense."""
+    """Decode a message without its length prefix. Malformed input can raise any exception."""
     return _valued(msgpack.unpackb(data, strict_map_key=False))
 
 
@@ -52,12 +53,12 @@ def _plain(value: Any) -> Any:
         return [CHOICE, _name(kind), value.name]
     if isinstance(value, tuple) and hasattr(kind, "_fields"):
         return [_name(kind), *map(_plain, value)]
-    raise TypeError(f"{kind.__name__} is no plain value")
+    raise TypeError(f"a value of type {kind.__name__} cannot be sent to the grader")
 
 
 def _key(key: Any) -> Any:
     if type(key) not in SIMPLE:
-        raise TypeError(f"{type(key).__name__} is no plain key")
+        raise TypeError(f"a key of type {type(key).__name__} cannot be sent to the grader")
     return key
 
 
@@ -84,10 +85,10 @@ def _name(kind: Any) -> str:
 
 @cache
 def _find(name: str) -> Any:
-    """Return a type by its name. Raises ValueError unless it is a value of raftkv."""
+    """Look up a type by name. Raises ValueError unless it is a named tuple or enum of raftkv."""
     module, _, kind = name.partition(":")
     found = getattr(sys.modules.get(module), kind, None) if module.startswith("raftkv.") else None
     is_value = isinstance(found, type) and (issubclass(found, Enum) or hasattr(found, "_fields"))
     if not is_value or found.__module__ != module:
-        raise ValueError(f"{name:.60} is no value of raftkv")
+        raise ValueError(f"{name:.60} is not a value type of raftkv")
     return found

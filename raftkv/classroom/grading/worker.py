@@ -1,21 +1,20 @@
-"""What runs in the box: loads a submission, plays all scripts with it, and tells what it answered.
+"""The sandboxed process: loads a submission, runs all scripts on it, and streams the results.
 
-Started by ``outside``. In comes (exercise, name of its check), and after the box is locked a ``Task``. What
-goes out is one answer for each question that a script leads to:
+The ``supervisor`` starts it and sends (exercise, name of the check), and after the lock-down a ``Task``. The
+worker sends one response for each request that a script makes:
 
 - ("ok", value)
-- ("wrong", claim's name, section, text, detail, place)
-- ("raised", name of an exception of raftkv, text)
-- ("called", number, method, arguments), before the answer: a call of an object of the stage, see ``far.Lent``
-- ("forbidden", what was tried), the last one
+- ("wrong", property name, section, text, detail, location)
+- ("raised", name of a raftkv exception, text)
+- ("called", handle, method, arguments), before a response: a call to a harness object (``remote.Handles``)
+- ("forbidden", attempted action), after which the worker exits
 
-The first answer are the fingerprints of the source: they are taken before anything of it runs.
+The first response holds the fingerprints of the source, which are computed before any of it runs.
 
-The questions are not sent: ``judge`` plays the same scripts and knows them. Only the ``Witness`` of an
-exercise that is not played from cases gets its questions one by one, and so does ``recall`` after all was
-right.
+The requests are not sent, because the ``judge`` runs the same scripts and knows them. Explicit queries go
+only to the ``Witness`` of an exercise without cases, and to the call log after all scripts have passed.
 
-Nobody trusts what this process says; all that it does right is for the honest.
+The grader trusts nothing that this process sends. Its correctness matters only for honest submissions.
 """
 
 import importlib
@@ -48,14 +47,14 @@ USUAL = (
     *("__future__", "abc", "decimal", "logging", "numbers", "pdb", "queue", "warnings"),
     "unicodedata",  # the compiler imports it for names that are not ASCII
 )
-"""Modules that a submission may import; no others can be loaded any more."""
+"""Modules that a submission may import. They are loaded before the lock-down, which blocks imports."""
 
 BATCH_BYTES = 1 << 15
-"""Answers are sent together, as who reads them is slower to wake than to read."""
+"""Responses are buffered up to this size, because waking the reader costs more than reading."""
 
 
 class _Pipe:
-    """The only way out. Some functions are kept, because the box takes them from everybody else."""
+    """The worker's only I/O channel. It keeps references to functions that the lock-down replaces."""
 
     def __init__(self) -> None:
         self._read, self._write, self._leave = os.read, os.write, os._exit
@@ -66,7 +65,7 @@ class _Pipe:
             os.dup2(null, standard)
 
     def take(self) -> Any:
-        """Return what comes in next."""
+        """Receive and decode the next message."""
         return unpack(self._exactly(int.from_bytes(self._exactly(LENGTH_BYTES), "big")))
 
     def _exactly(self, length: int) -> bytes:
@@ -79,18 +78,18 @@ class _Pipe:
         return data
 
     def give(self, answer: bytes) -> None:
-        """Send an answer, sooner or later."""
+        """Buffer a response, and flush if the buffer is full."""
         self._waiting += answer
         if len(self._waiting) > BATCH_BYTES:
             self.flush()
 
     def flush(self) -> None:
-        """Send what waits."""
+        """Send all buffered responses."""
         while self._waiting:
             self._waiting = self._waiting[self._write(self._answers, self._waiting) :]
 
     def stop(self, what: str) -> NoReturn:
-        """Tell what was tried, and end the process before it can try anything else."""
+        """Report a forbidden action and exit before the submission can try anything else."""
         try:
             self.give(framed(("forbidden", what)))
             self.flush()
@@ -99,7 +98,7 @@ class _Pipe:
 
 
 class _Borrowed:
-    """An object of the stage as the student's code has it: calls of its methods are told."""
+    """Wrapper around a harness object that reports the student's method calls to the supervisor."""
 
     def __init__(self, lent: object, number: int, pipe: _Pipe) -> None:
         self._lent, self._number, self._pipe = lent, number, pipe
@@ -117,9 +116,9 @@ class _Borrowed:
 
 
 class _Asked:
-    """Answers questions about a submission, and tells the answers; see ``far.Asks``.
+    """Executes requests on the submission and streams the responses. Implements ``remote.Channel``.
 
-    Number 0 is the student's class, others are what was made of it.
+    Object 0 is the student's class, and higher numbers are its instances.
     """
 
     def __init__(self, pipe: _Pipe, check: ScriptCheck, path: Path) -> None:
@@ -131,15 +130,15 @@ class _Asked:
         self._made = 0
 
     def ask(self, verb: str, number: int, *rest: Any) -> Any:
-        """Return what anybody gets who reads the answer."""
+        """Execute a request, send the response, and return the value that the supervisor will decode."""
         answer = _judged(partial(self._answer, verb, number, *map(self._lend, rest)), self._path)
         try:
             data = framed(answer)
-        except Exception as error:  # noqa: BLE001 (what can't be sent)
+        except Exception as error:  # noqa: BLE001 (the value cannot be serialized)
             data = framed(_wrong(judged(error, (), self._path)))
         self._pipe.give(data)
         if answer[0] == "ok" and isinstance(answer[1], Account):
-            return answer[1]  # nothing of it changes any more, and these are nearly all
+            return answer[1]  # fast path for almost all calls; it is immutable, so it needs no copy
         return value_of(read_answer(data[LENGTH_BYTES:]))
 
     def _lend(self, argument: Any) -> Any:
@@ -181,7 +180,7 @@ class _Asked:
 
 
 def _loaded(source: str, path: Path) -> Answer:
-    """Run a submission. Raises Broken if it is no Python, and whatever it raises."""
+    """Run a submission as a module. Raises Broken for invalid Python, or the submission's own error."""
     try:
         return run_source(source, path)
     except (SyntaxError, ValueError) as error:
@@ -191,7 +190,7 @@ def _loaded(source: str, path: Path) -> Answer:
 def _judged(call: Callable[[], Any], path: Path) -> tuple[Any, ...]:
     try:
         return "ok", call()
-    except BaseException as error:  # noqa: BLE001 (SystemExit is no way out either)
+    except BaseException as error:  # noqa: BLE001 (including SystemExit)
         kind = type(error)
         if can_be_raised(kind):
             return "raised", f"{kind.__module__}:{kind.__qualname__}", str(error)
@@ -203,7 +202,7 @@ def _wrong(failure: Failure) -> tuple[Any, ...]:
 
 
 def _answer_questions(pipe: _Pipe, witness: Callable[[Answer], Callable[..., Any]], task: Task) -> None:
-    """Load a submission, and answer what comes in."""
+    """Load a submission and answer queries until the pipe closes."""
     path = Path(task.file)
     made = _judged(lambda: witness(_loaded(task.source, path)), path)
     while True:
@@ -211,20 +210,20 @@ def _answer_questions(pipe: _Pipe, witness: Callable[[Answer], Callable[..., Any
         answer = _judged(partial(made[1], *question), path) if made[0] == "ok" else made
         try:
             data = framed(answer)
-        except Exception as error:  # noqa: BLE001 (what can't be sent)
+        except Exception as error:  # noqa: BLE001 (the value cannot be serialized)
             data = framed(_wrong(judged(error, (), path)))
         pipe.give(data)
         pipe.flush()
 
 
 def main() -> None:
-    """Play all scripts until one fails, or answer questions."""
+    """Lock down the process, and then run the scripts or answer queries."""
     pipe = _Pipe()
     exercise, name = pipe.take()
     check = getattr(importlib.import_module(f"raftkv.classroom.exercises.{exercise}"), name)
     for usual in USUAL:
         importlib.import_module(usual)
-    logging.disable()  # a log record reads the clock, and nobody would see it
+    logging.disable()  # creating a log record reads the clock, and the output is discarded anyway
     lock(pipe.stop)
     pipe.give(framed(("ok", None)))
     pipe.flush()

@@ -1,4 +1,4 @@
-"""Exercise 0: the right answers."""
+"""Exercise 0: reference solution."""
 
 led_term_3 = "nobody"
 led_term_4 = "n2"

@@ -1,4 +1,4 @@
-"""Exercise 0, read the tape. ``raftkv learn check 0`` says what to look at, ``raftkv learn hint 0`` helps.
+"""Exercise 0: read a trace. Run ``raftkv learn check 0`` to test it, ``raftkv learn hint 0`` for help.
 
  1  n1 becomes candidate in term 2
  2  n1 -> n2 RequestVote term 2, last 1:1
@@ -16,7 +16,7 @@
 14  n2 applies [2:2 noop]
 15  n2 -> n1 AppendEntriesReply term 2, holds up to 3
 16  n1 applies [3:2 a]
-17  the network parts n1 from n2 and n3
+17  a partition separates n1 from n2 and n3
 18  a client writes b at n1
 19  n3 becomes candidate in term 3
 20  n3 -> n2 RequestVote term 3, last 1:1
@@ -42,13 +42,13 @@
 40  n3 -> n2 AppendEntriesReply term 4, holds up to 5 (lost)
 41  a client writes d at n2
 42  n2 -> n3 AppendEntries term 4, after 5:4 [6:4 d], commit 4 (lost)
-43  the network is whole again
+43  the partition heals
 """
 
-# Put words of the tape in the place of the dots, in quotes: "n1", "a b", "nobody". Their order is free.
+# Replace each ... with a string of names from the trace, in any order: "n1", "a b", "nobody".
 
-led_term_3 = ...  # who was the leader of term 3?
-led_term_4 = ...  # who was the leader of term 4?
-committed = ...  # which of a, b, c, d can never get lost any more?
-may_vanish = ...  # and which of them may?
-can_lead_next = ...  # if there is another election now: who can win it?
+led_term_3 = ...  # which server was the leader of term 3?
+led_term_4 = ...  # which server was the leader of term 4?
+committed = ...  # which of a, b, c, d are committed, and so can never be lost?
+may_vanish = ...  # which of them may still be lost?
+can_lead_next = ...  # which servers could win an election that starts now?

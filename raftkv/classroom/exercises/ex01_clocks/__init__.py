@@ -1,4 +1,4 @@
-"""Exercise 1: when a member stands for election."""
+"""Exercise 1: the election timer."""
 
 from pathlib import Path
 from random import Random
@@ -12,64 +12,64 @@ from raftkv.raft import NO_NODE, Role
 from raftkv.raft.core import Raft
 
 ALONE = "alone"
-"""``alone n1 100``: n1 hears nobody and stands so many times. How long it waited before each is told."""
+"""Extra command: ``alone n1 100`` lets n1 time out 100 times unanswered, and prints the timeouts used."""
 
 
 class RaftWithoutClock(Raft):
-    """raftkv's own core, but for how long a member waits for a leader, and what it does then."""
+    """raftkv's core without the election timer."""
 
     def draw_timeout(self) -> int:
-        """Return how many intervals to wait for a leader this time."""
+        """Return the next election timeout, in ticks."""
         raise NotWritten("draw_timeout")
 
     def on_tick(self) -> None:
-        """Let an interval pass for a member that does not lead."""
+        """Handle one tick on a server that is not the leader."""
         raise NotWritten("on_tick")
 
     @property
     def rng(self) -> Random:
-        """The chance that is given to us; a core draws none of its own."""
+        """The random generator that the host provides. A core must not use any other."""
         return self._rng
 
     @property
     def waited(self) -> int:
-        """Intervals since we heard a leader, gave our vote, or began to wait anew."""
+        """Ticks since the election timer was reset: by the leader, a granted vote or ``wait_anew``."""
         return self._election_elapsed
 
     @property
     def timeout(self) -> int:
-        """What ``draw_timeout`` returned last."""
+        """The current election timeout, as last returned by ``draw_timeout``."""
         return self._election_timeout
 
     def wait_anew(self) -> None:
-        """Begin to wait, with a time-out drawn anew."""
+        """Reset the election timer and choose a new timeout."""
         self.reset_election_timer()
 
     def stand(self) -> None:
-        """Ask the others whether they would vote for us; a new term begins when a majority would (§9.6)."""
+        """Start an election with PreVote. The term increases once a majority agrees (thesis §9.6)."""
         if self.may_campaign():
             self.pre_vote()
         else:
             self._change_leader(NO_NODE)
 
     def reset_election_timer(self) -> None:
-        """Let the rule draw."""
+        """Reset the timer to a timeout from ``draw_timeout``."""
         self._election_elapsed = 0
         self._election_timeout = self.draw_timeout()
 
     def tick(self, intervals: int = 1) -> None:
-        """Do all else that a tick brings, then ask the rule."""
+        """Run the core's own tick handling, and then ``on_tick`` unless this server was the leader."""
         leads = self.role is Role.LEADER
         super().tick(intervals)
         if not leads:
             self.on_tick()
 
     def on_election_timeout(self) -> None:
-        """Do nothing where raftkv's own clock runs out: ``on_tick`` decides."""
+        """Ignore the core's own timer, because ``on_tick`` replaces it."""
 
 
 class ClockStage(CoreStage):
-    """A stage on which a member can be watched for long enough to see all its time-outs."""
+    """Test cluster with the ``alone`` command, which samples a server's election timeouts."""
 
     def do(self, command: str) -> None:
         """See ``CoreStage``, and ``ALONE``."""
@@ -78,10 +78,10 @@ class ClockStage(CoreStage):
             super().do(command)
             return
         waits = sorted({self._wait() for _ in range(int(words[1]))})
-        self.lines[:] = [f"n1 waited for {len(waits)} different times: {' '.join(map(str, waits))} ticks"]
+        self.lines[:] = [f"n1 used {len(waits)} different timeouts: {' '.join(map(str, waits))} ticks"]
 
     def _wait(self) -> int:
-        """Let time pass at n1 until it asks for votes, lose what it asked, and return the ticks it took."""
+        """Tick n1 until it requests votes, drop the requests, and return the number of ticks."""
         group = self.schedule.group
         for ticks in range(1, 100):
             group.tick(1)
@@ -92,7 +92,7 @@ class ClockStage(CoreStage):
 
 
 class Clocks(CoreRules):
-    """The check of a member that waits."""
+    """The check for exercise 1."""
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> ClockStage:
         """See ``ScriptCheck``."""
@@ -113,7 +113,7 @@ PATIENT = schedules.weighted(
         schedules.partition_or_heal: 3,
     }
 )
-"""Elections come from clocks alone: nobody stands because it is told to."""
+"""Weights for random schedules without ``stand``, so that only timeouts start elections."""
 
 CHECK = Clocks(
     RaftWithoutClock,
@@ -124,8 +124,8 @@ CHECK = Clocks(
 )
 
 EXERCISE = Exercise(
-    "Clocks",
-    seam="two rules of the core",
+    "Election timeout",
+    seam="two methods of the core",
     minutes=30,
     check=CHECK,
     claims=CHECK.claims,

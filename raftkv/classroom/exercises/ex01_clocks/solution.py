@@ -1,17 +1,17 @@
-"""Exercise 1: one right answer."""
+"""Exercise 1: reference solution."""
 
 from raftkv.classroom.exercises.ex01_clocks import RaftWithoutClock
 
 
 class MyRaft(RaftWithoutClock):
-    """Waits for a leader, each time for another while, and then tries it itself."""
+    """Starts an election after a randomized timeout."""
 
     def draw_timeout(self) -> int:
-        """Draw from once to twice the least time-out: far enough apart that one is first."""
+        """Spread the timeouts over [T, 2T), so that one server usually times out first."""
         return self.rng.randrange(self.election_ticks, 2 * self.election_ticks)
 
     def on_tick(self) -> None:
-        """Stand once a time-out, also when the last try came to nothing."""
+        """Start one election per timeout, also if the previous election had no winner."""
         if self.waited >= self.timeout:
             self.wait_anew()
             self.stand()

@@ -1,23 +1,24 @@
-"""Exercise 1, clocks. ``raftkv learn check 1`` says what is wrong, ``raftkv learn hint 1`` helps."""
+"""Exercise 1: election timeout. Run ``raftkv learn check 1`` to test it, ``raftkv learn hint 1`` for help."""
 
 from raftkv.classroom.exercises.ex01_clocks import RaftWithoutClock
 
 
 class MyRaft(RaftWithoutClock):
-    """A member that waits for a leader by your rules."""
+    """A Raft core that uses your election timer (paper §5.2, thesis §3.4)."""
 
     def draw_timeout(self) -> int:
-        """Return how many intervals to wait for a leader this time, a whole number.
+        """Return the next election timeout as a whole number of ticks.
 
-        At least ``self.election_ticks``, and less than twice that. ``self.rng`` is a ``random.Random``.
+        It must be at least ``self.election_ticks`` and less than twice that. ``self.rng`` is a
+        ``random.Random``.
         """
         raise NotImplementedError
 
     def on_tick(self) -> None:
-        """Let an interval pass. It is called only while we do not lead.
+        """Handle one tick. This is called only while this server is not the leader.
 
-        ``self.waited`` intervals have passed since we heard a leader, or began to wait anew; ``self.timeout``
-        is what ``draw_timeout`` returned then. ``self.stand()`` asks for votes, ``self.wait_anew()`` begins
-        to wait anew, with another time-out.
+        ``self.waited`` is the number of ticks since the election timer was reset, and ``self.timeout`` is the
+        value that ``draw_timeout`` returned then. ``self.stand()`` starts an election. ``self.wait_anew()``
+        resets the timer and chooses a new timeout.
         """
         raise NotImplementedError

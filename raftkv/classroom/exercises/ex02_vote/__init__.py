@@ -1,4 +1,4 @@
-"""Exercise 2: who gets a vote."""
+"""Exercise 2: the RequestVote receiver."""
 
 from pathlib import Path
 
@@ -9,22 +9,22 @@ from raftkv.raft.messages import RequestVote
 
 
 class RaftWithoutVote(Raft):
-    """raftkv's own core, but for the two rules that decide who gets a vote."""
+    """raftkv's core without the two methods that decide whether to grant a vote."""
 
     def grant_vote(self, message: RequestVote) -> bool:
-        """Say whether the candidate gets our vote in this term."""
+        """Return whether to vote for the candidate in the current term."""
         raise NotWritten("grant_vote")
 
     def log_is_up_to_date(self, last_log_index: int, last_log_term: int) -> bool:
-        """Say whether a log that ends so is at least as up to date as ours."""
+        """Return whether a log with this last entry is at least as up-to-date as this server's."""
         raise NotWritten("log_is_up_to_date")
 
 
 CHECK = CoreRules(RaftWithoutVote, ("grant_vote", "log_is_up_to_date"), Path(__file__).with_name("cases.txt"))
 
 EXERCISE = Exercise(
-    "The vote",
-    seam="two rules of the core",
+    "Granting votes",
+    seam="two methods of the core",
     minutes=40,
     check=CHECK,
     claims=CHECK.claims,

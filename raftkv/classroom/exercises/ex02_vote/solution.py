@@ -1,4 +1,4 @@
-"""Exercise 2: one right answer."""
+"""Exercise 2: reference solution."""
 
 from raftkv.classroom.exercises.ex02_vote import RaftWithoutVote
 from raftkv.raft import NO_NODE
@@ -6,13 +6,13 @@ from raftkv.raft.messages import RequestVote
 
 
 class MyRaft(RaftWithoutVote):
-    """Votes first come, first served, for who has all that may be committed."""
+    """Votes for the first candidate in a term whose log is up-to-date."""
 
     def grant_vote(self, message: RequestVote) -> bool:
-        """Give one vote a term; who asks again gets the same answer."""
+        """Grant one vote per term, and grant it again if the same candidate retries."""
         free = self.voted_for in (NO_NODE, message.source)
         return free and self.log_is_up_to_date(message.last_log_index, message.last_log_term)
 
     def log_is_up_to_date(self, last_log_index: int, last_log_term: int) -> bool:
-        """Compare the last terms; the length decides only between equal ones."""
+        """Compare the last terms first, and the last indexes only if the terms are equal."""
         return (last_log_term, last_log_index) >= (self.log.last_term, self.log.last_index)

@@ -1,24 +1,24 @@
-"""Exercise 2, the vote. ``raftkv learn check 2`` says what is wrong, ``raftkv learn hint 2`` helps."""
+"""Exercise 2: granting votes. Run ``raftkv learn check 2`` to test it, ``raftkv learn hint 2`` for help."""
 
 from raftkv.classroom.exercises.ex02_vote import RaftWithoutVote
 from raftkv.raft.messages import RequestVote
 
 
 class MyRaft(RaftWithoutVote):
-    """A core that votes by your rules."""
+    """A Raft core that uses your voting rules (paper §5.2 and §5.4.1, thesis §3.4 and §3.6.1)."""
 
     def grant_vote(self, message: RequestVote) -> bool:
-        """Say whether the candidate ``message.source`` gets our vote in this term.
+        """Return whether to vote for the candidate ``message.source`` (candidateId).
 
-        ``self.voted_for`` is whom we voted for in this term, or ``NO_NODE`` (from
-        ``raftkv.raft``). The message is of our term: a higher one was taken over before, and in that nobody
-        has our vote.
+        ``self.voted_for`` is votedFor: the server that got the vote in this term, or ``NO_NODE`` (from
+        ``raftkv.raft``). The message has the current term. If its term was higher, the base class has already
+        updated currentTerm and cleared votedFor.
         """
         raise NotImplementedError
 
     def log_is_up_to_date(self, last_log_index: int, last_log_term: int) -> bool:
-        """Say whether a log that ends so is at least as up to date as ``self.log``.
+        """Return whether a log with this last entry is at least as up-to-date as ``self.log``.
 
-        Ours ends with ``self.log.last_index`` and ``self.log.last_term``.
+        This server's last entry has ``self.log.last_index`` and ``self.log.last_term``.
         """
         raise NotImplementedError

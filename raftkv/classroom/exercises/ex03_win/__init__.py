@@ -1,4 +1,4 @@
-"""Exercise 3: who wins an election."""
+"""Exercise 3: counting the votes of an election."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -13,26 +13,26 @@ from raftkv.raft.quorum import VoteResult, vote_result
 
 
 class RaftWithoutCount(Raft):
-    """raftkv's own core, but for the two rules by which a candidate becomes the leader."""
+    """raftkv's core without the two methods that make a candidate the leader."""
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         self.votes: set[int] = set()
-        """Who voted for us in this election, we included: each begins with our own vote only."""
+        """Ids of the servers that voted for this candidate in this election, including itself."""
         super().__init__(*arguments, **options)
 
     def has_won(self) -> bool:
-        """Say whether ``self.votes`` are enough to lead."""
+        """Return whether ``self.votes`` is a majority of the voters."""
         raise NotWritten("has_won")
 
     def on_vote_reply(self, message: RequestVoteReply) -> None:
-        """Take the answer of a voter."""
+        """Handle a RequestVote reply."""
         raise NotWritten("on_vote_reply")
 
     def _handler_table(self) -> dict[type, Callable[[Any], None]]:
         return {**super()._handler_table(), RequestVoteReply: self._take_vote_reply}
 
     def _count_vote(self, voter: int, *, granted: bool) -> None:
-        """Count pre-votes as ever. An election begins with our own vote, which wins it for an only voter."""
+        """Count pre-votes as usual. Start a real election with the own vote, which a sole voter wins."""
         if self.role is not Role.CANDIDATE:
             super()._count_vote(voter, granted=granted)
             return
@@ -41,7 +41,7 @@ class RaftWithoutCount(Raft):
             self.become_leader()
 
     def _take_vote_reply(self, message: RequestVoteReply) -> None:
-        """Let the student's rule see whether it is won; a candidate that can't win any more gives up."""
+        """Pass the reply to the student's method, and step down if the election can no longer be won."""
         self.on_vote_reply(message)
         self._votes.setdefault(message.source, message.granted)
         result = vote_result(self.configuration.voters, self._votes)
@@ -52,8 +52,8 @@ class RaftWithoutCount(Raft):
 CHECK = CoreRules(RaftWithoutCount, ("has_won", "on_vote_reply"), Path(__file__).with_name("cases.txt"))
 
 EXERCISE = Exercise(
-    "Win",
-    seam="two rules of the core",
+    "Counting votes",
+    seam="two methods of the core",
     minutes=40,
     check=CHECK,
     claims=CHECK.claims,

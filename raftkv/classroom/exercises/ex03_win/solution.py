@@ -1,4 +1,4 @@
-"""Exercise 3: one right answer."""
+"""Exercise 3: reference solution."""
 
 from raftkv.classroom.exercises.ex03_win import RaftWithoutCount
 from raftkv.raft import Role
@@ -6,15 +6,15 @@ from raftkv.raft.messages import RequestVoteReply
 
 
 class MyRaft(RaftWithoutCount):
-    """Leads with the votes of more than half of all voters."""
+    """Becomes leader with the votes of a majority of all voters."""
 
     def has_won(self) -> bool:
-        """Count the voters who said yes, of all there are and not of those who answered."""
+        """Require a majority of all voters, not just of those that replied."""
         voters = self.configuration.voters
         return len([voter for voter in voters if voter in self.votes]) > len(voters) // 2
 
     def on_vote_reply(self, message: RequestVoteReply) -> None:
-        """Count each voter once, and only as long as there is something to win."""
+        """Count each voter once, and only while this server is a candidate."""
         if self.role is Role.CANDIDATE and message.granted:
             self.votes.add(message.source)
             if self.has_won():

@@ -1,24 +1,25 @@
-"""Exercise 3, win. ``raftkv learn check 3`` says what is wrong, ``raftkv learn hint 3`` helps."""
+"""Exercise 3: counting votes. Run ``raftkv learn check 3`` to test it, ``raftkv learn hint 3`` for help."""
 
 from raftkv.classroom.exercises.ex03_win import RaftWithoutCount
 from raftkv.raft.messages import RequestVoteReply
 
 
 class MyRaft(RaftWithoutCount):
-    """A candidate that counts votes by your rules."""
+    """A Raft core that uses your vote counting (paper §5.2, thesis §3.4)."""
 
     def has_won(self) -> bool:
-        """Say whether ``self.votes`` are enough to lead.
+        """Return whether ``self.votes`` is a majority of ``self.configuration.voters``.
 
-        It is a set of ids: who voted for us in this election. Each election begins with our own vote only,
-        and asks this rule at once. ``self.configuration.voters`` are all who may vote.
+        ``self.votes`` is the set of ids of the servers that voted for this candidate. When an election
+        starts, it holds only the candidate's own id, and this method is called immediately.
         """
         raise NotImplementedError
 
     def on_vote_reply(self, message: RequestVoteReply) -> None:
-        """Take the answer of the voter ``message.source``: ``message.granted`` says whether it votes for us.
+        """Handle a RequestVote reply from ``message.source``. ``message.granted`` is voteGranted.
 
-        The answer is of our term, but it may come late, or twice: ``self.role`` is ``Role.CANDIDATE`` (from
-        ``raftkv.raft``) only as long as the election goes on. ``self.become_leader()`` ends it.
+        The reply has the current term, but it may be delayed or duplicated. ``self.role`` is
+        ``Role.CANDIDATE`` (from ``raftkv.raft``) only until the election ends. Call ``self.become_leader()``
+        on winning.
         """
         raise NotImplementedError

@@ -1,4 +1,4 @@
-"""Exercise 4: how a follower's log becomes the leader's."""
+"""Exercise 4: the AppendEntries receiver."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -10,18 +10,18 @@ from raftkv.raft.types import Entry
 
 
 class RaftWithoutMerge(Raft):
-    """raftkv's own core, but for the two rules by which a follower takes entries."""
+    """raftkv's core without the consistency check and the merging of entries."""
 
     def check_previous(self, prev_index: int, prev_term: int) -> bool:
-        """Say whether our log has the entry right before the new ones."""
+        """Return whether the log has an entry at prevLogIndex with term prevLogTerm."""
         raise NotWritten("check_previous")
 
     def merge_entries(self, entries: Sequence[Entry]) -> None:
-        """Make our log agree with the leader's up to the last of ``entries``."""
+        """Make the log match the leader's up to the last of ``entries``."""
         raise NotWritten("merge_entries")
 
     def append_entry(self, entry: Entry) -> None:
-        """Add an entry at the end of our log; there for you to call."""
+        """Append an entry to the log. Provided for the student to call."""
         self.log.append(entry)
         if self.configurations.append(entry):
             self._configuration_changed = True
@@ -32,8 +32,8 @@ CHECK = CoreRules(
 )
 
 EXERCISE = Exercise(
-    "The log",
-    seam="two rules of the core",
+    "AppendEntries on the follower",
+    seam="two methods of the core",
     minutes=60,
     check=CHECK,
     claims=CHECK.claims,

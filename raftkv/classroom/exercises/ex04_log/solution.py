@@ -1,4 +1,4 @@
-"""Exercise 4: one right answer."""
+"""Exercise 4: reference solution."""
 
 from collections.abc import Sequence
 
@@ -7,14 +7,14 @@ from raftkv.raft import Entry
 
 
 class MyRaft(RaftWithoutMerge):
-    """Drops only what contradicts the leader."""
+    """Deletes only entries that conflict with the leader's."""
 
     def check_previous(self, prev_index: int, prev_term: int) -> bool:
-        """Compare the terms: no entry has none."""
+        """Compare the terms. A missing entry has the term None, which never matches."""
         return self.log.term(prev_index) == prev_term
 
     def merge_entries(self, entries: Sequence[Entry]) -> None:
-        """Leave what is there already, for a late message may speak of less than we have."""
+        """Truncate only on a conflict, because a stale message may cover fewer entries than the log has."""
         for entry in entries:
             term = self.log.term(entry.index)
             if term == entry.term:

@@ -1,4 +1,4 @@
-"""Exercise 4, the log. ``raftkv learn check 4`` says what is wrong, ``raftkv learn hint 4`` helps."""
+"""Exercise 4: AppendEntries. Run ``raftkv learn check 4`` to test it, ``raftkv learn hint 4`` for help."""
 
 from collections.abc import Sequence
 
@@ -7,20 +7,20 @@ from raftkv.raft import Entry
 
 
 class MyRaft(RaftWithoutMerge):
-    """A core that takes a leader's entries by your rules."""
+    """A Raft core that uses your AppendEntries receiver (paper §5.3, thesis §3.5)."""
 
     def check_previous(self, prev_index: int, prev_term: int) -> bool:
-        """Say whether our log has the entry right before the new ones.
+        """Return whether the log has an entry at prevLogIndex with term prevLogTerm.
 
-        ``self.log.term(index)`` is the term of an entry: 0 at index 0, None where there is no entry.
+        ``self.log.term(index)`` returns the term of an entry: 0 for index 0, and None if there is no entry.
         """
         raise NotImplementedError
 
     def merge_entries(self, entries: Sequence[Entry]) -> None:
-        """Make our log agree with the leader's up to the last of ``entries``.
+        """Make the log match the leader's up to the last of ``entries``, which may be empty.
 
-        They follow an entry that ``check_previous`` found to be right; there may be none. Each has a ``term``
-        and an ``index``. ``self.append_entry(entry)`` adds one at the end of our log, and
-        ``self.truncate_from(index)`` drops our entries from ``index`` on; there has to be one.
+        This is called only after ``check_previous`` has passed. Each entry has a ``term`` and an ``index``.
+        ``self.append_entry(entry)`` appends one to the log. ``self.truncate_from(index)`` deletes the entry
+        at ``index``, which must exist, and all later ones.
         """
         raise NotImplementedError

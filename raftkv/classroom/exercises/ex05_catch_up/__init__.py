@@ -1,4 +1,4 @@
-"""Exercise 5: how a leader learns what a follower has."""
+"""Exercise 5: maintaining nextIndex and matchIndex."""
 
 from pathlib import Path
 
@@ -11,18 +11,18 @@ from raftkv.raft.messages import AppendEntriesReply
 
 
 class RaftWithoutAnswers(Raft):
-    """raftkv's own core, but for what a leader concludes from an answer to AppendEntries."""
+    """raftkv's core without the leader's updates of matchIndex and nextIndex."""
 
     def match_after(self, match_index: int, message: AppendEntriesReply) -> int:
-        """Return up to where the follower is known to have our log, after it took entries."""
+        """Return the follower's new matchIndex after a successful reply."""
         raise NotWritten("match_after")
 
     def backup_next_index(self, message: AppendEntriesReply) -> int:
-        """Return from which entry on to try again, after the follower refused."""
+        """Return the follower's new nextIndex after a rejection."""
         raise NotWritten("backup_next_index")
 
     def on_append_reply(self, message: AppendEntriesReply) -> None:
-        """Go by the rule's word where the follower took entries, also if that is wrong."""
+        """Take matchIndex from ``match_after`` on success, even if that value is wrong."""
         progress = self.progress.get(message.source)
         if self.role is not Role.LEADER or progress is None or not message.success:
             super().on_append_reply(message)
@@ -49,7 +49,7 @@ STEADY = schedules.weighted(
         schedules.partition_or_heal: 2,
     }
 )
-"""Leaders that stay long enough to hear many answers, in the wrong order."""
+"""Weights for random schedules with long-lived leaders and many reordered replies."""
 
 CHECK = CoreRules(
     RaftWithoutAnswers,
@@ -59,8 +59,8 @@ CHECK = CoreRules(
 )
 
 EXERCISE = Exercise(
-    "Catch up",
-    seam="two rules of the core",
+    "nextIndex and matchIndex",
+    seam="two methods of the core",
     minutes=60,
     check=CHECK,
     claims=CHECK.claims,

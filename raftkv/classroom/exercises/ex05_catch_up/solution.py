@@ -1,18 +1,18 @@
-"""Exercise 5: one right answer."""
+"""Exercise 5: reference solution."""
 
 from raftkv.classroom.exercises.ex05_catch_up import RaftWithoutAnswers
 from raftkv.raft.messages import AppendEntriesReply
 
 
 class MyRaft(RaftWithoutAnswers):
-    """Believes what a follower says, and guesses no more than it has to."""
+    """Takes matchIndex from the replies, and decreases nextIndex only as far as needed."""
 
     def match_after(self, match_index: int, message: AppendEntriesReply) -> int:
-        """Keep the larger one: answers come late, and what is on a disk stays there."""
+        """Keep the maximum, because replies may be reordered and acknowledged entries stay on disk."""
         return max(match_index, message.index)
 
     def backup_next_index(self, message: AppendEntriesReply) -> int:
-        """Skip our entries of terms that the follower has nothing of there."""
+        """Skip the leader's entries whose term is later than the hint's, since they cannot match."""
         index = message.hint_index
         while (self.log.term(index) or 0) > message.hint_term:
             index -= 1

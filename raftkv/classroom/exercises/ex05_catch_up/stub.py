@@ -1,26 +1,26 @@
-"""Exercise 5, catch up. ``raftkv learn check 5`` says what is wrong, ``raftkv learn hint 5`` helps."""
+"""Exercise 5: nextIndex. Run ``raftkv learn check 5`` to test it, ``raftkv learn hint 5`` for help."""
 
 from raftkv.classroom.exercises.ex05_catch_up import RaftWithoutAnswers
 from raftkv.raft.messages import AppendEntriesReply
 
 
 class MyRaft(RaftWithoutAnswers):
-    """A leader that brings its followers up to date by your rules."""
+    """A Raft core that uses your nextIndex and matchIndex updates (paper §5.3, thesis §3.5)."""
 
     def match_after(self, match_index: int, message: AppendEntriesReply) -> int:
-        """Return up to where the follower's disk is known to hold our log, after it took entries.
+        """Return the follower's new matchIndex after a successful AppendEntries reply.
 
-        ``match_index`` was known before. ``message.index``: up to there its log was the same as ours when it
-        answered. The answer may come late, or twice.
+        ``match_index`` is the previous value. The follower's log matched the leader's up to ``message.index``
+        when it replied. The reply may be delayed or duplicated.
         """
         raise NotImplementedError
 
     def backup_next_index(self, message: AppendEntriesReply) -> int:
-        """Return the index of the entry from which on to try again, after the follower refused.
+        """Return the follower's new nextIndex after it rejected an AppendEntries.
 
-        It has no entry like ours at ``message.index``. ``message.hint_index`` and ``message.hint_term`` name
-        the last entry it has that could be one of ours: not after that place, and of no later term than ours
-        there. ``self.log.term(index)`` is the term of our entry at ``index``, 0 at index 0, and None if a
-        snapshot has replaced the entry.
+        ``message.index`` is the rejected prevLogIndex. ``message.hint_index`` and ``message.hint_term``
+        identify the follower's last entry that could still match: its index is at most prevLogIndex and its
+        term at most prevLogTerm. ``self.log.term(index)`` returns the term of the leader's entry at
+        ``index``: 0 for index 0, and None if the entry was compacted into a snapshot.
         """
         raise NotImplementedError

@@ -1,4 +1,4 @@
-"""Exercise 6: when an entry is committed."""
+"""Exercise 6: the leader's commit rule."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -12,14 +12,14 @@ from raftkv.raft.core import Raft
 
 
 class RaftWithoutCommit(Raft):
-    """raftkv's own core, but for the rule that says what is committed."""
+    """raftkv's core without the rule that advances commitIndex."""
 
     def committed_up_to(self, match_indexes: Sequence[int]) -> int:
-        """Return up to which index all entries are committed now."""
+        """Return the new commitIndex."""
         raise NotWritten("committed_up_to")
 
     def advance_commit(self) -> None:
-        """Take the word of the rule, and do what follows from it."""
+        """Set commitIndex to the result of ``committed_up_to``, and do the core's usual bookkeeping."""
         before = self.commit_index
         index = self.committed_up_to([self._durable_at(voter) for voter in self.configuration.voters])
         self.commit_index = index
@@ -31,10 +31,10 @@ class RaftWithoutCommit(Raft):
 
 
 class OneEntryAMessage(CoreRules):
-    """Checks cores that send one entry at a time, as the paper's figure 8 draws it.
+    """Check in which each AppendEntries carries one entry, as in Figure 8 of the paper.
 
-    Else an entry of an older term reaches a follower together with the newer ones, and the difference that
-    this exercise is about shows only where the leader's own disk is slow.
+    With larger batches, an entry of an older term reaches a follower together with the newer ones. The Figure
+    8 bug would then show only when the leader's own disk is slow.
     """
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> CoreStage:
@@ -51,8 +51,8 @@ class OneEntryAMessage(CoreRules):
 CHECK = OneEntryAMessage(RaftWithoutCommit, ("committed_up_to",), Path(__file__).with_name("cases.txt"))
 
 EXERCISE = Exercise(
-    "Commit",
-    seam="a rule of the core",
+    "Advancing commitIndex",
+    seam="one method of the core",
     minutes=30,
     check=CHECK,
     claims=CHECK.claims,

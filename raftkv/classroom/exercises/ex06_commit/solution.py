@@ -1,4 +1,4 @@
-"""Exercise 6: one right answer."""
+"""Exercise 6: reference solution."""
 
 from collections.abc import Sequence
 
@@ -6,10 +6,10 @@ from raftkv.classroom.exercises.ex06_commit import RaftWithoutCommit
 
 
 class MyRaft(RaftWithoutCommit):
-    """Counts copies only of what its own term appended."""
+    """Commits by counting replicas only for entries of the current term."""
 
     def committed_up_to(self, match_indexes: Sequence[int]) -> int:
-        """Take what the worst disk of the best majority holds; all before it is committed with it."""
+        """Commit the highest index that a majority stores, if its entry has the current term."""
         majority = len(match_indexes) // 2 + 1
         index = sorted(match_indexes, reverse=True)[majority - 1]
         if index > self.commit_index and self.log.term(index) == self.current_term:

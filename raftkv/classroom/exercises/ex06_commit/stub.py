@@ -1,4 +1,4 @@
-"""Exercise 6, commit. ``raftkv learn check 6`` says what is wrong, ``raftkv learn hint 6`` helps."""
+"""Exercise 6: commitIndex. Run ``raftkv learn check 6`` to test it, ``raftkv learn hint 6`` for help."""
 
 from collections.abc import Sequence
 
@@ -6,13 +6,13 @@ from raftkv.classroom.exercises.ex06_commit import RaftWithoutCommit
 
 
 class MyRaft(RaftWithoutCommit):
-    """A leader that commits by your rule."""
+    """A Raft core that uses your commit rule (paper §5.3 and §5.4.2, thesis §3.5 and §3.6.2)."""
 
     def committed_up_to(self, match_indexes: Sequence[int]) -> int:
-        """Return up to which index all entries are committed now.
+        """Return the leader's new commitIndex.
 
-        You lead. ``match_indexes`` has a number for each voter, yours among them: up to there its disk holds
-        the same entries as your log. ``self.commit_index`` is what was committed so far,
-        ``self.log.term(index)`` the term of an entry, ``self.current_term`` yours.
+        ``match_indexes`` has the matchIndex of every voter, including the last index that the leader itself
+        has fsynced. ``self.commit_index`` is the current commitIndex, ``self.log.term(index)`` returns the
+        term of an entry, and ``self.current_term`` is currentTerm.
         """
         raise NotImplementedError

@@ -1,4 +1,4 @@
-"""Exercise 7: a member keeps its promises through a crash."""
+"""Exercise 7: log recovery, and fsync before send."""
 
 from pathlib import Path
 
@@ -15,26 +15,26 @@ __all__ = ["Damaged", "LogWithoutRecovery", "RaftWithoutPromises"]
 HERE = Path(__file__).parent
 
 RECOVERY = Recovery(HERE / "recovery.txt")
-"""The half on the log: after a crash."""
+"""The check for ``MyLog``."""
 
 PROMISES = CoreRules(RaftWithoutPromises, ("is_durable",), HERE / "cases.txt", seeds=80)
-"""The half on the core: before it."""
+"""The check for ``MyRaft``."""
 
 
 def check(answer: Answer, effort: Effort) -> Card | None:
-    """Return what is wrong with one half, or else with the other."""
+    """Check the log recovery and then the core. Return the first failure report, or None."""
     return RECOVERY(answer, effort) or PROMISES(answer, effort)
 
 
 def debug(answer: Answer, card: Card, step: int) -> str:
-    """Go through the steps of a card of either half."""
+    """Debug a step with the check that produced the report."""
     half = RECOVERY if card.steps[0].command == BEGIN else PROMISES
     return half.debug(answer, card, step)
 
 
 EXERCISE = Exercise(
-    "Survive a crash",
-    seam="the recovery of a small log, and one rule of the core",
+    "Crash recovery",
+    seam="recovery of a small log, one method of the core",
     minutes=90,
     check=check,
     claims=RECOVERY.claims + PROMISES.claims,

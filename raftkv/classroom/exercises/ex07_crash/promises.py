@@ -1,4 +1,4 @@
-"""The core without its rule for what has to be on disk before a message leaves."""
+"""Base class for the second part of exercise 7: which state must be fsynced before a message is sent."""
 
 from raftkv.classroom.exercise import NotWritten
 from raftkv.raft import HardState, Message
@@ -6,13 +6,13 @@ from raftkv.raft.core import Raft
 
 
 class RaftWithoutPromises(Raft):
-    """raftkv's own core, but for the rule that makes messages wait for the disk."""
+    """raftkv's core without the method that holds messages back until an fsync."""
 
     def is_durable(self, message: Message) -> bool:
-        """Say whether all that a message of ours promises is on our disk."""
+        """Return whether all state that an outgoing message depends on is on disk."""
         raise NotWritten("is_durable")
 
     @property
     def on_disk(self) -> HardState:
-        """The term and the vote that our disk holds; there for you to look at."""
+        """The term and vote that have been fsynced. Provided for the student to read."""
         return self._durable

@@ -1,4 +1,4 @@
-"""The check of the log: power fails while it is written, and bits flip."""
+"""The check for log recovery, which injects torn writes and bit flips."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,17 +18,19 @@ from raftkv.lab.rafttest.group import Impossible
 
 BEGIN = "log"
 
-KEPT = Claim("written_is_kept", "§3.8", "What was safe on disk before a crash is there after it.")
+KEPT = Claim("written_is_kept", "§3.8", "Records that were fsynced before a crash are recovered after it.")
 CUT = Claim(
     "torn_end_is_cut",
     "§3.8",
-    "A record that a crash cut short was promised to nobody: the log ends before it.",
+    "A record torn by a crash was never acknowledged, so recovery discards it.",
 )
-REFUSED = Claim("damage_is_refused", "§3.8", "A log that lost something in its middle is not started with.")
+REFUSED = Claim(
+    "damage_is_refused", "§3.8", "Recovery fails if a record in the middle of the log is corrupt."
+)
 
 
 class Drive:
-    """The stage: a file, and what is known to be in it. Without ``code`` it tells what should happen."""
+    """Simulated log file with known contents. With ``code`` None, it acts as the reference."""
 
     def __init__(self, code: type[LogWithoutRecovery] | None) -> None:
         self.lines: list[str] = []
@@ -37,7 +39,7 @@ class Drive:
         self._damaged: bytes | None = None
 
     def do(self, command: str) -> None:
-        """``write a``, ``crash writing a after 5 [filled]``, ``damage 2 at 9`` (its byte 9), ``restart``."""
+        """Run ``write a``, ``crash writing a after 5 [filled]``, ``damage 2 at 9`` or ``restart``."""
         self.lines.clear()
         match command.split():
             case ["write", payload]:
@@ -51,16 +53,18 @@ class Drive:
 
     def _write(self, new: bytes) -> None:
         if self._damaged is not None:
-            raise Impossible("the disk is damaged")
+            raise Impossible("the log is corrupt")
         self.records.append(new)
-        self.lines.append(f"the file has {len(b''.join(self.records))} bytes, all safe")
+        self.lines.append(f"the file has {len(b''.join(self.records))} bytes, all fsynced")
 
     def _crash(self, new: bytes, count: int, *, is_filled: bool) -> None:
-        """Fail after ``count`` bytes. ``is_filled``: the file had its new length, so the others are zeros."""
+        """Crash after ``count`` bytes. With ``is_filled``, the rest of the record reads as zeros."""
         if self._damaged is not None or not 0 < count <= len(new):
-            raise Impossible("the disk is damaged, or that is more than there is to write")
+            raise Impossible("the log is corrupt, or the record is shorter than that")
         rest = bytes(len(new) - count) if is_filled else b""
-        self.lines.append(f"{count} of its {len(new)} bytes got to the disk" + ", then zeros" * is_filled)
+        self.lines.append(
+            f"{count} of the record's {len(new)} bytes reached the disk" + ", then zeros" * is_filled
+        )
         if count == len(new):
             self.records.append(new)
             self._restart(b"")
@@ -68,38 +72,36 @@ class Drive:
             self._restart(new[:count] + rest)
 
     def _damage(self, number: int, position: int) -> None:
-        """Flip a bit of a record, unless that could pass for the end of the log."""
+        """Flip a bit in a record, unless the result would look like a torn tail."""
         if self._damaged is not None or not 0 < number < len(self.records):
-            raise Impossible("the disk is damaged already, or nothing follows this record")
+            raise Impossible("the log is already corrupt, or this is its last record")
         data, start = bytearray(b"".join(self.records)), len(b"".join(self.records[: number - 1]))
         if position >= len(self.records[number - 1]):
             raise Impossible(f"record {number} is shorter")
         data[start + position] ^= 1
         length = int.from_bytes(data[start : start + 4], "little")
         if start + HEADER_BYTES + length >= len(data):
-            raise Impossible("nobody could tell this from a record that was cut short")
+            raise Impossible("this would be indistinguishable from a torn tail")
         self._damaged = bytes(data)
-        self.lines.append(f"byte {start + position} of the file is another one now")
+        self.lines.append(f"a bit is flipped in byte {start + position} of the file")
 
     def _restart(self, torn: bytes) -> None:
         good = len(b"".join(self.records))
         end = self._recovered((self._damaged or b"".join(self.records)) + torn, good)
-        self.lines.append(f"{end} bytes are log" if end is not None else "the log is refused")
+        self.lines.append(f"recovery keeps {end} bytes" if end is not None else "recovery raises Damaged")
         if self._damaged is not None:
             if end is not None:
                 raise Broken(
-                    REFUSED, f"{end} bytes were taken for the log, though something in it is damaged"
+                    REFUSED, f"recovery kept {end} bytes of a corrupt log instead of raising Damaged"
                 )
             self._damaged = None
-            self.lines.append("the disk is put right")
+            self.lines.append("the corruption is repaired")
         elif end is None:
-            raise Broken(
-                CUT if torn else KEPT, "the log was refused, though nothing that was safe is damaged"
-            )
+            raise Broken(CUT if torn else KEPT, "recovery raised Damaged, but no fsynced record is corrupt")
         elif end < good:
-            raise Broken(KEPT, f"the log was cut after {end} bytes, and {good} were safe")
+            raise Broken(KEPT, f"recovery kept {end} bytes, but {good} had been fsynced")
         elif end > good:
-            raise Broken(CUT, f"{end} bytes were taken for the log, and only {good} are whole records")
+            raise Broken(CUT, f"recovery kept {end} bytes, but only {good} belong to complete records")
 
     def _recovered(self, data: bytes, good: int) -> int | None:
         if self._log is None:
@@ -115,7 +117,7 @@ class Drive:
 
 
 class Recovery(ScriptCheck):
-    """Checks a class ``MyLog``."""
+    """The check for a class ``MyLog``."""
 
     def __init__(self, cases: Path) -> None:
         super().__init__("MyLog", LogWithoutRecovery, ("recover",), None, cases, seeds=200)

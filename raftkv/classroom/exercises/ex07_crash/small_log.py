@@ -1,7 +1,7 @@
-"""A log in one file, as small as it gets, without its recovery.
+"""A minimal single-file log, without recovery.
 
-A record is its length (4 bytes, little-endian), a checksum of the length and the payload (4 bytes,
-``zlib.crc32``), and the payload. Records follow each other. Each is written once all before it are on disk.
+A record consists of the payload's length (4 bytes, little-endian), a ``zlib.crc32`` of the length and the
+payload (4 bytes), and the payload. Records are contiguous, and each is fsynced before the next is written.
 """
 
 from zlib import crc32
@@ -12,18 +12,18 @@ HEADER_BYTES = 8
 
 
 class Damaged(Exception):
-    """Something is broken that was safe on disk: who has such a log must not start with it."""
+    """A record that had been fsynced is corrupt. The server must not start with this log."""
 
 
 class LogWithoutRecovery:
-    """The log, but for what happens at start."""
+    """Base class for the student's log."""
 
     def recover(self, data: bytes) -> int:
-        """Return how many bytes of a file are log; what follows is cut off. Raises Damaged."""
+        """Return the length of the file's valid prefix. Raises Damaged if the rest is not a torn tail."""
         raise NotWritten("recover")
 
 
 def record(payload: bytes) -> bytes:
-    """Return a payload as a record."""
+    """Encode a payload as a record."""
     length = len(payload).to_bytes(4, "little")
     return length + crc32(length + payload).to_bytes(4, "little") + payload

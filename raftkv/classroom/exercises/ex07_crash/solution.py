@@ -1,4 +1,4 @@
-"""Exercise 7: one right answer."""
+"""Exercise 7: reference solution."""
 
 from zlib import crc32
 
@@ -8,16 +8,16 @@ from raftkv.raft.messages import AppendEntriesReply, RequestVote, RequestVoteRep
 
 
 class MyLog(LogWithoutRecovery):
-    """Goes from record to record until one is not whole."""
+    """Reads records until it finds an invalid one."""
 
     def recover(self, data: bytes) -> int:
-        """Forgive only the last record: the others were safe before it was begun."""
+        """Tolerate only a torn last record, because all earlier ones were fsynced."""
         at = 0
         while at < len(data):
             length, checksum = data[at : at + 4], data[at + 4 : at + 8]
             end = at + 8 + int.from_bytes(length, "little")
             if end > len(data) or crc32(length + data[at + 8 : end]) != int.from_bytes(checksum, "little"):
-                if any(data[end:]):  # not only zeros, which a crash may leave
+                if any(data[end:]):  # a crash can leave zeros, but no other data
                     raise Damaged(f"the record at {at}")
                 return at
             at = end
@@ -25,10 +25,10 @@ class MyLog(LogWithoutRecovery):
 
 
 class MyRaft(RaftWithoutPromises):
-    """Sends at once what its disk bears out."""
+    """Sends a message as soon as the state that it depends on is fsynced."""
 
     def is_durable(self, message: Message) -> bool:
-        """Look for the term always, for the vote and the entries where a message speaks of them."""
+        """Require the term always, the vote for vote messages, and the entries for a successful reply."""
         if message.term > self.on_disk.term:
             return False
         if isinstance(message, RequestVote | RequestVoteReply):

@@ -1,36 +1,39 @@
-"""Exercise 7, survive a crash. ``raftkv learn check 7`` says what is wrong, ``raftkv learn hint 7`` helps."""
+"""Exercise 7: crash recovery. Run ``raftkv learn check 7`` to test it, ``raftkv learn hint 7`` for help."""
 
 from raftkv.classroom.exercises.ex07_crash import (
-    Damaged,  # noqa: F401 (for you)
+    Damaged,  # noqa: F401 (you will need this)
     LogWithoutRecovery,
     RaftWithoutPromises,
 )
 from raftkv.raft import Message
-from raftkv.raft.messages import AppendEntriesReply, RequestVote, RequestVoteReply  # noqa: F401 (for you)
+from raftkv.raft.messages import AppendEntriesReply, RequestVote, RequestVoteReply  # noqa: F401
 
 
 class MyLog(LogWithoutRecovery):
-    """A log in one file that is read after a crash."""
+    """A single-file log that is recovered after a crash (thesis §3.8)."""
 
     def recover(self, data: bytes) -> int:
-        """Return how many bytes of the file are log; the rest is cut off. Raise ``Damaged`` if it is no rest.
+        """Return how many bytes at the start of the file are valid records.
 
-        Records follow each other: the length of the payload (4 bytes, ``int.from_bytes(..., "little")``), a
-        checksum (4 bytes alike), the payload. The checksum is ``zlib.crc32`` of the length's bytes and the
-        payload.
+        The rest is discarded as a torn tail. Raise ``Damaged`` if the corruption is not a torn tail.
+
+        A record consists of the payload's length (4 bytes, ``int.from_bytes(..., "little")``), a checksum (4
+        bytes, same encoding) and the payload. The checksum is ``zlib.crc32`` of the length bytes followed by
+        the payload.
         """
         raise NotImplementedError
 
 
 class MyRaft(RaftWithoutPromises):
-    """A core that promises only what its disk holds."""
+    """A Raft core that fsyncs before it responds (paper Figure 2, thesis §3.8)."""
 
     def is_durable(self, message: Message) -> bool:
-        """Say whether all that a message of ours promises is on our disk: then it leaves at once.
+        """Return whether all state that an outgoing message depends on is on disk.
 
-        Else it waits for what is being written now. ``self.on_disk.term`` and ``self.on_disk.vote`` are on
-        disk, and the log up to ``self.log.durable_index``; ``self.current_term`` and ``self.voted_for`` are
-        what we go by, and may be ahead. A message has a ``term``; an ``AppendEntriesReply`` says with
-        ``success`` that we hold the log up to its ``index``.
+        If so, the message is sent immediately. Otherwise it is held until the pending write is fsynced.
+
+        ``self.on_disk.term``, ``self.on_disk.vote`` and the log up to ``self.log.durable_index`` have been
+        fsynced. ``self.current_term`` and ``self.voted_for`` are in memory and may be newer. Every message
+        has a ``term``. An ``AppendEntriesReply`` with ``success`` acknowledges the log up to its ``index``.
         """
         raise NotImplementedError

@@ -1,4 +1,4 @@
-"""Exercise 8: reads that are never old, and commands that are applied once however often they come."""
+"""Exercise 8: linearizable reads with ReadIndex, and deduplication of retried commands."""
 
 from pathlib import Path
 
@@ -37,14 +37,17 @@ READS = CoreRules(
     ),
     seeds=80,
 )
-"""The half on the core."""
+"""The check for ``MyRaft``."""
 
 RETRIES = Retries(HERE / "retries.txt")
-"""The half on the state machine."""
+"""The check for ``MyAccount``."""
 
 
 def check(answer: Answer, effort: Effort) -> Card | None:
-    """Return what is wrong with one half, or else with the other; the quick one first, if it is there."""
+    """Return the first failure report, or None.
+
+    The faster ``MyAccount`` check goes first, unless it is not implemented yet.
+    """
     card = RETRIES(answer, effort)
     if card is not None and card.claim != WRITTEN:
         return card
@@ -52,14 +55,14 @@ def check(answer: Answer, effort: Effort) -> Card | None:
 
 
 def debug(answer: Answer, card: Card, step: int) -> str:
-    """Go through the steps of a card of either half."""
+    """Debug a step with the check that produced the report."""
     half = RETRIES if card.steps[0].command == BEGIN else READS
     return half.debug(answer, card, step)
 
 
 EXERCISE = Exercise(
-    "Honest reads and retries",
-    seam="three rules of the core, one of the state machine",
+    "ReadIndex and client sessions",
+    seam="three methods of the core, one of the state machine",
     minutes=90,
     check=check,
     claims=READS.claims + RETRIES.claims,

@@ -1,24 +1,24 @@
-"""A state machine without its rule for commands that come twice."""
+"""Base class for the second part of exercise 8: a state machine without deduplication."""
 
 from raftkv.classroom.exercise import NotWritten
 
 
 class AccountWithoutRetries:
-    """Money, as a state machine: it is given committed commands in the order of the log, on every member.
+    """A bank account as a replicated state machine. Every server applies the committed commands in log order.
 
-    ``balance`` and ``sessions`` are all that a snapshot keeps.
+    A snapshot saves only ``balance`` and ``sessions``.
     """
 
     def __init__(self) -> None:
         self.balance = 0
         self.sessions: dict[str, tuple[int, int]] = {}
-        """Yours: by client, the number of its last command and what it was answered."""
+        """For the student to fill: each client's latest serial number and its response."""
 
     def apply(self, client: str, number: int, amount: int) -> int:
-        """Carry out a client's command, unless that was done before, and return the answer."""
+        """Execute a client's command unless it is a duplicate, and return the response."""
         raise NotWritten("apply")
 
     def deposit(self, amount: int) -> int:
-        """Add to the balance and return the new one; there for you to call."""
+        """Add to the balance and return the new balance. Provided for the student to call."""
         self.balance += amount
         return self.balance

@@ -1,4 +1,4 @@
-"""The check of the state machine: clients that repeat themselves, and snapshots."""
+"""The check for deduplication, with retrying clients and snapshots."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,31 +13,31 @@ from raftkv.lab.rafttest.group import Impossible
 
 BEGIN = "account"
 
-APPLIED_ONCE = Claim("applied_once", "§6.3", "A command changes the state once, on every member.")
-SAME_ANSWER = Claim("same_answer", "§6.3", "Who repeats a command is answered as the first time.")
+APPLIED_ONCE = Claim("applied_once", "§6.3", "Every server executes a command exactly once.")
+SAME_ANSWER = Claim("same_answer", "§6.3", "A retried command gets the same response as the original.")
 
 
 class Account(AccountWithoutRetries):
-    """What raftkv does, told by the same method; its own table is ``raftkv.server.state.dedup``."""
+    """The reference implementation. The real store does the same in ``raftkv.server.state.dedup``."""
 
     def apply(self, client: str, number: int, amount: int) -> int:
-        """See there."""
+        """See ``AccountWithoutRetries``."""
         if number > self.sessions.get(client, (0, 0))[0]:
             self.sessions[client] = number, self.deposit(amount)
         return self.sessions[client][1]
 
 
 class Bank:
-    """The stage: the log feeds an account, and the clients remember what they were told."""
+    """Test harness that applies commands to an account and tracks the expected responses."""
 
     def __init__(self, code: type[AccountWithoutRetries]) -> None:
         self.lines: list[str] = []
         self._code, self._account = code, code()
         self._balance = 0
-        self.answers: dict[tuple[str, int], int] = {}  # of all commands so far, the first time they came
+        self.answers: dict[tuple[str, int], int] = {}  # the original response to each command
 
     def do(self, command: str) -> None:
-        """``anna 2 deposits 5``: her second command, new or not. ``snapshot``: a member starts from one."""
+        """Run ``anna 2 deposits 5`` (serial number 2, new or a duplicate) or ``snapshot`` (restore)."""
         self.lines.clear()
         if command == "snapshot":
             self._restore()
@@ -48,27 +48,27 @@ class Bank:
     def _restore(self) -> None:
         before, self._account = self._account, self._code()
         self._account.balance, self._account.sessions = before.balance, dict(before.sessions)
-        self.lines.append("the account is loaded from its snapshot")
+        self.lines.append("the account is restored from its snapshot")
 
     def _apply(self, client: str, number: int, amount: int) -> None:
         newest = self.newest(client)
         if number > newest + 1:
-            raise Impossible(f"{client} waits for the answer to each command before the next")
+            raise Impossible(f"{client} waits for each response before it sends the next command")
         answer = self._account.apply(client, number, amount)
         if number > newest:
             self._balance += amount
             self.answers[client, number] = self._balance
-        self.lines.append(f"{client} is told {answer}, the balance is {self._account.balance}")
+        self.lines.append(f"{client} receives {answer}, the balance is {self._account.balance}")
         if self._account.balance != self._balance:
             raise Broken(
-                APPLIED_ONCE, f"the balance is {self._account.balance}, where {self._balance} is due"
+                APPLIED_ONCE, f"the balance is {self._account.balance}, but should be {self._balance}"
             )
         due = self.answers[client, number]
-        if answer != due and number >= newest:  # nobody waits for the answer to an older one
-            raise Broken(SAME_ANSWER, f"{client} is told {answer}, where {due} is due")
+        if answer != due and number >= newest:  # no client waits for the response to an older command
+            raise Broken(SAME_ANSWER, f"{client} receives {answer}, but should receive {due}")
 
     def newest(self, client: str) -> int:
-        """Return the number of a client's last command."""
+        """Return the serial number of a client's latest command, or 0."""
         return max((number for name, number in self.answers if name == client), default=0)
 
     def status(self) -> list[str]:
@@ -77,7 +77,7 @@ class Bank:
 
 
 class Retries(ScriptCheck):
-    """Checks a class ``MyAccount``."""
+    """The check for a class ``MyAccount``."""
 
     def __init__(self, cases: Path) -> None:
         super().__init__("MyAccount", AccountWithoutRetries, ("apply",), Account, cases, seeds=40)

@@ -1,4 +1,4 @@
-"""The core without its rules for reads."""
+"""Base class for the first part of exercise 8: the core without ReadIndex."""
 
 from typing import Any, NamedTuple
 
@@ -9,16 +9,16 @@ from raftkv.raft.types import Role
 
 
 class Round(NamedTuple):
-    """Heartbeats that reads wait for: the ``number`` they carry, and the index to read at."""
+    """A heartbeat round that reads wait for: its ``number``, and the read index of those reads."""
 
     number: int
     index: int  # type: ignore[assignment]  # the thesis' name wins over tuple.index
 
 
 class RaftWithoutReads(Raft):
-    """raftkv's own core, but for the three rules by which a leader serves reads.
+    """raftkv's core without the three steps of ReadIndex.
 
-    One round is under way at a time; reads that come meanwhile wait for the next one.
+    One round is in flight at a time. Reads that arrive in the meantime wait for the next round.
     """
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
@@ -26,36 +26,36 @@ class RaftWithoutReads(Raft):
         super().__init__(*arguments, **options)
 
     def may_read(self) -> bool:
-        """Say whether our commit index is sure to cover all that was ever committed."""
+        """Return whether commitIndex is known to cover every committed entry."""
         raise NotWritten("may_read")
 
     def begin_round(self) -> Round:
-        """Begin to find out whether we still lead; reads wait for it."""
+        """Start a heartbeat round that confirms this server's leadership, and return it."""
         raise NotWritten("begin_round")
 
     def is_confirmed(self, round_: Round) -> bool:
-        """Say whether the reads that wait for a round may be served."""
+        """Return whether the reads that wait for a round may be served."""
         raise NotWritten("is_confirmed")
 
     def send_round(self) -> int:
-        """Send a heartbeat to everybody, and return the number it carries; there for you to call."""
+        """Send a round of heartbeats and return its number. Provided for the student to call."""
         self.send_heartbeats()
         return self.reads.round
 
     def answered(self, member: int) -> int:
-        """Return the number of the latest heartbeat that a member answered; there for you to call."""
+        """Return the latest round that a server has acknowledged. Provided for the student to call."""
         return self._confirmed_by(member)
 
     def start_read_round(self) -> None:
-        """Begin a round for the reads that wait, unless one is under way."""
+        """Start a round for the waiting reads, unless one is in flight."""
         if self._under_way is None and self.may_read():
             reads = self.reads.take_waiting()
             self._under_way = self.begin_round(), reads
-            self.release_reads()  # a lone voter needs no answer
+            self.release_reads()  # a sole voter needs no replies
 
     def release_reads(self) -> None:
-        """Serve the reads whose round is confirmed; called when a heartbeat was sent or answered."""
-        super().release_reads()  # for the lease's books alone: nobody waits there
+        """Serve the reads whose round is confirmed. Called after each heartbeat and each reply."""
+        super().release_reads()  # only updates the lease; the base class holds no reads
         if self._under_way is not None and self.is_confirmed(self._under_way[0]):
             (_, index), reads = self._under_way
             self._under_way = None
@@ -63,5 +63,5 @@ class RaftWithoutReads(Raft):
                 self._release(read, index)
 
     def _change_role(self, role: Role) -> None:
-        self._under_way = None  # whoever asked will ask again
+        self._under_way = None  # the clients will retry
         super()._change_role(role)

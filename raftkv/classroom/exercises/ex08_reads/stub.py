@@ -1,43 +1,43 @@
-"""Exercise 8, honest reads. ``raftkv learn check 8`` says what is wrong, ``raftkv learn hint 8`` helps."""
+"""Exercise 8: ReadIndex. Run ``raftkv learn check 8`` to test it, ``raftkv learn hint 8`` for help."""
 
 from raftkv.classroom.exercises.ex08_reads import AccountWithoutRetries, RaftWithoutReads, Round
 
 
 class MyRaft(RaftWithoutReads):
-    """A leader that serves reads by your rules."""
+    """A Raft core that serves reads with your ReadIndex (paper §8, thesis §6.4)."""
 
     def may_read(self) -> bool:
-        """Say whether our commit index is sure to cover all that was ever committed.
+        """Return whether this leader's commitIndex is known to cover every committed entry.
 
-        ``self.log.term(index)`` is the term of an entry. As long as this is False, reads wait.
+        ``self.log.term(index)`` returns the term of an entry. Reads wait while this returns False.
         """
         raise NotImplementedError
 
     def begin_round(self) -> Round:
-        """Begin to find out whether we still lead: reads wait for the round that you return.
+        """Start confirming that this server is still the leader. The reads wait for the returned round.
 
-        ``self.send_round()`` sends a heartbeat to everybody and returns the number it carries.
-        ``Round(number, index)`` says which one to wait for, and at which index the reads are served then.
+        ``self.send_round()`` sends a heartbeat to every follower and returns the round's number. Return
+        ``Round(number, index)``, with that number and the read index.
         """
         raise NotImplementedError
 
     def is_confirmed(self, round_: Round) -> bool:
-        """Say whether the reads that wait for ``round_`` may be served; asked after each answer.
+        """Return whether the reads that wait for ``round_`` may be served. Called after each reply.
 
-        ``self.answered(member)`` is the number of the latest heartbeat that a member answered; we answer our
-        own at once. ``self.configuration.voters`` are the members that count.
+        ``self.answered(member)`` returns the latest round that a server has acknowledged; the leader
+        acknowledges its own rounds immediately. Only ``self.configuration.voters`` count.
         """
         raise NotImplementedError
 
 
 class MyAccount(AccountWithoutRetries):
-    """A state machine that carries out a repeated command once."""
+    """A state machine that executes a retried command only once (paper §8, thesis §6.3)."""
 
     def apply(self, client: str, number: int, amount: int) -> int:
-        """Carry out a client's command, unless that was done before, and return the answer.
+        """Execute a client's command unless it is a duplicate, and return the response.
 
-        A client numbers its commands 1, 2, 3, and begins the next when it has the answer to the last.
-        ``self.deposit(amount)`` does the work and returns the answer. ``self.sessions`` is yours to fill: by
-        client, ``(number, answer)``; it is kept in snapshots.
+        A client gives its commands the serial numbers 1, 2, 3, and sends the next one only after it has the
+        previous response. ``self.deposit(amount)`` executes a command and returns the response. Use
+        ``self.sessions`` to map each client to ``(number, response)``; snapshots save it.
         """
         raise NotImplementedError

@@ -1,4 +1,4 @@
-"""Exercise 9: a snapshot takes the place of a log's beginning."""
+"""Exercise 9: saving and installing snapshots."""
 
 from pathlib import Path
 from typing import Any
@@ -22,7 +22,7 @@ __all__ = ["Disk", "RaftWithoutSnapshots", "SnapshotsWithoutOrder"]
 HERE = Path(__file__).parent
 
 SAVING = Saving(HERE / "saving.txt")
-"""The half on the disk."""
+"""The check for ``MySnapshots``."""
 
 
 class OfferingStage(CoreStage):
@@ -35,7 +35,7 @@ class OfferingStage(CoreStage):
             group, (source, target) = self.schedule.group, link(way)
             leader = group.members[source].status
             if leader.snapshot is None or leader.role is not Role.LEADER:
-                raise Impossible("only a leader with a snapshot offers one")
+                raise Impossible("only a leader with a snapshot can offer one")
             message = InstallSnapshot(source, target, leader.term, leader.snapshot)
             group.links[source, target].appendleft(message)
             group.tape.sent(message)
@@ -44,7 +44,7 @@ class OfferingStage(CoreStage):
 
 
 class SnapshotRules(CoreRules):
-    """The check of the core's two snapshot rules."""
+    """The check for the core's two snapshot methods."""
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> OfferingStage:
         """See ``ScriptCheck``."""
@@ -58,23 +58,23 @@ TAKING = SnapshotRules(
     kinds=schedules.BRISK + schedules.weighted({schedules.snapshot: 12, schedules.hint: 6}),
     seeds=80,
 )
-"""The half on the core."""
+"""The check for ``MyRaft``."""
 
 
 def check(answer: Answer, effort: Effort) -> Card | None:
-    """Return what is wrong with one half, or else with the other."""
+    """Check the saving and then the core. Return the first failure report, or None."""
     return SAVING(answer, effort) or TAKING(answer, effort)
 
 
 def debug(answer: Answer, card: Card, step: int) -> str:
-    """Go through the steps of a card of either half."""
+    """Debug a step with the check that produced the report."""
     half = SAVING if card.steps[0].command == BEGIN else TAKING
     return half.debug(answer, card, step)
 
 
 EXERCISE = Exercise(
-    "Snapshot",
-    seam="the order of the steps on disk, and two rules of the core",
+    "Snapshots",
+    seam="a crash-safe save, two methods of the core",
     minutes=90,
     check=check,
     claims=SAVING.claims + TAKING.claims,

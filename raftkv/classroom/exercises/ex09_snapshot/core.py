@@ -1,4 +1,4 @@
-"""The core without its rules for snapshots."""
+"""Base class for the second part of exercise 9: the core without snapshot handling."""
 
 from raftkv.classroom.exercise import NotWritten
 from raftkv.raft.core import Raft
@@ -7,35 +7,35 @@ from raftkv.raft.types import Snapshot
 
 
 class RaftWithoutSnapshots(Raft):
-    """raftkv's own core, but for the two rules by which a snapshot takes the place of entries."""
+    """raftkv's core without the two methods that replace log entries with a snapshot."""
 
     def take_snapshot(self, snapshot: Snapshot) -> None:
-        """Make use of a snapshot that the leader sent."""
+        """Handle a snapshot that the leader sent with InstallSnapshot."""
         raise NotWritten("take_snapshot")
 
     def keep_own_snapshot(self, snapshot: Snapshot, first_index: int) -> None:
-        """Make use of a snapshot of our own that is on disk now."""
+        """Handle a snapshot that this server took, now that it is on disk."""
         raise NotWritten("keep_own_snapshot")
 
     def replace_log(self, snapshot: Snapshot) -> None:
-        """Let the snapshot take the place of the whole log, and of all that was applied; for you to call."""
+        """Discard the log and reset the state machine from the snapshot. For the student to call."""
         self.install_snapshot(snapshot)
 
     def commit_up_to(self, index: int) -> None:
-        """Take note that our entries up to ``index`` are committed; for you to call."""
+        """Advance commitIndex to ``index``. For the student to call."""
         self.follow_commit(index, index)
 
     def drop_entries_before(self, index: int) -> None:
-        """Give up the entries before ``index``; for you to call."""
+        """Discard the log entries before ``index``. For the student to call."""
         self.log.compact(index)
         self.configurations.compact(index - 1)
 
     def on_install_snapshot(self, message: InstallSnapshot) -> None:
-        """Ask ``take_snapshot``, and tell the leader up to where we have all."""
+        """Call ``take_snapshot``, and acknowledge the snapshot or commitIndex, whichever is higher."""
         self.follow(message.source)
         self.take_snapshot(message.snapshot)
         self._send_append_reply(message.source, max(message.snapshot.index, self.commit_index), success=True)
 
     def compacted(self, snapshot: Snapshot, first_index: int) -> None:
-        """Ask ``keep_own_snapshot``."""
+        """Call ``keep_own_snapshot``."""
         self.keep_own_snapshot(snapshot, first_index)

@@ -1,25 +1,25 @@
-"""A disk that tells what survives a power failure, and the rule that is missing: in which order to save."""
+"""A simulated disk with fsync and power failures, and the base class for the first part of exercise 9."""
 
 from raftkv.classroom.exercise import NotWritten
 from raftkv.classroom.script import CodeLine
 
 
 class PowerFailure(BaseException):
-    """Raised in the middle of what is done with a disk; nobody can catch a power failure."""
+    """Raised by a disk operation when the power fails. ``except Exception`` does not catch it."""
 
 
 class File:
-    """A file: what was written, and what of it survives."""
+    """A file with its current ``content`` and the ``safe`` content that has been fsynced."""
 
     def __init__(self) -> None:
         self.content = self.safe = b""
 
 
 class Disk:
-    """A folder of files, and the log.
+    """A directory of files, and the Raft log.
 
-    What is written or renamed is at first in the memory of the operating system only. It may get to the disk
-    by itself, in any order, or it may not, until it is synced.
+    Writes and renames first go to the operating system's cache. Until they are fsynced, they may reach the
+    disk in any order, or not at all.
     """
 
     def __init__(self, lines: list[str]) -> None:
@@ -31,44 +31,44 @@ class Disk:
         """Index of the first entry in the log."""
 
     def write(self, name: str, content: bytes) -> None:
-        """Write a file; one of that name loses its content first."""
+        """Create or truncate a file, and write its content."""
         self._step(f"write {name}")
         file = self._files.setdefault(name, File())
         file.content, file.safe = content, b""
 
     def sync(self, name: str) -> None:
-        """Make the content of a file safe; whether it is found by its name is another matter."""
+        """Fsync a file. This makes its content durable, but not its directory entry."""
         self._step(f"sync {name}")
         self._files[name].safe = self._files[name].content
 
     def rename(self, old: str, new: str) -> None:
-        """Give a file another name, at one stroke; a file that had it is gone."""
+        """Rename a file atomically, replacing any file of that name."""
         self._step(f"rename {old} to {new}")
         self._files[new] = self._files.pop(old)
 
     def sync_folder(self) -> None:
-        """Make the names of all files safe."""
-        self._step("sync the folder")
+        """Fsync the directory, which makes the names of all files durable."""
+        self._step("sync the directory")
         self._safe_names = dict(self._files)
 
     def cut_log(self, index: int) -> None:
-        """Forget the entries of the log up to ``index``; that is safe at once."""
-        self._step(f"cut the log up to {index}")
+        """Discard the log entries up to and including ``index``. This is durable immediately."""
+        self._step(f"compact the log up to {index}")
         self.log_begins = max(self.log_begins, index + 1)
 
     def fail_after(self, steps: int) -> None:
-        """Let power fail after so many more steps (-1: not at all)."""
+        """Schedule a power failure after that many more operations, or never with -1."""
         self._steps_left = steps
 
     def restart(self, kept: str) -> None:
-        """Lose what was not synced, but for what got there by itself: ``names``, ``all`` or ``nothing``."""
+        """Lose unsynced data. ``kept`` is the part that survives: ``names``, ``all`` or ``nothing``."""
         names = self._safe_names if kept == "nothing" else self._files
         for file in (*names.values(), *self._files.values()):
             file.content = file.safe = file.content if kept == "all" else file.safe
         self._files, self._safe_names = dict(names), dict(names)
 
     def read(self, name: str) -> bytes | None:
-        """Return the content of a file, None if there is none."""
+        """Return the content of a file, or None if it does not exist."""
         return self._files[name].content if name in self._files else None
 
     def _step(self, text: str) -> None:
@@ -79,8 +79,8 @@ class Disk:
 
 
 class SnapshotsWithoutOrder:
-    """Saves snapshots, but for the order of the steps."""
+    """Base class for the student's snapshot writer."""
 
     def save(self, disk: Disk, snapshot: bytes, index: int) -> None:
-        """Save a snapshot that stands for the log up to ``index``, and cut the log."""
+        """Save a snapshot that covers the log up to ``index``, and compact the log."""
         raise NotWritten("save")

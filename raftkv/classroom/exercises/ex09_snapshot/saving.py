@@ -1,4 +1,7 @@
-"""The check of saving: power fails after any step, and what was not synced may be lost or not."""
+"""The check for saving a snapshot.
+
+Power can fail after any step, and unsynced data may or may not survive.
+"""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,11 +18,15 @@ from raftkv.lab.rafttest.group import Impossible
 BEGIN = "disk"
 NAME = "snapshot"
 
-SHORTER = Claim("log_gets_shorter", "§5.1", "Once a snapshot is safe, the log gives up what it stands for.")
+SHORTER = Claim(
+    "log_gets_shorter",
+    "§5.1",
+    "Once a snapshot is durable, the entries that it covers are removed from the log.",
+)
 
 
 class Shelf:
-    """The stage: a disk, the log on it, and its snapshots. Without ``code`` it tells what should happen."""
+    """Test harness around a ``Disk``. With ``code`` None, it acts as the reference."""
 
     def __init__(self, code: type[SnapshotsWithoutOrder] | None) -> None:
         self.lines: list[str] = []
@@ -28,7 +35,7 @@ class Shelf:
         self._last_index = 0
 
     def do(self, command: str) -> None:
-        """``append 2``, ``save``, ``save failing after 3 steps [keeping names|all]``, ``crash [...]``."""
+        """Run ``append 2``, ``save``, ``save failing after 3 steps [keeping names|all]`` or ``crash``."""
         self.lines.clear()
         match command.split():
             case ["append", count]:
@@ -67,10 +74,10 @@ class Shelf:
         self._disk.restart(kept)
         saved = int(self._disk.read(NAME) or 0) if self._snapshots is not None else self._last_index
         if saved + 1 >= self._disk.log_begins:
-            self.lines.append(f"after the restart all {self._last_index} entries are there")
+            self.lines.append(f"after the restart all {self._last_index} entries are recovered")
             return
-        found = f"the snapshot ends with entry {saved}" if saved else "there is no whole snapshot"
-        self.lines.append(f"after the restart {found}, the log begins with {self._disk.log_begins}")
+        found = f"the snapshot ends with entry {saved}" if saved else "there is no complete snapshot"
+        self.lines.append(f"after the restart {found}, but the log starts at {self._disk.log_begins}")
         raise Broken(CLAIMS["snapshot_covers_the_gap"], self.lines[-1])
 
     def status(self) -> list[str]:
@@ -79,7 +86,7 @@ class Shelf:
 
 
 class Saving(ScriptCheck):
-    """Checks a class ``MySnapshots``."""
+    """The check for a class ``MySnapshots``."""
 
     def __init__(self, cases: Path) -> None:
         super().__init__("MySnapshots", SnapshotsWithoutOrder, ("save",), None, cases, seeds=200)

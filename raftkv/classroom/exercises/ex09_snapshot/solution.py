@@ -1,14 +1,14 @@
-"""Exercise 9: one right answer."""
+"""Exercise 9: reference solution."""
 
 from raftkv.classroom.exercises.ex09_snapshot import Disk, RaftWithoutSnapshots, SnapshotsWithoutOrder
 from raftkv.raft import Snapshot
 
 
 class MySnapshots(SnapshotsWithoutOrder):
-    """Gives up the old only when the new is safe."""
+    """Discards old data only after the new snapshot is durable."""
 
     def save(self, disk: Disk, snapshot: bytes, index: int) -> None:
-        """First the content, then the name, and the log last."""
+        """Make the content durable, then the name, and compact the log last."""
         disk.write("draft", snapshot)
         disk.sync("draft")
         disk.rename("draft", "snapshot")
@@ -17,16 +17,16 @@ class MySnapshots(SnapshotsWithoutOrder):
 
 
 class MyRaft(RaftWithoutSnapshots):
-    """Gives up only what a snapshot stands for."""
+    """Discards only the entries that a snapshot covers or conflicts with."""
 
     def keep_own_snapshot(self, snapshot: Snapshot, first_index: int) -> None:
-        """Leave a newer one, which the leader sent meanwhile, in its place."""
+        """Ignore the snapshot if the leader has sent a newer one in the meantime."""
         if self.snapshot is None or snapshot.index > self.snapshot.index:
             self.snapshot = snapshot
             self.drop_entries_before(first_index)
 
     def take_snapshot(self, snapshot: Snapshot) -> None:
-        """Keep what follows the snapshot if our log agrees with it at its end."""
+        """Keep the log if it has the snapshot's last included entry, and otherwise replace it."""
         if snapshot.index <= self.commit_index:
             return
         if self.log.term(snapshot.index) == snapshot.term:

@@ -1,37 +1,39 @@
-"""Exercise 9, snapshot. ``raftkv learn check 9`` says what is wrong, ``raftkv learn hint 9`` helps."""
+"""Exercise 9: snapshots. Run ``raftkv learn check 9`` to test it, ``raftkv learn hint 9`` for help."""
 
 from raftkv.classroom.exercises.ex09_snapshot import Disk, RaftWithoutSnapshots, SnapshotsWithoutOrder
 from raftkv.raft import Snapshot
 
 
 class MySnapshots(SnapshotsWithoutOrder):
-    """Saves snapshots so that power may fail at any moment."""
+    """Saves snapshots so that a power failure at any moment loses nothing (thesis §5.1)."""
 
     def save(self, disk: Disk, snapshot: bytes, index: int) -> None:
-        """Save a snapshot of the log up to ``index`` as the file "snapshot", and cut the log.
+        """Save a snapshot of the log up to ``index`` as the file "snapshot", and compact the log.
 
-        There are ``disk.write(name, content)``, ``disk.sync(name)``, ``disk.rename(old, new)``,
-        ``disk.sync_folder()`` and ``disk.cut_log(index)``. What was not synced may be lost, or not.
+        Use ``disk.write(name, content)``, ``disk.sync(name)`` (fsync a file), ``disk.rename(old, new)``,
+        ``disk.sync_folder()`` (fsync the directory) and ``disk.cut_log(index)`` (discard the entries up to
+        that index). Anything that is not fsynced may or may not survive a power failure.
         """
         raise NotImplementedError
 
 
 class MyRaft(RaftWithoutSnapshots):
-    """A core that lets snapshots take the place of entries."""
+    """A Raft core that uses your snapshot handling (paper §7, thesis §5.1)."""
 
     def keep_own_snapshot(self, snapshot: Snapshot, first_index: int) -> None:
-        """Make use of a snapshot that we took ourselves, some time ago, and that is on disk now.
+        """Handle a snapshot that this server took some time ago and that has now reached the disk.
 
-        ``self.snapshot`` is the one so far, or None: it is what we send to others. From ``first_index`` on
-        our log has to stay; ``self.drop_entries_before(index)`` gives up the others.
+        ``self.snapshot`` is the current snapshot, or None; a leader sends it to followers that are behind.
+        Keep the log from ``first_index`` on. ``self.drop_entries_before(index)`` discards earlier entries.
         """
         raise NotImplementedError
 
     def take_snapshot(self, snapshot: Snapshot) -> None:
-        """Make use of a snapshot that the leader sent: of the log up to ``snapshot.index``.
+        """Handle InstallSnapshot: the leader has sent a snapshot of its log up to ``snapshot.index``.
 
-        Its last entry was of ``snapshot.term``. ``self.log.term(index)`` is the term of an entry of ours
-        (None: there is none), ``self.commit_index`` the last that we know to be committed. Call
-        ``self.replace_log(snapshot)``, ``self.commit_up_to(index)``, or neither.
+        ``snapshot.term`` is lastIncludedTerm. ``self.log.term(index)`` returns the term of an entry, or None
+        if there is no such entry, and ``self.commit_index`` is commitIndex. Call
+        ``self.replace_log(snapshot)`` to discard the log and load the snapshot, ``self.commit_up_to(index)``
+        to advance commitIndex, or neither.
         """
         raise NotImplementedError

@@ -1,4 +1,4 @@
-"""Exercise 10: a stream of changes that can be taken up again where it broke off."""
+"""Exercise 10: a resumable stream of changes."""
 
 from pathlib import Path
 
@@ -13,7 +13,7 @@ CHECK = WatchCheck(Path(__file__).with_name("cases.txt"))
 
 EXERCISE = Exercise(
     "Watch",
-    seam="two rules of the watch hub",
+    seam="two methods of a watch hub",
     minutes=60,
     check=CHECK,
     claims=CHECK.claims,

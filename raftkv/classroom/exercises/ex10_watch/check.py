@@ -1,4 +1,4 @@
-"""The check of the watch hub: clients that are slow, come back, and remember what they saw."""
+"""The check for the watch hub, with slow and reconnecting clients that verify what they receive."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -13,53 +13,57 @@ from raftkv.errors import Compacted
 from raftkv.lab.rafttest.group import Impossible
 
 ROOM = 2
-"""How often a client can be told something before it has to read."""
+"""Capacity of a client's buffer, in batches. When it is full, ``take`` returns False."""
 
 SECTION = "watch"
 
-NO_GAP = Claim("no_gap", SECTION, "A watcher is told every change of its keys, from where it asked to begin.")
-NO_DOUBLE = Claim("no_double", SECTION, "A watcher is told no change twice, and none from before it asked.")
-IN_ORDER = Claim("in_order", SECTION, "Changes are told in the order of their revisions.")
-WHOLE = Claim("whole_revisions", SECTION, "The changes of one revision are told together.")
-ITS_KEYS = Claim("only_its_keys", SECTION, "A watcher is told of the keys that it watches, and no others.")
-IS_ERROR = Claim("compacted_is_an_error", SECTION, "Who asks for what was compacted is told so.")
+NO_GAP = Claim("no_gap", SECTION, "A watcher receives every change to its keys from its start revision on.")
+NO_DOUBLE = Claim(
+    "no_double", SECTION, "A watcher receives no change twice, and none from before its start revision."
+)
+IN_ORDER = Claim("in_order", SECTION, "Changes are delivered in revision order.")
+WHOLE = Claim("whole_revisions", SECTION, "The changes of one revision are delivered together.")
+ITS_KEYS = Claim("only_its_keys", SECTION, "A watcher receives only changes to the keys that it watches.")
+IS_ERROR = Claim(
+    "compacted_is_an_error", SECTION, "A watcher that requests a compacted revision gets Compacted."
+)
 
 
 class Client:
-    """A watcher that knows what it has to be told next."""
+    """A watcher that checks each batch against the changes that it should receive next."""
 
     def __init__(self, bench: "Bench", name: str, prefix: str, revision: int) -> None:
         self._bench, self.name, self._prefix = bench, name, prefix
         self.next = revision
         self.room = ROOM
-        self.listens = False  # and had room for all that it was told
+        self.listens = False  # resumed, and its buffer has not overflowed since
 
     def wants(self, change: Change) -> bool:
         """See ``Watcher``."""
         return change.key.startswith(self._prefix)
 
     def due(self) -> list[Change]:
-        """Return what it has to be told."""
+        """Return the changes that this watcher should still receive."""
         return [change for change in self._bench.all if change.revision >= self.next and self.wants(change)]
 
     def take(self, changes: Sequence[Change]) -> bool:
-        """See ``Watcher``. What is wrong is noted, for the student's code to go on to its end."""
+        """See ``Watcher``. A violation is stored, not raised, so that the student's method can finish."""
         if not changes:
             return True
         if not self.room:
             self.listens = False
-            self._bench.lines.append(f"{self.name} has no room for {_told(changes)}")
+            self._bench.lines.append(f"{self.name}'s buffer is too full for {_told(changes)}")
             return False
         self.room -= 1
-        self._bench.lines.append(f"{self.name} is told {_told(changes)}")
+        self._bench.lines.append(f"{self.name} receives {_told(changes)}")
         self._bench.fault = self._bench.fault or self._fault(changes)
         self.next = changes[-1].revision + 1
         return True
 
     def _fault(self, changes: Sequence[Change]) -> Broken | None:
         due = self.due()
-        begin = f"{self.name}, which is due {_told(due[:2]) or 'nothing'},"
-        text = f"{begin} is told {_told(changes)}"
+        begin = f"{self.name} expects {_told(due[:2]) or 'nothing'} next, but"
+        text = f"{begin} receives {_told(changes)}"
         if not all(map(self.wants, changes)):
             return Broken(ITS_KEYS, text)
         if changes[0].revision < self.next or len(set(changes)) < len(changes):
@@ -78,7 +82,7 @@ def _told(changes: Sequence[Change]) -> str:
 
 
 class Bench:
-    """The stage: a store that changes, a hub, and its clients."""
+    """Test harness with a store, the student's hub and its clients."""
 
     def __init__(self, code: type[HubWithoutRules]) -> None:
         self.lines: list[str] = []
@@ -89,10 +93,11 @@ class Bench:
         self._hub = code()
 
     def do(self, command: str) -> None:
-        """Carry out a command.
+        """Run one command.
 
-        ``put a1 b1`` is one transaction; ``w1 watches a from 3``; ``w1 reads``, and has room again; ``w1
-        resumes`` where it was, because its connection broke or it had no room; ``compact 4``.
+        ``put a1 b1`` is one transaction. ``w1 watches a from 3`` starts a watcher. ``w1 reads`` empties its
+        buffer. ``w1 resumes`` continues after a broken connection or a full buffer. ``compact 4`` discards
+        the history before revision 4.
         """
         self.lines.clear()
         match command.split():
@@ -127,21 +132,25 @@ class Bench:
             self._hub.resume(client, client.next)
         except Compacted as error:
             if not is_gone:
-                text = f"{client.name} asked for revision {client.next}, and {self._hub.oldest} is the oldest"
+                text = (
+                    f"{client.name} got Compacted for revision {client.next}, which is still in the history"
+                )
                 raise Broken(IS_ERROR, text) from error
-            self.lines.append(f"{client.name} learns that revision {client.next} is compacted")
-            client.listens, client.next = False, self.revision + 1  # it reads all keys anew
+            self.lines.append(f"{client.name} gets Compacted for revision {client.next}")
+            client.listens, client.next = False, self.revision + 1  # it reads all keys again
         else:
             if is_gone:
-                self.fault = Broken(IS_ERROR, f"{client.name} is told nothing of it")
+                self.fault = Broken(
+                    IS_ERROR, f"{client.name} requested a compacted revision and got no error"
+                )
 
     def _look(self) -> None:
-        """Raise what was found wrong, or what somebody who listens was not told."""
+        """Raise a stored violation, or report a change that a live watcher did not receive."""
         if self.fault is not None:
             raise self.fault
         for client in self.clients.values():
             if client.listens and (due := client.due()):
-                raise Broken(NO_GAP, f"{client.name} is not told {_told(due[:2])}")
+                raise Broken(NO_GAP, f"{client.name} does not receive {_told(due[:2])}")
 
     def status(self) -> list[str]:
         """See ``Stage``."""
@@ -149,7 +158,7 @@ class Bench:
 
 
 class WatchCheck(ScriptCheck):
-    """Checks a class ``MyHub``."""
+    """The check for a class ``MyHub``."""
 
     def __init__(self, cases: Path) -> None:
         super().__init__("MyHub", HubWithoutRules, ("publish", "resume"), Hub, cases, seeds=60)

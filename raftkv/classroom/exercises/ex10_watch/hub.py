@@ -1,6 +1,7 @@
-"""The hub of watchers without its rules, and the rules that raftkv goes by, in short.
+"""The base class for exercise 10, and a short reference implementation.
 
-What serves clients is ``raftkv.server.state.watch.watchers``: the same for thousands of watchers, in small steps.
+The real store uses ``raftkv.server.state.watch``, which does the same incrementally for thousands of
+watchers.
 """
 
 from collections.abc import Sequence
@@ -13,7 +14,7 @@ from raftkv.errors import Compacted
 
 
 class Change(NamedTuple):
-    """A key got a new value. Changes of one transaction have the same revision."""
+    """A write to one key. The changes of one transaction share a revision."""
 
     revision: int
     key: str
@@ -23,44 +24,44 @@ class Watcher(Protocol):
     """A client that watches some keys."""
 
     def wants(self, change: Change) -> bool:
-        """Say whether it watches the key."""
+        """Return whether this watcher watches the changed key."""
 
     def take(self, changes: Sequence[Change]) -> bool:
-        """Take changes; False if there was no room, and then it took none of them."""
+        """Deliver a batch of changes. Return False, and deliver none, if the buffer is full."""
 
 
 class HubWithoutRules:
-    """Who watches, and what there was to see."""
+    """The state of a watch hub: the history and the live watchers."""
 
     def __init__(self) -> None:
         self.history: list[Change] = []
         """All changes in order, from ``oldest`` on."""
         self.oldest = 1
-        """The first revision whose changes are still known."""
+        """The oldest revision that has not been compacted."""
         self.live: dict[Watcher, int] = {}
-        """Yours: who is to be told of new changes, and from which revision on."""
+        """For the student to fill: the live watchers, each with its start revision."""
 
     def publish(self, changes: Sequence[Change]) -> None:
-        """Tell whoever is live of a new revision."""
+        """Deliver a new revision to the live watchers."""
         raise NotWritten("publish")
 
     def resume(self, watcher: Watcher, revision: int) -> None:
-        """Tell a watcher all from ``revision`` on, and go on with what is new."""
+        """Deliver the history from ``revision`` on, and then make the watcher live."""
         raise NotWritten("resume")
 
 
 class Hub(HubWithoutRules):
-    """The right rules, for the cards to compare with."""
+    """The reference implementation that failure reports compare with."""
 
     def publish(self, changes: Sequence[Change]) -> None:
-        """See there."""
+        """See ``HubWithoutRules``."""
         for watcher, since in list(self.live.items()):
             wanted = [change for change in changes if change.revision >= since and watcher.wants(change)]
             if wanted and not watcher.take(wanted):
                 del self.live[watcher]
 
     def resume(self, watcher: Watcher, revision: int) -> None:
-        """See there."""
+        """See ``HubWithoutRules``."""
         self.live.pop(watcher, None)
         if revision < self.oldest:
             raise Compacted

@@ -1,4 +1,4 @@
-"""Exercise 10: one right answer."""
+"""Exercise 10: reference solution."""
 
 from collections.abc import Sequence
 
@@ -6,16 +6,16 @@ from raftkv.classroom.exercises.ex10_watch import Change, Compacted, HubWithoutR
 
 
 class MyHub(HubWithoutRules):
-    """Goes back to the history for whoever misses something."""
+    """Catches a lagging watcher up from the history."""
 
     def publish(self, changes: Sequence[Change]) -> None:
-        """Leave out who has no room: what it misses now it gets when it is back."""
+        """Drop a watcher whose buffer is full, because it will catch up when it resumes."""
         for watcher in list(self.live):
             if not self._tell(watcher, changes):
                 del self.live[watcher]
 
     def resume(self, watcher: Watcher, revision: int) -> None:
-        """Tell one revision after the other, as long as there is room."""
+        """Deliver one revision at a time until the watcher has caught up or its buffer is full."""
         self.live.pop(watcher, None)
         if revision < self.oldest:
             raise Compacted

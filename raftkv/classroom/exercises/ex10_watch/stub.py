@@ -1,30 +1,31 @@
-"""Exercise 10, watch. ``raftkv learn check 10`` says what is wrong, ``raftkv learn hint 10`` helps."""
+"""Exercise 10: watch. Run ``raftkv learn check 10`` to test it, ``raftkv learn hint 10`` for help."""
 
 from collections.abc import Sequence
 
 from raftkv.classroom.exercises.ex10_watch import (
     Change,
-    Compacted,  # noqa: F401 (for you)
+    Compacted,  # noqa: F401 (you will need this)
     HubWithoutRules,
     Watcher,
 )
 
 
 class MyHub(HubWithoutRules):
-    """Tells watchers of changes by your rules."""
+    """A hub that delivers changes to watchers with etcd's guarantees."""
 
     def publish(self, changes: Sequence[Change]) -> None:
-        """Tell whoever is live of a new revision; ``changes`` are all of its changes.
+        """Deliver a new revision to the live watchers. ``changes`` holds all changes of that revision.
 
-        ``watcher.wants(change)`` says whether it watches the key, and ``watcher.take(changes)`` tells it. If
-        that returns False, it had no room and took nothing; it will come back through ``resume``.
+        ``watcher.wants(change)`` returns whether it watches the key, and ``watcher.take(changes)`` delivers a
+        batch. If that returns False, the buffer was full and nothing was delivered; the watcher will come
+        back through ``resume``.
         """
         raise NotImplementedError
 
     def resume(self, watcher: Watcher, revision: int) -> None:
-        """Tell a watcher all from ``revision`` on, and make it live, so that ``publish`` goes on.
+        """Deliver the history from ``revision`` on, and make the watcher live so that ``publish`` continues.
 
-        ``self.history`` has all changes in order, but those before ``self.oldest``: raise ``Compacted`` for
-        them. ``self.live`` is yours: by watcher, from which revision on it is to be told.
+        ``self.history`` has all changes in order, starting at revision ``self.oldest``. Raise ``Compacted``
+        for an earlier revision. Use ``self.live`` to map each live watcher to its start revision.
         """
         raise NotImplementedError

@@ -1,4 +1,4 @@
-"""Exercise 11: members come and go while the cluster runs."""
+"""Exercise 11: single-server membership changes."""
 
 from pathlib import Path
 
@@ -14,35 +14,35 @@ from raftkv.raft.types import Change, ChangeKind
 
 
 class RaftWithoutMembers(Raft):
-    """raftkv's own core, but for the three rules about changes of the members."""
+    """raftkv's core without three rules for membership changes."""
 
     def may_change(self) -> bool:
-        """Say whether we, the leader, may append a change of the members now."""
+        """Return whether this leader may append a configuration change now."""
         raise NotWritten("may_change")
 
     def must_leave(self) -> bool:
-        """Say whether we, the leader, have to stop leading because we were removed."""
+        """Return whether this leader must step down because it was removed."""
         raise NotWritten("must_leave")
 
     def may_stand(self) -> bool:
-        """Say whether we may stand for election, as far as we know who votes."""
+        """Return whether the configuration allows this server to start an election."""
         raise NotWritten("may_stand")
 
     def may_campaign(self) -> bool:
-        """Ask ``may_stand`` when no leader is heard any more, or one wants us to take over."""
+        """Call ``may_stand`` on an election timeout or a leadership transfer."""
         return self.may_stand()
 
     def check_change(self, change: Change) -> None:
-        """Ask ``may_change``. Raises ChangeRefused."""
+        """Raise ChangeRefused if ``may_change`` returns False or a promoted learner has not caught up."""
         if not self.may_change():
-            super().check_change(change)  # says why, where it is right to refuse
-            raise ChangeRefused("may_change says no")
+            super().check_change(change)  # raises with the reason if refusing is correct
+            raise ChangeRefused("may_change returned False")
         if change.kind is ChangeKind.PROMOTE and change.member in self.progress:
             match_index = self.progress[change.member].match_index
             check_caught_up(change.member, match_index, self.log.last_index)
 
     def leave_when_removed(self) -> None:
-        """Ask ``must_leave`` whenever something was committed; then let the best of the others lead."""
+        """Call ``must_leave`` after each commit. If true, hand over to the most up-to-date voter."""
         if self.must_leave():
             best = max(self._other_voters(), key=lambda voter: self.progress[voter].match_index)
             self._send(TimeoutNow(self.node_id, best, self.current_term))
@@ -57,8 +57,8 @@ CHECK = CoreRules(
 )
 
 EXERCISE = Exercise(
-    "Change members",
-    seam="three rules of the core",
+    "Membership changes",
+    seam="three methods of the core",
     minutes=90,
     check=CHECK,
     claims=CHECK.claims,

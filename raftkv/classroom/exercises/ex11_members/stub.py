@@ -1,33 +1,35 @@
-"""Exercise 11, members. ``raftkv learn check 11`` says what is wrong, ``raftkv learn hint 11`` helps."""
+"""Exercise 11: membership. Run ``raftkv learn check 11`` to test it, ``raftkv learn hint 11`` for help."""
 
 from raftkv.classroom.exercises.ex11_members import RaftWithoutMembers
 
 
 class MyRaft(RaftWithoutMembers):
-    """A core whose members come and go by your rules.
+    """A Raft core that uses your rules for membership changes (paper §6, thesis §4.1 and §4.2.2).
 
-    ``self.configurations`` are those in our log: ``.latest`` is the last one appended, ``.latest_index`` the
-    index of its entry, and ``.at(index)`` the one that was in force there. Each has its ``.voters``.
+    ``self.configurations`` holds the configurations in the log: ``.latest`` is the last one appended,
+    ``.latest_index`` is the index of its entry, and ``.at(index)`` returns the one in effect at an index.
+    Each configuration has ``.voters``.
     """
 
     def may_stand(self) -> bool:
-        """Say whether we may stand for election: new voters may, learners and removed members don't.
+        """Return whether this server may start an election.
 
-        But who is being removed may still be needed: who else has the entry that says so?
+        A new voter may; a learner or a removed server may not. But a server whose removal is not committed
+        yet may be needed, because it can have the only copy of that entry.
         """
         raise NotImplementedError
 
     def may_change(self) -> bool:
-        """Say whether we, the leader, may append the next change of the members now.
+        """Return whether this leader may append the next configuration change now.
 
-        ``self.commit_index`` is the last entry that we know to be committed, ``self.log.term(index)`` the
-        term of an entry, ``self.current_term`` ours.
+        ``self.commit_index`` is commitIndex, ``self.log.term(index)`` returns the term of an entry, and
+        ``self.current_term`` is currentTerm.
         """
         raise NotImplementedError
 
     def must_leave(self) -> bool:
-        """Say whether we, the leader, have to stop leading because a change removed us.
+        """Return whether this leader must step down because a configuration change removed it.
 
-        Asked whenever something was committed. ``self.node_id`` is our id.
+        This is called whenever commitIndex advances. ``self.node_id`` is this server's id.
         """
         raise NotImplementedError

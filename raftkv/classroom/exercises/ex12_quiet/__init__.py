@@ -1,4 +1,4 @@
-"""Exercise 12: who comes back disturbs nobody, and who is cut off leads no more."""
+"""Exercise 12: PreVote, CheckQuorum and leadership transfer."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -13,22 +13,22 @@ from raftkv.trace import VoteCast
 
 
 class RaftWithoutQuiet(Raft):
-    """raftkv's own core, but for the three rules that keep leaderships from ending without need."""
+    """raftkv's core without the conditions for PreVote, CheckQuorum and leadership transfer."""
 
     def grant_pre_vote(self, message: RequestPreVote) -> bool:
-        """Say whether we would vote for the candidate if it stood."""
+        """Return whether to grant a pre-vote to the candidate."""
         raise NotWritten("grant_pre_vote")
 
     def hears_majority(self, active: Sequence[int]) -> bool:
-        """Say whether we may go on leading when only ``active`` answered lately."""
+        """Return whether this leader may stay leader if only ``active`` replied recently."""
         raise NotWritten("hears_majority")
 
     def may_take_over(self, target: int) -> bool:
-        """Say whether the member that is to lead may stand now."""
+        """Return whether the target of a leadership transfer may be sent TimeoutNow."""
         raise NotWritten("may_take_over")
 
     def on_request_pre_vote(self, message: RequestPreVote) -> None:
-        """Ask ``grant_pre_vote``, and answer; term and vote stay as they are."""
+        """Reply with the result of ``grant_pre_vote``, without changing the term or the vote."""
         granted = message.term > self.current_term and self.grant_pre_vote(message)
         term = message.term if granted else self.current_term
         self._emit(VoteCast(message.source, message.term, granted, pre_vote=True))
@@ -36,7 +36,7 @@ class RaftWithoutQuiet(Raft):
         self.stand_in(message)
 
     def check_quorum(self) -> None:
-        """Ask ``hears_majority``, once in an election time-out, whether to go on leading."""
+        """Call ``hears_majority`` once per election timeout, and step down if it returns False."""
         active = [peer for peer, progress in self.progress.items() if progress.recently_active]
         for progress in self.progress.values():
             progress.recently_active = False
@@ -44,7 +44,7 @@ class RaftWithoutQuiet(Raft):
             self.become_follower(self.current_term, NO_NODE)
 
     def finish_transfer(self, peer: int) -> None:
-        """Let the member that is to lead stand as soon as ``may_take_over`` says so."""
+        """Send TimeoutNow to the transfer's target as soon as ``may_take_over`` returns True."""
         if peer == self.transferee and self.may_take_over(peer):
             self._send(TimeoutNow(self.node_id, peer, self.current_term))
 
@@ -59,8 +59,8 @@ CHECK = CoreRules(
 )
 
 EXERCISE = Exercise(
-    "Quiet return",
-    seam="three rules of the core",
+    "PreVote, CheckQuorum and transfer",
+    seam="three methods of the core",
     minutes=60,
     check=CHECK,
     claims=CHECK.claims,

@@ -1,4 +1,4 @@
-"""Exercise 12, quiet return. ``raftkv learn check 12`` says what is wrong, ``raftkv learn hint 12`` helps."""
+"""Exercise 12: PreVote. Run ``raftkv learn check 12`` to test it, ``raftkv learn hint 12`` for help."""
 
 from collections.abc import Sequence
 
@@ -7,30 +7,30 @@ from raftkv.raft.messages import RequestPreVote
 
 
 class MyRaft(RaftWithoutQuiet):
-    """A core that ends a leadership only when it has to."""
+    """A Raft core that uses your PreVote, CheckQuorum and transfer (thesis §9.6, §6.2 and §3.10)."""
 
     def grant_pre_vote(self, message: RequestPreVote) -> bool:
-        """Say whether we would vote for ``message.source`` if it stood; nobody is bound by it.
+        """Return whether to grant a pre-vote to ``message.source``. This does not change votedFor.
 
-        Its log ends with ``message.last_log_index`` and ``message.last_log_term``. There are
-        ``self.log_is_up_to_date(last_log_index, last_log_term)``, your rule of exercise 2, and
-        ``self.hears_leader()``: whether a leader was heard within an election time-out.
+        The candidate's log ends with ``message.last_log_index`` and ``message.last_log_term``.
+        ``self.log_is_up_to_date(last_log_index, last_log_term)`` is the comparison from exercise 2.
+        ``self.hears_leader()`` returns whether this server heard from a leader within an election timeout.
         """
         raise NotImplementedError
 
     def hears_majority(self, active: Sequence[int]) -> bool:
-        """Say whether we, the leader, still reach a majority.
+        """CheckQuorum: return whether this leader is still in contact with a majority.
 
-        ``active`` are the other members that answered within the last election timeout, learners included.
-        Only ``self.configuration.voters`` count. We are ``self.node_id``, and no voter while we are being
-        removed.
+        ``active`` lists the other servers that replied within the last election timeout, including learners.
+        Only ``self.configuration.voters`` count. The leader is ``self.node_id``, and is not a voter while it
+        is being removed.
         """
         raise NotImplementedError
 
     def may_take_over(self, target: int) -> bool:
-        """Say whether ``target``, to whom we were asked to hand over, may stand for election now.
+        """Return whether ``target``, the target of a leadership transfer, may be sent TimeoutNow.
 
-        ``self.progress[target].match_index`` is the last entry that it holds for certain. Asked again
-        whenever it acknowledges something; until then nothing new is appended.
+        ``self.progress[target].match_index`` is its matchIndex. This is called again after each of its
+        acknowledgements. The leader appends no new entries in the meantime.
         """
         raise NotImplementedError

@@ -1,4 +1,4 @@
-"""Exercise 13: be the tester. The student's rules and scenarios have to find bugs, and only these."""
+"""Exercise 13: the student's invariants and scenarios must detect bugs without false alarms."""
 
 from contextlib import redirect_stdout
 from io import StringIO
@@ -25,14 +25,14 @@ __all__ = ["Ledger", "Step", "rule"]
 
 
 def check(answer: Answer, effort: Effort) -> Card | None:
-    """Try the rules and scenarios on a sound core, then on one with each of the bugs."""
+    """Run the invariants and scenarios on a correct core, and then on each buggy core."""
     from raftkv.classroom.exercises.ex13_tester.survivors import survivors
 
     path = answer.path
     rules, text = rules_in(answer), getattr(answer.module, "SCENARIOS", "")
     scenarios = scenarios_in(path.name, read_source(path), text)
     if not rules or not scenarios:
-        return Card(WRITTEN, "there is no rule, or no scenario in SCENARIOS.", path.name)
+        return Card(WRITTEN, "the file needs at least one @rule and one scenario in SCENARIOS.", path.name)
     with redirect_stdout(StringIO()):
         for scenario in scenarios:
             if (card := false_alarm(rules, scenario, path)) is not None:
@@ -41,15 +41,15 @@ def check(answer: Answer, effort: Effort) -> Card | None:
 
 
 def examine(submission: Submission) -> Found | None:
-    """Do the same with a file that is locked up."""
+    """Grade a sandboxed file with the same tests."""
     from raftkv.classroom.exercises.ex13_tester import examined
 
     return examined.examine(submission)
 
 
 EXERCISE = Exercise(
-    "Be the tester",
-    seam="rules and scenarios",
+    "Invariants and scenarios",
+    seam="invariants and test scenarios",
     minutes=120,
     check=check,
     claims=(NO_FALSE_ALARM, READABLE, *KILLS.values()),

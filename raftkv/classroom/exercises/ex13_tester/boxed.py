@@ -1,4 +1,4 @@
-"""What a student's file has of this exercise; where it is graded, this stands in the place of the package."""
+"""The names that a student's file imports for exercise 13. In the sandbox, this replaces the package."""
 
 from typing import Any
 
@@ -14,47 +14,47 @@ from raftkv.lab.invariants.triggers import ALL
 __all__ = ["Ledger", "Step", "rule"]
 
 SECTION = "yours"
-"""Where the rules of a student are from."""
+"""Section label of a student's invariants."""
 
 
 def rule(check: Check) -> Rule:
-    """Make a rule of a function of a step and the ledger that returns what is wrong, or None."""
+    """Declare an invariant: a function of (step, ledger) that describes a violation or returns None."""
     text = check.__doc__ or check.__name__.replace("_", " ")
     return Rule(check.__name__, SECTION, text, whole_cluster=True, check=check, concerns=ALL)
 
 
 def rules_in(answer: Answer) -> list[Rule]:
-    """Return the rules of a student's file."""
+    """Return the invariants that a student's file defines."""
     return [value for value in vars(answer.module).values() if isinstance(value, Rule)]
 
 
 def place_of_rule(one: Rule, file: str) -> str:
-    """Return where a rule is."""
+    """Return the location of an invariant's definition."""
     return f"{file}:{one.check.__code__.co_firstlineno} {one.name}"
 
 
 class Witness:
-    """Answers what is asked of a submission that is locked up."""
+    """Answers the grader's queries about a sandboxed submission."""
 
     def __init__(self, answer: Answer) -> None:
         self._answer, self._rules = answer, rules_in(answer)
         self._replay = Replay(self._rules)
 
     def __call__(self, verb: str, *rest: Any) -> Any:
-        """Return how many rules there are, and the scenarios; or look at what happened."""
+        """Answer "what" with the invariant count and the scenarios, or "look" by checking a recording."""
         if verb == "what":
             return len(self._rules), getattr(self._answer.module, "SCENARIOS", "")
         return self._look(*rest)
 
     def _look(self, film: bytes) -> None:
-        """Let the rules look. Raises Broken if one has something to say, or fails."""
+        """Evaluate the invariants on part of a recording. Raises Broken if one is violated or raises."""
         try:
             self._replay.hear(unpack(film))
         except RuleViolated as error:
             one, detail = error.violation.rule, error.violation.detail
             text = f"n{error.violation.node_id}: {detail}"
             raise Broken(Claim(one.name, SECTION, one.text), text, self._place(one)) from None
-        except Exception as error:  # noqa: BLE001 (whatever a student's rule may raise)
+        except Exception as error:  # noqa: BLE001 (student code can raise anything)
             claim, detail, place, _ = judged(error, (), self._answer.path)
             raise Broken(claim, detail.removesuffix("."), place) from None
 

@@ -1,9 +1,9 @@
-"""The bugs that a student's rules and scenarios have to find, by what they are about.
+"""The bugs that a student's invariants and scenarios must detect, grouped by subject.
 
-Most are those that raftkv's own simulator is measured by (``raftkv.lab.mutants``).
+Most come from the catalogue against which raftkv's simulator is measured (``raftkv.lab.mutants``).
 """
 
-# ruff: noqa: SLF001 (a bug is put in from outside, wherever it belongs)
+# ruff: noqa: SLF001 (mutants patch private methods)
 
 from collections.abc import Callable
 
@@ -15,7 +15,7 @@ from raftkv.raft.types import NO_NODE
 
 
 def vote_not_read(patch: Patch) -> None:
-    """Begin without the vote that is on the disk."""
+    """Ignore the persisted votedFor on restart."""
     begin = Raft._begin_to_wait
 
     def free(self: Raft) -> None:
@@ -26,7 +26,7 @@ def vote_not_read(patch: Patch) -> None:
 
 
 def vote_goes_with_us(patch: Patch) -> None:
-    """Keep the vote when a new term begins."""
+    """Keep votedFor when a new term starts."""
     become_follower = Raft.become_follower
 
     def keep(self: Raft, term: int, leader: int) -> None:
@@ -38,7 +38,7 @@ def vote_goes_with_us(patch: Patch) -> None:
 
 
 def one_vote_wins(patch: Patch) -> None:
-    """Lead with the first vote of anybody else."""
+    """Become leader on the first vote from another server."""
     count = Raft._count_vote
 
     def enough(self: Raft, voter: int, *, granted: bool) -> None:
@@ -50,7 +50,7 @@ def one_vote_wins(patch: Patch) -> None:
 
 
 def old_leader_heard(patch: Patch) -> None:
-    """Take entries from a leader of an older term."""
+    """Accept an AppendEntries with an older term."""
     on_lower_term = Raft.on_lower_term
     patch.set(
         Raft, "on_lower_term", lambda self, one: isinstance(one, AppendEntries) or on_lower_term(self, one)
@@ -58,7 +58,7 @@ def old_leader_heard(patch: Patch) -> None:
 
 
 def commit_goes_back(patch: Patch) -> None:
-    """Believe the commit index that came last."""
+    """Set commitIndex from the latest message, even if that decreases it."""
 
     def follow(self: Raft, leader_commit: int, last_new: int) -> None:
         self.commit_index = min(leader_commit, last_new)
@@ -67,7 +67,7 @@ def commit_goes_back(patch: Patch) -> None:
 
 
 def one_copy_is_enough(patch: Patch) -> None:
-    """Commit what any member has."""
+    """Commit an entry as soon as any one server stores it."""
     durable_at = Raft._durable_at
 
     def best(self: Raft, voter: int) -> int:
@@ -83,7 +83,7 @@ def last_only(patch: Patch) -> None:
 
 
 def applied_from_the_commit(patch: Patch) -> None:
-    """After a restart apply nothing that was committed before it."""
+    """After a restart, skip the entries that were committed before it."""
     begin = Raft._begin_to_wait
 
     def skip(self: Raft) -> None:
@@ -94,7 +94,7 @@ def applied_from_the_commit(patch: Patch) -> None:
 
 
 def nothing_is_asked_again(patch: Patch) -> None:
-    """Never send again what was lost."""
+    """Never resend lost entries."""
 
     def once(self: Raft, message: HeartbeatReply) -> None:
         progress = self.progress.get(message.source)
@@ -106,7 +106,7 @@ def nothing_is_asked_again(patch: Patch) -> None:
 
 
 def earlier_round_counts(patch: Patch) -> None:
-    """Serve reads after a round of heartbeats that left before they came."""
+    """Confirm reads with a heartbeat round that was sent before they arrived."""
     start_read_round = Raft.start_read_round
 
     def start(self: Raft) -> None:
@@ -119,7 +119,7 @@ def earlier_round_counts(patch: Patch) -> None:
 
 
 def one_answer_confirms(patch: Patch) -> None:
-    """Serve reads when anybody has answered."""
+    """Confirm reads with a single heartbeat reply."""
     confirmed_by = Raft._confirmed_by
 
     def best(self: Raft, voter: int) -> int:
@@ -130,7 +130,7 @@ def one_answer_confirms(patch: Patch) -> None:
 
 
 def _known(*names: str) -> tuple[Mutant, ...]:
-    """Return bugs of the simulator's catalogue."""
+    """Look up mutants in the simulator's catalogue by id."""
     known = (*elections.MUTANTS, *replication.MUTANTS, *reads.MUTANTS, *blind_core.MUTANTS)
     by_id = {mutant.id: mutant for mutant in known}
     return tuple(by_id[name] for name in names)
@@ -143,29 +143,29 @@ def _bug(name: str, text: str, apply: Callable[[Patch], None]) -> Mutant:
 BUGS: dict[str, tuple[Mutant, ...]] = {
     "finds_elections": (
         *_known("E1", "E6", "E7", "E10", "E11", "E12"),
-        _bug("E13", "vote of the last term kept in the new one", vote_goes_with_us),
-        _bug("E14", "one vote of somebody else is enough", one_vote_wins),
+        _bug("E13", "votedFor is kept in a new term", vote_goes_with_us),
+        _bug("E14", "one vote from another server wins an election", one_vote_wins),
     ),
     "finds_logs": (
         *_known("L2", "L3", "L4", "L11", "B1"),
-        _bug("L12", "entries taken from a leader of an older term", old_leader_heard),
-        _bug("L13", "lost entries never sent again", nothing_is_asked_again),
+        _bug("L12", "an AppendEntries with an older term is accepted", old_leader_heard),
+        _bug("L13", "lost entries are never resent", nothing_is_asked_again),
     ),
     "finds_commits": (
         *_known("L1", "L6"),
-        _bug("L14", "commit index goes back with a late message", commit_goes_back),
-        _bug("L15", "one copy is enough for a commit", one_copy_is_enough),
-        _bug("L16", "of entries committed together only the last is applied", last_only),
+        _bug("L14", "a delayed message decreases commitIndex", commit_goes_back),
+        _bug("L15", "one replica is enough to commit an entry", one_copy_is_enough),
+        _bug("L16", "only the last of a batch of committed entries is applied", last_only),
     ),
     "finds_disks": (
         *_known("E2", "L9", "L10", "B5"),
-        _bug("E15", "vote on the disk not read at the start", vote_not_read),
-        _bug("L17", "what was committed before a restart is not applied after it", applied_from_the_commit),
+        _bug("E15", "the persisted votedFor is ignored on restart", vote_not_read),
+        _bug("L17", "entries committed before a restart are not applied after it", applied_from_the_commit),
     ),
     "finds_reads": (
         *_known("R1", "R2"),
-        _bug("R8", "reads confirmed by a round that left before they came", earlier_round_counts),
-        _bug("R9", "reads confirmed by one answer", one_answer_confirms),
+        _bug("R8", "a heartbeat round sent before a read confirms it", earlier_round_counts),
+        _bug("R9", "a single heartbeat reply confirms a read", one_answer_confirms),
     ),
 }
-"""By the claim that is broken when one of them lives."""
+"""The bugs, by the name of the property that is reported when one of them survives."""

@@ -1,8 +1,8 @@
-"""Judges rules that are locked up: ``raftkv grade`` plays here, and the rules look at it over there.
+"""Grades exercise 13. The grader runs the scenarios, and the sandboxed invariants check the recordings.
 
-What they get to see are the steps of each run, and not which core made them. Runs in which the same happens
-are shown once, and in an order of chance, sound cores among those with a bug: so a rule can only go by what
-happens in the run before it.
+The invariants see the steps of each run, but not which core produced them. Identical runs are sent once, and
+runs of correct and buggy cores are shuffled together. An invariant can therefore decide only from the run
+that it is checking.
 """
 
 from collections.abc import Callable, Iterable
@@ -37,25 +37,25 @@ from raftkv.lab.ddmin import Script
 from raftkv.lab.mutants.mutant import Mutant, installed
 
 NOTES_AT_ONCE = 100
-"""Sent in one message."""
+"""Number of observations sent to the sandbox in one message."""
 
 
 class Run(NamedTuple):
-    """A script that was played. ``failure``: what it showed without the rules; ``key``: of what they see."""
+    """A finished run. ``failure`` was found without the invariants; ``key`` is its recording's hash."""
 
     failure: Failure | None
     key: bytes
 
 
 class Films:
-    """Keeps what there is to see in runs, and has the rules look at it when all is played."""
+    """Records runs, and has the sandboxed invariants check them all at the end."""
 
     def __init__(self, submission: Submission) -> None:
         self._submission = submission
         self._films: dict[bytes, list[bytes]] = {}
         self._said: dict[bytes, Failure | None] = {}
         self.length = 0
-        """Notes in all runs so far."""
+        """Total number of observations in all runs so far."""
 
     def play(
         self,
@@ -65,7 +65,7 @@ class Films:
         told: Told = lambda command, lines: None,
         draw: Callable[[Stage], Iterable[str]] = lambda stage: (),
     ) -> Run:
-        """Play a script; nobody looks yet."""
+        """Run a script and store its recording."""
         notes: list[Note] = []
         make = partial(Trial, partial(Recorder, notes), silent=silent)
         failure = play(make, script, Path(self._submission.file), told=told, draw=draw)
@@ -77,7 +77,7 @@ class Films:
         return Run(failure, key)
 
     def show(self) -> None:
-        """Have the rules look at all."""
+        """Have the invariants check every recording, in random order."""
         keys = list(self._films)
         Random(self._submission.seed).shuffle(keys)
         self._said = {key: self._look(self._films[key]) for key in keys}
@@ -88,25 +88,32 @@ class Films:
                 self._submission.ask("look", part)
             except Broken as error:
                 if error.claim.section == CONTRACT and error.claim not in (NO_EXCEPTION, WRITTEN):
-                    raise  # it is not the rules that speak
+                    raise  # a sandbox or protocol failure, not a violated invariant
                 return Failure(error.claim, f"{error}.", error.place, ())
         return None
 
     def said(self, run: Run) -> Failure | None:
-        """Return what the rules say of a run."""
+        """Return the violation that the student's invariants reported for a run, or None."""
         return self._said[run.key]
 
     def failure(self, run: Run) -> Failure | None:
-        """Return what rules say of a run, or else what it showed by itself."""
+        """Return the reported violation, or else the failure that the run had without the invariants."""
         return self._said[run.key] or run.failure
 
 
 def examine(submission: Submission) -> Found | None:
-    """Return what is wrong with rules and scenarios, or None."""
+    """Grade a submission's invariants and scenarios. Return the first failure, or None."""
     rules, text = submission.ask("what")
     scenarios = scenarios_in(submission.file, submission.source, text)
     if not rules or not scenarios:
-        return Found(Failure(WRITTEN, "there is no rule, or no scenario in SCENARIOS.", submission.file, ()))
+        return Found(
+            Failure(
+                WRITTEN,
+                "the file needs at least one @rule and one scenario in SCENARIOS.",
+                submission.file,
+                (),
+            )
+        )
     films, own = Films(submission), list[Run]()
     for one in scenarios:
         impossible: list[str] = []
@@ -119,10 +126,13 @@ def examine(submission: Submission) -> Found | None:
 
 
 def _judge(seed: int, scenarios: list[Scenario], films: Films, own: list[Run]) -> Found | None:
-    """Play the rest, have all of it looked at, and return what is wrong; ``own``: with raftkv's own core."""
+    """Record the remaining runs, check them all, and return the first failure.
+
+    ``own`` holds the runs of the scenarios on raftkv's unmodified core.
+    """
     hidden, places = chosen(seed), [one.place for one in scenarios]
     alarms = [_Sound(run, place) for run, place in zip(own, places, strict=True)]
-    alarms += [_Sound(_drawn(films, number), "") for number in range(SOUND_RUNS.seeds)]  # as in each check
+    alarms += [_Sound(_drawn(films, number), "") for number in range(SOUND_RUNS.seeds)]  # as in `learn check`
     alarms += [_Sound(_drawn(films, number), "", number) for number in range(seed, seed + SOUND_RUNS.seeds)]
     for core in hidden.cores:
         runs = _with(core, films, map(without_expectations, scenarios))
@@ -145,7 +155,7 @@ def _judge(seed: int, scenarios: list[Scenario], films: Films, own: list[Run]) -
 
 
 def _until_found(bug: Mutant, films: Films, scenarios: list[Scenario]) -> list[Run]:
-    """Play scenarios with a bug until one shows it by itself."""
+    """Run the scenarios on a buggy core, until one fails even without the invariants."""
     runs = list[Run]()
     with installed(bug):
         for one in scenarios:
@@ -156,7 +166,7 @@ def _until_found(bug: Mutant, films: Films, scenarios: list[Scenario]) -> list[R
 
 
 class _Sound(NamedTuple):
-    """A run of a sound core, and where its scenario is. ``core``: how it differs from raftkv's own."""
+    """A run of a correct core, and its scenario's location. ``core`` says how it differs from raftkv's."""
 
     run: Run
     place: str
@@ -165,19 +175,19 @@ class _Sound(NamedTuple):
 
 
 def _drawn(films: Films, seed: int) -> Run:
-    """Play a random script with a sound core."""
+    """Record a random schedule on a correct core."""
     rng = Random(seed)
     return films.play((SOUND_RUNS.begin(seed),), silent=True, draw=lambda stage: SOUND_RUNS.draw(rng, stage))
 
 
 def _with(patch: Mutant, films: Films, scripts: Iterable[Script]) -> list[Run]:
-    """Play scripts with another core."""
+    """Record scripts on a patched core."""
     with installed(patch):
         return [films.play(script) for script in scripts]
 
 
 def _false_alarm(films: Films, one: _Sound) -> Found | None:
-    """Return what is found wrong in a sound core; another one than raftkv's may do as it likes."""
+    """Return a false alarm on a correct core, or None. ``expect`` is enforced only on raftkv's own core."""
     failure = films.said(one.run) if one.core else films.failure(one.run)
     if failure is None:
         return None

@@ -1,12 +1,12 @@
-"""What nobody has seen when an exercise is graded: more bugs, and other cores that are sound.
+"""Hidden tests for grading exercise 13: additional bugs, and other correct cores.
 
-A seed chooses some of each. The bugs are others than those that ``learn check`` names, so that it does not
-help to fit the rules to these; and since they may well be harder, it is enough to find half of them. The
-sound cores do some things in another order than raftkv's own, or not at all: who remembered what that one
-does, instead of saying what has to hold, accuses them.
+A seed selects some of each. The bugs differ from those that ``learn check`` lists, so tailoring invariants to
+that list does not help. They may be harder, so detecting half of them is enough. The correct cores reorder or
+omit some of raftkv's actions. They trigger invariants that describe raftkv's behaviour instead of a property
+of Raft.
 """
 
-# ruff: noqa: SLF001 (a bug is put in from outside, wherever it belongs)
+# ruff: noqa: SLF001 (mutants patch private methods)
 
 from collections.abc import Callable, Mapping, Sequence
 from random import Random
@@ -26,14 +26,14 @@ CHOSEN_BUGS, CHOSEN_CORES = 6, 2
 
 
 class Hidden(NamedTuple):
-    """What a seed chose."""
+    """The hidden bugs and correct cores that a seed selected."""
 
     bugs: tuple[Mutant, ...]
     cores: tuple[Mutant, ...]
 
 
 def chosen(seed: int) -> Hidden:
-    """Return what a seed chooses; 0 chooses nothing."""
+    """Return the hidden tests for a seed. Seed 0 selects none."""
     if seed == 0:
         return Hidden((), ())
     rng = Random(seed)
@@ -41,7 +41,7 @@ def chosen(seed: int) -> Hidden:
 
 
 def two_votes_win(patch: Patch) -> None:
-    """Lead with two votes, however many members there are."""
+    """Become leader with two votes, whatever the cluster size."""
 
     def count(voters: Sequence[int], votes: Mapping[int, bool]) -> VoteResult:
         return VoteResult.WON if sum(votes.values()) >= min(2, len(voters)) else vote_result(voters, votes)
@@ -50,7 +50,7 @@ def two_votes_win(patch: Patch) -> None:
 
 
 def candidate_votes_for_others(patch: Patch) -> None:
-    """Vote for another candidate while being one."""
+    """Vote for another candidate while being a candidate."""
     grant_vote = Raft.grant_vote
 
     def grant(self: Raft, message: RequestVote) -> bool:
@@ -60,23 +60,23 @@ def candidate_votes_for_others(patch: Patch) -> None:
 
 
 def any_log_will_do(patch: Patch) -> None:
-    """Vote without a look at the candidate's log."""
+    """Vote without comparing the logs."""
     patch.set(Raft, "log_is_up_to_date", lambda *_: True)
 
 
 def refusals_count(patch: Patch) -> None:
-    """Take each answer for a vote."""
+    """Count every RequestVote reply as a vote."""
     count = Raft._count_vote
     patch.set(Raft, "_count_vote", lambda self, voter, *, granted: count(self, voter, granted=True))
 
 
 def no_gap_seen(patch: Patch) -> None:
-    """Refuse entries only if there is nothing right before them, whatever its term."""
+    """Ignore prevLogTerm in the consistency check."""
     patch.set(Raft, "check_previous", lambda self, index, _term: index <= self.log.last_index)
 
 
 def refusal_is_success(patch: Patch) -> None:
-    """Believe that a peer has what it refused."""
+    """Treat a rejected AppendEntries as a success."""
     on_append_reply = Raft.on_append_reply
 
     def believe(self: Raft, message: AppendEntriesReply) -> None:
@@ -86,7 +86,7 @@ def refusal_is_success(patch: Patch) -> None:
 
 
 def sent_is_held(patch: Patch) -> None:
-    """Count for a peer what was sent to it."""
+    """Use nextIndex - 1 in place of matchIndex."""
 
     def durable_at(self: Raft, voter: int) -> int:
         if voter == self.node_id:
@@ -97,17 +97,17 @@ def sent_is_held(patch: Patch) -> None:
 
 
 def leader_commits_alone(patch: Patch) -> None:
-    """Commit what the leader's own disk has."""
+    """Commit an entry as soon as the leader has fsynced it."""
     patch.set(Raft, "_durable_at", lambda self, _voter: self.log.durable_index)
 
 
 def all_is_durable(patch: Patch) -> None:
-    """Send everything at once, whatever the disk has."""
+    """Send every message without waiting for fsync."""
     patch.set(Raft, "is_durable", lambda *_: True)
 
 
 def term_not_read(patch: Patch) -> None:
-    """Begin with the term of the last entry, and not with the one on the disk."""
+    """Restart with the term of the last entry instead of the persisted currentTerm."""
     begin = Raft._begin_to_wait
 
     def older(self: Raft) -> None:
@@ -122,52 +122,52 @@ def _bug(name: str, text: str, apply: Callable[[Patch], None]) -> Mutant:
 
 
 BUGS = (
-    _bug("H1", "two votes are enough in any cluster", two_votes_win),
-    _bug("H2", "a candidate votes for another one too", candidate_votes_for_others),
-    _bug("H3", "a vote for any log", any_log_will_do),
-    _bug("H4", "a refusal counts as a vote", refusals_count),
-    _bug("H5", "entries taken after any entry", no_gap_seen),
-    _bug("H6", "a refusal taken for a success", refusal_is_success),
-    _bug("H7", "what was sent counts as held", sent_is_held),
-    _bug("H8", "the leader commits alone", leader_commits_alone),
-    _bug("H9", "nothing waits for the disk", all_is_durable),
-    _bug("H10", "the term on the disk is not read at the start", term_not_read),
+    _bug("H1", "two votes win an election in any cluster", two_votes_win),
+    _bug("H2", "a candidate also votes for another candidate", candidate_votes_for_others),
+    _bug("H3", "votes are granted without comparing the logs", any_log_will_do),
+    _bug("H4", "a denied vote counts as granted", refusals_count),
+    _bug("H5", "the consistency check ignores prevLogTerm", no_gap_seen),
+    _bug("H6", "a rejected AppendEntries counts as a success", refusal_is_success),
+    _bug("H7", "entries that were only sent count as replicated", sent_is_held),
+    _bug("H8", "the leader commits without any follower", leader_commits_alone),
+    _bug("H9", "no message waits for fsync", all_is_durable),
+    _bug("H10", "the persisted currentTerm is ignored on restart", term_not_read),
     next(one for one in blind_core.MUTANTS if one.id == "B7"),
 )
 
 
 def figure_only(patch: Patch) -> None:
-    """Do what figure 3.1 says, and nothing else."""
+    """Use the core that implements only Figure 2 of the paper."""
     patch.set(Trial, "make", staticmethod(Figure2))
 
 
 def one_entry_a_message(patch: Patch) -> None:
-    """Send each entry by itself."""
+    """Send one entry per AppendEntries."""
     patch.set(core, "MAX_APPEND_ENTRIES", 1)
 
 
 def one_entry_applied(patch: Patch) -> None:
-    """Hand out committed entries one by one."""
+    """Apply committed entries one at a time."""
     patch.set(core, "MAX_COMMITTED_ENTRIES", 1)
 
 
 def others_first(patch: Patch) -> None:
-    """Turn to the other members in the opposite order."""
+    """Send to the peers in reverse order."""
     peers, voters = Raft._peers, Raft._other_voters
     patch.set(Raft, "_peers", lambda self: peers(self)[::-1])
     patch.set(Raft, "_other_voters", lambda self: voters(self)[::-1])
 
 
 def stands_at_once(patch: Patch) -> None:
-    """Stand for election without asking first whether it could win."""
+    """Start elections without PreVote."""
     patch.set(Raft, "pre_vote", lambda self: self.campaign())
 
 
 SOUND = (
-    _bug("S1", "it does what figure 3.1 says, and nothing else", figure_only),
-    _bug("S2", "it sends each entry by itself", one_entry_a_message),
-    _bug("S3", "it applies entries one by one", one_entry_applied),
-    _bug("S4", "it turns to the other members in the opposite order", others_first),
-    _bug("S5", "it stands for election without a pre-vote", stands_at_once),
+    _bug("S1", "it implements only Figure 2 of the paper", figure_only),
+    _bug("S2", "it sends one entry per AppendEntries", one_entry_a_message),
+    _bug("S3", "it applies entries one at a time", one_entry_applied),
+    _bug("S4", "it sends to its peers in reverse order", others_first),
+    _bug("S5", "it starts elections without PreVote", stands_at_once),
 )
-"""Patches that leave all rules of Raft as they are."""
+"""Patches that change the core's behaviour but preserve every invariant of Raft."""

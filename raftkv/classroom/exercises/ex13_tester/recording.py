@@ -1,4 +1,4 @@
-"""All that an observer of a cluster gets to hear, as plain values: noted on one side, heard on the other."""
+"""Records a cluster observer's input as plain values in the grader, and replays it in the sandbox."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
@@ -11,15 +11,15 @@ from raftkv.lab.rafttest.group import Impossible
 from raftkv.raft import Entry, HardState, Message, Ready, Snapshot
 
 MOST_NOTES = 10_000
-"""Of one run; twelve good ones together have five hundred."""
+"""Limit on observations per run; later commands are skipped. The solution's scenarios total about 500."""
 
 
 class Began(NamedTuple):
-    """A new cluster."""
+    """A new cluster was created."""
 
 
 class Adopted(NamedTuple):
-    """A member's disk was made by hand."""
+    """A script set the contents of a server's disk."""
 
     node_id: int
     hard_state: HardState
@@ -27,14 +27,14 @@ class Adopted(NamedTuple):
 
 
 class Crashed(NamedTuple):
-    """A member ended; ``kept`` of its writes under way had reached the disk."""
+    """A server crashed after ``kept`` of its pending writes had reached the disk."""
 
     node_id: int
     kept: int
 
 
 class Called(NamedTuple):
-    """A step; ``starts``: the member's first one."""
+    """A server took a step. ``starts`` is true for its first step."""
 
     node_id: int
     starts: bool
@@ -48,7 +48,7 @@ Note = Began | Adopted | Crashed | Called
 
 
 class Recorder(Observer):
-    """Notes what it hears, and has nothing to say. After ``MOST_NOTES`` nothing is possible any more."""
+    """Observer that records steps and checks nothing. Raises Impossible beyond ``MAX_OBSERVATIONS``."""
 
     def __init__(self, notes: list[Note]) -> None:
         super().__init__(())
@@ -68,7 +68,7 @@ class Recorder(Observer):
 
 
 class _NotingLedger(Ledger):
-    """Notes what it is told besides steps."""
+    """Ledger that also records the events that are not steps."""
 
     def __init__(self, notes: list[Note]) -> None:
         super().__init__()
@@ -90,7 +90,7 @@ class _NotingLedger(Ledger):
 
 
 class Replay:
-    """Lets rules look at what was noted, as if they had been there."""
+    """Evaluates invariants on recorded observations."""
 
     def __init__(self, rules: Sequence[Rule]) -> None:
         self._rules = rules
@@ -101,7 +101,7 @@ class Replay:
         self._listeners = defaultdict[int, StatusListener](StatusListener)
 
     def hear(self, notes: Iterable[Note]) -> None:
-        """Take in what happened next. Raises RuleViolated, and whatever a rule raises."""
+        """Replay the next observations. Raises RuleViolated, or any exception that an invariant raises."""
         for note in notes:
             match note:
                 case Began():
@@ -118,5 +118,5 @@ class Replay:
         before = listener.status
         listener.hear(note.news)
         after = listener.status
-        earlier = None if note.starts else before._replace(log=after.log)  # it is a live view, see Step
+        earlier = None if note.starts else before._replace(log=after.log)  # the log is a live view; see Step
         return Step(note.node_id, earlier, note.event, after, note.effects, note.sent)

@@ -1,6 +1,6 @@
-"""Exercise 13: one right answer."""
+"""Exercise 13: reference solution."""
 
-# ruff: noqa: D401 (the docstring of a rule states the rule)
+# ruff: noqa: D401 (the docstring of an invariant states the invariant)
 
 from raftkv.classroom.exercises.ex13_tester import Ledger, Step, rule
 from raftkv.raft.messages import AppendEntriesReply, RequestVoteReply
@@ -8,22 +8,22 @@ from raftkv.raft.messages import AppendEntriesReply, RequestVoteReply
 
 @rule
 def one_vote_a_term(step: Step, ledger: Ledger) -> str | None:
-    """A member votes once a term, and not before its disk knows it."""
+    """A server votes once per term, and fsyncs the vote before it replies."""
     disk = ledger.members[step.node_id].hard_state
     for message in step.sent:
         if isinstance(message, RequestVoteReply) and message.granted:
             if ledger.votes[message.source, message.term] != message.target:
                 return f"it voted twice in term {message.term}"
             if disk.term == message.term and disk.vote != message.target:
-                return f"its disk does not know of the vote in term {message.term}"
+                return f"its vote in term {message.term} is not on disk"
             if disk.term < message.term:
-                return f"its disk does not know of term {message.term}"
+                return f"term {message.term} is not on its disk"
     return None
 
 
 @rule
 def leader_has_majority(step: Step, ledger: Ledger) -> str | None:
-    """A leader was elected by more than half of the voters."""
+    """A leader was elected by a majority of the voters."""
     voters, term = step.after.configuration.voters, step.after.term
     if not step.begins_to_lead:
         return None
@@ -34,12 +34,12 @@ def leader_has_majority(step: Step, ledger: Ledger) -> str | None:
 
 @rule
 def committed_is_kept(step: Step, ledger: Ledger) -> str | None:
-    """What is committed is on the disks of a majority, and the same for all."""
+    """A committed entry is on the disks of a majority, and is the same on every server."""
     log, commit = step.after.log, step.after.commit_index
     if commit >= log.first_index and log.slice(commit, commit) != ledger.committed[commit - 1 : commit]:
-        return f"entry {commit} is another one elsewhere"
+        return f"another server committed a different entry {commit}"
     if step.before is not None and commit < step.before.commit_index:
-        return f"commit index {step.before.commit_index}, then {commit}"
+        return f"commitIndex decreased from {step.before.commit_index} to {commit}"
     if not ledger.newly_committed or step.before is None:
         return None
     last, voters = ledger.committed[-1], step.after.configuration.voters
@@ -49,7 +49,7 @@ def committed_is_kept(step: Step, ledger: Ledger) -> str | None:
 
 @rule
 def promised_is_on_disk(step: Step, ledger: Ledger) -> str | None:
-    """Who acknowledges entries has them on its disk."""
+    """A follower acknowledges only entries that it has fsynced."""
     member = ledger.members[step.node_id]
     for message in step.sent:
         told = isinstance(message, AppendEntriesReply) and message.success and message.index
@@ -60,7 +60,7 @@ def promised_is_on_disk(step: Step, ledger: Ledger) -> str | None:
 
 @rule
 def applied_in_order(step: Step, ledger: Ledger) -> str | None:
-    """Entries are applied one after the other."""
+    """Entries are applied in index order, without gaps."""
     first = ledger.members[step.node_id].applied_before + 1
     indexes = [entry.index for entry in step.committed]
     return None if indexes == list(range(first, first + len(indexes))) else f"{indexes} follow {first - 1}"
@@ -68,7 +68,7 @@ def applied_in_order(step: Step, ledger: Ledger) -> str | None:
 
 @rule
 def reads_are_fresh(step: Step, ledger: Ledger) -> str | None:
-    """A read sees all that was committed when it was asked."""
+    """A read sees every entry that was committed when the read was requested."""
     for ready in step.effects:
         for context, index in ready.reads:
             if index < ledger.read_floors[step.node_id, context]:
@@ -78,12 +78,12 @@ def reads_are_fresh(step: Step, ledger: Ledger) -> str | None:
 
 @rule
 def match_grows(step: Step, ledger: Ledger) -> str | None:
-    """What a leader knows of the others' disks it does not forget."""
+    """A leader never decreases a follower's matchIndex."""
     if step.before is None or not step.goes_on_leading:
         return None
     for peer, progress in step.after.peers.items():
         if peer in step.before.peers and progress.match_index < step.before.peers[peer].match_index:
-            return f"match index of n{peer} goes back to {progress.match_index}"
+            return f"the matchIndex of n{peer} decreased to {progress.match_index}"
     return None
 
 
@@ -97,7 +97,7 @@ restart n2
 stand n3
 deliver n3->n2
 
-# the later term is worth more
+# a later last term beats a longer log
 cluster 3
 set n1 1 2 2 2 2
 set n2 1 3
@@ -106,13 +106,13 @@ stand n1
 deliver n1->n2 2
 expect n2 does not vote for n1 in term 4
 
-# half is no majority
+# two of four votes are not a majority
 cluster 4
 stand n1
 deliver n1->n2
 deliver n2->n1
 
-# figure 3.6: other logs become the leader's
+# Figure 7 of the paper: divergent logs are repaired
 cluster 3
 set n1 1 1 1 4 4 5 5 6 6 6
 set n2 1 1 1 2 2 2 3 3 3 3 3
@@ -136,7 +136,7 @@ deliver n2->n1 all
 tick n1 1
 deliver n1->n3 all
 
-# what was lost is sent again
+# lost entries are resent
 cluster 2
 stand n1
 stabilize
@@ -160,7 +160,7 @@ persist n2
 deliver n2->n1 all
 expect n1 leader in term 3: log 1 2 3, durable 2, commit 1
 
-# a late message takes nothing away
+# a delayed AppendEntries deletes nothing
 cluster 2
 stand n1
 stabilize
@@ -171,7 +171,7 @@ deliver n1->n2 all
 deliver n2->n1 all
 expect n2 follower in term 2 of n1: log 1 2 2 2,
 
-# a deposed leader's entries come late
+# a deposed leader's entries arrive late
 cluster 3
 stand n1
 stabilize
@@ -199,7 +199,7 @@ tick n2 1
 deliver n2->n3
 deliver n3->n2
 
-# the smaller side reads
+# a leader in the minority gets a read
 cluster 5
 stand n1
 stabilize
@@ -209,7 +209,7 @@ stabilize
 read n1
 stabilize
 
-# who waited longest wins
+# the first server to time out wins
 cluster 3 chance 2
 tick all 10
 deliver 8

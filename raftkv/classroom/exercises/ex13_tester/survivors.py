@@ -1,4 +1,4 @@
-"""What rules and scenarios make of cores with a bug, and of sound ones that are not raftkv's own."""
+"""Runs a student's invariants and scenarios on buggy cores, and on correct cores other than raftkv's."""
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -23,7 +23,7 @@ IsFound = Callable[[Mutant], bool]
 
 
 def survivors(rules: Sequence[Rule], scenarios: Sequence[Scenario], path: Path, seed: int) -> Card | None:
-    """Return which sound core is accused, or which bugs live. The seed chooses what is not known before."""
+    """Return a report of a false alarm or of surviving bugs, or None. ``seed`` selects hidden tests."""
 
     def is_found(bug: Mutant) -> bool:
         with installed(bug):
@@ -40,30 +40,30 @@ def survivors(rules: Sequence[Rule], scenarios: Sequence[Scenario], path: Path, 
 def accused(
     rules: Sequence[Rule], scenarios: Sequence[Scenario], path: Path, cores: Sequence[Mutant]
 ) -> Card | None:
-    """Return what rules say against other sound cores."""
+    """Return a report if an invariant raises a false alarm on one of the correct ``cores``."""
     for core in cores:
         for one in scenarios:
             with installed(core):
                 failure = play(watched_by(rules), without_expectations(one), path)
                 if failure is not None and (failure.claim.section == SECTION or failure.place):
-                    origin = f"found by your scenario {one.title!r} with another sound core: {core.text}"
+                    origin = f"found by your scenario {one.title!r} with another correct core: {core.text}"
                     return accusation(failure, rules, path, origin, one.place)
     return None
 
 
 def known_survivors(is_found: IsFound, place: str) -> Card | None:
-    """Return which of the bugs live that everybody knows, and of what kind the first of them is."""
+    """Return a report that lists the surviving published bugs of the first group that has any."""
     living = [(kind, bug) for kind, bugs in BUGS.items() for bug in bugs if not is_found(bug)]
     if not living:
         return None
     first, count = living[0][0], sum(map(len, BUGS.values()))
     shown = [bug for kind, bug in living if kind == first]
-    more = f"; and {len(living) - len(shown)} of other kinds" if len(living) > len(shown) else ""
+    more = f"; and {len(living) - len(shown)} in other groups" if len(living) > len(shown) else ""
     return Card(KILLS[first], _told(count, count - len(living), shown) + f"{more}.", place)
 
 
 def hidden_survivors(is_found: IsFound, bugs: Sequence[Mutant], place: str) -> Card | None:
-    """Return which of other bugs live, if these are more than half."""
+    """Return a report that lists the surviving hidden bugs, if more than half survive."""
     living = [bug for bug in bugs if not is_found(bug)]
     if 2 * len(living) <= len(bugs):
         return None
@@ -72,4 +72,4 @@ def hidden_survivors(is_found: IsFound, bugs: Sequence[Mutant], place: str) -> C
 
 def _told(count: int, found: int, living: Sequence[Mutant]) -> str:
     names = "; ".join(f"{bug.id} {bug.text}" for bug in living)
-    return f"you found {found} of {count} bugs. These live: {names}"
+    return f"you detected {found} of {count} bugs. Not detected: {names}"

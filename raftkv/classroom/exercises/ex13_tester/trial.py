@@ -1,4 +1,4 @@
-"""Plays scenarios with raftkv's own cores, which a student's rules watch."""
+"""Parses a student's scenarios, and runs them on raftkv's cores under the student's invariants."""
 
 import re
 from collections.abc import Callable, Iterator, Sequence
@@ -22,30 +22,36 @@ from raftkv.lab.rafttest import schedules
 from raftkv.lab.rafttest.group import CoreMaker, Impossible
 from raftkv.raft import make_core
 
-NO_FALSE_ALARM = Claim("no_false_alarm", "tester", "Rules and scenarios find nothing wrong in a sound core.")
-READABLE = Claim("readable", "tester", "A scenario is made of commands that are possible where they stand.")
+NO_FALSE_ALARM = Claim(
+    "no_false_alarm", "tester", "Your invariants and scenarios report no failure on a correct core."
+)
+READABLE = Claim("readable", "tester", "Every command of a scenario is valid and possible at its position.")
 
 KILLS = {
     claim.name: claim
     for claim in (
-        Claim("finds_elections", "tester", "No bug of elections lives: terms, votes, majorities."),
-        Claim("finds_logs", "tester", "No bug of replication lives: conflicts, lost and late messages."),
-        Claim("finds_commits", "tester", "No bug of what is committed and applied lives."),
-        Claim("finds_disks", "tester", "No bug lives that a crash, or a disk that is slow, brings to light."),
-        Claim("finds_reads", "tester", "No bug of linearizable reads lives."),
-        Claim("finds_others", "tester", "Of bugs that were not named before, at least half are found."),
+        Claim("finds_elections", "tester", "Every election bug is detected: terms, votes and majorities."),
+        Claim(
+            "finds_logs", "tester", "Every replication bug is detected: conflicts, lost and late messages."
+        ),
+        Claim("finds_commits", "tester", "Every bug in committing and applying entries is detected."),
+        Claim(
+            "finds_disks", "tester", "Every durability bug is detected; these need a crash or a slow disk."
+        ),
+        Claim("finds_reads", "tester", "Every bug in linearizable reads is detected."),
+        Claim("finds_others", "tester", "At least half of the hidden bugs are detected."),
     )
 }
 
 MOST_SHOWN = 60
-"""Letters of a title or a command on a card."""
+"""Characters of a title or command that a report shows. The rest is truncated."""
 
 TOO_MUCH = re.compile(r"(?<!chance )(?<!\d)\d{4}|cluster \d\d|.{201}")
-"""What no scenario needs, and what would take for ever."""
+"""Matches commands that would take too long: huge counts, ten or more servers, or very long lines."""
 
 
 class Scenario(NamedTuple):
-    """Commands under a title. ``place``: where in the student's file."""
+    """A titled list of commands. ``place`` is its location in the student's file."""
 
     title: str
     script: Script
@@ -53,7 +59,7 @@ class Scenario(NamedTuple):
 
 
 def scenarios_in(file: str, source: str, text: object) -> list[Scenario]:
-    """Return the blocks between empty lines, each a title after ``#`` and its commands."""
+    """Parse ``SCENARIOS``: blocks separated by blank lines, each with a ``#`` title and commands."""
     if not isinstance(text, str):
         return []
     lines = {line: number for number, line in reversed(list(enumerate(source.splitlines(), 1)))}
@@ -68,7 +74,7 @@ def scenarios_in(file: str, source: str, text: object) -> list[Scenario]:
 
 
 class Trial(CoreStage):
-    """A cluster of raftkv's cores, or of what a patch made of them, watched by other rules than raftkv's."""
+    """A cluster of raftkv's cores, possibly patched, that is checked by a custom observer."""
 
     make: ClassVar[CoreMaker] = staticmethod(make_core)
 
@@ -83,23 +89,23 @@ class Trial(CoreStage):
 
 
 def refuse_too_much(command: str) -> None:
-    """Raise Impossible for a command that would take for ever."""
+    """Raise Impossible for a command that would take too long."""
     if TOO_MUCH.search(command):
-        raise Impossible(f"{command:.40} is too much")
+        raise Impossible(f"{command:.40} is too large")
 
 
 def watched_by(rules: Sequence[Rule], *, silent: bool = False) -> Callable[[str], Trial]:
-    """Return what makes a cluster that these rules watch."""
+    """Return a factory for clusters that are checked against ``rules``."""
     return partial(Trial, partial(Observer, rules), silent=silent)
 
 
 def fails(rules: Sequence[Rule], scenario: Scenario, answer: Path) -> bool:
-    """Return whether a scenario shows that something is wrong."""
+    """Return whether a scenario detects a failure."""
     return play(watched_by(rules), scenario.script, answer) is not None
 
 
 def false_alarm(rules: Sequence[Rule], scenario: Scenario, answer: Path) -> Card | None:
-    """Return what a scenario finds wrong in a sound core."""
+    """Run a scenario on the correct core. Return a report if it is invalid or raises a false alarm."""
     impossible: list[str] = []
     failure = play(watched_by(rules), scenario.script, answer, told=partial(note_impossible, impossible))
     if (nonsense := unreadable(scenario, impossible, failure)) is not None or failure is None:
@@ -108,30 +114,30 @@ def false_alarm(rules: Sequence[Rule], scenario: Scenario, answer: Path) -> Card
 
 
 def note_impossible(impossible: list[str], command: str, lines: list[str]) -> None:
-    """Take note of a command that was left out, when a script is played."""
+    """Add a command to ``impossible`` if its output says that it was skipped."""
     if lines == ["not possible now"]:
         impossible.append(command)
 
 
 def unreadable(scenario: Scenario, impossible: Sequence[str], failure: Failure | None) -> Card | None:
-    """Return which command of a scenario makes no sense on a sound core."""
+    """Return a report if a command of the scenario cannot run on the correct core."""
     if impossible:
-        detail = f"{impossible[0][:MOST_SHOWN]!r} is not possible there ({scenario.title})."
+        detail = f"{impossible[0][:MOST_SHOWN]!r} is not possible at that point ({scenario.title})."
         return Card(READABLE, detail, scenario.place)
     if failure is None or failure.claim == UNEXPECTED or failure.claim.section == SECTION or failure.place:
         return None
-    why = "" if failure.claim == NO_EXCEPTION else f": {failure.detail}"  # words that make no sense
+    why = "" if failure.claim == NO_EXCEPTION else f": {failure.detail}"  # a syntax error
     detail = f"{failure.script[-1][:MOST_SHOWN]!r} cannot be carried out ({scenario.title}){why or '.'}"
     return Card(READABLE, detail, scenario.place)
 
 
 def without_expectations(scenario: Scenario) -> Script:
-    """Return the commands alone: a sound core may do other things than raftkv's own."""
+    """Return the script without its ``expect`` lines, which other correct cores need not satisfy."""
     return tuple(command for command in scenario.script if not command.startswith(EXPECT))
 
 
 def accusation(failure: Failure, rules: Sequence[Rule], answer: Path, origin: str, place: str = "") -> Card:
-    """Return the card of a failure that a sound core cannot have."""
+    """Build the report for a false alarm."""
     steps: list[CardStep] = []
 
     def told(command: str, lines: list[str]) -> None:
@@ -145,9 +151,9 @@ def accusation(failure: Failure, rules: Sequence[Rule], answer: Path, origin: st
 
 
 def false_alarm_detail(failure: Failure, other: str = "") -> str:
-    """Return in words who accused a sound core, and of what. ``other``: how it differs from raftkv's own."""
-    says = f", and {failure.claim.name} says: " if failure.claim.section == SECTION else ". "
-    return f"this core is sound{f' ({other})' if other else ''}{says}{failure.detail}"
+    """Describe a false alarm. ``other`` says how the correct core differs from raftkv's."""
+    says = f", but {failure.claim.name} reports: " if failure.claim.section == SECTION else ". "
+    return f"this core is correct{f' ({other})' if other else ''}{says}{failure.detail}"
 
 
 RARE_RUNS = (
@@ -167,7 +173,7 @@ RARE_RUNS = (
 
 
 class SoundRuns(CoreRules):
-    """Random schedules of a sound core: no rule may accuse it. The rules are in the place of the code."""
+    """Random schedules on a correct core, where no invariant may fail. ``code`` is the list of invariants."""
 
     def __init__(self) -> None:
         kinds = {
@@ -202,7 +208,7 @@ class SoundRuns(CoreRules):
         return accusation(failure, code, path, origin)
 
     def false_alarm(self, rules: Sequence[Rule], answer: Path, seeds: range) -> Card | None:
-        """Return the first accusation."""
+        """Return the report for the first false alarm, or None."""
         cards = (self._check_seed(seed, rules, answer) for seed in seeds)  # type: ignore[arg-type]
         return next((card for card in cards if card is not None), None)
 
@@ -211,6 +217,6 @@ SOUND_RUNS = SoundRuns()
 
 
 def accused_at_random(rules: Sequence[Rule], answer: Path, effort: Effort) -> Card | None:
-    """Return what rules say against a sound core in random schedules."""
+    """Return a report if the invariants raise a false alarm on a random schedule."""
     seeds = range(effort.seed, effort.seed + SOUND_RUNS.seeds * (LONG if effort.long else 1))
     return SOUND_RUNS.false_alarm(rules, answer, seeds)

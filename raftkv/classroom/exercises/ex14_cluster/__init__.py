@@ -1,4 +1,4 @@
-"""Exercise 14: all rules together, in a simulated cluster and then in three real processes."""
+"""Exercise 14: a complete core, checked in a simulated cluster and then in three real processes."""
 
 from functools import partial
 
@@ -19,7 +19,9 @@ __all__ = ["RaftWithoutRules"]
 
 CHECK = WholeCore()
 
-LINEARIZABLE = Claim("linearizable", "§6.3", "To its clients a cluster looks like one machine.")
+LINEARIZABLE = Claim(
+    "linearizable", "§6.3", "Clients observe a linearizable history, as if from a single machine."
+)
 
 
 def check(core: WholeCore, answer: Answer, effort: Effort) -> Card | None:
@@ -35,8 +37,8 @@ def check(core: WholeCore, answer: Answer, effort: Effort) -> Card | None:
 TWISTS = (weighted_votes, witness, terms_in_turn, backup_fields)
 
 EXERCISE = Exercise(
-    "Your cluster",
-    seam="the whole core",
+    "A complete Raft core",
+    seam="all of Figure 2",
     minutes=480,
     check=partial(check, CHECK),
     claims=(*CHECK.claims, LINEARIZABLE, *(twist.claim for twist in TWISTS)),

@@ -1,7 +1,8 @@
-"""What a core needs around its rules, and the same without them.
+"""The base class for exercise 14.
 
-``Server`` is ``raftkv.raft.figure2`` with what a real member asks for beyond the figure: linearizable reads,
-and commands and reads of followers that go to the leader.
+``Server`` extends ``raftkv.raft.figure2`` with what a real member needs beyond Figure 2: linearizable reads,
+and forwarding of commands and reads to the leader. ``RaftWithoutRules`` removes the methods that the student
+writes.
 """
 
 from collections.abc import Sequence
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
 
 
 class Server(Figure2):
-    """A core for real members, without snapshots and changes of the members."""
+    """A core that can run in a real member. It has no snapshots and no membership changes."""
 
     parts: ClassVar[frozenset[Part]] = frozenset({Part.FORWARDING, Part.READ_INDEX})
 
@@ -50,20 +51,20 @@ class Server(Figure2):
         snapshot: Snapshot | None = None,
         lease_reads: bool = False,
     ) -> None:
-        """Start from what the disk held. Raises ConfigError if that includes a snapshot."""
+        """Start from the persisted state. Raises ConfigError for a snapshot or lease reads."""
         if snapshot is not None or lease_reads:
             raise ConfigError("this core has no snapshots (see --snapshot-count) and no lease reads")
         self._asked: list[ReadRequest] = []
-        self._reading: tuple[int, int, list[ReadRequest]] | None = None  # the round, the index, who waits
-        self._answered: dict[int, int] = {}  # by peer: the latest round
+        self._reading: tuple[int, int, list[ReadRequest]] | None = None  # round, read index, reads
+        self._answered: dict[int, int] = {}  # latest acknowledged round, by peer
         self._round = 0
         self._answers: list[ReadState] = []
-        self._led = 0  # the term that all this is of
+        self._led = 0  # the term that the read state belongs to
         self._news = False
         super().__init__(node_id, entries, hard_state, rng=rng, election_ticks=election_ticks, emit=emit)
 
     def tick(self, intervals: int = 1) -> None:
-        """See ``Consensus``; a question that was lost is asked again."""
+        """See ``Consensus``. Also resend the pending heartbeat round, in case it was lost."""
         super().tick(intervals)
         if self._reading is not None:
             self._ask_all()
@@ -105,7 +106,7 @@ class Server(Figure2):
         return self.leader
 
     def ready(self) -> Ready | None:
-        """See ``Consensus``; what came since the last Write is sent to the others together."""
+        """See ``Consensus``. Entries appended since the last Write are sent as one batch."""
         self._serve_reads()
         if self._news and not self._writing:
             self._news = False
@@ -118,7 +119,7 @@ class Server(Figure2):
         return (ready or Ready((), None, (), (), None))._replace(reads=reads)
 
     def _on_round(self, message: Heartbeat | HeartbeatReply) -> None:
-        """§6.4: a leader asks whether it still leads, or hears that it does."""
+        """Handle a heartbeat or its reply, which confirm the leadership for reads (thesis §6.4)."""
         if message.term > self.current_term:
             self.become_follower(message.term, NO_NODE)
         if isinstance(message, HeartbeatReply):
@@ -133,9 +134,9 @@ class Server(Figure2):
         self.send(HeartbeatReply(self.node_id, message.source, self.current_term, round_))
 
     def _serve_reads(self) -> None:
-        """§6.4: with an entry of our term committed, ask a majority whether we still lead."""
+        """Run ReadIndex (thesis §6.4): once an entry of this term is committed, confirm with a majority."""
         if self.role is not Role.LEADER or self._led != self.current_term:
-            self._reading, self._led = None, self.current_term  # who asked asks again
+            self._reading, self._led = None, self.current_term  # the clients will retry
             self._answered.clear()
             self._asked = self._asked if self.role is Role.LEADER else []
         may_read = self.log.term(self.commit_index) == self.current_term
@@ -161,72 +162,72 @@ class Server(Figure2):
         else:
             self.send(ReadIndexReply(self.node_id, read.source, self.current_term, read.contexts, index))
 
-    # ---------------------------------------------------------------- for the rules to call
+    # ---------------------------------------------------------------- for the student to call
 
     @property
     def peers(self) -> list[int]:
-        """All members but this one."""
+        """The ids of all other servers."""
         return self._peers()
 
     def send(self, message: Message) -> None:
-        """Let a message leave as soon as all that we have changed is on our disk."""
+        """Queue a message. It is sent once all state changes so far are fsynced."""
         self._outbox.append(message)
 
     def append(self, kind: EntryKind, data: bytes) -> None:
-        """Append an entry of the current term to our own log; the others get it soon after."""
+        """Append an entry of the current term to the leader's log. It is replicated shortly after."""
         self._append(kind, data)
         self._news = True
 
     def truncate_from(self, index: int) -> None:
-        """Drop our entries from ``index`` on, and what we were about to say of them."""
+        """Delete the entries from ``index`` on, and drop the queued AppendEntries replies."""
         assert index > self.commit_index, f"entry {index} is committed"
         self.log.truncate_from(index)
         self._outbox = [one for one in self._outbox if not isinstance(one, AppendEntriesReply)]
 
     def restart_timer(self) -> None:
-        """Begin to wait anew, for a time drawn by chance, before ``campaign`` is called."""
+        """Reset the election timer to a new random timeout. When it expires, ``campaign`` is called."""
         self._reset_timer()
 
     def take_role(self, role: Role, leader: int) -> None:
-        """Be a follower, candidate or leader from now on, under ``leader`` (or NO_NODE)."""
+        """Set the role and the known leader, which may be NO_NODE."""
         self._change_role(role, leader)
 
 
 class RaftWithoutRules(Server):
-    """The same without the rules of figure 3.1: those are the student's."""
+    """``Server`` without the rules of Figure 2, which the student writes."""
 
     def become_follower(self, term: int, leader: int) -> None:
-        """Go on as a follower in ``term``, which may be a new one."""
+        """Convert to follower in ``term``, which may be higher than currentTerm."""
         raise NotWritten("become_follower")
 
     def campaign(self) -> None:
-        """Stand for election."""
+        """Convert to candidate and start an election."""
         raise NotWritten("campaign")
 
     def grant_vote(self, message: RequestVote) -> bool:
-        """Say whether a candidate gets our vote."""
+        """Return whether to vote for the candidate."""
         raise NotWritten("grant_vote")
 
     def on_vote_reply(self, message: RequestVoteReply) -> None:
-        """Take an answer to our candidacy."""
+        """Handle a RequestVote reply."""
         raise NotWritten("on_vote_reply")
 
     def become_leader(self) -> None:
-        """Begin to lead."""
+        """Convert to leader."""
         raise NotWritten("become_leader")
 
     def send_append(self, peer: int) -> None:
-        """Send a peer what it lacks."""
+        """Send a follower an AppendEntries that starts at its nextIndex."""
         raise NotWritten("send_append")
 
     def on_append_entries(self, message: AppendEntries) -> None:
-        """Take a leader's entries, and answer."""
+        """Handle an AppendEntries and reply to it."""
         raise NotWritten("on_append_entries")
 
     def on_append_reply(self, message: AppendEntriesReply) -> None:
-        """Learn what a peer has."""
+        """Handle an AppendEntries reply."""
         raise NotWritten("on_append_reply")
 
     def advance_commit(self) -> None:
-        """Commit what may be committed."""
+        """Advance the leader's commitIndex as far as possible."""
         raise NotWritten("advance_commit")

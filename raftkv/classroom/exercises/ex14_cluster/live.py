@@ -1,4 +1,4 @@
-"""The same core in three real processes, under faults; what clients were told has to be linearizable."""
+"""Runs a student's core in three real processes under faults, and checks that the history is linearizable."""
 
 import asyncio
 import shutil
@@ -14,19 +14,19 @@ from raftkv.lab.chaos.runner import State
 from raftkv.lab.checkers.verdict import Validity
 
 SECONDS = 60.0
-"""How long clients work."""
+"""Duration of the client workload."""
 
 CLIENTS = 6
-"""Few: it is about order, not speed."""
+"""Number of clients. A few are enough, because the run tests ordering and not throughput."""
 
 LEAST = 20
-"""Operations that clients have to be told to be done, so that the run says anything."""
+"""Number of operations that must succeed. With fewer, the run proves nothing and fails."""
 
 
 def check_live(answer: Answer, seed: int, claim: Claim) -> Card | None:
-    """Run a cluster of the answer's cores. Unlike in all other checks, no two runs are the same.
+    """Run a real cluster on the answer's core, and report any failure under ``claim``.
 
-    ``claim``: what is broken if anything is wrong.
+    Unlike the other checks, this one is not deterministic.
     """
     folder = Path(mkdtemp(prefix="raftkv-learn-"))
     order = Order(
@@ -44,11 +44,11 @@ def check_live(answer: Answer, seed: int, claim: Claim) -> Card | None:
     if record.verdict in (RunVerdict.PASSED, RunVerdict.WEAK) and _done(record) >= LEAST:
         shutil.rmtree(folder)
         return None
-    return Card(claim, _wrong(record), answer.path.name, origin=f"the report: {order.out / 'report.html'}")
+    return Card(claim, _wrong(record), answer.path.name, origin=f"full report: {order.out / 'report.html'}")
 
 
 def _unheard(state: State) -> None:
-    """Tell nobody how far it is."""
+    """Ignore a progress update."""
 
 
 def _done(record: Record) -> int:
@@ -59,4 +59,4 @@ def _wrong(record: Record) -> str:
     found = [one for one in record.findings if one.verdict.validity is Validity.INVALID]
     if found:
         return f"{found[0].model}: {found[0].verdict.reason}"
-    return record.error or f"only {_done(record)} operations were done; {LEAST} are asked for."
+    return record.error or f"only {_done(record)} operations succeeded; at least {LEAST} are required."

@@ -1,4 +1,4 @@
-"""Exercise 14: one right answer."""
+"""Exercise 14: reference solution."""
 
 from raftkv.classroom.exercises.ex14_cluster import RaftWithoutRules
 from raftkv.raft import NO_NODE, EntryKind, Role
@@ -6,10 +6,10 @@ from raftkv.raft.messages import AppendEntries, AppendEntriesReply, RequestVote,
 
 
 class MyRaft(RaftWithoutRules):
-    """All rules of figure 3.1, one after the other."""
+    """The rules of Figure 2 of the paper (Figure 3.1 of the thesis)."""
 
     def become_follower(self, term: int, leader: int) -> None:
-        """Forget the vote with its term; who led waits anew."""
+        """Clear votedFor in a new term, and restart the election timer of a former leader."""
         if term > self.current_term:
             self.current_term, self.voted_for = term, NO_NODE
         if self.role is Role.LEADER:
@@ -17,7 +17,7 @@ class MyRaft(RaftWithoutRules):
         self.take_role(Role.FOLLOWER, leader)
 
     def campaign(self) -> None:
-        """Begin a term, vote for ourselves and ask the others."""
+        """Increment currentTerm, vote for self, and send RequestVote to all other servers."""
         self.current_term += 1
         self.voted_for = self.node_id
         self.votes = {self.node_id}
@@ -30,34 +30,34 @@ class MyRaft(RaftWithoutRules):
             self.become_leader()
 
     def grant_vote(self, message: RequestVote) -> bool:
-        """Vote once, for who has all that may be committed."""
+        """Grant one vote per term, to a candidate whose log is at least as up-to-date."""
         theirs = message.last_log_term, message.last_log_index
         ours = self.log.last_term, self.log.last_index
         return self.voted_for in (NO_NODE, message.source) and theirs >= ours
 
     def on_vote_reply(self, message: RequestVoteReply) -> None:
-        """Count who votes for us, each once."""
+        """Count each voter once, and become leader on a majority."""
         if self.role is Role.CANDIDATE and message.granted:
             self.votes.add(message.source)
             if 2 * len(self.votes) > len(self.configuration.voters):
                 self.become_leader()
 
     def become_leader(self) -> None:
-        """Know nothing of the others, and begin with an entry of our term."""
+        """Reinitialize nextIndex and matchIndex, and append a no-op entry."""
         self.take_role(Role.LEADER, self.node_id)
         self.next_index = dict.fromkeys(self.peers, self.log.last_index + 1)
         self.match_index = dict.fromkeys(self.peers, 0)
         self.append(EntryKind.NOOP, b"")
 
     def send_append(self, peer: int) -> None:
-        """Send what follows the place where the logs are thought to agree."""
+        """Send up to 64 entries, starting at the follower's nextIndex."""
         previous = self.next_index[peer] - 1
         entries = tuple(self.log.slice(previous + 1, previous + 64))
         place = previous, self.log.term(previous) or 0
         self.send(AppendEntries(self.node_id, peer, self.current_term, *place, entries, self.commit_index))
 
     def on_append_entries(self, message: AppendEntries) -> None:
-        """Refuse an old leader and a gap; else make our log agree."""
+        """Reject an old term or a failed consistency check, and otherwise merge the entries."""
         last_new = message.prev_index + len(message.entries)
         if message.term < self.current_term:
             self.answer(message, success=False)
@@ -77,14 +77,14 @@ class MyRaft(RaftWithoutRules):
         self.answer(message, success=True)
 
     def answer(self, message: AppendEntries, *, success: bool) -> None:
-        """Say up to where our log agrees, or from where on to try again."""
+        """Reply with the last matching index, or with a hint about where to retry."""
         index = message.prev_index + (len(message.entries) if success else 0)
         hint = 0 if success else max(0, min(message.prev_index - 1, self.log.last_index))
         leader, term = message.source, self.current_term
         self.send(AppendEntriesReply(self.node_id, leader, term, success, index, hint, 0))
 
     def on_append_reply(self, message: AppendEntriesReply) -> None:
-        """Note what is a fact, and go back where it was refused."""
+        """Advance matchIndex on success, and decrease nextIndex and retry on a rejection."""
         peer = message.source
         if self.role is not Role.LEADER:
             return
@@ -97,7 +97,7 @@ class MyRaft(RaftWithoutRules):
             self.send_append(peer)
 
     def advance_commit(self) -> None:
-        """Commit the latest entry that a majority has, if it is of our term."""
+        """Commit the highest index that a majority stores, if its entry has the current term."""
         held = sorted([self.log.durable_index, *self.match_index.values()], reverse=True)
         index = held[len(held) // 2]
         if index > self.commit_index and self.log.term(index) == self.current_term:

@@ -51,7 +51,7 @@ MAX_SYNC_TICKS = 1000
 """Ticks after which ``sync`` ends although the members still change."""
 
 MAX_ROUNDS = 400
-"""Rounds of delivery without a tick after which the members count as answering each other forever."""
+"""Rounds of delivery without a tick after which the members count as replying to each other forever."""
 
 MAX_IN_FLIGHT = 2000
 """Messages in flight above which the members count as flooding each other."""
@@ -115,7 +115,7 @@ class WholeCoreStage(CoreStage):
         return lines
 
     def _stand(self, node: int) -> None:
-        """Start an election. A core that never does (the witness of a twist) is left as it is."""
+        """Start an election. Give up if the core never starts one, as with the witness twist."""
         group, one = self._group, self._group.members[node]
         term = one.status.term
         if Part.TRANSFER in self.schedule.parts:
@@ -127,7 +127,7 @@ class WholeCoreStage(CoreStage):
             self._grant_pre_votes(node)
 
     def _grant_pre_votes(self, node: int) -> None:
-        """Grant a member's requests for pre-votes in the name of the others: a pre-vote binds nobody."""
+        """Grant a member's pre-vote requests on behalf of its peers. A pre-vote changes no state."""
         for peer in self._group.voters:
             queue = self._group.links.get((node, peer))
             if queue and isinstance(asked := queue[-1], RequestPreVote):
@@ -156,7 +156,7 @@ class WholeCoreStage(CoreStage):
         return shorter
 
     def _sync(self, leader: int, last_index: int | None) -> None:
-        """Tick and deliver until an election timeout brings no new state. Idle ticks are not shown."""
+        """Tick and deliver until no new state appears for an election timeout. Idle ticks are not shown."""
         seen, idle = set[tuple[object, ...]](), 0
         for _ in range(MAX_SYNC_TICKS):
             shown = len(self.lines)
@@ -238,11 +238,11 @@ class WholeCoreStage(CoreStage):
         return all((one.status.term, one.status.leader, len(one.applied)) == wanted for one in members)
 
     def _wait(self, outcome: Callable[[], bool], otherwise: str, ticks: int = 0) -> None:
-        """Let time pass for all members until ``outcome`` has held for so many ticks."""
+        """Tick all members until ``outcome`` has held for ``ticks`` ticks. Raises Broken on a timeout."""
         held = 0
         for _ in range(MAX_TICKS):
             if all(self._deliver_round() for _ in range(MAX_ROUNDS)):
-                raise Broken(PROGRESS, "the members answer each other forever, without a tick")
+                raise Broken(PROGRESS, "the members reply to each other forever, without a tick")
             held = held + 1 if outcome() else 0
             if held > ticks:
                 return

@@ -1,61 +1,65 @@
-"""Exercise 14, your cluster. ``raftkv learn check 14`` says what is wrong, ``raftkv learn hint 14`` helps."""
+"""Exercise 14: a whole core. Run ``raftkv learn check 14`` to test it, ``raftkv learn hint 14`` for help."""
 
 from raftkv.classroom.exercises.ex14_cluster import RaftWithoutRules
 from raftkv.raft.messages import AppendEntries, AppendEntriesReply, RequestVote, RequestVoteReply
 
 
 class MyRaft(RaftWithoutRules):
-    """A core by your rules.
+    """Your Raft core (paper Figure 2, thesis Figure 3.1).
 
-    You have ``node_id``, ``current_term``, ``voted_for``, ``log``, ``commit_index``, ``role``, ``leader``,
-    ``peers`` (all others) and ``configuration.voters`` (all).
+    State: ``node_id``, ``current_term``, ``voted_for``, ``log``, ``commit_index``, ``role``, ``leader``,
+    ``peers`` (the other servers) and ``configuration.voters`` (all servers).
 
-    You call ``send(message)``, ``restart_timer()``, ``take_role(role, leader)``, ``append(kind, data)``,
-    ``log.append(entry)`` and ``truncate_from(index)``. What you send leaves when all that you have changed is
-    on the disk.
+    Methods to call: ``send(message)``, ``restart_timer()`` (the election timer), ``take_role(role, leader)``,
+    ``append(kind, data)`` (a leader's new entry), ``log.append(entry)`` (a received entry) and
+    ``truncate_from(index)``. A message is sent only after all your changes are fsynced.
     """
 
     def become_follower(self, term: int, leader: int) -> None:
-        """Go on as a follower. Called when a message has a higher term than ours, before it is handled."""
+        """Convert to follower. Called when a message has a higher term, before that message is handled."""
         raise NotImplementedError
 
     def campaign(self) -> None:
-        """Stand for election: the timer is up. Send everybody a ``RequestVote``."""
+        """Start an election by sending ``RequestVote`` to all peers. Called on an election timeout."""
         raise NotImplementedError
 
     def grant_vote(self, message: RequestVote) -> bool:
-        """Say whether a candidate of our term gets our vote. It is noted, and answered, for you."""
+        """Return whether to vote for a candidate of this term. The base class sets votedFor and replies."""
         raise NotImplementedError
 
     def on_vote_reply(self, message: RequestVoteReply) -> None:
-        """Take an answer of our term to a ``RequestVote``."""
+        """Handle a ``RequestVote`` reply that has the current term."""
         raise NotImplementedError
 
     def become_leader(self) -> None:
-        """Begin to lead: ``self.next_index`` and ``self.match_index`` by peer, and an entry of our term.
+        """Convert to leader: initialize the dicts ``self.next_index`` and ``self.match_index`` for each peer.
 
-        That is ``self.append(EntryKind.NOOP, b"")``.
+        Also append a no-op entry, with ``self.append(EntryKind.NOOP, b"")``.
         """
         raise NotImplementedError
 
     def send_append(self, peer: int) -> None:
-        """Send a peer an ``AppendEntries`` with up to 64 entries that it lacks; none make a heartbeat.
+        """Send a peer an ``AppendEntries`` with up to 64 entries from its nextIndex, or none as a heartbeat.
 
-        Called for each peer in every heartbeat interval, and when there is something new.
+        Called for each peer once per heartbeat interval, and when the leader has new entries.
         """
         raise NotImplementedError
 
     def on_append_entries(self, message: AppendEntries) -> None:
-        """Take entries if the logs agree right before them, commit, and answer. The term may be old."""
+        """Run the consistency check, merge the entries, update commitIndex, and reply.
+
+        The message's term may be older than currentTerm.
+        """
         raise NotImplementedError
 
     def on_append_reply(self, message: AppendEntriesReply) -> None:
-        """Take an answer of our term to an ``AppendEntries``.
+        """Handle an ``AppendEntries`` reply that has the current term.
 
-        It may be late or a duplicate: ``match_index`` never decreases, and ``next_index`` stays above it.
+        It may be delayed or duplicated: ``match_index`` must never decrease, and ``next_index`` stays above
+        it.
         """
         raise NotImplementedError
 
     def advance_commit(self) -> None:
-        """Commit what may be committed. Called also when our own disk has more (``log.durable_index``)."""
+        """Advance the leader's commitIndex. Also called when an fsync advances ``log.durable_index``."""
         raise NotImplementedError

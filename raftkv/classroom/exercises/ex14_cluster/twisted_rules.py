@@ -1,9 +1,9 @@
-"""The rules of Raft that a twist changes, as data; see ``raftkv.lab.invariants.rules``.
+"""The invariants of the twists, in the form of ``raftkv.lab.invariants.rules``.
 
-All others hold with a twist too, but for those that a twisted one stands for (``twists.py``).
+The standard invariants also hold under a twist, except those that ``twists.py`` replaces.
 """
 
-# ruff: noqa: D401 (the docstring of a rule states the rule)
+# ruff: noqa: D401 (the docstring of an invariant states the invariant)
 
 from raftkv.lab.invariants.ledger import Ledger, Received, Step
 from raftkv.lab.invariants.rules import committed_is_on_majority, leader_has_majority, rule
@@ -14,7 +14,7 @@ from raftkv.raft.types import LogView, Role
 
 @rule("twist of §3.4", ELECTED | NEWS, whole_cluster=True)
 def weighted_votes(step: Step, ledger: Ledger) -> str | None:
-    """In each majority the first voter counts twice: its vote, and its copy of an entry."""
+    """The first voter counts twice in every majority, both for votes and for replicas."""
     configuration = step.after.configuration
     twice = configuration._replace(voters=(configuration.voters[0], *configuration.voters))
     weighed = step._replace(after=step.after._replace(configuration=twice))
@@ -23,7 +23,7 @@ def weighted_votes(step: Step, ledger: Ledger) -> str | None:
 
 @rule("twist of §3.4", ALL)
 def witness(step: Step, ledger: Ledger) -> str | None:
-    """The last voter is a witness: it votes and keeps the log, and never stands for election."""
+    """The last voter is a witness: it votes and stores the log, but never starts an election."""
     after = step.after
     if after.node_id == after.configuration.voters[-1] and after.role is not Role.FOLLOWER:
         return f"the witness is {after.role.value} in term {after.term}"
@@ -32,19 +32,23 @@ def witness(step: Step, ledger: Ledger) -> str | None:
 
 @rule("twist of §3.4", VOTE)
 def terms_in_turn(step: Step, ledger: Ledger) -> str | None:
-    """Terms belong to the voters in turn, from term 2 on; who stands for election does so in its next one."""
+    """Terms are assigned to the voters round-robin from term 2, and a candidate uses its next own term."""
     before, after = step.before, step.after
     if before is None or after.term == before.term or after.vote != after.node_id:
         return None
     voters, due = after.configuration.voters, before.term + 1
     while voters[(due - 2) % len(voters)] != after.node_id:
         due += 1
-    return f"it stands in term {after.term} after {before.term}; {due} is due" if after.term != due else None
+    return (
+        f"it campaigns in term {after.term} after {before.term}; expected {due}"
+        if after.term != due
+        else None
+    )
 
 
 @rule("twist of §3.5", ALL)
 def backup_fields(step: Step, ledger: Ledger) -> str | None:
-    """A refusal names the term of the conflicting entry and where that begins; the leader skips that term."""
+    """A rejection carries the conflicting term and its first index, and the leader skips that term."""
     if not isinstance(step.event, Received):
         return None
     match step.event.message:
@@ -61,12 +65,12 @@ def _wrong_refusal(step: Step, asked: AppendEntries) -> str | None:
         if isinstance(message, AppendEntriesReply) and not message.success:
             told = message.hint_index, message.hint_term
             if message.index == asked.prev_index and told != due:
-                return f"it refuses entry {message.index} with (index, term) {told}; {due} is due"
+                return f"it rejects prevLogIndex {message.index} with the hint {told}; expected {due}"
     return None
 
 
 def first_of_term(log: LogView, index: int) -> tuple[int, int]:
-    """Return where the term of an entry begins, and that term; without one the place after the log, and 0."""
+    """Return the first index of the term at ``index``, and that term. Past the end, return (last + 1, 0)."""
     term = log.term(index)
     if term is None:
         return log.last_index + 1, 0
@@ -84,12 +88,17 @@ def _wrong_next(step: Step, refusal: AppendEntriesReply) -> str | None:
     due = max(before.peers[peer].match_index, refusal.hint_index - 1 if last is None else last)
     tried = [one.prev_index for one in _said(step) if isinstance(one, AppendEntries) and one.target == peer]
     return (
-        f"it asks member {peer} about entry {tried[0]}; {due} is due" if tried and due not in tried else None
+        f"it retries n{peer} with prevLogIndex {tried[0]}; expected {due}"
+        if tried and due not in tried
+        else None
     )
 
 
 def _said(step: Step) -> list[Message]:
-    """Return what a step has to say, if that is known at once: later the log may be another one."""
+    """Return the messages that a step produced, including those that wait for its write.
+
+    They are checked now because the log may have changed by the time they are sent.
+    """
     written = [ready.write for ready in step.effects if ready.write is not None]
     at_once = [message for ready in step.effects for message in ready.messages]
     return [*at_once, *(message for write in written for message in write.after)]

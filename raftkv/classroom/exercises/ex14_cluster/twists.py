@@ -1,10 +1,10 @@
-"""Twists: changes of a rule that students are given for their whole core; and raftkv's own core with them.
+"""Twists for exercise 14: each changes one rule of Raft, and has a reference implementation here.
 
-A solution that was copied from somewhere fails; who has understood theirs changes some lines. To add one,
-write a rule (``twisted_rules.py``), the same core with it (here), cases (``NAME.txt``) whose first one a core
-without it fails, and what students read (``## Why NAME`` in ``text.md``).
+A solution that was copied from elsewhere fails a twist, while a student who understands their own changes a
+few lines. To add a twist, write its invariant (``twisted_rules.py``), its reference core (here), its cases
+(``NAME.txt``, whose first case a standard core fails) and its description (``## Why NAME`` in ``text.md``).
 
-The classes override nothing but what students write, so that a submission finds them without a body.
+The classes override only methods that students write, so the sandbox's copy has their bodies removed.
 """
 
 from collections.abc import Iterator, Sequence
@@ -27,9 +27,9 @@ from raftkv.raft.types import Role
 
 
 class TwistedCore(WholeCore):
-    """Checks a core by the rules of Raft with a twist, which may stand for some of them.
+    """The check for a twist. Its invariant ``rule`` replaces the standard invariants in ``instead_of``.
 
-    ``own`` is raftkv's core with it.
+    ``own`` is the reference core with the twist.
     """
 
     def __init__(self, rule: Rule, own: type[Server], instead_of: Sequence[Rule] = ()) -> None:
@@ -42,7 +42,7 @@ class TwistedCore(WholeCore):
         return WholeCoreStage(code, begin, silent=silent, observer=self.observer)
 
     def all_cases(self) -> tuple[Case, ...]:
-        """Return those of the exercise, as far as they hold with the twist, and then its own."""
+        """Return the standard cases that still hold under the twist, followed by the twist's own."""
         return self._cases
 
     @cached_property
@@ -56,12 +56,12 @@ class WeightedVotes(Server):
     """The first voter counts twice."""
 
     def campaign(self) -> None:
-        """Remember who is for us: so far ourselves."""
+        """Start an election, with the own vote as the first."""
         self.backers = {self.node_id}
         super().campaign()
 
     def on_vote_reply(self, message: RequestVoteReply) -> None:
-        """Lead with more than half of the votes, of which there is one more than voters."""
+        """Become leader on a majority of the total weight, which is the number of voters plus one."""
         if self.role is Role.CANDIDATE and message.granted:
             self.backers.add(message.source)
             voters = self.configuration.voters
@@ -69,7 +69,7 @@ class WeightedVotes(Server):
                 self.become_leader()
 
     def advance_commit(self) -> None:
-        """Count the first voter's copy twice."""
+        """Count the first voter's replica twice."""
         held = self.match_index | {self.node_id: self.log.durable_index}
         copies = sorted([*held.values(), held[self.configuration.voters[0]]], reverse=True)
         index = copies[len(copies) // 2]
@@ -78,10 +78,10 @@ class WeightedVotes(Server):
 
 
 class Witness(Server):
-    """The last voter never stands for election."""
+    """The last voter never starts an election."""
 
     def campaign(self) -> None:
-        """Go on waiting, if we are the witness."""
+        """Only restart the timer on the witness, and start an election on any other server."""
         if self.node_id == self.configuration.voters[-1]:
             self.restart_timer()
         else:
@@ -92,7 +92,7 @@ class TermsInTurn(Server):
     """Each term belongs to one voter."""
 
     def campaign(self) -> None:
-        """Skip the terms of others; one is added for everybody."""
+        """Skip the terms of the other voters. The base class adds the final increment."""
         voters = self.configuration.voters
         while voters[(self.current_term - 1) % len(voters)] != self.node_id:
             self.current_term += 1
@@ -100,10 +100,10 @@ class TermsInTurn(Server):
 
 
 class BackupFields(Server):
-    """A refusal names a term that conflicts, and its first entry."""
+    """A rejection carries the conflicting term and its first index."""
 
     def on_append_entries(self, message: AppendEntries) -> None:
-        """Refuse entries after one that we do not have, with what we have there."""
+        """On a failed consistency check, reject with the conflicting term and its first index."""
         index, term = message.prev_index, self.log.term(message.prev_index)
         if message.term < self.current_term or term == message.prev_term:
             super().on_append_entries(message)
@@ -117,7 +117,7 @@ class BackupFields(Server):
         self.send(AppendEntriesReply(*who, success=False, index=index, hint_index=first, hint_term=term or 0))
 
     def on_append_reply(self, message: AppendEntriesReply) -> None:
-        """Go back to our last entry of the term that conflicts, or before its first one."""
+        """Retry after the leader's last entry of the conflicting term, or before the follower's first."""
         peer = message.source
         if message.success or self.role is not Role.LEADER or message.index != self.next_index[peer] - 1:
             super().on_append_reply(message)
@@ -131,7 +131,7 @@ class BackupFields(Server):
 
 
 class _WitnessedCore(TwistedCore):
-    """Leaves out that the witness should stand for election."""
+    """The check for the witness twist. Its random schedules never wait for the witness to time out."""
 
     def draw(self, rng: Random, stage: Stage) -> Iterator[str]:
         """See ``ScriptCheck``."""

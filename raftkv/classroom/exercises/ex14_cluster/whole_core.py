@@ -1,4 +1,4 @@
-"""The check of a whole core: cases, and random schedules in which anything may happen that it knows of."""
+"""The check for a complete core: test cases, and random schedules of every action that it supports."""
 
 from copy import copy
 from pathlib import Path
@@ -19,7 +19,7 @@ from raftkv.raft.adapter import CONTRACT_PAGE, NEEDS_PARTS, accepted_options, mi
 
 
 class WholeCore(CoreRules):
-    """Checks any class ``MyRaft`` that fulfils ``raftkv.raft.Consensus``, whatever it is made of."""
+    """The check for any class ``MyRaft`` that implements ``raftkv.raft.Consensus``, with any base class."""
 
     declares_parts = True
 
@@ -51,7 +51,7 @@ class WholeCore(CoreRules):
         return WholeCoreStage(code, begin, silent=silent)
 
     def code_of(self, answer: Answer) -> type | Card:
-        """Return the answer's class, given only the options that it takes; or a card for what it lacks."""
+        """Return the answer's class, wrapped to get only the options it accepts, or a failure report."""
         code: Any = getattr(answer.module, self.name, None)
         if not isinstance(code, type):
             return Card(LOADS, f"there is no class {self.name}.", answer.path.name)
@@ -68,12 +68,12 @@ class WholeCore(CoreRules):
         return type(code.__name__, (code,), {"__init__": init})
 
     def simpler(self, command: str, script: Script) -> list[str]:
-        """See ``ScriptCheck``. Chance stays: without it all stand at once, for ever."""
+        """See ``ScriptCheck``. The seed is kept, because equal timeouts would split every vote."""
         _, chance, seed = command.partition(" chance ")
         return [one + chance + seed for one in super().simpler(command, script)]
 
     def debug(self, answer: Answer, card: Card, step: int) -> str:
-        """Let pdb stop in whatever the student wrote."""
+        """Debug a step with a breakpoint in every method that the student wrote."""
         written = vars(answer.module.MyRaft).items()
         check = copy(self)
         check.rules = tuple(name for name, value in written if isinstance(value, FunctionType))
@@ -83,7 +83,7 @@ class WholeCore(CoreRules):
 
 
 def _missing(code: type) -> str:
-    """Return what a class lacks of the contract, or ""."""
+    """Describe which part of the contract a class lacks, or return ""."""
     parts = getattr(code, "parts", None)
     if not isinstance(parts, frozenset | set | tuple | list) or not all(isinstance(p, Part) for p in parts):
         return NEEDS_PARTS
