@@ -42,6 +42,7 @@ RENAMED = {
     "raftkv.server:run": "raftkv.lab.member:run",
     "raftkv.server:Server": "raftkv.server.main:Server",
     "raftkv.server:EventLog": "raftkv.server.logs.events:EventLog",
+    "raftkv.classroom.answer:Watch": "raftkv.classroom.answer:CallTracer",
 }
 """Current module and old name -> current module and name.
 

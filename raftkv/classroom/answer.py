@@ -19,17 +19,20 @@ from pathlib import Path
 from types import BuiltinFunctionType, FrameType, ModuleType
 from typing import Any, NamedTuple
 
+from raftkv._moved import renamed
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import LOADS, RETURNS
 from raftkv.text import decode
 
-LONGEST_CALL = 0.5
+__getattr__ = renamed(__name__)
+
+MAX_CALL_CPU_SECONDS = 0.5
 """CPU time after which a call is interrupted with ``Endless``. A correct call takes microseconds."""
 
-LONGEST_WAIT = 1.0
+MAX_CALL_SECONDS = 1.0
 """Wall-clock time after which a call is interrupted, whether it computes or blocks."""
 
-LONGEST_LOAD = 4.0
+MAX_LOAD_SECONDS = 4.0
 """Wall-clock limit for loading the file, which may import a large module on a busy machine."""
 
 ENDLESS = "this call never returns"
@@ -37,20 +40,22 @@ ENDLESS = "this call never returns"
 NOT_RETURNED = " did not return"
 """Suffix of the trace line for a call that raised an exception."""
 
-LOST = signal.SIGPROF
+KILL_SIGNAL = signal.SIGPROF
 """Signal that kills the process when a call cannot be interrupted."""
 
-MOST_CAUGHT = 4
+MAX_CAUGHT = 4
 """Number of times a call may catch ``Endless`` before the process is killed."""
 
-AGAIN = 0.004
+RETRY_SECONDS = 0.004
 """Delay before the next attempt to interrupt a call that is inside the tracer."""
 
-IMPURE = frozenset(("time", "random", "datetime", "io", "_io", "os", "posix", "pathlib", "socket", "_socket"))
+IMPURE_MODULES = frozenset(
+    ("time", "random", "datetime", "io", "_io", "os", "posix", "pathlib", "socket", "_socket")
+)
 """Modules that a core must not call. It gets time, randomness and storage from its host."""
 
 
-OWN_CHANCE = random._inst  # noqa: SLF001 (it has no public name)
+GLOBAL_RANDOM = random._inst  # noqa: SLF001 (it has no public name)
 """The generator behind the module-level functions of ``random``."""
 
 
@@ -112,7 +117,7 @@ def load(path: Path) -> Answer | Card:
     # Otherwise tracebacks and pdb would read the file again, and they support fewer encodings.
     linecache.cache[str(path)] = len(source), None, StringIO(source).readlines(), str(path)
     try:
-        with no_endless_call(path, LONGEST_LOAD):
+        with no_endless_call(path, MAX_LOAD_SECONDS):
             return run_source(source, path)
     except SyntaxError as error:
         return Card(LOADS, f"{error.msg}: {(error.text or '').strip()}", f"{path.name}:{error.lineno}")
@@ -136,7 +141,7 @@ def place_of(error: BaseException | None, path: Path) -> str:
     frames = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename == str(path)]
     if isinstance(error, Endless):
         return line_of(frames, path)
-    return _written(frames[-1], path) if frames else ""
+    return _location(frames[-1], path) if frames else ""
 
 
 def line_of(frames: Sequence[traceback.FrameSummary], path: Path) -> str:
@@ -144,10 +149,10 @@ def line_of(frames: Sequence[traceback.FrameSummary], path: Path) -> str:
 
     ``frames`` are the stack frames in the student's file, outermost first.
     """
-    return _loop_in(frames, path) or (_written(frames[-1], path) if frames else "")
+    return _loop_in(frames, path) or (_location(frames[-1], path) if frames else "")
 
 
-def _written(frame: traceback.FrameSummary, path: Path) -> str:
+def _location(frame: traceback.FrameSummary, path: Path) -> str:
     return f"{path.name}:{frame.lineno} {frame.name}"
 
 
@@ -167,34 +172,34 @@ def _loop_in(frames: Sequence[traceback.FrameSummary], path: Path) -> str:
 
 
 @contextmanager
-def no_endless_call(path: Path, longest_wait: float = LONGEST_WAIT) -> Iterator[None]:
+def no_endless_call(path: Path, longest_wait: float = MAX_CALL_SECONDS) -> Iterator[None]:
     """Raise ``Endless`` inside any call into the student's file that computes or blocks for too long.
 
     If the call keeps catching the exception, the whole process is killed.
     """
     ticks, caught = 4, 0
     timers = {
-        signal.SIGVTALRM: (signal.ITIMER_VIRTUAL, LONGEST_CALL / ticks),
+        signal.SIGVTALRM: (signal.ITIMER_VIRTUAL, MAX_CALL_CPU_SECONDS / ticks),
         signal.SIGALRM: (signal.ITIMER_REAL, longest_wait / ticks),
     }
     seen: dict[int, list[FrameType | None]] = {number: [None] * ticks for number in timers}
 
-    def look(number: int, frame: FrameType | None) -> None:
+    def on_timer(number: int, frame: FrameType | None) -> None:
         nonlocal caught
         calls, (timer, interval) = seen[number], timers[signal.Signals(number)]
         del calls[0]
         calls.append(_outermost(frame, str(path)))
         if calls[-1] is None or not all(one is calls[-1] for one in calls):
             return
-        if _is_watched_now(frame):  # an exception in the tracer would disable it; retry shortly
-            signal.setitimer(timer, AGAIN, interval)
+        if _is_in_tracer(frame):  # an exception in the tracer would disable it; retry shortly
+            signal.setitimer(timer, RETRY_SECONDS, interval)
             return
         caught += 1
-        if caught > MOST_CAUGHT:
-            signal.raise_signal(LOST)
+        if caught > MAX_CAUGHT:
+            signal.raise_signal(KILL_SIGNAL)
         raise Endless(ENDLESS)
 
-    before = {number: signal.signal(number, look) for number in timers}
+    before = {number: signal.signal(number, on_timer) for number in timers}
     for timer, interval in timers.values():
         signal.setitimer(timer, interval, interval)
     try:
@@ -215,10 +220,10 @@ def _outermost(frame: FrameType | None, file: str) -> FrameType | None:
     return found
 
 
-def _is_watched_now(frame: FrameType | None) -> bool:
+def _is_in_tracer(frame: FrameType | None) -> bool:
     """Return whether the stack is inside a ``CallTracer`` callback."""
     while frame is not None:
-        if frame.f_code is Watch._see.__code__:  # noqa: SLF001 (defined in this module)
+        if frame.f_code is CallTracer._on_event.__code__:  # noqa: SLF001 (defined in this module)
             return True
         frame = frame.f_back
     return False
@@ -228,7 +233,7 @@ class Impure(BaseException):
     """Raised instead of running a call that a core must not make."""
 
 
-class Watch:
+class CallTracer:
     """Context manager that reports what the student's functions return, and at which line.
 
     Each report is passed to ``tell``. ``impure`` describes the first forbidden call: reading a clock, using
@@ -244,22 +249,22 @@ class Watch:
         """Location at which the most recent traced function returned."""
         self.impure = self.impure_place = ""
 
-    def __enter__(self) -> "Watch":
-        sys.setprofile(self._see)
+    def __enter__(self) -> "CallTracer":
+        sys.setprofile(self._on_event)
         return self
 
     def __exit__(self, *error: object) -> None:
         sys.setprofile(None)
 
-    def _see(self, frame: FrameType, event: str, value: Any) -> None:
+    def _on_event(self, frame: FrameType, event: str, value: Any) -> None:
         caller = frame.f_back
         if event == "c_call":
             if frame.f_code.co_filename == self._file and _is_impure(value):
-                self._accuse(frame, value.__name__)
+                self._record_impure(frame, value.__name__)
         elif event == "call":
             called = caller is not None and caller.f_code.co_filename == self._file
             if called and caller is not None and _module_is_impure(frame):
-                self._accuse(caller, frame.f_code.co_qualname.removesuffix(".__init__"))
+                self._record_impure(caller, frame.f_code.co_qualname.removesuffix(".__init__"))
         elif event == "return" and frame.f_code.co_filename == self._file:
             self._returned(frame, value)
 
@@ -271,7 +276,7 @@ class Watch:
             else:  # an exception is propagating; its traceback has the line
                 self.tell(f"{self._name} {frame.f_code.co_name}{NOT_RETURNED}")
 
-    def _accuse(self, frame: FrameType, callee: str) -> None:
+    def _record_impure(self, frame: FrameType, callee: str) -> None:
         if not self.impure:
             self.impure = f"{callee}() was called"
             self.impure_place = self._place(frame)
@@ -285,16 +290,16 @@ class Watch:
 def _is_impure(function: BuiltinFunctionType) -> bool:
     owner = getattr(function, "__self__", None)
     if isinstance(owner, random.Random):
-        return owner is OWN_CHANCE
+        return owner is GLOBAL_RANDOM
     if isinstance(owner, BytesIO | StringIO):
         return False  # in-memory streams are not files
     module = function.__module__ or getattr(owner, "__module__", None) or type(owner).__module__
-    return module in IMPURE
+    return module in IMPURE_MODULES
 
 
 def _module_is_impure(frame: FrameType) -> bool:
     module = str(frame.f_globals.get("__name__", "")).partition(".")[0]
     if module == "random":
         unseeded = frame.f_code.co_name == "__init__" and frame.f_locals.get("x") is None
-        return unseeded or frame.f_locals.get("self") is OWN_CHANCE
-    return module in IMPURE
+        return unseeded or frame.f_locals.get("self") is GLOBAL_RANDOM
+    return module in IMPURE_MODULES

@@ -52,7 +52,7 @@ def text(card: Card) -> str:
 
 def parts_of(card: Card) -> list[str]:
     """Render a report in parts: the violated property, each step, and how the failure was found."""
-    parts = ["\n".join(_head(card)), *("\n".join(_told(*one)) for one in enumerate(card.steps, 1))]
+    parts = ["\n".join(_head(card)), *("\n".join(_step_lines(*one)) for one in enumerate(card.steps, 1))]
     if card.steps:
         parts.append("     ^ the check fails here")
     if card.origin:
@@ -70,7 +70,7 @@ def _head(card: Card) -> Iterator[str]:
         yield ""
 
 
-def _told(number: int, step: CardStep) -> Iterator[str]:
+def _step_lines(number: int, step: CardStep) -> Iterator[str]:
     yield f"  {number:2} {step.command}"
     yield from (f"       {'> ' if line.is_code else ''}{line.text}" for line in step.lines)
     if step.instead:

@@ -19,7 +19,7 @@ class Claim(NamedTuple):
     text: str
 
 
-IN_THE_THESIS = {
+THESIS_SECTIONS = {
     "5": "3",
     "5.1": "3.3",
     "5.2": "3.4",
@@ -37,7 +37,7 @@ IN_THE_THESIS = {
 """The corresponding thesis section for each section of the Raft paper (extended version)."""
 
 
-_PAPER_SECTIONS = {f"§{thesis}": f"§{paper}" for paper, thesis in IN_THE_THESIS.items()} | {
+_PAPER_SECTIONS = {f"§{thesis}": f"§{paper}" for paper, thesis in THESIS_SECTIONS.items()} | {
     "§3.8": "Figure 2",
     "§4.2.1": "§6",
     "§4.2.2": "§6",
@@ -63,7 +63,7 @@ def cite(section: str) -> str:
 
 def claims_in(section: str, claims: Iterable[Claim]) -> list[Claim]:
     """Return the properties under a section of the paper or the thesis, such as ``5.4.1``."""
-    meant = [re.escape(one) for one in (section, IN_THE_THESIS.get(section)) if one]
+    meant = [re.escape(one) for one in (section, THESIS_SECTIONS.get(section)) if one]
     return [claim for claim in claims if re.match(rf"§({'|'.join(meant)})(?!\d)", claim.section)]
 
 

@@ -84,7 +84,7 @@ def _draw(check: CoreRules, code: Any, card: Card, title: str, *, failed: bool) 
         tape.now = max(tape.now, number * COMMAND_SECONDS)
         if step.instead:
             tape.picture.noted(tape.now, "", f"{step.command}: from here on the two runs differ")
-        if not _can_go_on(stage, step.command):
+        if not _run_command(stage, step.command):
             break
     failure = None
     if failed:
@@ -95,7 +95,7 @@ def _draw(check: CoreRules, code: Any, card: Card, title: str, *, failed: bool) 
     return tape.picture.drawn(title, facts, tape.now + COMMAND_SECONDS, failure) | {"checked": failed}
 
 
-def _can_go_on(stage: CoreStage, command: str) -> bool:
+def _run_command(stage: CoreStage, command: str) -> bool:
     """Run one command of a report and return whether it succeeded. The report already has the error."""
     if command.startswith(EXPECT):
         return True

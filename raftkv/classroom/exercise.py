@@ -13,7 +13,7 @@ from raftkv.classroom.card import Card
 from raftkv.classroom.claims import Claim
 from raftkv.classroom.script import Found
 
-FOLDER = Path(__file__).parent / "exercises"
+EXERCISES_DIRECTORY = Path(__file__).parent / "exercises"
 
 
 class NotWritten(NotImplementedError):
@@ -94,7 +94,7 @@ class Lesson(NamedTuple):
     @property
     def folder(self) -> Path:
         """The directory that contains the exercise's files."""
-        return FOLDER / self.name
+        return EXERCISES_DIRECTORY / self.name
 
     @property
     def stub(self) -> Path:
@@ -146,5 +146,5 @@ class Lesson(NamedTuple):
 @cache
 def lessons() -> dict[int, Lesson]:
     """Return all exercises by number, one for each directory ``exNN_name``."""
-    names = sorted(folder.name for folder in FOLDER.glob("ex[0-9][0-9]_*"))
+    names = sorted(folder.name for folder in EXERCISES_DIRECTORY.glob("ex[0-9][0-9]_*"))
     return {int(name[2:4]): Lesson(int(name[2:4]), name) for name in names}

@@ -7,7 +7,7 @@ from io import StringIO
 from itertools import groupby
 from pathlib import Path
 
-from raftkv.classroom.answer import NOT_RETURNED, Watch
+from raftkv.classroom.answer import NOT_RETURNED, CallTracer
 from raftkv.classroom.card import Card, CardStep, Line
 from raftkv.classroom.claims import CONTRACT, PURE
 from raftkv.classroom.script import CodeLine, Failure, Stage, play
@@ -21,13 +21,13 @@ ACCESSOR = re.compile(r"\.py:\d+ (status|ready|applied|parts|term|slice|first_in
 
 def card_of(failure: Failure, yours: MakeStage, own_code: MakeStage, answer: Path, origin: str) -> Card:
     """Build the report for a failure, with the student's calls and the step where the runs diverge."""
-    steps, places = _steps(failure.script, yours, Watch(answer, strict=failure.claim == PURE), answer)
-    own, _ = _steps(failure.script, own_code, Watch(answer), answer)
-    parting = _parting(steps, own)
+    steps, places = _steps(failure.script, yours, CallTracer(answer, strict=failure.claim == PURE), answer)
+    own, _ = _steps(failure.script, own_code, CallTracer(answer), answer)
+    diverges = _first_divergence(steps, own)
     place = failure.place
-    if parting is not None:
-        steps[parting] = steps[parting]._replace(instead=_difference(steps[parting], own[parting]))
-        place = place or places[parting]
+    if diverges is not None:
+        steps[diverges] = steps[diverges]._replace(instead=_difference(steps[diverges], own[diverges]))
+        place = place or places[diverges]
     return Card(failure.claim, failure.detail, place or _last(places), with_cause(steps, failure), origin)
 
 
@@ -41,13 +41,15 @@ def with_cause(steps: list[CardStep], failure: Failure) -> tuple[CardStep, ...]:
     return (*before, last._replace(lines=(*lines, cause)))
 
 
-def _steps(script: Script, make: MakeStage, watch: Watch, answer: Path) -> tuple[list[CardStep], list[str]]:
+def _steps(
+    script: Script, make: MakeStage, watch: CallTracer, answer: Path
+) -> tuple[list[CardStep], list[str]]:
     """Replay a script. Return each step's output, and where the student's code last returned in it."""
     steps: list[CardStep] = []
     places: list[str] = []
     printed = StringIO()
 
-    def told(command: str, lines: list[str]) -> None:
+    def on_command(command: str, lines: list[str]) -> None:
         events = list(_events_of(line for line in lines if not _is_routine(line)))
         prints = [Line(f"printed: {line}", is_code=True) for line in printed.getvalue().splitlines()]
         steps.append(CardStep(command, (*events, *prints)))
@@ -57,7 +59,7 @@ def _steps(script: Script, make: MakeStage, watch: Watch, answer: Path) -> tuple
         printed.truncate()
 
     with watch, redirect_stdout(printed):
-        play(make, script, answer, told=told, watch=watch)
+        play(make, script, answer, on_command=on_command, watch=watch)
     return steps, places
 
 
@@ -99,7 +101,7 @@ def _difference(step: CardStep, own: CardStep) -> tuple[str, ...]:
     return others[same : same + 2]
 
 
-def _parting(steps: list[CardStep], own: list[CardStep]) -> int | None:
+def _first_divergence(steps: list[CardStep], own: list[CardStep]) -> int | None:
     """Return the index of the first step whose events differ, or None."""
     pairs = zip(steps, own, strict=False)
     return next(

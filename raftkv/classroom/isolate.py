@@ -20,7 +20,7 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any, NoReturn
 
-from raftkv.classroom.answer import ENDLESS, LOST, line_of, load
+from raftkv.classroom.answer import ENDLESS, KILL_SIGNAL, line_of, load
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import NO_EXCEPTION, RETURNS
 from raftkv.classroom.exercise import Effort, Lesson
@@ -46,24 +46,24 @@ def verdict(file: Path, lesson: Lesson, effort: Effort) -> Card | None:
             answer = load(path)
             return answer if isinstance(answer, Card) else lesson.exercise.check(answer, effort)
 
-    with TemporaryFile() as result, TemporaryFile() as note:
-        status = _run(check, result, note)
+    with TemporaryFile() as result, TemporaryFile() as dump:
+        status = _run(check, result, dump)
         result.seek(0)
         if data := result.read():
             card, error = pickle.loads(data)  # noqa: S301 (our own process wrote it)
             if error is not None:
                 raise error
             return card  # type: ignore[no-any-return]
-        note.seek(0)
-        return _lost(status, note.read().decode(errors="replace"), path)
+        dump.seek(0)
+        return _crash_report(status, dump.read().decode(errors="replace"), path)
 
 
-def _run(check: Callable[[], Card | None], result: IO[bytes], note: IO[bytes]) -> int:
+def _run(check: Callable[[], Card | None], result: IO[bytes], dump: IO[bytes]) -> int:
     """Run a check in a forked child and return the child's wait status."""
     sys.stdout.flush()
     child = os.fork()
     if child == 0:
-        _be_checked(check, result, note)
+        _child_main(check, result, dump)
     try:
         return os.waitpid(child, 0)[1]
     except KeyboardInterrupt:
@@ -72,14 +72,14 @@ def _run(check: Callable[[], Card | None], result: IO[bytes], note: IO[bytes]) -
         raise
 
 
-def _be_checked(check: Callable[[], Card | None], result: IO[bytes], note: IO[bytes]) -> NoReturn:
+def _child_main(check: Callable[[], Card | None], result: IO[bytes], dump: IO[bytes]) -> NoReturn:
     try:
         os.setpgid(0, 0)  # Ctrl-C goes to the parent, which forwards it
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # input() fails instead of blocking
         signal.signal(signal.SIGINT, signal.default_int_handler)
-        faulthandler.enable(note)
-        faulthandler.register(LOST, note, chain=True)
-        threading.Thread(target=_put_off, daemon=True).start()
+        faulthandler.enable(dump)
+        faulthandler.register(KILL_SIGNAL, dump, chain=True)
+        threading.Thread(target=_postpone_kill, daemon=True).start()
         result.write(pickle.dumps(_outcome(check)))
         result.flush()
         sys.stdout.flush()
@@ -95,29 +95,29 @@ def _outcome(check: Callable[[], Card | None]) -> tuple[Card | None, Exception |
         return None, error
 
 
-def _put_off() -> None:
+def _postpone_kill() -> None:
     """Keep restarting the kill timer. It fires only if this thread stops being scheduled."""
     while True:
         signal.setitimer(signal.ITIMER_PROF, STUCK_SECONDS)
         time.sleep(STUCK_SECONDS / 8)
 
 
-def _lost(status: int, note: str, path: Path) -> Card:
+def _crash_report(status: int, dump: str, path: Path) -> Card:
     """Build the report for a child that died without a result."""
-    found: list[Any] = FRAME.findall(note)
+    found: list[Any] = FRAME.findall(dump)
     frames = [
         traceback.FrameSummary(str(path), int(line), name)
         for file, line, name in reversed(found)
-        if _is(file, path)
+        if _is_answer_file(file, path)
     ]
     place = line_of(frames, path) or path.name
-    if os.WIFSIGNALED(status) and os.WTERMSIG(status) == LOST:
+    if os.WIFSIGNALED(status) and os.WTERMSIG(status) == KILL_SIGNAL:
         return Card(RETURNS, f"{ENDLESS}.", place)
     how = signal.strsignal(os.WTERMSIG(status)) if os.WIFSIGNALED(status) else "an exit"
     return Card(NO_EXCEPTION, f"it terminated the Python process ({how}).", place)
 
 
-def _is(file: str, path: Path) -> bool:
+def _is_answer_file(file: str, path: Path) -> bool:
     """Return whether a frame belongs to the student's file.
 
     Only the file name is compared, because ``faulthandler`` escapes non-ASCII directory names.

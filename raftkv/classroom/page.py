@@ -58,11 +58,11 @@ def _step(step: CardStep) -> str:
         f"<span class=code>{escape(line.text)}</span>" if line.is_code else escape(line.text)
         for line in step.lines
     )
-    told = f"<pre>{lines}</pre>"
+    output = f"<pre>{lines}</pre>"
     if step.instead:
         own = escape("\n".join(step.instead))
-        told = (
-            f"<div class=two><div class=yours>your code{told}</div>"
+        output = (
+            f"<div class=two><div class=yours>your code{output}</div>"
             f"<div class=own>reference implementation<pre>{own}</pre></div></div>"
         )
-    return f"<li><b>{escape(step.command)}</b>{told}</li>"
+    return f"<li><b>{escape(step.command)}</b>{output}</li>"

@@ -27,7 +27,7 @@ def main(number: int) -> int:
 def _rehearse(check: ScriptCheck, case: Case) -> bool:
     """Run and print a case, and return whether it fails."""
     print(f"# {case.claim.name}")
-    failure = play(partial(check.stage, check.own), case.script, Path(), told=_print)
+    failure = play(partial(check.stage, check.own), case.script, Path(), on_command=_print)
     print(f"FAILS: {failure.detail}\n" if failure else "")
     return failure is not None
 

@@ -12,14 +12,14 @@ from itertools import chain
 from pathlib import Path
 from typing import NamedTuple, NoReturn, Protocol
 
-from raftkv.classroom.answer import Endless, Watch, described, no_endless_call, place_of
+from raftkv.classroom.answer import CallTracer, Endless, described, no_endless_call, place_of
 from raftkv.classroom.claims import NO_BREAKPOINT, NO_EXCEPTION, RETURNS, RIGHT_TYPE, WRITTEN, Claim
 from raftkv.lab.ddmin import Script
 from raftkv.lab.rafttest.group import Impossible
 
 EXPECT = "expect "
 
-NOT_THERE = "it calls a function of raftkv that would give the answer away and is withheld."
+WITHHELD = "it calls a function of raftkv that would give the answer away and is withheld."
 
 USE_PDB = "it calls the debugger. Remove that call; `raftkv learn pdb N STEP` stops in your code at a step."
 
@@ -93,7 +93,7 @@ class CodeLine(str):
     """An output line that describes a call into the student's code."""
 
 
-Told = Callable[[str, list[str]], None]
+OnCommand = Callable[[str, list[str]], None]
 """Callback that receives each command and its output."""
 
 
@@ -102,8 +102,8 @@ def play(
     script: Script,
     answer: Path,
     *,
-    told: Told = lambda command, lines: None,
-    watch: Watch | None = None,
+    on_command: OnCommand = lambda command, lines: None,
+    watch: CallTracer | None = None,
     draw: Callable[[Stage], Iterable[str]] = lambda stage: (),
 ) -> Failure | None:
     """Run a script and return its first failure, or None. Impossible commands are skipped.
@@ -111,27 +111,29 @@ def play(
     ``make`` builds the harness from the first command. Calls traced by ``watch`` are added to the output.
     ``draw`` yields further commands after the script, and these may depend on the harness's state.
     """
-    done, heard = [script[0]], list[str]()
+    done, output = [script[0]], list[str]()
     try:
         with no_endless_call(answer), no_breakpoint():
-            stage = _begin(make, script[0], told, watch)
+            stage = _begin(make, script[0], on_command, watch)
             for command in chain(script[1:], draw(stage)):
                 done.append(command)
                 try:
-                    _do(stage, command, heard)
+                    _do(stage, command, output)
                 except Impossible:
                     stage.lines[:] = ["not possible now"]
                     done.pop()
                 finally:
-                    told(command, stage.lines)
+                    on_command(command, stage.lines)
     except KeyboardInterrupt:
         raise
     except BaseException as error:  # noqa: BLE001 (student code can raise anything, even SystemExit)
-        return judged(error, tuple(done), answer)
+        return failure_from(error, tuple(done), answer)
     return None
 
 
-def _begin(make: Callable[[str], Stage], command: str, told: Told, watch: Watch | None) -> Stage:
+def _begin(
+    make: Callable[[str], Stage], command: str, on_command: OnCommand, watch: CallTracer | None
+) -> Stage:
     """Build the harness, and report the student's calls during construction even if it fails."""
     lines: list[str] = []
     if watch is not None:
@@ -139,27 +141,27 @@ def _begin(make: Callable[[str], Stage], command: str, told: Told, watch: Watch 
     try:
         stage = make(command)
     finally:
-        told(command, lines)
+        on_command(command, lines)
     if watch is not None:
         watch.tell = lambda text: stage.lines.append(CodeLine(text))
     return stage
 
 
-def _do(stage: Stage, command: str, heard: list[str]) -> None:
+def _do(stage: Stage, command: str, output: list[str]) -> None:
     if not command.startswith(EXPECT):
         stage.do(command)
-        heard += stage.lines
+        output += stage.lines
         return
     text = command.removeprefix(EXPECT)
     subject = text.split(maxsplit=1)[0]
     status = [line for line in stage.status() if line.startswith(f"{subject} ")]
     stage.lines[:] = status
-    if not any(text in line for line in (*heard, *status)):
+    if not any(text in line for line in (*output, *status)):
         raise Broken(UNEXPECTED, f"expected, but not observed: {text.rstrip(',')}")
-    heard.clear()
+    output.clear()
 
 
-def judged(error: BaseException, script: Script, answer: Path) -> Failure:
+def failure_from(error: BaseException, script: Script, answer: Path) -> Failure:
     """Convert an exception from a run into a ``Failure``."""
     place = place_of(error, answer)
     match error:
@@ -171,7 +173,7 @@ def judged(error: BaseException, script: Script, answer: Path) -> Failure:
         case BreakpointReached():
             return Failure(NO_BREAKPOINT, USE_PDB, place, script)
         case NotImplementedError():
-            missing = f"{place.partition(' ')[2]} is not implemented yet." if place else NOT_THERE
+            missing = f"{place.partition(' ')[2]} is not implemented yet." if place else WITHHELD
             return Failure(WRITTEN, missing, place, script)
         case _:
             return Failure(NO_EXCEPTION, described(error), place, script)

@@ -14,7 +14,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
 
-from raftkv.classroom.answer import Answer, Watch, described
+from raftkv.classroom.answer import Answer, CallTracer, described
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import (
     CLAIMS,
@@ -32,10 +32,10 @@ from raftkv.classroom.explain import card_of
 from raftkv.classroom.script import Broken, Failure, Stage, play, wrong_type
 from raftkv.lab.ddmin import MOST_TRIES, Script, shrink
 
-TRIES = {RETURNS: 6, PROGRESS: 40}
+SHRINK_TRIES = {RETURNS: 6, PROGRESS: 40}
 """Reduced number of shrinking attempts for the properties whose failing runs are slow."""
 
-LONG = 60
+LONG_FACTOR = 60
 """``--long`` runs this many times as many random scripts."""
 
 
@@ -108,7 +108,7 @@ class ScriptCheck(ABC):
             for case in self.all_cases():
                 if (card := self._check_case(case, code, answer.path)) is not None:
                     return card
-            for seed in range(effort.seed, effort.seed + self.seeds * (LONG if effort.long else 1)):
+            for seed in range(effort.seed, effort.seed + self.seeds * (LONG_FACTOR if effort.long else 1)):
                 if (card := self._check_seed(seed, code, answer.path)) is not None:
                     return card
         return None
@@ -118,7 +118,7 @@ class ScriptCheck(ABC):
         found = getattr(answer.module, self.name, None)
         if not isinstance(found, type) or not issubclass(found, self.base):
             return Card(LOADS, f"there is no class {self.name}({self.base.__name__}).", answer.path.name)
-        return _typed(found, self.base, self.rules)
+        return _with_type_checks(found, self.base, self.rules)
 
     def debug(self, answer: Answer, card: Card, step: int) -> str:
         """Replay a report, and stop pdb in the student's methods at ``step`` (counted from 1)."""
@@ -146,7 +146,7 @@ class ScriptCheck(ABC):
         return "no failure up to this step"
 
     def _check_case(self, case: Case, code: type, path: Path) -> Card | None:
-        watch = Watch(path, strict=True)
+        watch = CallTracer(path, strict=True)
         with watch:
             failure = play(functools.partial(self.stage, code), case.script, path, watch=watch)
         if watch.impure:
@@ -159,7 +159,7 @@ class ScriptCheck(ABC):
         if failure.claim.section != CONTRACT and failure.claim not in self.claims:
             # Report the failure under the case's property, unless the violated one has a case of its own.
             failure = failure._replace(claim=case.claim)
-        return self._told(failure, code, path, f"found by the case {case.claim.name}")
+        return self._report(failure, code, path, f"found by the case {case.claim.name}")
 
     def _check_seed(self, seed: int, code: type, path: Path) -> Card | None:
         """Run a random script, and shrink it if it fails."""
@@ -175,18 +175,18 @@ class ScriptCheck(ABC):
 
         if fails(failure.script) is None:
             return Card(REPEATABLE, f"{failure.claim.name} was violated, but not when the run was repeated.")
-        short = shrink(failure.script, fails, self.simpler, TRIES.get(failure.claim, MOST_TRIES))
+        short = shrink(failure.script, fails, self.simpler, SHRINK_TRIES.get(failure.claim, MOST_TRIES))
         again = play(silent, short, path)
         assert again is not None, "the shrunk script still fails"
         origin = f"found with seed {seed}; {len(failure.script)} steps shrunk to {len(short)}"
-        return self._told(again, code, path, origin)
+        return self._report(again, code, path, origin)
 
-    def _told(self, failure: Failure, code: type, path: Path, origin: str) -> Card:
+    def _report(self, failure: Failure, code: type, path: Path, origin: str) -> Card:
         yours, own = functools.partial(self.stage, code), functools.partial(self.stage, self.own)
         return card_of(failure, yours, own, path, origin)
 
 
-def _typed(code: type, base: type, rules: Sequence[str]) -> type:
+def _with_type_checks(code: type, base: type, rules: Sequence[str]) -> type:
     """Return a subclass whose methods check their results against the return types in ``base``."""
     return type(code.__name__, (code,), {rule: _checked(code, base, rule) for rule in rules})
 

@@ -9,16 +9,16 @@ from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import verb
 
 
-class Desk:
+class Workspace:
     """The directory in which a student works."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
-        self._notes = folder / "learn.json"
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._progress_file = directory / "learn.json"
 
     def file(self, lesson: Lesson) -> Path:
         """Return the path of the answer to an exercise, whether or not it exists."""
-        return self._folder / f"{lesson.name}.py"
+        return self._directory / f"{lesson.name}.py"
 
     def begun(self, lesson: Lesson) -> Path:
         """Return the path of the answer. Raises ConfigError if the exercise was not started."""
@@ -43,20 +43,22 @@ class Desk:
     def reset(self, lesson: Lesson) -> Path:
         """Replace the answer with a fresh stub, and return the path of the backup."""
         file = self.begun(lesson)
-        kept = file.with_suffix(".py.old")
-        file.replace(kept)
+        backup = file.with_suffix(".py.old")
+        file.replace(backup)
         self.start(lesson)
-        return kept
+        return backup
 
-    def note(self, lesson: Lesson, **news: Any) -> None:
+    def note(self, lesson: Lesson, **fields: Any) -> None:
         """Update an exercise's fields in ``learn.json``."""
-        notes = self._read()
-        notes.setdefault(lesson.name, {}).update(news)
-        self._notes.write_text(json.dumps(notes, indent=2, sort_keys=True) + "\n", encoding="utf-8")
+        progress = self._read()
+        progress.setdefault(lesson.name, {}).update(fields)
+        self._progress_file.write_text(
+            json.dumps(progress, indent=2, sort_keys=True) + "\n", encoding="utf-8"
+        )
 
-    def noted(self, lesson: Lesson, what: str) -> int:
+    def noted(self, lesson: Lesson, field: str) -> int:
         """Return a numeric field of an exercise from ``learn.json``, or 0 if it is not set."""
-        return int(self._read().get(lesson.name, {}).get(what, 0))
+        return int(self._read().get(lesson.name, {}).get(field, 0))
 
     def with_twist(self, lesson: Lesson) -> Lesson:
         """Return the exercise with the twist that ``learn.json`` records for it, if any."""
@@ -69,7 +71,7 @@ class Desk:
         return "begun" if self.file(lesson).exists() else ""
 
     def _read(self) -> dict[str, dict[str, Any]]:
-        if not self._notes.exists():
+        if not self._progress_file.exists():
             return {}
-        notes: dict[str, dict[str, Any]] = json.loads(self._notes.read_text(encoding="utf-8"))
-        return notes
+        progress: dict[str, dict[str, Any]] = json.loads(self._progress_file.read_text(encoding="utf-8"))
+        return progress

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from unittest.mock import patch
 
 from raftkv.classroom import script_check
-from raftkv.classroom.answer import Watch, load
+from raftkv.classroom.answer import CallTracer, load
 from raftkv.classroom.card import Card
 from raftkv.classroom.exercise import Effort, lessons
 from tests.classroom.mutant_rules import rules_for
@@ -70,7 +70,7 @@ def broken_rule(target, mutant):
         TemporaryDirectory() as directory,
         patch.object(script_check, "card_of", lambda failure, *rest: Card(failure.claim, failure.detail)),
         patch.object(script_check, "shrink", lambda script, *rest: script),
-        patch.object(Watch, "__enter__", lambda watch: watch),
+        patch.object(CallTracer, "__enter__", lambda watch: watch),
     ):
         file = Path(directory, "mutant.py")
         file.write_text(mutant.source, encoding="utf-8")

@@ -52,7 +52,7 @@ def traced() -> Iterator[Trace]:
     """Take down all scripts that are played for a whole exercise."""
     trace = Trace()
     before: Any = vars(script_check)["play"]
-    script_check.play = partial(play, told=trace.told)  # type: ignore[attr-defined]
+    script_check.play = partial(play, on_command=trace.told)  # type: ignore[attr-defined]
     try:
         yield trace
     finally:
@@ -65,7 +65,7 @@ def play_cases(one: ScriptCheck, answer: Answer) -> str:
     code = one.code_of(answer)
     for case in one.all_cases():
         with redirect_stdout(StringIO()):
-            failure = play(partial(one.stage, code), case.script, answer.path, told=trace.told)
+            failure = play(partial(one.stage, code), case.script, answer.path, on_command=trace.told)
         trace.told(case.claim.name, [str(failure)])
     return str(trace)
 

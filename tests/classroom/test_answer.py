@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.classroom.answer import Answer, Endless, Watch, load, no_endless_call, place_of
+from raftkv.classroom.answer import Answer, CallTracer, Endless, load, no_endless_call, place_of
 
 
 @pytest.mark.parametrize(
@@ -20,7 +20,7 @@ def test_a_stream_in_memory_is_no_file(tmp_path: Path, expression: str, impure: 
     file.write_text(f"import io\n\n\ndef rule():\n    {expression}\n", encoding="utf-8")
     answer = load(file)
     assert isinstance(answer, Answer)
-    watch = Watch(file)
+    watch = CallTracer(file)
     with watch:
         answer.module.rule()
     assert watch.impure == impure
@@ -44,7 +44,7 @@ def test_an_endless_loop_looks_alike_wherever_it_is_stopped(tmp_path: Path) -> N
     answer = load(file)
     assert isinstance(answer, Answer)
     told: list[str] = []
-    watch = Watch(file)
+    watch = CallTracer(file)
     watch.tell = told.append
     with pytest.raises(Endless) as stopped, watch, no_endless_call(file):
         answer.module.rule()

@@ -15,7 +15,7 @@ from raftkv.classroom.grading.judge import Grade, can_be_graded, grade
 from raftkv.classroom.grading.package import asked_for, without, write_copy
 from raftkv.classroom.grading.roster import Student, find_students, read_submission
 from raftkv.classroom.grading.scripts import Task, first_failure
-from raftkv.classroom.grading.supervisor import Box
+from raftkv.classroom.grading.supervisor import Sandbox
 from raftkv.classroom.script_check import checks_of
 from raftkv.cli.main import main
 from tests.classroom.hostile import (
@@ -92,7 +92,7 @@ def test_a_quiz_is_graded_as_it_is_checked(tmp_path: Path, long: bool) -> None:
     solution = lessons()[0].solution.read_text(encoding="utf-8")
     students = hand_in(tmp_path, {**wrong, "zoe": solution}, "ex00_tape.py")
     *others, zoe = grade(students, [0], "salt")
-    assert zoe.points == zoe.most
+    assert zoe.points == zoe.max_points
     for one in others:
         assert (one.points, one.rule) == (0, broken_by(wrong[one.student.id]))
 
@@ -167,7 +167,7 @@ def check_solution(number: int, folder: Path, seeds: tuple[int, ...]) -> None:
     write_copy(lesson, folder)
     for name, check in checks_of(lesson).items():
         task = Task("answer.py", source, check.all_cases(), seeds)
-        with Box(folder) as box:
+        with Sandbox(folder) as box:
             box.begin(lesson.name, name, task)
             assert first_failure(check, box, task) is None, f"exercise {number}"
 
@@ -232,7 +232,7 @@ def test_a_class_gets_the_grades_that_it_was_made_for(tmp_path: Path, long: bool
     assert [one[:2] for one in students][::19] == [("ada", "Ada Berg"), ("tara", "Tara Nair")]
     for one in grade(students, EXERCISES, "term") if long else ():
         is_right = kind_of(one.student.id, one.exercise) == "right"
-        assert one.points == (one.most if is_right else 0), one
+        assert one.points == (one.max_points if is_right else 0), one
 
 
 @pytest.mark.parametrize("roster", ["../anna\n", "student\n"])

@@ -310,7 +310,7 @@ while True:
 def test_a_file_that_never_comes_back_gets_a_card(
     desk: Path, monkeypatch: pytest.MonkeyPatch, answer: str, claim: str, line: int
 ) -> None:
-    monkeypatch.setattr("raftkv.classroom.answer.LONGEST_LOAD", 0.4)
+    monkeypatch.setattr("raftkv.classroom.answer.MAX_LOAD_SECONDS", 0.4)
     file = desk / "ex02_vote.py"
     file.write_text(answer, encoding="utf-8")
     card = apart.verdict(file, lessons()[2], Effort())

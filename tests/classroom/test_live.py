@@ -32,7 +32,9 @@ def check(monkeypatch: pytest.MonkeyPatch, record: Record) -> tuple[Order, Card 
 def test_a_run_in_which_enough_was_done_and_nothing_found_leaves_nothing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    order, card = check(monkeypatch, Record({}, operations=[DONE] * live.LEAST, verdict=RunVerdict.WEAK))
+    order, card = check(
+        monkeypatch, Record({}, operations=[DONE] * live.MIN_OPERATIONS, verdict=RunVerdict.WEAK)
+    )
     assert card is None
     assert (order.core, order.seed) == ("/home/ex14_cluster.py:MyRaft", 7)
     assert not order.out.parent.exists()
@@ -46,7 +48,7 @@ def test_a_run_in_which_enough_was_done_and_nothing_found_leaves_nothing(
         (
             Record(
                 {},
-                operations=[DONE] * live.LEAST,
+                operations=[DONE] * live.MIN_OPERATIONS,
                 findings=[found_one("register", "order", "no order gives these answers")],
                 verdict=RunVerdict.FAILED,
             ),

@@ -10,12 +10,12 @@ import pytest
 
 from raftkv.classroom.answer import Answer, load
 from raftkv.classroom.exercise import lessons
-from raftkv.classroom.grading.call_log import recall
+from raftkv.classroom.grading.call_log import record_calls
 from raftkv.classroom.grading.formats import FORMATS
 from raftkv.classroom.grading.judge import grade
-from raftkv.classroom.grading.likeness import SOLUTION, Likeness, likenesses
+from raftkv.classroom.grading.likeness import SOLUTION, Similarity, similarities
 from raftkv.classroom.grading.questions import KINDS, Examiner, Question
-from raftkv.classroom.grading.structure import Structure, fingerprints
+from raftkv.classroom.grading.structure import Fingerprints, fingerprints
 from raftkv.classroom.script_check import checks_of
 from tests.classroom.hostile import WRONG
 from tests.classroom.test_exercises import HERE
@@ -42,7 +42,10 @@ def asked_about(number: int, file: Path, seed: int) -> list[list[Question]]:
     assert isinstance(answer, Answer)
     return [
         Examiner(
-            lesson, check, range(seed, seed + 9), lambda wanted, check=check: recall(check, answer, wanted)
+            lesson,
+            check,
+            range(seed, seed + 9),
+            lambda wanted, check=check: record_calls(check, answer, wanted),
         ).questions()
         for check in checks_of(lesson).values()
     ]
@@ -136,8 +139,8 @@ def disguised(source: str) -> str:
     return f"# all mine\n\n\n{ast.unparse(ast.fix_missing_locations(tree))}"
 
 
-def compared(number: int, answers: dict[str, str]) -> list[Likeness]:
-    return likenesses(lessons()[number], {who: fingerprints(source) for who, source in answers.items()})
+def compared(number: int, answers: dict[str, str]) -> list[Similarity]:
+    return similarities(lessons()[number], {who: fingerprints(source) for who, source in answers.items()})
 
 
 LONG_ENOUGH = {
@@ -186,4 +189,4 @@ def test_lines_are_those_that_both_have() -> None:
 
 @pytest.mark.parametrize("source", ["\0", "def f(:", f"x = {'-' * 90_000}1", ""])
 def test_what_is_no_program_has_no_structure(source: str) -> None:
-    assert fingerprints(source) == Structure()
+    assert fingerprints(source) == Fingerprints()

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from raftkv.classroom.exercise import lessons
-from raftkv.classroom.exercises.ex00_tape import QUESTIONS, TAPE
+from raftkv.classroom.exercises.ex00_tape import QUESTIONS, TRACE
 from raftkv.cli.main import main
 from raftkv.lab.rafttest.script import Story
 from raftkv.raft import EntryKind
@@ -67,7 +67,7 @@ def answer(name: str) -> set[str]:
 
 
 def test_the_tape_was_recorded() -> None:
-    assert recorded()[1] == list(TAPE)
+    assert recorded()[1] == list(TRACE)
 
 
 def test_the_answers_about_the_past_are_on_the_tape() -> None:
@@ -96,7 +96,7 @@ def test_the_answers_about_the_future_are_what_may_come() -> None:
 def test_each_word_that_may_be_wrong_has_a_line_to_look_at() -> None:
     for question in QUESTIONS:
         assert set(question.answer.split()) <= question.look.keys()
-        assert all(1 <= line <= len(TAPE) for line, _ in question.look.values())
+        assert all(1 <= line <= len(TRACE) for line, _ in question.look.values())
         assert lessons()[0].exercise.claims.count(question.claim) == 1
 
 

@@ -9,9 +9,9 @@ import pytest
 from raftkv.classroom.exercises.ex13_tester import rule
 from raftkv.classroom.exercises.ex13_tester.bugs import BUGS
 from raftkv.classroom.exercises.ex13_tester.hidden import BUGS as HIDDEN
-from raftkv.classroom.exercises.ex13_tester.hidden import SOUND, chosen
-from raftkv.classroom.exercises.ex13_tester.survivors import accused
-from raftkv.classroom.exercises.ex13_tester.trial import SOUND_RUNS, Scenario, fails, watched_by
+from raftkv.classroom.exercises.ex13_tester.hidden import CORRECT_CORES, chosen
+from raftkv.classroom.exercises.ex13_tester.survivors import false_alarm_on
+from raftkv.classroom.exercises.ex13_tester.trial import CORRECT_RUNS, Scenario, checked_by, fails
 from raftkv.classroom.script import Failure, play
 from raftkv.lab.invariants.ledger import Ledger, Step
 from raftkv.lab.invariants.rules import RULES
@@ -48,7 +48,7 @@ def test_only_the_students_rules_watch(begin: tuple[str, ...]) -> None:
 def test_who_remembers_what_raftkv_does_accuses_another_sound_core() -> None:
     scenario = Scenario("an election", ("cluster 3", "timeout n1", "stabilize"), "")
     assert not fails([asks_first], scenario, FILE)
-    card = accused([asks_first], [scenario], FILE, SOUND)
+    card = false_alarm_on([asks_first], [scenario], FILE, CORRECT_CORES)
     assert card is not None and card.claim.name == "no_false_alarm"
 
 
@@ -61,15 +61,15 @@ def first_broken(core: Mutant, seeds: range) -> Failure | None:
     """Return what raftkv's own rules find in random schedules."""
     with installed(core):
         for seed in seeds:
-            draw = partial(SOUND_RUNS.draw, Random(seed))
-            failure = play(watched_by(RULES, silent=True), (SOUND_RUNS.begin(seed),), FILE, draw=draw)
+            draw = partial(CORRECT_RUNS.draw, Random(seed))
+            failure = play(checked_by(RULES, silent=True), (CORRECT_RUNS.begin(seed),), FILE, draw=draw)
             if failure is not None:
                 return failure
     return None
 
 
 def test_the_hidden_cores_are_sound_and_the_hidden_bugs_are_not(long: bool) -> None:
-    for core in SOUND:
+    for core in CORRECT_CORES:
         assert first_broken(core, range(100, 150 if long else 101)) is None, core.text
     for bug in HIDDEN if long else HIDDEN[:1]:
         assert first_broken(bug, range(100, 150)) is not None, bug.text

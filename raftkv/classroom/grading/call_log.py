@@ -8,7 +8,7 @@ from enum import Enum
 from functools import wraps
 from typing import Any, NamedTuple, get_args
 
-from raftkv.classroom.answer import Answer, Watch
+from raftkv.classroom.answer import Answer, CallTracer
 from raftkv.classroom.claims import cite
 from raftkv.classroom.grading.far import ADDRESS
 from raftkv.classroom.grading.scripts import play_seed
@@ -23,10 +23,10 @@ from raftkv.lab.rafttest.describe import (
 )
 from raftkv.raft import Configuration, Entry, Message, Snapshot
 
-MOST_CALLS = 300
+MAX_CALLS = 300
 """Calls recorded per run; later ones are ignored. They must fit in one message."""
 
-MOST_LETTERS = 100
+MAX_VALUE_CHARACTERS = 100
 """Characters shown of a value. A longer list shows its last items, because histories grow at the end."""
 
 State = tuple[tuple[str, str], ...]
@@ -46,7 +46,7 @@ class Call(NamedTuple):
     place: str
 
 
-class Wanted(NamedTuple):
+class CallQuery(NamedTuple):
     """A request to record the methods ``rules`` and the attributes ``fields`` in the run of ``seed``.
 
     ``inverted`` is the number of a call whose boolean result is negated.
@@ -55,13 +55,13 @@ class Wanted(NamedTuple):
     rules: tuple[str, ...]
     fields: tuple[str, ...]
     seed: int
-    turned: int | None = None
+    inverted: int | None = None
 
 
-def recall(check: ScriptCheck, answer: Answer, wanted: Wanted) -> tuple[str, tuple[Call, ...]]:
+def record_calls(check: ScriptCheck, answer: Answer, query: CallQuery) -> tuple[str, tuple[Call, ...]]:
     """Run a random script on a correct answer. Return the violated property or "", and the calls."""
-    recorder = _Recorder(check, answer, wanted)
-    failure = play_seed(check, recorder.stage, wanted.seed, answer.path, told=recorder.end_step)
+    recorder = _Recorder(check, answer, query)
+    failure = play_seed(check, recorder.stage, query.seed, answer.path, on_command=recorder.end_step)
     broken = f"{failure.claim.name} ({cite(failure.claim.section)}): {failure.detail}" if failure else ""
     return broken, tuple(recorder.calls)
 
@@ -69,12 +69,12 @@ def recall(check: ScriptCheck, answer: Answer, wanted: Wanted) -> tuple[str, tup
 class _Recorder:
     """Records calls to the student's methods, except those that the methods make to each other."""
 
-    def __init__(self, check: ScriptCheck, answer: Answer, wanted: Wanted) -> None:
+    def __init__(self, check: ScriptCheck, answer: Answer, query: CallQuery) -> None:
         self.calls: list[Call] = []
-        self._check, self._answer, self._wanted = check, answer, wanted
-        self._watch = Watch(answer.path)
+        self._check, self._answer, self._query = check, answer, query
+        self._watch = CallTracer(answer.path)
         self._lines: list[str] = []
-        self._steps = self._told = 0
+        self._steps = self._labelled = 0
         self._is_inside = False
 
     def stage(self, begin: str) -> Stage:
@@ -82,7 +82,7 @@ class _Recorder:
         code = self._check.code_of(self._answer)
         assert isinstance(code, type), "the answer has passed its check"
         rules = {
-            rule: self._listen(getattr(code, rule)) for rule in self._wanted.rules if hasattr(code, rule)
+            rule: self._recorded(getattr(code, rule)) for rule in self._query.rules if hasattr(code, rule)
         }
         stage = self._check.stage(type(code.__name__, (code,), rules), begin)
         self._lines = stage.lines
@@ -91,31 +91,31 @@ class _Recorder:
     def end_step(self, command: str, lines: Sequence[str]) -> None:
         """Label the calls since the previous step with this step's number and command."""
         self._steps += 1
-        latest = self.calls[self._told :]
-        self.calls[self._told :] = [one._replace(step=self._steps, command=command) for one in latest]
-        self._told = len(self.calls)
+        latest = self.calls[self._labelled :]
+        self.calls[self._labelled :] = [one._replace(step=self._steps, command=command) for one in latest]
+        self._labelled = len(self.calls)
 
-    def _listen(self, rule: Callable[..., Any]) -> Callable[..., Any]:
+    def _recorded(self, rule: Callable[..., Any]) -> Callable[..., Any]:
         @wraps(rule)
         def call(this: Any, *arguments: Any) -> Any:
-            if self._is_inside or len(self.calls) == MOST_CALLS:
+            if self._is_inside or len(self.calls) == MAX_CALLS:
                 return rule(this, *arguments)
-            asked = ", ".join(shown(one) or type(one).__name__ for one in arguments)
-            before, told, outcome = self._state(this), len(self._lines), list[str]()
+            asked = ", ".join(format_value(one) or type(one).__name__ for one in arguments)
+            before, first_line, outcome = self._state(this), len(self._lines), list[str]()
             self._is_inside = True
             try:
                 with self._watch:
                     result = rule(this, *arguments)
-                if len(self.calls) == self._wanted.turned:
+                if len(self.calls) == self._query.inverted:
                     result = not result
-                outcome += [f"it returned {shown(result)}"] if result is not None else []
+                outcome += [f"it returned {format_value(result)}"] if result is not None else []
             except Exception as error:
                 outcome.append(f"it raised {type(error).__name__}")
                 raise
             finally:
                 self._is_inside = False
                 outcome += _changes(before, self._state(this))
-                text = "; ".join([*outcome, *self._lines[told:]]) or "nothing changed"
+                text = "; ".join([*outcome, *self._lines[first_line:]]) or "nothing changed"
                 member = name(this.node_id) if hasattr(this, "node_id") else ""
                 self.calls.append(Call(0, "", member, rule.__name__, asked, before, text, self._watch.place))
             return result
@@ -124,7 +124,9 @@ class _Recorder:
 
     def _state(self, this: Any) -> State:
         fields = (
-            (field, shown(getattr(this, field))) for field in self._wanted.fields if hasattr(this, field)
+            (field, format_value(getattr(this, field)))
+            for field in self._query.fields
+            if hasattr(this, field)
         )
         return tuple((field, value) for field, value in fields if value)
 
@@ -133,7 +135,7 @@ def _changes(before: State, after: State) -> Iterator[str]:
     return (f"{field} became {value}" for field, value in after if (field, value) not in before)
 
 
-def shown(value: Any) -> str:
+def format_value(value: Any) -> str:
     """Format a value for a question. Return "" if it has only a default ``repr``."""
     match value:
         case Configuration():
@@ -148,6 +150,6 @@ def shown(value: Any) -> str:
             text = describe_message(value) if isinstance(value, get_args(Message)) else repr(value)
     if ADDRESS.search(text):
         return ""
-    if len(text) > MOST_LETTERS and isinstance(value, list):
+    if len(text) > MAX_VALUE_CHARACTERS and isinstance(value, list):
         return f"[..., {', '.join(map(repr, value[-3:]))}]"
-    return text if len(text) <= MOST_LETTERS else f"{text[:MOST_LETTERS]}..."
+    return text if len(text) <= MAX_VALUE_CHARACTERS else f"{text[:MAX_VALUE_CHARACTERS]}..."

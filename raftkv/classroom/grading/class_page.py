@@ -7,7 +7,7 @@ from html import escape
 from raftkv.classroom.claims import cite
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.judge import Grade
-from raftkv.classroom.grading.likeness import HINT
+from raftkv.classroom.grading.likeness import DISCLAIMER
 from raftkv.classroom.grading.roster import Student, is_undecided
 
 STYLE = """\
@@ -53,8 +53,8 @@ def class_page(
 <tr><th>right</th>{right}<td></td></tr>
 </table>
 {_warnings(warnings)}<h2>Most common failures</h2>
-{_most_broken(grades)}
-{_much_alike(grades)}
+{_common_failures(grades)}
+{_similar_answers(grades)}
 </html>
 """
 
@@ -71,7 +71,7 @@ def _row(student: Student, own: Sequence[Grade], explained: Explained) -> str:
     if student.twist:
         name += f" <small>({escape(student.twist)})</small>"
     cells = "".join(_cell(grade, explained(grade)) for grade in own)
-    points = f"{sum(grade.points for grade in own)} of {sum(grade.most for grade in own)}"
+    points = f"{sum(grade.points for grade in own)} of {sum(grade.max_points for grade in own)}"
     return f"<tr><th class=student>{name}</th>{cells}<td class=number>{points}</td></tr>"
 
 
@@ -95,19 +95,19 @@ def _questions(grade: Grade) -> str:
     return asked and f"<details><summary>right</summary>{asked}</details>"
 
 
-def _much_alike(grades: Sequence[Grade]) -> str:
+def _similar_answers(grades: Sequence[Grade]) -> str:
     """Render the table of structurally similar answers, or "" if there are none."""
     rows = "\n".join(
         f"<tr><td class=number>{grade.exercise}</td><td>{escape(one.student)}: {one.lines}</td>"
         f"<td>{escape(one.other)}: {one.other_lines}</td><td class=number>{one.common} of {one.own}</td></tr>"
         for grade in sorted(grades, key=lambda grade: grade.exercise)
-        for one in grade.likenesses
+        for one in grade.similarities
     )
     head = "<tr><th>exercise</th><th>student: lines</th><th>resembles</th><th>shared fingerprints</th></tr>"
-    return rows and f"<h2>Similar answers</h2>\n<p>{HINT}</p>\n<table>\n{head}\n{rows}\n</table>"
+    return rows and f"<h2>Similar answers</h2>\n<p>{DISCLAIMER}</p>\n<table>\n{head}\n{rows}\n</table>"
 
 
-def _most_broken(grades: Sequence[Grade]) -> str:
+def _common_failures(grades: Sequence[Grade]) -> str:
     """Render the number of students who violated each property, most frequent first."""
     broken = Counter((grade.exercise, grade.rule, grade.section) for grade in grades if grade.rule)
     if not broken:

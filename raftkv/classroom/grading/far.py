@@ -19,12 +19,12 @@ from raftkv.classroom.grading.values import unpack
 from raftkv.classroom.script import Broken
 from raftkv.errors import RaftKvError
 
-SPEAKS = Claim("speaks", CONTRACT, "The submission's process sends a valid response to each request.")
+VALID_RESPONSE = Claim("speaks", CONTRACT, "The submission's process sends a valid response to each request.")
 
 MALFORMED = "the response is malformed"
 EXERCISES = "raftkv.classroom.exercises."
 
-MOST_LETTERS = 400
+MAX_TEXT_CHARACTERS = 400
 """Characters kept of each string in a failure from the sandbox. The rest is truncated."""
 
 ADDRESS = re.compile(r" at 0x[0-9a-f]+")
@@ -36,7 +36,7 @@ def can_be_raised(kind: type[BaseException]) -> bool:
     return kind.__module__.startswith(EXERCISES) or issubclass(kind, RaftKvError)
 
 
-class Lent:
+class Handles:
     """Registry of the harness objects that are passed to the student's code, which may call their methods.
 
     Both processes register the same objects in the same order, so a number identifies each. The worker
@@ -45,64 +45,64 @@ class Lent:
     """
 
     def __init__(self) -> None:
-        self._lent: list[Any] = []
+        self._objects: list[Any] = []
 
-    def lend(self, argument: Any) -> int | None:
+    def register(self, argument: Any) -> int | None:
         """Register an argument and return its handle, or None if it is a plain value."""
         if not type(argument).__module__.startswith(EXERCISES) or isinstance(argument, tuple | Enum):
             return None
-        for number, one in enumerate(self._lent):
+        for number, one in enumerate(self._objects):
             if one is argument:
                 return number
-        self._lent.append(argument)
-        return len(self._lent) - 1
+        self._objects.append(argument)
+        return len(self._objects) - 1
 
     def call(self, number: int, method: str, arguments: tuple[Any, ...]) -> None:
         """Repeat a call that was made in the sandbox. Expected exceptions were raised there too."""
         if method.startswith("_"):
-            raise Broken(SPEAKS, MALFORMED)
+            raise Broken(VALID_RESPONSE, MALFORMED)
         try:
-            getattr(self._lent[number], method)(*arguments)
+            getattr(self._objects[number], method)(*arguments)
         except BaseException as error:
             if not can_be_raised(type(error)):
                 raise
 
 
-class Asks(Protocol):
+class Channel(Protocol):
     """The source of responses for a ``RemoteObject``."""
 
-    gone: list[int]
+    released: list[int]
     """Numbers of the remote objects whose proxies were garbage-collected."""
 
     def ask(self, verb: str, number: int, *rest: Any) -> Any:
         """Run a request on object ``number``. Raises Broken for a failure or a malformed response."""
 
 
-def read_answer(data: bytes) -> tuple[Any, ...]:
+def decode_response(data: bytes) -> tuple[Any, ...]:
     """Decode a response into a tuple of its kind and its fields. Raises Broken if it is malformed."""
     try:
-        answer = unpack(data)
+        response = unpack(data)
     except Exception as error:
-        raise Broken(SPEAKS, MALFORMED) from error
-    if type(answer) is not tuple or not answer:
-        raise Broken(SPEAKS, MALFORMED)
-    return answer
+        raise Broken(VALID_RESPONSE, MALFORMED) from error
+    if type(response) is not tuple or not response:
+        raise Broken(VALID_RESPONSE, MALFORMED)
+    return response
 
 
-def value_of(answer: tuple[Any, ...]) -> Any:
+def value_of(response: tuple[Any, ...]) -> Any:
     """Return the value of a response, or raise the error that it reports."""
-    kind, *rest = answer
+    kind, *rest = response
     match kind, rest:
         case "ok", [value]:
             return value
         case "wrong", [str(), str(), str(), str(), str()]:
-            name, section, text, detail, place = (ADDRESS.sub("", one)[:MOST_LETTERS] for one in rest)
+            name, section, text, detail, place = (ADDRESS.sub("", one)[:MAX_TEXT_CHARACTERS] for one in rest)
             raise Broken(Claim(name, section, text), detail.removesuffix("."), place)
         case "raised", [str(name), str(text)]:
             raise _raised(name, text)
         case "forbidden", [str(what)]:
             raise Broken(PURE, f"it attempted a forbidden action: {what:.100}")
-    raise Broken(SPEAKS, MALFORMED)
+    raise Broken(VALID_RESPONSE, MALFORMED)
 
 
 def _raised(name: str, text: str) -> BaseException:
@@ -110,34 +110,34 @@ def _raised(name: str, text: str) -> BaseException:
     module, _, kind = name.partition(":")
     found = getattr(sys.modules.get(module), kind, None)
     if not isinstance(found, type) or not issubclass(found, BaseException) or not can_be_raised(found):
-        return Broken(SPEAKS, MALFORMED)
+        return Broken(VALID_RESPONSE, MALFORMED)
     error = found.__new__(found)
     error.args = (text,)
     return error
 
 
-class FarThing:
+class RemoteObject:
     """Proxy for an object in the sandbox. It forwards calls, attribute reads and attribute writes."""
 
-    def __init__(self, asks: Asks, number: int) -> None:
-        vars(self).update(_asks=asks, _number=number, _methods={})
+    def __init__(self, channel: Channel, number: int) -> None:
+        vars(self).update(_channel=channel, _number=number, _methods={})
 
     def __del__(self) -> None:
-        self._asks.gone.append(self._number)
+        self._channel.released.append(self._number)
 
-    def __call__(self, *arguments: Any) -> "FarThing":
+    def __call__(self, *arguments: Any) -> "RemoteObject":
         """Instantiate the remote class and return a proxy for the instance."""
-        return FarThing(self._asks, self._asks.ask("make", self._number, *arguments))
+        return RemoteObject(self._channel, self._channel.ask("make", self._number, *arguments))
 
     def __getattr__(self, name: str) -> Any:
         if name in self._methods:
             return self._methods[name]
-        is_method, value = self._asks.ask("get", self._number, name)
+        is_method, value = self._channel.ask("get", self._number, name)
         if not is_method:
             return value
-        call: Callable[..., Any] = partial(self._asks.ask, "call", self._number, name)
+        call: Callable[..., Any] = partial(self._channel.ask, "call", self._number, name)
         self._methods[name] = call
         return call
 
     def __setattr__(self, name: str, value: Any) -> None:
-        self._asks.ask("set", self._number, name, value)
+        self._channel.ask("set", self._number, name, value)

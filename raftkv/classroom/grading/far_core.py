@@ -5,22 +5,22 @@ from collections.abc import Sequence
 from random import Random
 from typing import Any
 
-from raftkv.classroom.grading.far import FarThing
-from raftkv.classroom.grading.news import NOTHING, StatusListener
-from raftkv.classroom.grading.talking_core import Account
+from raftkv.classroom.grading.far import RemoteObject
+from raftkv.classroom.grading.news import NO_CHANGE, StatusDecoder
+from raftkv.classroom.grading.talking_core import CallResult
 from raftkv.errors import MemberRemoved, ProposalDropped
 from raftkv.lab.rafttest.group import LongestTimeouts
 from raftkv.raft import Change, Entry, HardState, Message, Part, PeerEvent, Ready, Snapshot, Status
 from raftkv.trace import Emit
 
 
-class FarCores:
+class RemoteCoreFactory:
     """Factory of cores in the sandbox; see ``CoreMaker``. ``parts`` are the features to test."""
 
-    def __init__(self, code: FarThing, parts: frozenset[Part]) -> None:
+    def __init__(self, code: RemoteObject, parts: frozenset[Part]) -> None:
         self._code = code
         self.parts = parts
-        self._chance: Random | None = None
+        self._rng: Random | None = None
         self._number = 0
 
     def __call__(
@@ -33,62 +33,62 @@ class FarCores:
         election_ticks: int,
         emit: Emit,
         **options: Any,
-    ) -> "FarCore":
+    ) -> "RemoteCore":
         """Create a member's core. All cores of a cluster share one random generator in the sandbox."""
         state = None
-        if rng is not self._chance:
-            self._chance, self._number = rng, self._number + 1
+        if rng is not self._rng:
+            self._rng, self._number = rng, self._number + 1
             state = None if isinstance(rng, LongestTimeouts) else rng.getstate()
         disk = node_id, tuple(entries), hard_state
-        return FarCore(self._code((self._number, state), disk, options), self.parts, emit)
+        return RemoteCore(self._code((self._number, state), disk, options), self.parts, emit)
 
 
-class FarCore:
+class RemoteCore:
     """Proxy for one core in the sandbox. Implements ``raftkv.raft.Consensus``.
 
     Each response carries everything that the harness reads next, so ``status`` needs no request.
     """
 
-    def __init__(self, far: FarThing, parts: frozenset[Part], emit: Emit) -> None:
+    def __init__(self, remote: RemoteObject, parts: frozenset[Part], emit: Emit) -> None:
         self.parts = parts
-        self._far, self._emit = far, emit
+        self._remote, self._emit = remote, emit
         self._ready: deque[Ready | None] = deque()
-        self._told = StatusListener()
+        self._decoder = StatusDecoder()
         self._call("ready")
 
     def __setattr__(self, name: str, value: Any) -> None:
         if name.startswith("_") or name == "parts":
             super().__setattr__(name, value)
         else:
-            self._far.tune(name, value)
+            self._remote.tune(name, value)
 
     def _call(self, method: str, *arguments: Any) -> None:
-        account = self._far.call(method, *arguments)
-        if not isinstance(account, Account):
+        result = self._remote.call(method, *arguments)
+        if not isinstance(result, CallResult):
             raise TypeError("the response is not a CallResult")
-        if account.news != NOTHING:
-            self._told.hear(account.news)
-        for event in account.events:
+        if result.delta != NO_CHANGE:
+            self._decoder.decode(result.delta)
+        for event in result.events:
             self._emit(event)
         while None in self._ready:  # "nothing is ready" held only before this call
             self._ready.remove(None)
-        self._ready += account.ready
-        if account.refusal is not None:
-            raise (MemberRemoved if account.removed else ProposalDropped)(account.refusal)
+        self._ready += result.ready
+        if result.refusal is not None:
+            raise (MemberRemoved if result.removed else ProposalDropped)(result.refusal)
 
     @property
     def leader(self) -> int:
         """See ``Consensus``."""
-        return self._told.status.leader
+        return self._decoder.status.leader
 
     @property
     def current_term(self) -> int:
         """See ``Consensus``."""
-        return self._told.status.term
+        return self._decoder.status.term
 
     def status(self) -> Status:
         """See ``Consensus``."""
-        return self._told.status
+        return self._decoder.status
 
     def ready(self) -> Ready | None:
         """See ``Consensus``."""

@@ -16,7 +16,7 @@ from raftkv.classroom.grading.spreadsheet import write_csv
 
 def explained(grade: Grade) -> str:
     """Return the explanation of a failed exercise, or "" if it passed."""
-    if grade.points == grade.most:
+    if grade.points == grade.max_points:
         return ""
     rule = f"{grade.rule} ({cite(grade.section)}): " if grade.rule else ""
     place = f" Look at {grade.place}." if grade.place else ""
@@ -45,7 +45,7 @@ def _gradescope(grades: Sequence[Grade]) -> dict[str, Any]:
             "number": str(grade.exercise),
             "name": grade.title,
             "score": grade.points,
-            "max_score": grade.most,
+            "max_score": grade.max_points,
             "status": "passed" if grade.points else "failed",
             "output": explained(grade),
             "visibility": "visible" if grade.seed is None else "after_published",
@@ -76,12 +76,17 @@ def _classroom(grades: Sequence[Grade]) -> dict[str, Any]:
             "status": "pass" if grade.points else "fail",
             "message": explained(grade),
             "score": grade.points,
-            "max_score": grade.most,
+            "max_score": grade.max_points,
         }
         for grade in grades
     ]
     status = "pass" if all(grade.points for grade in grades) else "fail"
-    return {"version": 1, "status": status, "max_score": sum(grade.most for grade in grades), "tests": tests}
+    return {
+        "version": 1,
+        "status": status,
+        "max_score": sum(grade.max_points for grade in grades),
+        "tests": tests,
+    }
 
 
 def _json(grades: Sequence[Grade], form: Callable[[Sequence[Grade]], Any], *, single: bool) -> str:

@@ -20,23 +20,23 @@ from typing import NamedTuple
 
 from raftkv.classroom.answer import Endless
 from raftkv.classroom.exercise import Lesson, Submission, lessons
-from raftkv.classroom.grading.far import SPEAKS
-from raftkv.classroom.grading.likeness import Likeness, likenesses
+from raftkv.classroom.grading.far import VALID_RESPONSE
+from raftkv.classroom.grading.likeness import Similarity, similarities
 from raftkv.classroom.grading.package import write_copy
 from raftkv.classroom.grading.questions import RUN_SECONDS, Examiner, Question, mixed
 from raftkv.classroom.grading.roster import Student, read_submission
 from raftkv.classroom.grading.scripts import Task, first_failure
-from raftkv.classroom.grading.structure import Structure
-from raftkv.classroom.grading.supervisor import Box
+from raftkv.classroom.grading.structure import Fingerprints
+from raftkv.classroom.grading.supervisor import Sandbox
 from raftkv.classroom.script import Broken, Failure, Found
 from raftkv.classroom.script_check import ScriptCheck, checks_of
 
 JUDGE_SECONDS = 120.0
 """CPU time in the grader after which one check fails. A correct answer needs about 1 % of it."""
 
-MOST_SEED = 1 << 31
+MAX_SEED = 1 << 31
 
-HIDDEN = 2
+SEED_FACTOR = 2
 """Grading runs this many times as many random schedules as ``raftkv learn check``."""
 
 
@@ -54,21 +54,21 @@ class Grade(NamedTuple):
     exercise: int
     title: str
     points: int
-    most: int
+    max_points: int
     rule: str = ""
     section: str = ""
     why: str = ""
     place: str = ""
     seed: int | None = None
     questions: tuple[Question, ...] = ()
-    likenesses: tuple[Likeness, ...] = ()
+    similarities: tuple[Similarity, ...] = ()
 
 
-class Seen(NamedTuple):
+class Outcome(NamedTuple):
     """The outcome of running one submission: its failure or None, fingerprints and follow-up questions."""
 
     found: Found | None
-    structure: Structure
+    fingerprints: Fingerprints
     questions: tuple[Question, ...] = ()
 
 
@@ -88,73 +88,75 @@ def grade(students: Sequence[Student], exercises: Sequence[int], salt: str, jobs
     The same salt, ids, files and raftkv version give the same grades. ``jobs`` is the number of submissions
     to grade concurrently; 0 means one per CPU.
     """
-    with TemporaryDirectory(prefix="raftkv-grade-") as folder:
-        copies = Path(folder)
+    with TemporaryDirectory(prefix="raftkv-grade-") as directory:
+        copies = Path(directory)
         for number in exercises:
             lesson = lessons()[number]
             write_copy(lesson, copies / lesson.name)
         pairs = list(product(students, exercises))
         with ProcessPoolExecutor(jobs or os.cpu_count()) as pool:
-            seen = list(
+            results = list(
                 pool.map(_grade, *zip(*pairs, strict=True), [copies] * len(pairs), [salt] * len(pairs))
             )
-    alike = {number: _likenesses(number, seen) for number in exercises}
-    return [one._replace(likenesses=tuple(alike[one.exercise][one.student.id])) for one, _ in seen]
+    alike = {number: _similar_answers(number, results) for number in exercises}
+    return [one._replace(similarities=tuple(alike[one.exercise][one.student.id])) for one, _ in results]
 
 
-def _likenesses(exercise: int, seen: Sequence[tuple[Grade, Structure]]) -> dict[str, list[Likeness]]:
+def _similar_answers(
+    exercise: int, results: Sequence[tuple[Grade, Fingerprints]]
+) -> dict[str, list[Similarity]]:
     """Return the similar answers by student. Each pair is listed under its first student."""
-    answers = {one.student.id: structure for one, structure in seen if one.exercise == exercise}
-    found = defaultdict[str, list[Likeness]](list)
-    for one in likenesses(lessons()[exercise], answers):
+    answers = {one.student.id: fingerprints for one, fingerprints in results if one.exercise == exercise}
+    found = defaultdict[str, list[Similarity]](list)
+    for one in similarities(lessons()[exercise], answers):
         found[one.student].append(one)
     return found
 
 
-def _grade(student: Student, exercise: int, copies: Path, salt: str) -> tuple[Grade, Structure]:
+def _grade(student: Student, exercise: int, copies: Path, salt: str) -> tuple[Grade, Fingerprints]:
     lesson = lessons()[exercise].twisted(student.twist)
-    most = points_of(lesson)
-    grade = Grade(student, exercise, lesson.exercise.title, 0, most)
+    max_points = points_of(lesson)
+    grade = Grade(student, exercise, lesson.exercise.title, 0, max_points)
     try:
         source = read_submission(student, lesson)
     except ValueError as error:
         return grade._replace(why=f"{error}."), {}
-    found, structure, questions = _look(lesson, student, source, copies / lesson.name, salt)
+    found, fingerprints, questions = _run_checks(lesson, student, source, copies / lesson.name, salt)
     if found is None:
-        return grade._replace(points=most, questions=questions), structure
+        return grade._replace(points=max_points, questions=questions), fingerprints
     claim, detail, place, _ = found.failure
     why = f"{claim.text} Observed: {detail}"
     wrong = grade._replace(rule=claim.name, section=claim.section, why=why, place=place, seed=found.seed)
-    return wrong, structure
+    return wrong, fingerprints
 
 
-def _look(lesson: Lesson, student: Student, source: str, package: Path, salt: str) -> Seen:
+def _run_checks(lesson: Lesson, student: Student, source: str, package: Path, salt: str) -> Outcome:
     """Run all checks of an exercise on a submission, each in a new sandbox."""
     file = f"{lesson.name}.py"
     if (examine := lesson.exercise.examine) is not None:
         seed = _first_seed(salt, student.id, lesson.name)
-        with Box(package) as box:
-            box.begin(lesson.name, "Witness", Task(file, source, (), ()))
-            found = _judged(lambda: examine(Submission(file, source, seed, box.question)))
-            return Seen(found, box.structure)
-    structure, asked = Structure(), list[list[Question]]()
+        with Sandbox(package) as sandbox:
+            sandbox.begin(lesson.name, "Witness", Task(file, source, (), ()))
+            found = _guarded(lambda: examine(Submission(file, source, seed, sandbox.question)))
+            return Outcome(found, sandbox.fingerprints)
+    fingerprints, asked = Fingerprints(), list[list[Question]]()
     for name, check in checks_of(lesson).items():
         first = _first_seed(salt, student.id, lesson.name, name)
-        task = Task(file, source, check.all_cases(), tuple(range(first, first + HIDDEN * check.seeds)))
-        with Box(package) as box:
-            box.begin(lesson.name, name, task)
-            structure = box.structure
-            if (found := _judged(partial(first_failure, check, box, task))) is not None:
-                return Seen(found, structure)
-            asked.append(_ask_back(lesson, check, task, box))
-    return Seen(None, structure, mixed(asked))
+        task = Task(file, source, check.all_cases(), tuple(range(first, first + SEED_FACTOR * check.seeds)))
+        with Sandbox(package) as sandbox:
+            sandbox.begin(lesson.name, name, task)
+            fingerprints = sandbox.fingerprints
+            if (found := _guarded(partial(first_failure, check, sandbox, task))) is not None:
+                return Outcome(found, fingerprints)
+            asked.append(_follow_up_questions(lesson, check, task, sandbox))
+    return Outcome(None, fingerprints, mixed(asked))
 
 
-def _ask_back(lesson: Lesson, check: ScriptCheck, task: Task, box: Box) -> list[Question]:
+def _follow_up_questions(lesson: Lesson, check: ScriptCheck, task: Task, sandbox: Sandbox) -> list[Question]:
     """Return follow-up questions on a correct answer, or none if the sandbox misbehaves."""
-    box.seconds = RUN_SECONDS
+    sandbox.seconds = RUN_SECONDS
     try:
-        return Examiner(lesson, check, task.seeds, box.question).questions()
+        return Examiner(lesson, check, task.seeds, sandbox.question).questions()
     except Exception:  # noqa: BLE001 (untrusted input; the points are already awarded)
         return []
 
@@ -162,10 +164,10 @@ def _ask_back(lesson: Lesson, check: ScriptCheck, task: Task, box: Box) -> list[
 def _first_seed(*words: str) -> int:
     """Derive a student's first seed. It differs by student and is unpredictable without the salt."""
     digest = sha256("\0".join(words).encode()).digest()
-    return int.from_bytes(digest[:8], "big") % MOST_SEED
+    return int.from_bytes(digest[:8], "big") % MAX_SEED
 
 
-def _judged(judge: Callable[[], Found | None]) -> Found | None:
+def _guarded(judge: Callable[[], Found | None]) -> Found | None:
     """Run ``judge``, and convert any exception that the sandbox's output causes into a failure."""
     try:
         with _no_endless_judging():
@@ -175,7 +177,9 @@ def _judged(judge: Callable[[], Found | None]) -> Found | None:
     except Broken as error:
         return Found(Failure(error.claim, f"{error}.", error.place, ()))
     except BaseException as error:  # noqa: BLE001 (untrusted input can cause any exception)
-        return Found(Failure(SPEAKS, f"its responses caused {type(error).__name__} in the grader.", "", ()))
+        return Found(
+            Failure(VALID_RESPONSE, f"its responses caused {type(error).__name__} in the grader.", "", ())
+        )
 
 
 @contextmanager

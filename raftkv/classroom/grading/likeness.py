@@ -6,15 +6,15 @@ from itertools import chain, combinations
 from typing import NamedTuple
 
 from raftkv.classroom.exercise import Lesson
-from raftkv.classroom.grading.structure import Lines, Structure, fingerprints
+from raftkv.classroom.grading.structure import Fingerprints, Lines, fingerprints
 
-LEAST = 12
+MIN_SHARED_WEIGHT = 12
 """Weighted count of shared fingerprints from which a pair is reported.
 
 A fingerprint that n answers have weighs 2/n.
 """
 
-SHARE = 0.8
+MIN_SHARED_FRACTION = 0.8
 """Fraction of the smaller answer's fingerprints that must also be shared.
 
 Independent model-written answers shared up to 0.75.
@@ -22,12 +22,12 @@ Independent model-written answers shared up to 0.75.
 
 SOLUTION = "raftkv's solution"
 
-HINT = """\
+DISCLAIMER = """\
 These answers share more of their structure than is usual in this class. This is not proof of copying: correct
 answers can look alike, especially short ones. Ask both students the follow-up questions before you decide."""
 
 
-class Likeness(NamedTuple):
+class Similarity(NamedTuple):
     """Two similar answers. They share ``common`` of the ``own`` fingerprints of the smaller one."""
 
     student: str
@@ -38,7 +38,7 @@ class Likeness(NamedTuple):
     other_lines: str
 
 
-def likenesses(lesson: Lesson, answers: Mapping[str, Structure]) -> list[Likeness]:
+def similarities(lesson: Lesson, answers: Mapping[str, Fingerprints]) -> list[Similarity]:
     """Return the answers that resemble the solution, and the pairs that resemble each other."""
     stub, solution = (
         fingerprints(file.read_text(encoding="utf-8")) for file in (lesson.stub, lesson.solution)
@@ -51,19 +51,22 @@ def likenesses(lesson: Lesson, answers: Mapping[str, Structure]) -> list[Likenes
     return [found for one, other in pairs for found in _compared(one, other, holders)]
 
 
-def _without(prints: Structure, others: Structure) -> Structure:
+def _without(prints: Fingerprints, others: Fingerprints) -> Fingerprints:
     return {one: lines for one, lines in prints.items() if one not in others}
 
 
 def _compared(
-    one: tuple[str, Structure], other: tuple[str, Structure], holders: Mapping[int, int]
-) -> Iterator[Likeness]:
+    one: tuple[str, Fingerprints], other: tuple[str, Fingerprints], holders: Mapping[int, int]
+) -> Iterator[Similarity]:
     """Yield a ``Similarity`` if two answers exceed both thresholds."""
     (student, prints), (another, others) = one, other
     common, own = sorted(prints.keys() & others.keys()), min(len(prints), len(others))
-    if len(common) >= SHARE * own and sum(2 / holders[each] for each in common) >= LEAST:
+    if (
+        len(common) >= MIN_SHARED_FRACTION * own
+        and sum(2 / holders[each] for each in common) >= MIN_SHARED_WEIGHT
+    ):
         lines = (_joined([some[each] for each in common]) for some in (prints, others))
-        yield Likeness(student, another, len(common), own, *lines)
+        yield Similarity(student, another, len(common), own, *lines)
 
 
 def _joined(spans: list[Lines]) -> str:

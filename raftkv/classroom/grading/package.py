@@ -66,9 +66,9 @@ def asked_for(source: str) -> set[str]:
 
 def _needed(lesson: Lesson) -> list[Path]:
     """Return the files of exactly the modules that the worker loads."""
-    package, inside = f"raftkv.classroom.exercises.{lesson.name}", "raftkv.classroom.grading.worker"
+    package, worker = f"raftkv.classroom.exercises.{lesson.name}", "raftkv.classroom.grading.worker"
     boxed = (lesson.folder / f"{BOXED}.py").exists()
-    names = [str(lesson.folder), inside, f"{package}.{BOXED}"] if boxed else ["", inside, package]
+    names = [str(lesson.folder), worker, f"{package}.{BOXED}"] if boxed else ["", worker, package]
     listed = subprocess.run(  # noqa: S603 (our own modules)
         [sys.executable, "-c", LIST_MODULES, package, *names],
         cwd=ROOT,
@@ -84,8 +84,8 @@ def without(source: str, names: Collection[str]) -> str:
     lines = source.splitlines()
     for function in ast.walk(ast.parse(source)):
         if isinstance(function, ast.FunctionDef) and function.name in names:
-            says = ast.get_docstring(function) is not None and len(function.body) > 1
-            first, last = function.body[says], function.body[-1]
+            has_docstring = ast.get_docstring(function) is not None and len(function.body) > 1
+            first, last = function.body[has_docstring], function.body[-1]
             assert last.end_lineno is not None, "parsed nodes have line numbers"
             gone = [""] * (last.end_lineno - first.lineno)
             raises = " " * first.col_offset + "raise NotImplementedError"

@@ -16,16 +16,16 @@ from typing import Any, NamedTuple
 
 from raftkv.classroom.answer import Answer, load
 from raftkv.classroom.exercise import Lesson
-from raftkv.classroom.grading.call_log import MOST_CALLS, Call, Wanted, recall
+from raftkv.classroom.grading.call_log import MAX_CALLS, Call, CallQuery, record_calls
 from raftkv.classroom.script_check import ScriptCheck
 
-RUNS = 2
+MIN_RUNS = 2
 """Minimum number of runs from which calls are collected."""
 
-MOST_RUNS = 24
+MAX_RUNS = 24
 """Maximum number of runs, for methods that are rarely called. Some runs end before a leader is elected."""
 
-ENOUGH = 30
+TARGET_CALLS = 30
 """Number of distinct calls after which collecting stops."""
 
 RUN_SECONDS = 3.0
@@ -34,10 +34,10 @@ RUN_SECONDS = 3.0
 KINDS = 3
 """Number of question types: explain a result, predict a result, and compare two calls."""
 
-MOST_TURNED = 3
+MAX_INVERTED = 3
 """Number of boolean results to try inverting, in search of one that violates a property."""
 
-MOST_COMPARED = 40
+MAX_COMPARED = 40
 """Number of calls that are searched for a pair with different results."""
 
 NAMED = re.compile(r"``(?:self\.)?(\w+)\b(?!\()")
@@ -53,12 +53,12 @@ class Question(NamedTuple):
     answer: str
 
 
-class Asked(NamedTuple):
+class CallPair(NamedTuple):
     """A call of a student's method, and the solution's call with the same input: ``number`` in its run."""
 
     yours: Call
     own: Call
-    wanted: Wanted
+    query: CallQuery
     number: int
 
     @property
@@ -86,21 +86,21 @@ class Examiner:
     """Generates the questions for one check. ``listen`` runs ``record_calls`` on the submission."""
 
     def __init__(
-        self, lesson: Lesson, check: ScriptCheck, seeds: Sequence[int], listen: Callable[[Wanted], Any]
+        self, lesson: Lesson, check: ScriptCheck, seeds: Sequence[int], listen: Callable[[CallQuery], Any]
     ) -> None:
-        with TemporaryDirectory() as folder:  # the solution to a twist has no file of its own
-            file = Path(folder, "solution.py")
+        with TemporaryDirectory() as directory:  # the solution to a twist has no file of its own
+            file = Path(directory, "solution.py")
             file.write_text(lesson.answer, encoding="utf-8")
             solution = load(file)
         assert isinstance(solution, Answer), "the reference solution loads"
         self._check, self._solution = check, solution
         rules, fields = to_write(lesson, check)
-        calls = dict[Any, Asked]()
-        for run, seed in enumerate(seeds[:MOST_RUNS]):
-            if run >= RUNS and len(calls) >= ENOUGH:
+        calls = dict[Any, CallPair]()
+        for run, seed in enumerate(seeds[:MAX_RUNS]):
+            if run >= MIN_RUNS and len(calls) >= TARGET_CALLS:
                 break
-            wanted = Wanted(rules, fields, seed)
-            for one in _alike(wanted, listen(wanted)[1], recall(check, solution, wanted)[1]):
+            query = CallQuery(rules, fields, seed)
+            for one in _paired(query, listen(query)[1], record_calls(check, solution, query)[1]):
                 calls.setdefault(_question(one.yours), one)
         self._calls = _ranked(list(calls.values()), seeds[0])
 
@@ -108,42 +108,42 @@ class Examiner:
         """Return one question of each type, or none if there were too few calls."""
         if len(self._calls) < KINDS:
             return []
-        first, broken = self._turned()
+        first, broken = self._inverted()
         second, *others = (one for one in self._calls if one is not first)
-        pairs = [pair for pair in combinations(others[:MOST_COMPARED], 2) if _differ(*pair)]
+        pairs = [pair for pair in combinations(others[:MAX_COMPARED], 2) if _differ(*pair)]
         pair = max(pairs, key=lambda pair: pair[0].kind != pair[1].kind, default=others[:1])
         return [self._why(first, broken), self._what(second), self._difference(*pair)]
 
-    def _turned(self) -> tuple[Asked, str]:
+    def _inverted(self) -> tuple[CallPair, str]:
         """Pick a call, preferably one whose opposite result violates a property, and return both."""
-        turnable = [one for one in self._calls if one.yours.outcome == one.own.outcome in OPPOSITE]
-        turnable.sort(key=lambda one: one.yours.outcome)  # False first: a wrong True does more harm
-        for one in turnable[:MOST_TURNED]:
-            broken, _ = recall(self._check, self._solution, one.wanted._replace(turned=one.number))
+        invertible = [one for one in self._calls if one.yours.outcome == one.own.outcome in OPPOSITE]
+        invertible.sort(key=lambda one: one.yours.outcome)  # False first: a wrong True does more harm
+        for one in invertible[:MAX_INVERTED]:
+            broken, _ = record_calls(self._check, self._solution, one.query._replace(inverted=one.number))
             if broken:
                 return one, broken
-        return (turnable or self._calls)[0], ""
+        return (invertible or self._calls)[0], ""
 
-    def _why(self, one: Asked, broken: str) -> Question:
+    def _why(self, one: CallPair, broken: str) -> Question:
         opposite = OPPOSITE.get(one.yours.outcome)
         risk = f", and what could go wrong if it returned {opposite}" if opposite else ""
         breaks = f" With {opposite} this run violates {broken}" if broken else ""
         text = f"{one.scene} Then {one.yours.outcome:.200}. Why{risk}?"
         return Question(text, f"{one.end} {self._rule(one)}{breaks}")
 
-    def _what(self, one: Asked) -> Question:
+    def _what(self, one: CallPair) -> Question:
         return Question(f"{one.scene} What is the result, and why?", f"{one.end} {self._rule(one)}")
 
-    def _difference(self, one: Asked, other: Asked | None = None) -> Question:
+    def _difference(self, one: CallPair, other: CallPair | None = None) -> Question:
         if other is None:
             return self._what(one)
         text = " ".join(f"{each.scene} Then {each.yours.outcome:.200}." for each in (one, other))
         return Question(f"{text} Why do the results differ?", f"{one.end} {other.end} {self._rule(one)}")
 
-    def _rule(self, one: Asked) -> str:
+    def _rule(self, one: CallPair) -> str:
         """Return the summary line of the solution's method."""
-        says: str = getattr(getattr(self._solution.module, self._check.name), one.own.rule).__doc__
-        return f"The rule: {says.splitlines()[0]}"
+        docstring: str = getattr(getattr(self._solution.module, self._check.name), one.own.rule).__doc__
+        return f"The rule: {docstring.splitlines()[0]}"
 
 
 def mixed(asked: Sequence[list[Question]]) -> tuple[Question, ...]:
@@ -164,23 +164,23 @@ def _question(call: Call) -> tuple[Any, ...]:
     return call.member, call.rule, call.arguments, call.state
 
 
-def _alike(wanted: Wanted, yours: Sequence[Call], own: Sequence[Call]) -> Iterator[Asked]:
+def _paired(query: CallQuery, yours: Sequence[Call], own: Sequence[Call]) -> Iterator[CallPair]:
     """Yield the student's calls that the solution also received, each paired with the nearest match."""
     numbers = defaultdict[Any, list[int]](list)
     for number, one in enumerate(own):
         numbers[_question(one)].append(number)
-    for one in yours[:MOST_CALLS]:
+    for one in yours[:MAX_CALLS]:
         if one.place and (same := numbers.get(_question(one))):
             number = min(same, key=lambda number: abs(own[number].step - one.step))
-            yield Asked(one, own[number], wanted, number)
+            yield CallPair(one, own[number], query, number)
 
 
-def _ranked(calls: list[Asked], seed: int) -> list[Asked]:
+def _ranked(calls: list[CallPair], seed: int) -> list[CallPair]:
     """Sort the calls: first those that agree with the solution, and among them the rarest kinds."""
     Random(seed).shuffle(calls)
     kinds = Counter(one.kind for one in calls)
     return sorted(calls, key=lambda one: (one.yours.outcome != one.own.outcome, kinds[one.kind]))
 
 
-def _differ(one: Asked, other: Asked) -> bool:
+def _differ(one: CallPair, other: CallPair) -> bool:
     return one.yours.rule == other.yours.rule and one.yours.outcome != other.yours.outcome

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from textwrap import fill
 
 from raftkv.classroom.grading.judge import Grade
-from raftkv.classroom.grading.likeness import HINT
+from raftkv.classroom.grading.likeness import DISCLAIMER
 
 WIDTH = 110
 
@@ -16,9 +16,9 @@ def review(grades: Sequence[Grade], *, single: bool) -> str:
         f"  exercise {grade.exercise}, {one.common} of {one.own} fingerprints: "
         f"{one.student} (lines {one.lines}) and {one.other} ({one.other_lines})"
         for grade in sorted(grades, key=lambda grade: grade.exercise)
-        for one in grade.likenesses
+        for one in grade.similarities
     ]
-    return "\n".join([*asked, "Similar answers", *([*alike, "", HINT] if alike else ["  none"])]) + "\n"
+    return "\n".join([*asked, "Similar answers", *([*alike, "", DISCLAIMER] if alike else ["  none"])]) + "\n"
 
 
 def _questions(grade: Grade) -> Iterator[str]:

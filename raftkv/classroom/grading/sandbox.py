@@ -20,9 +20,9 @@ from contextlib import suppress
 from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType
 from typing import Any, NoReturn
 
-from raftkv.classroom.answer import OWN_CHANCE
+from raftkv.classroom.answer import GLOBAL_RANDOM
 
-COMPUTING_SECONDS = 60
+MAX_CPU_SECONDS = 60
 """CPU time for a whole exercise, after which the system kills the process.
 
 The ``supervisor`` enforces a much lower limit on each response.
@@ -55,7 +55,7 @@ SETTABLE = frozenset(("__bases__", "__defaults__", "__doc__", "__module__", "__n
 HARMLESS = frozenset(("fspath",))
 """Functions that are not replaced, because raising an exception or formatting a path needs them."""
 
-MAKERS = ("create_builtin", "create_dynamic")
+MODULE_FACTORIES = ("create_builtin", "create_dynamic")
 """Functions that would recreate a module with its original functions, and that raise no audit event."""
 
 Stop = Callable[[str], NoReturn]
@@ -64,7 +64,7 @@ Stop = Callable[[str], NoReturn]
 def lock(stop: Stop) -> None:
     """Lock down this process permanently. ``stop`` gets each forbidden action and must exit."""
     limits = {
-        resource.RLIMIT_CPU: COMPUTING_SECONDS,
+        resource.RLIMIT_CPU: MAX_CPU_SECONDS,
         resource.RLIMIT_FSIZE: 0,
         resource.RLIMIT_CORE: 0,
         resource.RLIMIT_NPROC: 0,
@@ -80,10 +80,10 @@ def lock(stop: Stop) -> None:
     for module in (os, sys.modules["posix"], time, _thread):
         _disarm(module, _functions(module), stop)
     shared = [
-        name for name, one in _functions(random).items() if getattr(one, "__self__", None) is OWN_CHANCE
+        name for name, one in _functions(random).items() if getattr(one, "__self__", None) is GLOBAL_RANDOM
     ]
     _disarm(random, shared, stop)  # a seeded Random instance stays allowed
-    _disarm(sys.modules["_imp"], MAKERS, stop)
+    _disarm(sys.modules["_imp"], MODULE_FACTORIES, stop)
     _limit_memory()
     for limit, maximum in limits.items():
         _set_limit(limit, maximum)
@@ -151,8 +151,8 @@ def _forbidden(what: str, stop: Stop) -> Callable[..., NoReturn]:
 def _hook(stop: Stop) -> Callable[[str, tuple[Any, ...]], None]:
     allowed, settable = ALLOWED, SETTABLE  # a submission can rebind globals, but not these locals
 
-    def hear(event: str, arguments: tuple[Any, ...]) -> None:
+    def on_event(event: str, arguments: tuple[Any, ...]) -> None:
         if event not in allowed and not (event == "object.__setattr__" and arguments[1] in settable):
             stop(f"import {arguments[0]}" if event == "import" else event)
 
-    return hear
+    return on_event

@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from raftkv.classroom.claims import CONTRACT
 from raftkv.classroom.core_rules import CoreRules
-from raftkv.classroom.grading.far import Asks, FarThing
-from raftkv.classroom.grading.far_core import FarCores
-from raftkv.classroom.script import Broken, Failure, Found, Stage, Told, play
+from raftkv.classroom.grading.far import Channel, RemoteObject
+from raftkv.classroom.grading.far_core import RemoteCoreFactory
+from raftkv.classroom.script import Broken, Failure, Found, OnCommand, Stage, play
 from raftkv.classroom.script_check import Case, ScriptCheck
 from raftkv.lab.rafttest.group import parts_of
 
@@ -24,17 +24,17 @@ class Task(NamedTuple):
     seeds: tuple[int, ...]
 
 
-def first_failure(check: ScriptCheck, asks: Asks, task: Task) -> Found | None:
+def first_failure(check: ScriptCheck, channel: Channel, task: Task) -> Found | None:
     """Load a submission, run the cases and then the random scripts, and return the first failure."""
     path = Path(task.file)
     try:
-        declared = asks.ask("load", 0, task.source)
+        declared = channel.ask("load", 0, task.source)
     except Broken as error:
         return Found(Failure(error.claim, f"{error}.", error.place, ()))
-    code = FarThing(asks, 0)
+    code = RemoteObject(channel, 0)
     cores: object = code
     if isinstance(check, CoreRules):
-        cores = FarCores(code, frozenset(declared) if check.declares_parts else parts_of(check.own))
+        cores = RemoteCoreFactory(code, frozenset(declared) if check.declares_parts else parts_of(check.own))
     make = partial(check.stage, cores)
     for case in task.cases:
         if (failure := play(make, case.script, path)) is not None:
@@ -56,8 +56,10 @@ def play_seed(
     make: Callable[[str], Stage],
     seed: int,
     path: Path,
-    told: Told = lambda command, lines: None,
+    on_command: OnCommand = lambda command, lines: None,
 ) -> Failure | None:
     """Run a random script and return its failure, or None."""
     rng = Random(seed)
-    return play(make, (check.begin(seed),), path, told=told, draw=lambda stage: check.draw(rng, stage))
+    return play(
+        make, (check.begin(seed),), path, on_command=on_command, draw=lambda stage: check.draw(rng, stage)
+    )

@@ -18,45 +18,45 @@ import zlib
 from collections.abc import Iterator, Sequence
 from functools import cache
 
-PIECE, WINDOW = 8, 4
+GRAM, WINDOW = 8, 4
 
 HASH_BYTES = 4
 
-MOST = 1000
+MAX_FINGERPRINTS = 1000
 """Fingerprints kept per submission: the smallest hashes, so all keep the same ones. A whole core has 200."""
 
 Lines = tuple[int, int]
 """The first and last line of a range."""
 
-Structure = dict[int, Lines]
+Fingerprints = dict[int, Lines]
 """The line range of each fingerprint."""
 
 FUNCTIONS = ast.FunctionDef | ast.AsyncFunctionDef
 
-NO_STRUCTURE = ast.expr_context | ast.arguments | FUNCTIONS
+SKIPPED_NODES = ast.expr_context | ast.arguments | FUNCTIONS
 """Node types to skip. A nested function is fingerprinted separately."""
 
 
-def fingerprints(source: str) -> Structure:
+def fingerprints(source: str) -> Fingerprints:
     """Return the fingerprints of a program, or none if it is invalid or too deeply nested."""
     try:
         functions = [one for one in ast.walk(ast.parse(source)) if isinstance(one, FUNCTIONS)]
     except (SyntaxError, ValueError, RecursionError, MemoryError):
         return {}
-    found = Structure()
+    found = Fingerprints()
     for function in functions:
         row = list(_kinds(function))
         for piece, start in sorted(_winnowed([kind for kind, _ in row])):
-            lines = [line for _, line in row[start : start + PIECE]]
+            lines = [line for _, line in row[start : start + GRAM]]
             found.setdefault(piece, (min(lines), max(lines)))
-    return dict(sorted(found.items())[:MOST])
+    return dict(sorted(found.items())[:MAX_FINGERPRINTS])
 
 
 def _winnowed(kinds: Sequence[str]) -> set[tuple[int, int]]:
     """Return the selected hashes of a sequence, each with its start position."""
     row = b"".join(map(_hashed, kinds))
-    starts = range(0, len(row) - HASH_BYTES * PIECE + 1, HASH_BYTES)
-    pieces = [(zlib.crc32(row[start : start + HASH_BYTES * PIECE]), start // HASH_BYTES) for start in starts]
+    starts = range(0, len(row) - HASH_BYTES * GRAM + 1, HASH_BYTES)
+    pieces = [(zlib.crc32(row[start : start + HASH_BYTES * GRAM]), start // HASH_BYTES) for start in starts]
     windows = range(max(min(len(pieces), 1), len(pieces) - WINDOW + 1))
     return {min(pieces[start : start + WINDOW]) for start in windows}
 
@@ -73,7 +73,7 @@ def _kinds(function: ast.AST) -> Iterator[tuple[str, int]]:
     while rest:
         node = rest.pop()
         is_text = isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
-        if is_text or isinstance(node, NO_STRUCTURE):
+        if is_text or isinstance(node, SKIPPED_NODES):
             continue
         line = getattr(node, "lineno", line)
         yield type(node).__name__.removeprefix("Ann"), line  # an annotated assignment counts as a plain one

@@ -16,43 +16,43 @@ from typing import Any, NamedTuple
 import msgpack
 
 from raftkv.classroom.claims import CONTRACT, RETURNS, Claim
-from raftkv.classroom.grading.far import SPEAKS, Lent, read_answer, value_of
+from raftkv.classroom.grading.far import VALID_RESPONSE, Handles, decode_response, value_of
 from raftkv.classroom.grading.sandbox import MEMORY_BYTES
 from raftkv.classroom.grading.scripts import Task
-from raftkv.classroom.grading.structure import Structure
-from raftkv.classroom.grading.values import LENGTH_BYTES, MOST_BYTES, framed
+from raftkv.classroom.grading.structure import Fingerprints
+from raftkv.classroom.grading.values import LENGTH_BYTES, MAX_MESSAGE_BYTES, framed
 from raftkv.classroom.script import Broken
 from raftkv.errors import ConfigError
 
-ANSWER_SECONDS = 1.0
+RESPONSE_CPU_SECONDS = 1.0
 """CPU time for one response, after which the submission fails.
 
 A correct one takes microseconds, or milliseconds for the first.
 """
 
-READ_SECONDS = 10.0
+PARSE_CPU_SECONDS = 10.0
 """CPU time limit for fingerprinting the source before it runs. The longest allowed file takes 1 s."""
 
-LOOK_SECONDS = 0.1
+POLL_SECONDS = 0.1
 
 READ_BYTES = 1 << 16
 
-IDLE_LOOKS = 10
+MAX_IDLE_POLLS = 10
 """Consecutive polls that find the worker asleep, after which it counts as blocked forever."""
 
-MOST_LOOKS = 600
+MAX_POLLS = 600
 """Polls after which waiting ends in any case, for systems that do not report a process's state."""
 
-MOST_ANSWERED = 64 << 20
+MAX_TOTAL_BYTES = 64 << 20
 """Total size of all responses, beyond which the submission fails. A check needs about a tenth of it."""
 
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 """Some Pythons on macOS have no poll()."""
 
-STAYS = Claim("stays", CONTRACT, "The submission's process stays alive until the check ends.")
+STAYS_ALIVE = Claim("stays", CONTRACT, "The submission's process stays alive until the check ends.")
 
 
-class Box:
+class Sandbox:
     """A worker process that runs one submission. Requests raise Broken when the submission fails."""
 
     def __init__(self, package: Path) -> None:
@@ -68,19 +68,19 @@ class Box:
             start_new_session=True,
         )
         assert self._process.stdin is not None and self._process.stdout is not None, "both are pipes"
-        self._requests, self._answers = self._process.stdin.fileno(), self._process.stdout.fileno()
+        self._requests, self._responses = self._process.stdin.fileno(), self._process.stdout.fileno()
         os.set_blocking(self._requests, False)
-        self._watched = 0
-        self._lent = Lent()
-        self._left = MOST_ANSWERED
+        self._monitored_pid = 0
+        self._handles = Handles()
+        self._bytes_left = MAX_TOTAL_BYTES
         self._buffer = bytearray()
-        self.seconds = READ_SECONDS
-        self.structure: Structure = {}
+        self.seconds = PARSE_CPU_SECONDS
+        self.fingerprints: Fingerprints = {}
         """The submission's fingerprints, set by ``begin``."""
-        self.gone: list[int] = []
+        self.released: list[int] = []
         """See ``Channel``."""
 
-    def __enter__(self) -> "Box":
+    def __enter__(self) -> "Sandbox":
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: object, trace: TracebackType | None) -> None:
@@ -94,51 +94,51 @@ class Box:
         """Lock down the worker and send it a submission. Raises ConfigError if the lock-down fails."""
         try:
             self._send(framed((exercise, check)))
-            self._answer()
+            self._next_response()
         except (Broken, OSError) as error:
             raise ConfigError(
                 f"the sandbox is not available on this system, so no submission is run: {error}"
             ) from None
-        self._watched = self._process.pid
+        self._monitored_pid = self._process.pid
         self._send(framed(task))
         try:
-            self.structure = value_of(self._answer())
+            self.fingerprints = value_of(self._next_response())
         except Broken:  # parsing the source already exceeded a limit
             self._process.kill()
-        self.seconds = ANSWER_SECONDS
+        self.seconds = RESPONSE_CPU_SECONDS
 
     def ask(self, verb: str, number: int, *rest: Any) -> Any:
         """Return the next response. The request is not sent, because the worker runs the same scripts."""
         for argument in rest:
-            self._lent.lend(argument)
-        while (answer := self._answer())[0] == "called":
-            self._lent.call(*answer[1:])
-        return value_of(answer)
+            self._handles.register(argument)
+        while (response := self._next_response())[0] == "called":
+            self._handles.call(*response[1:])
+        return value_of(response)
 
     def question(self, *words: Any) -> Any:
         """Send a query to the ``Witness``. Raises Broken if it does, or if the response is invalid."""
         self._send(framed(words))
-        return value_of(self._answer())
+        return value_of(self._next_response())
 
-    def _answer(self) -> tuple[Any, ...]:
-        length = int.from_bytes(self._take(LENGTH_BYTES), "big")
-        self._left -= length
-        if length > MOST_BYTES or self._left < 0:
-            raise Broken(SPEAKS, "it sends too much data")
-        return read_answer(self._take(length))
+    def _next_response(self) -> tuple[Any, ...]:
+        length = int.from_bytes(self._read(LENGTH_BYTES), "big")
+        self._bytes_left -= length
+        if length > MAX_MESSAGE_BYTES or self._bytes_left < 0:
+            raise Broken(VALID_RESPONSE, "it sends too much data")
+        return decode_response(self._read(length))
 
     def _send(self, data: bytes) -> None:
         with suppress(BrokenPipeError):  # the worker exited; its last response may say why
             while data:
-                _wait(self._requests, selectors.EVENT_WRITE, self._watched, self.seconds)
+                _wait(self._requests, selectors.EVENT_WRITE, self._monitored_pid, self.seconds)
                 data = data[os.write(self._requests, data) :]
 
-    def _take(self, length: int) -> bytes:
+    def _read(self, length: int) -> bytes:
         while len(self._buffer) < length:
-            _wait(self._answers, selectors.EVENT_READ, self._watched, self.seconds)
-            part = os.read(self._answers, READ_BYTES)
+            _wait(self._responses, selectors.EVENT_READ, self._monitored_pid, self.seconds)
+            part = os.read(self._responses, READ_BYTES)
             if not part:
-                raise Broken(STAYS, "the submission's process exited")
+                raise Broken(STAYS_ALIVE, "the submission's process exited")
             self._buffer += part
         data = bytes(self._buffer[:length])
         del self._buffer[:length]
@@ -151,44 +151,44 @@ def _wait(pipe: int, event: int, process: int, seconds: float) -> None:
     The limits use the worker's CPU time and state, because wall-clock time depends on the machine's load.
     ``process`` is 0 until the submission has been sent.
     """
-    selector, looks = _Selector(), list[_Look]()
+    selector, samples = _Selector(), list[_Sample]()
     selector.register(pipe, event)
-    while not selector.select(LOOK_SECONDS):
-        looks.append(_look(process))
-        if looks[-1].resident_bytes > MEMORY_BYTES:  # the system did not enforce the limit
-            raise Broken(STAYS, "the submission's process used too much memory")
-        if looks[-1].computed - looks[0].computed > seconds:
+    while not selector.select(POLL_SECONDS):
+        samples.append(_sample(process))
+        if samples[-1].resident_bytes > MEMORY_BYTES:  # the system did not enforce the limit
+            raise Broken(STAYS_ALIVE, "the submission's process used too much memory")
+        if samples[-1].cpu_seconds - samples[0].cpu_seconds > seconds:
             raise Broken(RETURNS, "a call did not return")
-        if len(looks) >= IDLE_LOOKS and all(one.sleeps for one in looks[-IDLE_LOOKS:]):
+        if len(samples) >= MAX_IDLE_POLLS and all(one.is_asleep for one in samples[-MAX_IDLE_POLLS:]):
             raise Broken(RETURNS, "a call is blocked forever")
-        if len(looks) > MOST_LOOKS:
+        if len(samples) > MAX_POLLS:
             raise Broken(RETURNS, "the submission's process did not respond")
 
 
-class _Look(NamedTuple):
+class _Sample(NamedTuple):
     """A sample of a process: its CPU seconds so far, whether it is asleep, and its memory use."""
 
-    computed: float
-    sleeps: bool
+    cpu_seconds: float
+    is_asleep: bool
     resident_bytes: int = 0
 
 
-def _look(process: int) -> _Look:
+def _sample(process: int) -> _Sample:
     try:
         stat = Path(f"/proc/{process}/stat").read_text(encoding="ascii", errors="replace")
     except OSError:  # the process is gone, or there is no /proc
-        return _look_with_ps(process) if process else _Look(0, sleeps=False)
+        return _sample_with_ps(process) if process else _Sample(0, is_asleep=False)
     state, *numbers = stat.rpartition(")")[2].split()
-    computed = (int(numbers[10]) + int(numbers[11])) / os.sysconf("SC_CLK_TCK")
-    return _Look(computed, state == "S", int(numbers[20]) * os.sysconf("SC_PAGE_SIZE"))
+    cpu_seconds = (int(numbers[10]) + int(numbers[11])) / os.sysconf("SC_CLK_TCK")
+    return _Sample(cpu_seconds, state == "S", int(numbers[20]) * os.sysconf("SC_PAGE_SIZE"))
 
 
-def _look_with_ps(process: int) -> _Look:
+def _sample_with_ps(process: int) -> _Sample:
     """Read the CPU time, state and memory of a process on a system without /proc."""
     command = ["ps", "-o", "time=", "-o", "state=", "-o", "rss=", "-p", str(process)]
     try:
         clock, state, kibibytes = subprocess.check_output(command, text=True).split()  # noqa: S603
         seconds = sum(float(part) * 60**power for power, part in enumerate(reversed(clock.split(":"))))
-        return _Look(seconds, state[0] in "SI", int(kibibytes) * 1024)
+        return _Sample(seconds, state[0] in "SI", int(kibibytes) * 1024)
     except (OSError, ValueError, subprocess.CalledProcessError):  # no ps, or the process is gone
-        return _Look(0, sleeps=False)
+        return _Sample(0, is_asleep=False)

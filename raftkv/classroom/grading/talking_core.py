@@ -4,14 +4,14 @@ from random import Random
 from typing import Any, NamedTuple
 
 from raftkv.classroom.core_stage import as_claims
-from raftkv.classroom.grading.news import News, StatusTeller
+from raftkv.classroom.grading.news import StatusDelta, StatusEncoder
 from raftkv.errors import MemberRemoved, ProposalDropped
 from raftkv.lab.rafttest.group import ELECTION_TICKS, LongestTimeouts
 from raftkv.raft import Entry, HardState, Ready
 from raftkv.trace import Event
 
 
-class Account(NamedTuple):
+class CallResult(NamedTuple):
     """The result of one call of a core, with everything that the host reads afterwards.
 
     ``ready`` holds the pending effects, up to the first whose entries must be applied before the next.
@@ -23,38 +23,38 @@ class Account(NamedTuple):
     removed: bool
     events: tuple[Event, ...]
     ready: tuple[Ready | None, ...]
-    news: News
+    delta: StatusDelta
 
 
-class TalkingCore:
+class CoreEndpoint:
     """The worker's wrapper around a student's core. It returns a ``CallResult`` for each call."""
 
     def __init__(
         self,
         make: Any,
-        chances: dict[int, Random],
-        chance: tuple[int, tuple[Any, ...] | None],
+        rngs: dict[int, Random],
+        rng_state: tuple[int, tuple[Any, ...] | None],
         disk: tuple[int, tuple[Entry, ...], HardState],
         options: dict[str, Any],
     ) -> None:
-        """Create the core. ``chance`` is the number and initial state of a shared random generator."""
-        number, state = chance
-        if number not in chances:
-            chances[number] = LongestTimeouts() if state is None else Random()
+        """Create the core. ``rng_state`` is the number and initial state of a shared random generator."""
+        number, state = rng_state
+        if number not in rngs:
+            rngs[number] = LongestTimeouts() if state is None else Random()
             if state is not None:
-                chances[number].setstate(state)
+                rngs[number].setstate(state)
         self._events: list[Event] = []
-        self._teller = StatusTeller()
+        self._encoder = StatusEncoder()
         with as_claims():
             self._core = make(
                 *disk,
-                rng=chances[number],
+                rng=rngs[number],
                 election_ticks=ELECTION_TICKS,
                 emit=self._events.append,
                 **options,
             )
 
-    def call(self, method: str, *arguments: Any) -> Account:
+    def call(self, method: str, *arguments: Any) -> CallResult:
         """Call one method of ``Consensus``, and collect the resulting events, effects and status."""
         refusal, removed = None, False
         with as_claims():
@@ -64,10 +64,10 @@ class TalkingCore:
             except (ProposalDropped, MemberRemoved) as error:
                 refusal, removed = str(error), isinstance(error, MemberRemoved)
             ready = () if removed else tuple(self._gather())
-            news = self._teller.news(self._core.status())
+            delta = self._encoder.encode(self._core.status())
         events = tuple(self._events)
         self._events.clear()
-        return Account(refusal, removed, events, ready, news)
+        return CallResult(refusal, removed, events, ready, delta)
 
     def tune(self, name: str, value: Any) -> None:
         """Set an attribute of the core, as an exercise may do before a run."""

@@ -13,12 +13,12 @@ import msgpack
 
 SIMPLE = frozenset((int, str, bytes, bool, float, type(None)))
 
-TUPLE, LIST, CHOICE = 0, 1, 2
+TUPLE, LIST, ENUM = 0, 1, 2
 """Type tags for the first item of an array. Any other first item is the name of a named tuple."""
 
 LENGTH_BYTES = 4
 
-MOST_BYTES = 1 << 20
+MAX_MESSAGE_BYTES = 1 << 20
 """Size limit of one message. A larger one is rejected."""
 
 PACKER = msgpack.Packer()
@@ -31,14 +31,14 @@ def framed(value: object) -> bytes:
     is too large.
     """
     data: bytes = PACKER.pack(_plain(value))
-    if len(data) > MOST_BYTES:
+    if len(data) > MAX_MESSAGE_BYTES:
         raise ValueError(f"a message of {len(data)} bytes is too large")
     return len(data).to_bytes(LENGTH_BYTES, "big") + data
 
 
 def unpack(data: bytes) -> Any:
     """Decode a message without its length prefix. Malformed input can raise any exception."""
-    return _valued(msgpack.unpackb(data, strict_map_key=False))
+    return _decoded(msgpack.unpackb(data, strict_map_key=False))
 
 
 def _plain(value: Any) -> Any:
@@ -50,7 +50,7 @@ def _plain(value: Any) -> Any:
     if kind is dict:
         return {_key(key): _plain(one) for key, one in value.items()}
     if isinstance(value, Enum):
-        return [CHOICE, _name(kind), value.name]
+        return [ENUM, _name(kind), value.name]
     if isinstance(value, tuple) and hasattr(kind, "_fields"):
         return [_name(kind), *map(_plain, value)]
     raise TypeError(f"a value of type {kind.__name__} cannot be sent to the grader")
@@ -62,20 +62,20 @@ def _key(key: Any) -> Any:
     return key
 
 
-def _valued(found: Any) -> Any:
+def _decoded(found: Any) -> Any:
     kind = type(found)
     if kind is dict:
-        return {key: _valued(one) for key, one in found.items()}
+        return {key: _decoded(one) for key, one in found.items()}
     if kind is not list:
         return found
     what, *rest = found
     if what == TUPLE:
-        return tuple(map(_valued, rest))
+        return tuple(map(_decoded, rest))
     if what == LIST:
-        return list(map(_valued, rest))
-    if what == CHOICE:
+        return list(map(_decoded, rest))
+    if what == ENUM:
         return _find(rest[0])[rest[1]]
-    return _find(what)(*map(_valued, rest))
+    return _find(what)(*map(_decoded, rest))
 
 
 @cache

@@ -29,18 +29,18 @@ from raftkv.classroom.answer import Answer, described, place_of, run_source
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import LOADS
 from raftkv.classroom.core_rules import CoreRules
-from raftkv.classroom.grading.call_log import recall
-from raftkv.classroom.grading.far import Lent, can_be_raised, read_answer, value_of
+from raftkv.classroom.grading.call_log import record_calls
+from raftkv.classroom.grading.far import Handles, can_be_raised, decode_response, value_of
 from raftkv.classroom.grading.sandbox import lock
 from raftkv.classroom.grading.scripts import Task, first_failure
 from raftkv.classroom.grading.structure import fingerprints
-from raftkv.classroom.grading.talking_core import Account, TalkingCore
+from raftkv.classroom.grading.talking_core import CallResult, CoreEndpoint
 from raftkv.classroom.grading.values import LENGTH_BYTES, framed, unpack
-from raftkv.classroom.script import Broken, Failure, judged
+from raftkv.classroom.script import Broken, Failure, failure_from
 from raftkv.classroom.script_check import ScriptCheck
 from raftkv.raft import Part
 
-USUAL = (
+ALLOWED_MODULES = (
     *("array", "bisect", "collections.abc", "contextlib", "copy", "dataclasses", "enum", "fractions"),
     *("functools", "heapq", "itertools", "json", "math", "operator", "pprint", "re"),
     *("statistics", "string", "struct", "textwrap", "types", "typing"),
@@ -57,9 +57,9 @@ class _Pipe:
     """The worker's only I/O channel. It keeps references to functions that the lock-down replaces."""
 
     def __init__(self) -> None:
-        self._read, self._write, self._leave = os.read, os.write, os._exit
+        self._read, self._write, self._exit_process = os.read, os.write, os._exit
         self._requests, self._answers = os.dup(0), os.dup(1)
-        self._waiting = b""
+        self._buffer = b""
         null = os.open(os.devnull, os.O_RDWR)
         for standard in (0, 1, 2):
             os.dup2(null, standard)
@@ -73,20 +73,20 @@ class _Pipe:
         while len(data) < length:
             part = self._read(self._requests, length - len(data))
             if not part:
-                self._leave(0)
+                self._exit_process(0)
             data += part
         return data
 
     def give(self, answer: bytes) -> None:
         """Buffer a response, and flush if the buffer is full."""
-        self._waiting += answer
-        if len(self._waiting) > BATCH_BYTES:
+        self._buffer += answer
+        if len(self._buffer) > BATCH_BYTES:
             self.flush()
 
     def flush(self) -> None:
         """Send all buffered responses."""
-        while self._waiting:
-            self._waiting = self._waiting[self._write(self._answers, self._waiting) :]
+        while self._buffer:
+            self._buffer = self._buffer[self._write(self._answers, self._buffer) :]
 
     def stop(self, what: str) -> NoReturn:
         """Report a forbidden action and exit before the submission can try anything else."""
@@ -94,10 +94,10 @@ class _Pipe:
             self.give(framed(("forbidden", what)))
             self.flush()
         finally:
-            self._leave(1)
+            self._exit_process(1)
 
 
-class _Borrowed:
+class _ReportingProxy:
     """Wrapper around a harness object that reports the student's method calls to the supervisor."""
 
     def __init__(self, lent: object, number: int, pipe: _Pipe) -> None:
@@ -115,59 +115,59 @@ class _Borrowed:
         return call
 
 
-class _Asked:
+class _Dispatcher:
     """Executes requests on the submission and streams the responses. Implements ``remote.Channel``.
 
     Object 0 is the student's class, and higher numbers are its instances.
     """
 
     def __init__(self, pipe: _Pipe, check: ScriptCheck, path: Path) -> None:
-        self.gone: list[int] = []
+        self.released: list[int] = []
         self._pipe, self._check, self._path = pipe, check, path
-        self._lent = Lent()
-        self._borrowed: dict[int, _Borrowed] = {}
-        self._things: dict[int, Any] = {}
+        self._lent = Handles()
+        self._proxies: dict[int, _ReportingProxy] = {}
+        self._objects: dict[int, Any] = {}
         self._made = 0
 
     def ask(self, verb: str, number: int, *rest: Any) -> Any:
         """Execute a request, send the response, and return the value that the supervisor will decode."""
-        answer = _judged(partial(self._answer, verb, number, *map(self._lend, rest)), self._path)
+        answer = _response_of(partial(self._answer, verb, number, *map(self._lend, rest)), self._path)
         try:
             data = framed(answer)
         except Exception as error:  # noqa: BLE001 (the value cannot be serialized)
-            data = framed(_wrong(judged(error, (), self._path)))
+            data = framed(_wrong(failure_from(error, (), self._path)))
         self._pipe.give(data)
-        if answer[0] == "ok" and isinstance(answer[1], Account):
+        if answer[0] == "ok" and isinstance(answer[1], CallResult):
             return answer[1]  # fast path for almost all calls; it is immutable, so it needs no copy
-        return value_of(read_answer(data[LENGTH_BYTES:]))
+        return value_of(decode_response(data[LENGTH_BYTES:]))
 
     def _lend(self, argument: Any) -> Any:
-        number = self._lent.lend(argument)
+        number = self._lent.register(argument)
         if number is None:
             return argument
-        if number not in self._borrowed:
-            self._borrowed[number] = _Borrowed(argument, number, self._pipe)
-        return self._borrowed[number]
+        if number not in self._proxies:
+            self._proxies[number] = _ReportingProxy(argument, number, self._pipe)
+        return self._proxies[number]
 
     def _answer(self, verb: str, number: int, *rest: Any) -> Any:
         if verb == "load":
             return self._load(*rest)
-        for one in self.gone:
-            self._things.pop(one, None)
-        self.gone.clear()
-        thing = self._things[number]
+        for one in self.released:
+            self._objects.pop(one, None)
+        self.released.clear()
+        target = self._objects[number]
         match verb:
             case "make":
                 self._made += 1
-                self._things[self._made] = thing(*rest)
+                self._objects[self._made] = target(*rest)
                 return self._made
             case "call":
-                return getattr(thing, rest[0])(*rest[1:])
+                return getattr(target, rest[0])(*rest[1:])
             case "get":
-                value = getattr(thing, rest[0])
+                value = getattr(target, rest[0])
                 return callable(value), None if callable(value) else value
             case "set":
-                setattr(thing, *rest)
+                setattr(target, *rest)
         return None
 
     def _load(self, source: str) -> tuple[Part, ...]:
@@ -175,7 +175,7 @@ class _Asked:
         code = self._check.code_of(_loaded(source, self._path))
         if isinstance(code, Card):
             raise Broken(code.claim, code.detail.removesuffix("."), code.place)
-        self._things[0] = partial(TalkingCore, code, {}) if isinstance(self._check, CoreRules) else code
+        self._objects[0] = partial(CoreEndpoint, code, {}) if isinstance(self._check, CoreRules) else code
         return tuple(part for part in Part if part in getattr(code, "parts", ()))
 
 
@@ -187,14 +187,14 @@ def _loaded(source: str, path: Path) -> Answer:
         raise Broken(LOADS, described(error), place_of(error, path)) from None
 
 
-def _judged(call: Callable[[], Any], path: Path) -> tuple[Any, ...]:
+def _response_of(call: Callable[[], Any], path: Path) -> tuple[Any, ...]:
     try:
         return "ok", call()
     except BaseException as error:  # noqa: BLE001 (including SystemExit)
         kind = type(error)
         if can_be_raised(kind):
             return "raised", f"{kind.__module__}:{kind.__qualname__}", str(error)
-        return _wrong(judged(error, (), path))
+        return _wrong(failure_from(error, (), path))
 
 
 def _wrong(failure: Failure) -> tuple[Any, ...]:
@@ -204,14 +204,14 @@ def _wrong(failure: Failure) -> tuple[Any, ...]:
 def _answer_questions(pipe: _Pipe, witness: Callable[[Answer], Callable[..., Any]], task: Task) -> None:
     """Load a submission and answer queries until the pipe closes."""
     path = Path(task.file)
-    made = _judged(lambda: witness(_loaded(task.source, path)), path)
+    made = _response_of(lambda: witness(_loaded(task.source, path)), path)
     while True:
         question = pipe.take()
-        answer = _judged(partial(made[1], *question), path) if made[0] == "ok" else made
+        answer = _response_of(partial(made[1], *question), path) if made[0] == "ok" else made
         try:
             data = framed(answer)
         except Exception as error:  # noqa: BLE001 (the value cannot be serialized)
-            data = framed(_wrong(judged(error, (), path)))
+            data = framed(_wrong(failure_from(error, (), path)))
         pipe.give(data)
         pipe.flush()
 
@@ -221,8 +221,8 @@ def main() -> None:
     pipe = _Pipe()
     exercise, name = pipe.take()
     check = getattr(importlib.import_module(f"raftkv.classroom.exercises.{exercise}"), name)
-    for usual in USUAL:
-        importlib.import_module(usual)
+    for module in ALLOWED_MODULES:
+        importlib.import_module(module)
     logging.disable()  # creating a log record reads the clock, and the output is discarded anyway
     lock(pipe.stop)
     pipe.give(framed(("ok", None)))
@@ -231,8 +231,8 @@ def main() -> None:
     pipe.give(framed(("ok", fingerprints(task.source))))
     pipe.flush()
     if isinstance(check, ScriptCheck):
-        first_failure(check, _Asked(pipe, check, Path(task.file)), task)
+        first_failure(check, _Dispatcher(pipe, check, Path(task.file)), task)
         pipe.flush()
-        _answer_questions(pipe, lambda answer: partial(recall, check, answer), task)
+        _answer_questions(pipe, lambda answer: partial(record_calls, check, answer), task)
     else:
         _answer_questions(pipe, check, task)

@@ -10,13 +10,13 @@ from pathlib import Path
 
 from raftkv.classroom.answer import load
 from raftkv.classroom.card import Card, parts_of, text
-from raftkv.classroom.claims import CLAIMS, IN_THE_THESIS, NO_BREAKPOINT, Claim, claims_in
+from raftkv.classroom.claims import CLAIMS, NO_BREAKPOINT, THESIS_SECTIONS, Claim, claims_in
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Effort, Lesson, lessons
 from raftkv.classroom.isolate import verdict
 from raftkv.classroom.report import report
 from raftkv.classroom.script_check import checks_of
-from raftkv.classroom.workspace import Desk
+from raftkv.classroom.workspace import Workspace
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_table, tell
 from raftkv.errors import ConfigError
@@ -28,7 +28,7 @@ LOOK_SECONDS = 0.1
 
 def run(action: str, arguments: argparse.Namespace) -> int:
     """Run one of the actions and return its exit code."""
-    desk = Desk(Path())
+    desk = Workspace(Path())
     if action == "list":
         return _list(desk)
     if action == "report":
@@ -46,7 +46,7 @@ def run(action: str, arguments: argparse.Namespace) -> int:
     return actions[action](desk, lesson, arguments)
 
 
-def _take_twist(desk: Desk, lesson: Lesson, twist: str) -> None:
+def _take_twist(desk: Workspace, lesson: Lesson, twist: str) -> None:
     """Note the twist that a student was given; an answer that passed without it may not pass with it."""
     if twist and twist not in lesson.exercise.twists:
         known = " ".join(lesson.exercise.twists) or "none"
@@ -54,7 +54,7 @@ def _take_twist(desk: Desk, lesson: Lesson, twist: str) -> None:
     desk.note(lesson, twist=twist, passed=False)
 
 
-def _list(desk: Desk) -> int:
+def _list(desk: Workspace) -> int:
     rows = [
         (
             number,
@@ -69,21 +69,21 @@ def _list(desk: Desk) -> int:
     return Exit.OK
 
 
-def _report(desk: Desk) -> int:
+def _report(desk: Workspace) -> int:
     file = Path("learn-report.md")
     file.write_text(report(desk, list(map(desk.with_twist, lessons().values()))), encoding="utf-8")
     print(f"wrote {file}")
     return Exit.OK
 
 
-def _start(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+def _start(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     file = desk.start(lesson)
     print(lesson.text)
     print(f"Fill in {file}, then: {verb(f'learn check {lesson.number}')}")
     return Exit.OK
 
 
-def _check(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+def _check(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     file = desk.begun(lesson)
     if arguments.watch:
         return _watch(file, arguments)
@@ -113,14 +113,14 @@ def _after(lesson: Lesson, file: Path) -> Iterator[str]:
         yield f"go on: {verb(f'learn start {lesson.number + 1}')}"
 
 
-def _wrong(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> Card:
+def _wrong(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> Card:
     card = verdict(desk.begun(lesson), lesson, Effort(arguments.seed))
     if card is None:
         raise ConfigError("your answer is right: there is nothing to show")
     return card
 
 
-def _show(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+def _show(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     import webbrowser  # what no other action needs is loaded here: it takes a while
 
     from raftkv.classroom.drawing import drawings
@@ -142,7 +142,7 @@ def _has_display() -> bool:
     return sys.platform == "darwin" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY")))
 
 
-def _step(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+def _step(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     card = _wrong(desk, lesson, arguments)
     head, *parts = parts_of(card)
     print(head)
@@ -156,7 +156,7 @@ def _step(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
     return Exit.OK
 
 
-def _pdb(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+def _pdb(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     card = _wrong(desk, lesson, arguments)
     answer = load(desk.file(lesson).resolve()) if 1 < arguments.step <= len(card.steps) else card
     if lesson.exercise.debug is None or isinstance(answer, Card):
@@ -190,7 +190,7 @@ def _watch(file: Path, arguments: argparse.Namespace) -> int:
         time.sleep(LOOK_SECONDS)
 
 
-def _hint(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+def _hint(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     hints = lesson.hints
     given = min(desk.noted(lesson, "hints") + 1, len(hints))
     desk.note(lesson, hints=given)
@@ -198,12 +198,12 @@ def _hint(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
     return Exit.OK
 
 
-def _reset(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+def _reset(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     print(f"{desk.file(lesson)} is as it was in the beginning; your answer is in {desk.reset(lesson)}")
     return Exit.OK
 
 
-def _solution(desk: Desk, lesson: Lesson, arguments: argparse.Namespace) -> int:
+def _solution(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     if not arguments.give_up and not desk.noted(lesson, "passed"):
         raise ConfigError("first pass, or say --give-up")
     desk.note(lesson, solution=True)
@@ -227,8 +227,8 @@ def _why(name: str) -> int:
 
 def _rules_in(section: str, claims: list[Claim]) -> int:
     """Print the rules of a section."""
-    if section in IN_THE_THESIS:
-        print(f"Section {section} of the paper is §{IN_THE_THESIS[section]} of the thesis.\n")
+    if section in THESIS_SECTIONS:
+        print(f"Section {section} of the paper is §{THESIS_SECTIONS[section]} of the thesis.\n")
     for claim in claims:
         print(f"{claim.section} {claim.name}: {claim.text}")
     return Exit.OK

@@ -12,7 +12,7 @@ from raftkv.classroom.exercise import Effort, Exercise, Submission
 from raftkv.classroom.exercises.ex00_tape.boxed import Witness
 from raftkv.classroom.script import Failure, Found
 
-TAPE = tuple(
+TRACE = tuple(
     re.findall(r"^ *\d+  (.+)$", Path(__file__).with_name("stub.py").read_text(encoding="utf-8"), re.M)
 )
 """The lines of the trace."""
@@ -109,11 +109,13 @@ def examine(submission: Submission) -> Found | None:
 
 
 def _first_wrong(ask: Callable[[str], object], file: str, source: str) -> Card | None:
-    cards = (_look_at(one, ask(one.claim.name), _place(one.claim.name, file, source)) for one in QUESTIONS)
+    cards = (
+        _check_answer(one, ask(one.claim.name), _place(one.claim.name, file, source)) for one in QUESTIONS
+    )
     return next(filter(None, cards), None)
 
 
-def _look_at(question: Question, given: object, place: str) -> Card | None:
+def _check_answer(question: Question, given: object, place: str) -> Card | None:
     """Check one answer. Report the first word that is wrongly included, or else the first that is missing."""
     name = question.claim.name
     if given is None:
@@ -128,7 +130,7 @@ def _look_at(question: Question, given: object, place: str) -> Card | None:
         known = ", ".join(question.look)
         return Card(question.claim, f"{wrong[0]:.40} is not a possible answer; choose from: {known}.", place)
     line, thought = question.look[wrong[0]]
-    seen = f'"{given:.40}" is wrong. Line {line} of the trace says "{TAPE[line - 1]}".'
+    seen = f'"{given:.40}" is wrong. Line {line} of the trace says "{TRACE[line - 1]}".'
     return Card(question.claim, f"{seen} {thought}", place)
 
 

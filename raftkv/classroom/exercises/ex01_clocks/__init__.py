@@ -99,7 +99,7 @@ class Clocks(CoreRules):
         return ClockStage(code, begin, silent=silent)
 
 
-PATIENT = schedules.weighted(
+TIMEOUTS_ONLY = schedules.weighted(
     {
         schedules.deliver: 30,
         schedules.deliver_round: 10,
@@ -119,7 +119,7 @@ CHECK = Clocks(
     RaftWithoutClock,
     ("draw_timeout", "on_tick"),
     Path(__file__).with_name("cases.txt"),
-    kinds=PATIENT,
+    kinds=TIMEOUTS_ONLY,
     seeds=60,
 )
 

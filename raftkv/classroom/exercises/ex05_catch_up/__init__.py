@@ -27,13 +27,13 @@ class RaftWithoutAnswers(Raft):
         if self.role is not Role.LEADER or progress is None or not message.success:
             super().on_append_reply(message)
             return
-        news = message.index > progress.match_index
+        advanced = message.index > progress.match_index
         index = self.match_after(progress.match_index, message)
-        super().on_append_reply(message._replace(index=index) if news else message)
+        super().on_append_reply(message._replace(index=index) if advanced else message)
         progress.match_index = index
 
 
-STEADY = schedules.weighted(
+STABLE_LEADERS = schedules.weighted(
     {
         schedules.deliver: 36,
         schedules.deliver_round: 4,
@@ -55,7 +55,7 @@ CHECK = CoreRules(
     RaftWithoutAnswers,
     ("match_after", "backup_next_index"),
     Path(__file__).with_name("cases.txt"),
-    kinds=STEADY,
+    kinds=STABLE_LEADERS,
 )
 
 EXERCISE = Exercise(

@@ -30,7 +30,7 @@ class RaftWithoutCommit(Raft):
             self.leave_when_removed()
 
 
-class OneEntryAMessage(CoreRules):
+class OneEntryPerMessage(CoreRules):
     """Check in which each AppendEntries carries one entry, as in Figure 8 of the paper.
 
     With larger batches, an entry of an older term reaches a follower together with the newer ones. The Figure
@@ -48,7 +48,7 @@ class OneEntryAMessage(CoreRules):
         return CoreStage(make, begin, silent=silent)
 
 
-CHECK = OneEntryAMessage(RaftWithoutCommit, ("committed_up_to",), Path(__file__).with_name("cases.txt"))
+CHECK = OneEntryPerMessage(RaftWithoutCommit, ("committed_up_to",), Path(__file__).with_name("cases.txt"))
 
 EXERCISE = Exercise(
     "Advancing commitIndex",

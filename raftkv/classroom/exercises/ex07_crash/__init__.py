@@ -28,8 +28,8 @@ def check(answer: Answer, effort: Effort) -> Card | None:
 
 def debug(answer: Answer, card: Card, step: int) -> str:
     """Debug a step with the check that produced the report."""
-    half = RECOVERY if card.steps[0].command == BEGIN else PROMISES
-    return half.debug(answer, card, step)
+    part = RECOVERY if card.steps[0].command == BEGIN else PROMISES
+    return part.debug(answer, card, step)
 
 
 EXERCISE = Exercise(

@@ -29,7 +29,7 @@ REFUSED = Claim(
 )
 
 
-class Drive:
+class LogStage:
     """Simulated log file with known contents. With ``code`` None, it acts as the reference."""
 
     def __init__(self, code: type[LogWithoutRecovery] | None) -> None:
@@ -122,9 +122,9 @@ class Recovery(ScriptCheck):
     def __init__(self, cases: Path) -> None:
         super().__init__("MyLog", LogWithoutRecovery, ("recover",), None, cases, seeds=200)
 
-    def stage(self, code: Any, begin: str, *, silent: bool = False) -> Drive:
+    def stage(self, code: Any, begin: str, *, silent: bool = False) -> LogStage:
         """See ``ScriptCheck``."""
-        return Drive(code)
+        return LogStage(code)
 
     def begin(self, seed: int) -> str:
         """See ``ScriptCheck``."""
@@ -132,7 +132,7 @@ class Recovery(ScriptCheck):
 
     def draw(self, rng: Random, stage: Stage) -> Iterator[str]:
         """See ``ScriptCheck``."""
-        assert isinstance(stage, Drive), "see stage()"
+        assert isinstance(stage, LogStage), "see stage()"
         for _ in range(20):
             payload = "abcdefghijkl"[: rng.randrange(1, 12)]
             size, filled = HEADER_BYTES + len(payload), " filled" * rng.randrange(2)

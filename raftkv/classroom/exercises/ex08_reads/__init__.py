@@ -56,8 +56,8 @@ def check(answer: Answer, effort: Effort) -> Card | None:
 
 def debug(answer: Answer, card: Card, step: int) -> str:
     """Debug a step with the check that produced the report."""
-    half = RETRIES if card.steps[0].command == BEGIN else READS
-    return half.debug(answer, card, step)
+    part = RETRIES if card.steps[0].command == BEGIN else READS
+    return part.debug(answer, card, step)
 
 
 EXERCISE = Exercise(

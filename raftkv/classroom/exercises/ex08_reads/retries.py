@@ -27,7 +27,7 @@ class Account(AccountWithoutRetries):
         return self.sessions[client][1]
 
 
-class Bank:
+class AccountStage:
     """Test harness that applies commands to an account and tracks the expected responses."""
 
     def __init__(self, code: type[AccountWithoutRetries]) -> None:
@@ -63,9 +63,9 @@ class Bank:
             raise Broken(
                 APPLIED_ONCE, f"the balance is {self._account.balance}, but should be {self._balance}"
             )
-        due = self.answers[client, number]
-        if answer != due and number >= newest:  # no client waits for the response to an older command
-            raise Broken(SAME_ANSWER, f"{client} receives {answer}, but should receive {due}")
+        expected = self.answers[client, number]
+        if answer != expected and number >= newest:  # no client waits for the response to an older command
+            raise Broken(SAME_ANSWER, f"{client} receives {answer}, but should receive {expected}")
 
     def newest(self, client: str) -> int:
         """Return the serial number of a client's latest command, or 0."""
@@ -82,9 +82,9 @@ class Retries(ScriptCheck):
     def __init__(self, cases: Path) -> None:
         super().__init__("MyAccount", AccountWithoutRetries, ("apply",), Account, cases, seeds=40)
 
-    def stage(self, code: Any, begin: str, *, silent: bool = False) -> Bank:
+    def stage(self, code: Any, begin: str, *, silent: bool = False) -> AccountStage:
         """See ``ScriptCheck``."""
-        return Bank(code)
+        return AccountStage(code)
 
     def begin(self, seed: int) -> str:
         """See ``ScriptCheck``."""
@@ -92,7 +92,7 @@ class Retries(ScriptCheck):
 
     def draw(self, rng: Random, stage: Stage) -> Iterator[str]:
         """See ``ScriptCheck``."""
-        assert isinstance(stage, Bank), "see stage()"
+        assert isinstance(stage, AccountStage), "see stage()"
         for _ in range(30):
             client = rng.choice(("anna", "bert", "cleo"))
             newest = stage.newest(client)

@@ -68,8 +68,8 @@ def check(answer: Answer, effort: Effort) -> Card | None:
 
 def debug(answer: Answer, card: Card, step: int) -> str:
     """Debug a step with the check that produced the report."""
-    half = SAVING if card.steps[0].command == BEGIN else TAKING
-    return half.debug(answer, card, step)
+    part = SAVING if card.steps[0].command == BEGIN else TAKING
+    return part.debug(answer, card, step)
 
 
 EXERCISE = Exercise(

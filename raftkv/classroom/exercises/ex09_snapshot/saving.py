@@ -25,7 +25,7 @@ SHORTER = Claim(
 )
 
 
-class Shelf:
+class DiskStage:
     """Test harness around a ``Disk``. With ``code`` None, it acts as the reference."""
 
     def __init__(self, code: type[SnapshotsWithoutOrder] | None) -> None:
@@ -91,9 +91,9 @@ class Saving(ScriptCheck):
     def __init__(self, cases: Path) -> None:
         super().__init__("MySnapshots", SnapshotsWithoutOrder, ("save",), None, cases, seeds=200)
 
-    def stage(self, code: Any, begin: str, *, silent: bool = False) -> Shelf:
+    def stage(self, code: Any, begin: str, *, silent: bool = False) -> DiskStage:
         """See ``ScriptCheck``."""
-        return Shelf(code)
+        return DiskStage(code)
 
     def begin(self, seed: int) -> str:
         """See ``ScriptCheck``."""

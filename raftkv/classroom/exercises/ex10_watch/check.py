@@ -12,7 +12,7 @@ from raftkv.classroom.script_check import ScriptCheck
 from raftkv.errors import Compacted
 from raftkv.lab.rafttest.group import Impossible
 
-ROOM = 2
+BUFFER_BATCHES = 2
 """Capacity of a client's buffer, in batches. When it is full, ``take`` returns False."""
 
 SECTION = "watch"
@@ -32,61 +32,61 @@ IS_ERROR = Claim(
 class Client:
     """A watcher that checks each batch against the changes that it should receive next."""
 
-    def __init__(self, bench: "Bench", name: str, prefix: str, revision: int) -> None:
-        self._bench, self.name, self._prefix = bench, name, prefix
+    def __init__(self, stage: "HubStage", name: str, prefix: str, revision: int) -> None:
+        self._stage, self.name, self._prefix = stage, name, prefix
         self.next = revision
-        self.room = ROOM
-        self.listens = False  # resumed, and its buffer has not overflowed since
+        self.free_slots = BUFFER_BATCHES
+        self.is_live = False  # resumed, and its buffer has not overflowed since
 
     def wants(self, change: Change) -> bool:
         """See ``Watcher``."""
         return change.key.startswith(self._prefix)
 
-    def due(self) -> list[Change]:
+    def expected(self) -> list[Change]:
         """Return the changes that this watcher should still receive."""
-        return [change for change in self._bench.all if change.revision >= self.next and self.wants(change)]
+        return [change for change in self._stage.all if change.revision >= self.next and self.wants(change)]
 
     def take(self, changes: Sequence[Change]) -> bool:
         """See ``Watcher``. A violation is stored, not raised, so that the student's method can finish."""
         if not changes:
             return True
-        if not self.room:
-            self.listens = False
-            self._bench.lines.append(f"{self.name}'s buffer is too full for {_told(changes)}")
+        if not self.free_slots:
+            self.is_live = False
+            self._stage.lines.append(f"{self.name}'s buffer is too full for {_describe(changes)}")
             return False
-        self.room -= 1
-        self._bench.lines.append(f"{self.name} receives {_told(changes)}")
-        self._bench.fault = self._bench.fault or self._fault(changes)
+        self.free_slots -= 1
+        self._stage.lines.append(f"{self.name} receives {_describe(changes)}")
+        self._stage.violation = self._stage.violation or self._violation(changes)
         self.next = changes[-1].revision + 1
         return True
 
-    def _fault(self, changes: Sequence[Change]) -> Broken | None:
-        due = self.due()
-        begin = f"{self.name} expects {_told(due[:2]) or 'nothing'} next, but"
-        text = f"{begin} receives {_told(changes)}"
+    def _violation(self, changes: Sequence[Change]) -> Broken | None:
+        expected = self.expected()
+        begin = f"{self.name} expects {_describe(expected[:2]) or 'nothing'} next, but"
+        text = f"{begin} receives {_describe(changes)}"
         if not all(map(self.wants, changes)):
             return Broken(ITS_KEYS, text)
         if changes[0].revision < self.next or len(set(changes)) < len(changes):
             return Broken(NO_DOUBLE, text)
         if list(changes) != sorted(changes, key=lambda change: change.revision):
             return Broken(IN_ORDER, text)
-        if list(changes) == due[: len(changes)]:
-            rest = due[len(changes) :]
+        if list(changes) == expected[: len(changes)]:
+            rest = expected[len(changes) :]
             cut = rest and rest[0].revision == changes[-1].revision
-            return Broken(WHOLE, f"{text} without {_told(rest[:1])}") if cut else None
+            return Broken(WHOLE, f"{text} without {_describe(rest[:1])}") if cut else None
         return Broken(NO_GAP, text)
 
 
-def _told(changes: Sequence[Change]) -> str:
+def _describe(changes: Sequence[Change]) -> str:
     return " ".join(f"{key}@{revision}" for revision, key in changes)
 
 
-class Bench:
+class HubStage:
     """Test harness with a store, the student's hub and its clients."""
 
     def __init__(self, code: type[HubWithoutRules]) -> None:
         self.lines: list[str] = []
-        self.fault: Broken | None = None
+        self.violation: Broken | None = None
         self.all: list[Change] = []
         self.revision = 0
         self.clients: dict[str, Client] = {}
@@ -111,12 +111,12 @@ class Bench:
                 self.clients[name] = Client(self, name, prefix, int(revision))
                 self._resume(self.clients[name])
             case [name, "reads"] if name in self.clients:
-                self.clients[name].room = ROOM
+                self.clients[name].free_slots = BUFFER_BATCHES
             case [name, "resumes"] if name in self.clients:
                 self._resume(self.clients[name])
             case _:
                 raise Impossible(command)
-        self._look()
+        self._verify()
 
     def _put(self, keys: Sequence[str]) -> None:
         self.revision += 1
@@ -126,31 +126,31 @@ class Bench:
         self._hub.publish(changes)
 
     def _resume(self, client: Client) -> None:
-        client.listens = True
-        is_gone = client.next < self._hub.oldest
+        client.is_live = True
+        is_compacted = client.next < self._hub.oldest
         try:
             self._hub.resume(client, client.next)
         except Compacted as error:
-            if not is_gone:
+            if not is_compacted:
                 text = (
                     f"{client.name} got Compacted for revision {client.next}, which is still in the history"
                 )
                 raise Broken(IS_ERROR, text) from error
             self.lines.append(f"{client.name} gets Compacted for revision {client.next}")
-            client.listens, client.next = False, self.revision + 1  # it reads all keys again
+            client.is_live, client.next = False, self.revision + 1  # it reads all keys again
         else:
-            if is_gone:
-                self.fault = Broken(
+            if is_compacted:
+                self.violation = Broken(
                     IS_ERROR, f"{client.name} requested a compacted revision and got no error"
                 )
 
-    def _look(self) -> None:
+    def _verify(self) -> None:
         """Raise a stored violation, or report a change that a live watcher did not receive."""
-        if self.fault is not None:
-            raise self.fault
+        if self.violation is not None:
+            raise self.violation
         for client in self.clients.values():
-            if client.listens and (due := client.due()):
-                raise Broken(NO_GAP, f"{client.name} does not receive {_told(due[:2])}")
+            if client.is_live and (expected := client.expected()):
+                raise Broken(NO_GAP, f"{client.name} does not receive {_describe(expected[:2])}")
 
     def status(self) -> list[str]:
         """See ``Stage``."""
@@ -163,9 +163,9 @@ class WatchCheck(ScriptCheck):
     def __init__(self, cases: Path) -> None:
         super().__init__("MyHub", HubWithoutRules, ("publish", "resume"), Hub, cases, seeds=60)
 
-    def stage(self, code: Any, begin: str, *, silent: bool = False) -> Bench:
+    def stage(self, code: Any, begin: str, *, silent: bool = False) -> HubStage:
         """See ``ScriptCheck``."""
-        return Bench(code)
+        return HubStage(code)
 
     def begin(self, seed: int) -> str:
         """See ``ScriptCheck``."""
@@ -173,18 +173,18 @@ class WatchCheck(ScriptCheck):
 
     def draw(self, rng: Random, stage: Stage) -> Iterator[str]:
         """See ``ScriptCheck``."""
-        assert isinstance(stage, Bench), "see stage()"
+        assert isinstance(stage, HubStage), "see stage()"
         for _ in range(60):
             yield self._draw_one(rng, stage)
 
-    def _draw_one(self, rng: Random, bench: Bench) -> str:
-        names = [*bench.clients]
+    def _draw_one(self, rng: Random, stage: HubStage) -> str:
+        names = [*stage.clients]
         kind = rng.randrange(10)
         if kind < 4:
             return "put " + " ".join(rng.sample(("a1", "a2", "b1"), rng.choice((1, 1, 2, 3))))
         if not names or (kind == 4 and len(names) < 3):
             prefix = rng.choice(("a", "b", "all"))
-            return f"w{len(names) + 1} watches {prefix} from {rng.randrange(1, bench.revision + 4)}"
+            return f"w{len(names) + 1} watches {prefix} from {rng.randrange(1, stage.revision + 4)}"
         if kind == 5:
-            return f"compact {rng.randrange(bench.revision + 1)}"
+            return f"compact {rng.randrange(stage.revision + 1)}"
         return f"{rng.choice(names)} {'reads' if kind < 8 else 'resumes'}"

@@ -10,11 +10,11 @@ from raftkv.classroom.claims import WRITTEN
 from raftkv.classroom.exercise import Effort, Exercise, Submission
 from raftkv.classroom.exercises.ex13_tester.boxed import Ledger, Step, rule, rules_in
 from raftkv.classroom.exercises.ex13_tester.trial import (
-    KILLS,
+    DETECTS,
     NO_FALSE_ALARM,
     READABLE,
-    accused_at_random,
     false_alarm,
+    random_false_alarm,
     scenarios_in,
 )
 from raftkv.classroom.script import Found
@@ -37,7 +37,7 @@ def check(answer: Answer, effort: Effort) -> Card | None:
         for scenario in scenarios:
             if (card := false_alarm(rules, scenario, path)) is not None:
                 return card
-        return accused_at_random(rules, path, effort) or survivors(rules, scenarios, path, effort.seed)
+        return random_false_alarm(rules, path, effort) or survivors(rules, scenarios, path, effort.seed)
 
 
 def examine(submission: Submission) -> Found | None:
@@ -52,7 +52,7 @@ EXERCISE = Exercise(
     seam="invariants and test scenarios",
     minutes=120,
     check=check,
-    claims=(NO_FALSE_ALARM, READABLE, *KILLS.values()),
+    claims=(NO_FALSE_ALARM, READABLE, *DETECTS.values()),
     examine=examine,
     withheld={
         "raftkv.raft.core": [name for name, value in vars(Raft).items() if isinstance(value, FunctionType)],

@@ -6,7 +6,7 @@ from raftkv.classroom.answer import Answer
 from raftkv.classroom.claims import Claim
 from raftkv.classroom.exercises.ex13_tester.recording import Replay
 from raftkv.classroom.grading.values import unpack
-from raftkv.classroom.script import Broken, judged
+from raftkv.classroom.script import Broken, failure_from
 from raftkv.lab.invariants.ledger import Ledger, Step
 from raftkv.lab.invariants.rules import Check, Rule, RuleViolated
 from raftkv.lab.invariants.triggers import ALL
@@ -44,18 +44,18 @@ class Witness:
         """Answer "what" with the invariant count and the scenarios, or "look" by checking a recording."""
         if verb == "what":
             return len(self._rules), getattr(self._answer.module, "SCENARIOS", "")
-        return self._look(*rest)
+        return self._check(*rest)
 
-    def _look(self, film: bytes) -> None:
+    def _check(self, recording: bytes) -> None:
         """Evaluate the invariants on part of a recording. Raises Broken if one is violated or raises."""
         try:
-            self._replay.hear(unpack(film))
+            self._replay.feed(unpack(recording))
         except RuleViolated as error:
             one, detail = error.violation.rule, error.violation.detail
             text = f"n{error.violation.node_id}: {detail}"
             raise Broken(Claim(one.name, SECTION, one.text), text, self._place(one)) from None
         except Exception as error:  # noqa: BLE001 (student code can raise anything)
-            claim, detail, place, _ = judged(error, (), self._answer.path)
+            claim, detail, place, _ = failure_from(error, (), self._answer.path)
             raise Broken(claim, detail.removesuffix("."), place) from None
 
     def _place(self, one: Rule) -> str:

@@ -25,7 +25,7 @@ def vote_not_read(patch: Patch) -> None:
     patch.set(Raft, "_begin_to_wait", free)
 
 
-def vote_goes_with_us(patch: Patch) -> None:
+def vote_kept_in_new_term(patch: Patch) -> None:
     """Keep votedFor when a new term starts."""
     become_follower = Raft.become_follower
 
@@ -49,7 +49,7 @@ def one_vote_wins(patch: Patch) -> None:
     patch.set(Raft, "_count_vote", enough)
 
 
-def old_leader_heard(patch: Patch) -> None:
+def old_term_accepted(patch: Patch) -> None:
     """Accept an AppendEntries with an older term."""
     on_lower_term = Raft.on_lower_term
     patch.set(
@@ -57,7 +57,7 @@ def old_leader_heard(patch: Patch) -> None:
     )
 
 
-def commit_goes_back(patch: Patch) -> None:
+def commit_index_decreases(patch: Patch) -> None:
     """Set commitIndex from the latest message, even if that decreases it."""
 
     def follow(self: Raft, leader_commit: int, last_new: int) -> None:
@@ -93,7 +93,7 @@ def applied_from_the_commit(patch: Patch) -> None:
     patch.set(Raft, "_begin_to_wait", skip)
 
 
-def nothing_is_asked_again(patch: Patch) -> None:
+def never_resends(patch: Patch) -> None:
     """Never resend lost entries."""
 
     def once(self: Raft, message: HeartbeatReply) -> None:
@@ -143,17 +143,17 @@ def _bug(name: str, text: str, apply: Callable[[Patch], None]) -> Mutant:
 BUGS: dict[str, tuple[Mutant, ...]] = {
     "finds_elections": (
         *_known("E1", "E6", "E7", "E10", "E11", "E12"),
-        _bug("E13", "votedFor is kept in a new term", vote_goes_with_us),
+        _bug("E13", "votedFor is kept in a new term", vote_kept_in_new_term),
         _bug("E14", "one vote from another server wins an election", one_vote_wins),
     ),
     "finds_logs": (
         *_known("L2", "L3", "L4", "L11", "B1"),
-        _bug("L12", "an AppendEntries with an older term is accepted", old_leader_heard),
-        _bug("L13", "lost entries are never resent", nothing_is_asked_again),
+        _bug("L12", "an AppendEntries with an older term is accepted", old_term_accepted),
+        _bug("L13", "lost entries are never resent", never_resends),
     ),
     "finds_commits": (
         *_known("L1", "L6"),
-        _bug("L14", "a delayed message decreases commitIndex", commit_goes_back),
+        _bug("L14", "a delayed message decreases commitIndex", commit_index_decreases),
         _bug("L15", "one replica is enough to commit an entry", one_copy_is_enough),
         _bug("L16", "only the last of a batch of committed entries is applied", last_only),
     ),

@@ -17,26 +17,26 @@ from raftkv.classroom.claims import CONTRACT, NO_EXCEPTION, WRITTEN
 from raftkv.classroom.exercise import Submission
 from raftkv.classroom.exercises.ex13_tester.bugs import BUGS
 from raftkv.classroom.exercises.ex13_tester.hidden import chosen
-from raftkv.classroom.exercises.ex13_tester.recording import MOST_NOTES, Note, Recorder
+from raftkv.classroom.exercises.ex13_tester.recording import MAX_OBSERVATIONS, Observation, Recorder
 from raftkv.classroom.exercises.ex13_tester.survivors import hidden_survivors, known_survivors
 from raftkv.classroom.exercises.ex13_tester.trial import (
+    CORRECT_RUNS,
     NO_FALSE_ALARM,
     READABLE,
-    SOUND_RUNS,
     Scenario,
-    Trial,
+    ScenarioStage,
     false_alarm_detail,
+    invalid_scenario,
     note_impossible,
     scenarios_in,
-    unreadable,
     without_expectations,
 )
 from raftkv.classroom.grading.values import LENGTH_BYTES, framed
-from raftkv.classroom.script import Broken, Failure, Found, Stage, Told, play
+from raftkv.classroom.script import Broken, Failure, Found, OnCommand, Stage, play
 from raftkv.lab.ddmin import Script
 from raftkv.lab.mutants.mutant import Mutant, installed
 
-NOTES_AT_ONCE = 100
+BATCH_OBSERVATIONS = 100
 """Number of observations sent to the sandbox in one message."""
 
 
@@ -47,13 +47,13 @@ class Run(NamedTuple):
     key: bytes
 
 
-class Films:
+class Recordings:
     """Records runs, and has the sandboxed invariants check them all at the end."""
 
     def __init__(self, submission: Submission) -> None:
         self._submission = submission
-        self._films: dict[bytes, list[bytes]] = {}
-        self._said: dict[bytes, Failure | None] = {}
+        self._recordings: dict[bytes, list[bytes]] = {}
+        self._violations: dict[bytes, Failure | None] = {}
         self.length = 0
         """Total number of observations in all runs so far."""
 
@@ -62,28 +62,31 @@ class Films:
         script: Script,
         *,
         silent: bool = False,
-        told: Told = lambda command, lines: None,
+        on_command: OnCommand = lambda command, lines: None,
         draw: Callable[[Stage], Iterable[str]] = lambda stage: (),
     ) -> Run:
         """Run a script and store its recording."""
-        notes: list[Note] = []
-        make = partial(Trial, partial(Recorder, notes), silent=silent)
-        failure = play(make, script, Path(self._submission.file), told=told, draw=draw)
-        parts = [tuple(notes[first : first + NOTES_AT_ONCE]) for first in range(0, len(notes), NOTES_AT_ONCE)]
-        film = [framed(part)[LENGTH_BYTES:] for part in parts]
-        key = sha256(b"".join(film)).digest()
-        self._films[key] = film
-        self.length += len(notes)
+        observations: list[Observation] = []
+        make = partial(ScenarioStage, partial(Recorder, observations), silent=silent)
+        failure = play(make, script, Path(self._submission.file), on_command=on_command, draw=draw)
+        parts = [
+            tuple(observations[first : first + BATCH_OBSERVATIONS])
+            for first in range(0, len(observations), BATCH_OBSERVATIONS)
+        ]
+        recording = [framed(part)[LENGTH_BYTES:] for part in parts]
+        key = sha256(b"".join(recording)).digest()
+        self._recordings[key] = recording
+        self.length += len(observations)
         return Run(failure, key)
 
-    def show(self) -> None:
+    def check_all(self) -> None:
         """Have the invariants check every recording, in random order."""
-        keys = list(self._films)
+        keys = list(self._recordings)
         Random(self._submission.seed).shuffle(keys)
-        self._said = {key: self._look(self._films[key]) for key in keys}
+        self._violations = {key: self._check(self._recordings[key]) for key in keys}
 
-    def _look(self, film: list[bytes]) -> Failure | None:
-        for part in film:
+    def _check(self, recording: list[bytes]) -> Failure | None:
+        for part in recording:
             try:
                 self._submission.ask("look", part)
             except Broken as error:
@@ -92,13 +95,13 @@ class Films:
                 return Failure(error.claim, f"{error}.", error.place, ())
         return None
 
-    def said(self, run: Run) -> Failure | None:
+    def violation(self, run: Run) -> Failure | None:
         """Return the violation that the student's invariants reported for a run, or None."""
-        return self._said[run.key]
+        return self._violations[run.key]
 
     def failure(self, run: Run) -> Failure | None:
         """Return the reported violation, or else the failure that the run had without the invariants."""
-        return self._said[run.key] or run.failure
+        return self._violations[run.key] or run.failure
 
 
 def examine(submission: Submission) -> Found | None:
@@ -114,38 +117,43 @@ def examine(submission: Submission) -> Found | None:
                 (),
             )
         )
-    films, own = Films(submission), list[Run]()
+    recordings, own = Recordings(submission), list[Run]()
     for one in scenarios:
         impossible: list[str] = []
-        own.append(films.play(one.script, told=partial(note_impossible, impossible)))
-        if (card := unreadable(one, impossible, own[-1].failure)) is not None:
+        own.append(recordings.play(one.script, on_command=partial(note_impossible, impossible)))
+        if (card := invalid_scenario(one, impossible, own[-1].failure)) is not None:
             return Found(Failure(card.claim, card.detail, card.place, ()))
-        if films.length > MOST_NOTES:
+        if recordings.length > MAX_OBSERVATIONS:
             return Found(Failure(READABLE, "the scenarios are too long.", one.place, ()))
-    return _judge(submission.seed, scenarios, films, own)
+    return _judge(submission.seed, scenarios, recordings, own)
 
 
-def _judge(seed: int, scenarios: list[Scenario], films: Films, own: list[Run]) -> Found | None:
+def _judge(seed: int, scenarios: list[Scenario], recordings: Recordings, own: list[Run]) -> Found | None:
     """Record the remaining runs, check them all, and return the first failure.
 
     ``own`` holds the runs of the scenarios on raftkv's unmodified core.
     """
     hidden, places = chosen(seed), [one.place for one in scenarios]
-    alarms = [_Sound(run, place) for run, place in zip(own, places, strict=True)]
-    alarms += [_Sound(_drawn(films, number), "") for number in range(SOUND_RUNS.seeds)]  # as in `learn check`
-    alarms += [_Sound(_drawn(films, number), "", number) for number in range(seed, seed + SOUND_RUNS.seeds)]
+    alarms = [_CorrectRun(run, place) for run, place in zip(own, places, strict=True)]
+    alarms += [
+        _CorrectRun(_random_run(recordings, number), "") for number in range(CORRECT_RUNS.seeds)
+    ]  # as in `learn check`
+    alarms += [
+        _CorrectRun(_random_run(recordings, number), "", number)
+        for number in range(seed, seed + CORRECT_RUNS.seeds)
+    ]
     for core in hidden.cores:
-        runs = _with(core, films, map(without_expectations, scenarios))
-        alarms += [_Sound(run, place, seed, core.text) for run, place in zip(runs, places, strict=True)]
+        runs = _patched_runs(core, recordings, map(without_expectations, scenarios))
+        alarms += [_CorrectRun(run, place, seed, core.text) for run, place in zip(runs, places, strict=True)]
     bugs = [*chain.from_iterable(BUGS.values()), *hidden.bugs]
-    sick = {bug: _until_found(bug, films, scenarios) for bug in bugs}
-    films.show()
+    buggy_runs = {bug: _until_found(bug, recordings, scenarios) for bug in bugs}
+    recordings.check_all()
 
     def is_found(bug: Mutant) -> bool:
-        return any(films.failure(run) is not None for run in sick[bug])
+        return any(recordings.failure(run) is not None for run in buggy_runs[bug])
 
     for one in alarms:
-        if (found := _false_alarm(films, one)) is not None:
+        if (found := _false_alarm(recordings, one)) is not None:
             return found
     if (card := known_survivors(is_found, places[-1])) is not None:
         return Found(Failure(card.claim, card.detail, card.place, ()))
@@ -154,18 +162,18 @@ def _judge(seed: int, scenarios: list[Scenario], films: Films, own: list[Run]) -
     return None
 
 
-def _until_found(bug: Mutant, films: Films, scenarios: list[Scenario]) -> list[Run]:
+def _until_found(bug: Mutant, recordings: Recordings, scenarios: list[Scenario]) -> list[Run]:
     """Run the scenarios on a buggy core, until one fails even without the invariants."""
     runs = list[Run]()
     with installed(bug):
         for one in scenarios:
-            runs.append(films.play(one.script))
+            runs.append(recordings.play(one.script))
             if runs[-1].failure is not None:
                 break
     return runs
 
 
-class _Sound(NamedTuple):
+class _CorrectRun(NamedTuple):
     """A run of a correct core, and its scenario's location. ``core`` says how it differs from raftkv's."""
 
     run: Run
@@ -174,21 +182,23 @@ class _Sound(NamedTuple):
     core: str = ""
 
 
-def _drawn(films: Films, seed: int) -> Run:
+def _random_run(recordings: Recordings, seed: int) -> Run:
     """Record a random schedule on a correct core."""
     rng = Random(seed)
-    return films.play((SOUND_RUNS.begin(seed),), silent=True, draw=lambda stage: SOUND_RUNS.draw(rng, stage))
+    return recordings.play(
+        (CORRECT_RUNS.begin(seed),), silent=True, draw=lambda stage: CORRECT_RUNS.draw(rng, stage)
+    )
 
 
-def _with(patch: Mutant, films: Films, scripts: Iterable[Script]) -> list[Run]:
+def _patched_runs(patch: Mutant, recordings: Recordings, scripts: Iterable[Script]) -> list[Run]:
     """Record scripts on a patched core."""
     with installed(patch):
-        return [films.play(script) for script in scripts]
+        return [recordings.play(script) for script in scripts]
 
 
-def _false_alarm(films: Films, one: _Sound) -> Found | None:
+def _false_alarm(recordings: Recordings, one: _CorrectRun) -> Found | None:
     """Return a false alarm on a correct core, or None. ``expect`` is enforced only on raftkv's own core."""
-    failure = films.said(one.run) if one.core else films.failure(one.run)
+    failure = recordings.violation(one.run) if one.core else recordings.failure(one.run)
     if failure is None:
         return None
     if failure.claim.section != CONTRACT:

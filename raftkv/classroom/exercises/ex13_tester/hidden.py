@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import NamedTuple
 
-from raftkv.classroom.exercises.ex13_tester.trial import Trial
+from raftkv.classroom.exercises.ex13_tester.trial import ScenarioStage
 from raftkv.lab.mutants import blind_core
 from raftkv.lab.mutants.mutant import Hardness, Mutant, Patch
 from raftkv.raft import core
@@ -37,7 +37,7 @@ def chosen(seed: int) -> Hidden:
     if seed == 0:
         return Hidden((), ())
     rng = Random(seed)
-    return Hidden(tuple(rng.sample(BUGS, CHOSEN_BUGS)), tuple(rng.sample(SOUND, CHOSEN_CORES)))
+    return Hidden(tuple(rng.sample(BUGS, CHOSEN_BUGS)), tuple(rng.sample(CORRECT_CORES, CHOSEN_CORES)))
 
 
 def two_votes_win(patch: Patch) -> None:
@@ -59,7 +59,7 @@ def candidate_votes_for_others(patch: Patch) -> None:
     patch.set(Raft, "grant_vote", grant)
 
 
-def any_log_will_do(patch: Patch) -> None:
+def logs_not_compared(patch: Patch) -> None:
     """Vote without comparing the logs."""
     patch.set(Raft, "log_is_up_to_date", lambda *_: True)
 
@@ -70,7 +70,7 @@ def refusals_count(patch: Patch) -> None:
     patch.set(Raft, "_count_vote", lambda self, voter, *, granted: count(self, voter, granted=True))
 
 
-def no_gap_seen(patch: Patch) -> None:
+def prev_term_ignored(patch: Patch) -> None:
     """Ignore prevLogTerm in the consistency check."""
     patch.set(Raft, "check_previous", lambda self, index, _term: index <= self.log.last_index)
 
@@ -85,7 +85,7 @@ def refusal_is_success(patch: Patch) -> None:
     patch.set(Raft, "on_append_reply", believe)
 
 
-def sent_is_held(patch: Patch) -> None:
+def sent_counts_as_replicated(patch: Patch) -> None:
     """Use nextIndex - 1 in place of matchIndex."""
 
     def durable_at(self: Raft, voter: int) -> int:
@@ -124,11 +124,11 @@ def _bug(name: str, text: str, apply: Callable[[Patch], None]) -> Mutant:
 BUGS = (
     _bug("H1", "two votes win an election in any cluster", two_votes_win),
     _bug("H2", "a candidate also votes for another candidate", candidate_votes_for_others),
-    _bug("H3", "votes are granted without comparing the logs", any_log_will_do),
+    _bug("H3", "votes are granted without comparing the logs", logs_not_compared),
     _bug("H4", "a denied vote counts as granted", refusals_count),
-    _bug("H5", "the consistency check ignores prevLogTerm", no_gap_seen),
+    _bug("H5", "the consistency check ignores prevLogTerm", prev_term_ignored),
     _bug("H6", "a rejected AppendEntries counts as a success", refusal_is_success),
-    _bug("H7", "entries that were only sent count as replicated", sent_is_held),
+    _bug("H7", "entries that were only sent count as replicated", sent_counts_as_replicated),
     _bug("H8", "the leader commits without any follower", leader_commits_alone),
     _bug("H9", "no message waits for fsync", all_is_durable),
     _bug("H10", "the persisted currentTerm is ignored on restart", term_not_read),
@@ -136,12 +136,12 @@ BUGS = (
 )
 
 
-def figure_only(patch: Patch) -> None:
+def figure2_only(patch: Patch) -> None:
     """Use the core that implements only Figure 2 of the paper."""
-    patch.set(Trial, "make", staticmethod(Figure2))
+    patch.set(ScenarioStage, "make", staticmethod(Figure2))
 
 
-def one_entry_a_message(patch: Patch) -> None:
+def one_entry_per_message(patch: Patch) -> None:
     """Send one entry per AppendEntries."""
     patch.set(core, "MAX_APPEND_ENTRIES", 1)
 
@@ -151,23 +151,23 @@ def one_entry_applied(patch: Patch) -> None:
     patch.set(core, "MAX_COMMITTED_ENTRIES", 1)
 
 
-def others_first(patch: Patch) -> None:
+def peers_reversed(patch: Patch) -> None:
     """Send to the peers in reverse order."""
     peers, voters = Raft._peers, Raft._other_voters
     patch.set(Raft, "_peers", lambda self: peers(self)[::-1])
     patch.set(Raft, "_other_voters", lambda self: voters(self)[::-1])
 
 
-def stands_at_once(patch: Patch) -> None:
+def no_pre_vote(patch: Patch) -> None:
     """Start elections without PreVote."""
     patch.set(Raft, "pre_vote", lambda self: self.campaign())
 
 
-SOUND = (
-    _bug("S1", "it implements only Figure 2 of the paper", figure_only),
-    _bug("S2", "it sends one entry per AppendEntries", one_entry_a_message),
+CORRECT_CORES = (
+    _bug("S1", "it implements only Figure 2 of the paper", figure2_only),
+    _bug("S2", "it sends one entry per AppendEntries", one_entry_per_message),
     _bug("S3", "it applies entries one at a time", one_entry_applied),
-    _bug("S4", "it sends to its peers in reverse order", others_first),
-    _bug("S5", "it starts elections without PreVote", stands_at_once),
+    _bug("S4", "it sends to its peers in reverse order", peers_reversed),
+    _bug("S5", "it starts elections without PreVote", no_pre_vote),
 )
 """Patches that change the core's behaviour but preserve every invariant of Raft."""

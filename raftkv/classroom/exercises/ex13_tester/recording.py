@@ -4,13 +4,13 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from raftkv.classroom.grading.news import News, StatusListener, StatusTeller
+from raftkv.classroom.grading.news import StatusDecoder, StatusDelta, StatusEncoder
 from raftkv.lab.invariants.ledger import Event, Ledger, Step
 from raftkv.lab.invariants.rules import Observer, Rule
 from raftkv.lab.rafttest.group import Impossible
 from raftkv.raft import Entry, HardState, Message, Ready, Snapshot
 
-MOST_NOTES = 10_000
+MAX_OBSERVATIONS = 10_000
 """Limit on observations per run; later commands are skipped. The solution's scenarios total about 500."""
 
 
@@ -39,40 +39,40 @@ class Called(NamedTuple):
     node_id: int
     starts: bool
     event: Event
-    news: News
+    delta: StatusDelta
     effects: tuple[Ready, ...]
     sent: tuple[Message, ...]
 
 
-Note = Began | Adopted | Crashed | Called
+Observation = Began | Adopted | Crashed | Called
 
 
 class Recorder(Observer):
     """Observer that records steps and checks nothing. Raises Impossible beyond ``MAX_OBSERVATIONS``."""
 
-    def __init__(self, notes: list[Note]) -> None:
+    def __init__(self, observations: list[Observation]) -> None:
         super().__init__(())
-        self.ledger = _NotingLedger(notes)
-        self._notes = notes
-        self._tellers = defaultdict[int, StatusTeller](StatusTeller)
-        notes.append(Began())
+        self.ledger = _RecordingLedger(observations)
+        self._observations = observations
+        self._encoders = defaultdict[int, StatusEncoder](StatusEncoder)
+        observations.append(Began())
 
     def observe(self, step: Step) -> None:
         """See ``Observer``."""
-        if len(self._notes) >= MOST_NOTES:
+        if len(self._observations) >= MAX_OBSERVATIONS:
             raise Impossible("the run is too long")
-        news = self._tellers[step.node_id].news(step.after)
+        delta = self._encoders[step.node_id].encode(step.after)
         starts = step.before is None
-        self._notes.append(Called(step.node_id, starts, step.event, news, step.effects, step.sent))
+        self._observations.append(Called(step.node_id, starts, step.event, delta, step.effects, step.sent))
         self.ledger.record(step)
 
 
-class _NotingLedger(Ledger):
+class _RecordingLedger(Ledger):
     """Ledger that also records the events that are not steps."""
 
-    def __init__(self, notes: list[Note]) -> None:
+    def __init__(self, observations: list[Observation]) -> None:
         super().__init__()
-        self._notes = notes
+        self._observations = observations
 
     def adopt(
         self,
@@ -81,11 +81,11 @@ class _NotingLedger(Ledger):
         entries: Sequence[Entry],
         snapshot: Snapshot | None = None,
     ) -> None:
-        self._notes.append(Adopted(node_id, hard_state, tuple(entries)))
+        self._observations.append(Adopted(node_id, hard_state, tuple(entries)))
         super().adopt(node_id, hard_state, entries, snapshot)
 
     def crashed(self, node_id: int, *, kept: int = 0) -> None:
-        self._notes.append(Crashed(node_id, kept))
+        self._observations.append(Crashed(node_id, kept))
         super().crashed(node_id, kept=kept)
 
 
@@ -98,25 +98,29 @@ class Replay:
 
     def _begin(self) -> None:
         self._observer = Observer(self._rules)
-        self._listeners = defaultdict[int, StatusListener](StatusListener)
+        self._decoders = defaultdict[int, StatusDecoder](StatusDecoder)
 
-    def hear(self, notes: Iterable[Note]) -> None:
+    def feed(self, observations: Iterable[Observation]) -> None:
         """Replay the next observations. Raises RuleViolated, or any exception that an invariant raises."""
-        for note in notes:
-            match note:
+        for observation in observations:
+            match observation:
                 case Began():
                     self._begin()
                 case Adopted():
-                    self._observer.ledger.adopt(*note)
+                    self._observer.ledger.adopt(*observation)
                 case Crashed():
-                    self._observer.ledger.crashed(note.node_id, kept=note.kept)
+                    self._observer.ledger.crashed(observation.node_id, kept=observation.kept)
                 case Called():
-                    self._observer.observe(self._step(note))
+                    self._observer.observe(self._step(observation))
 
-    def _step(self, note: Called) -> Step:
-        listener = self._listeners[note.node_id]
-        before = listener.status
-        listener.hear(note.news)
-        after = listener.status
-        earlier = None if note.starts else before._replace(log=after.log)  # the log is a live view; see Step
-        return Step(note.node_id, earlier, note.event, after, note.effects, note.sent)
+    def _step(self, observation: Called) -> Step:
+        decoder = self._decoders[observation.node_id]
+        before = decoder.status
+        decoder.decode(observation.delta)
+        after = decoder.status
+        earlier = (
+            None if observation.starts else before._replace(log=after.log)
+        )  # the log is a live view; see Step
+        return Step(
+            observation.node_id, earlier, observation.event, after, observation.effects, observation.sent
+        )

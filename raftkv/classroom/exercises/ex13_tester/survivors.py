@@ -8,11 +8,11 @@ from raftkv.classroom.exercises.ex13_tester.boxed import SECTION
 from raftkv.classroom.exercises.ex13_tester.bugs import BUGS
 from raftkv.classroom.exercises.ex13_tester.hidden import chosen
 from raftkv.classroom.exercises.ex13_tester.trial import (
-    KILLS,
+    DETECTS,
     Scenario,
-    accusation,
+    checked_by,
     fails,
-    watched_by,
+    false_alarm_report,
     without_expectations,
 )
 from raftkv.classroom.script import play
@@ -31,45 +31,47 @@ def survivors(rules: Sequence[Rule], scenarios: Sequence[Scenario], path: Path, 
 
     hidden, place = chosen(seed), scenarios[-1].place
     return (
-        accused(rules, scenarios, path, hidden.cores)
+        false_alarm_on(rules, scenarios, path, hidden.cores)
         or known_survivors(is_found, place)
         or hidden_survivors(is_found, hidden.bugs, place)
     )
 
 
-def accused(
+def false_alarm_on(
     rules: Sequence[Rule], scenarios: Sequence[Scenario], path: Path, cores: Sequence[Mutant]
 ) -> Card | None:
     """Return a report if an invariant raises a false alarm on one of the correct ``cores``."""
     for core in cores:
         for one in scenarios:
             with installed(core):
-                failure = play(watched_by(rules), without_expectations(one), path)
+                failure = play(checked_by(rules), without_expectations(one), path)
                 if failure is not None and (failure.claim.section == SECTION or failure.place):
                     origin = f"found by your scenario {one.title!r} with another correct core: {core.text}"
-                    return accusation(failure, rules, path, origin, one.place)
+                    return false_alarm_report(failure, rules, path, origin, one.place)
     return None
 
 
 def known_survivors(is_found: IsFound, place: str) -> Card | None:
     """Return a report that lists the surviving published bugs of the first group that has any."""
-    living = [(kind, bug) for kind, bugs in BUGS.items() for bug in bugs if not is_found(bug)]
-    if not living:
+    surviving = [(kind, bug) for kind, bugs in BUGS.items() for bug in bugs if not is_found(bug)]
+    if not surviving:
         return None
-    first, count = living[0][0], sum(map(len, BUGS.values()))
-    shown = [bug for kind, bug in living if kind == first]
-    more = f"; and {len(living) - len(shown)} in other groups" if len(living) > len(shown) else ""
-    return Card(KILLS[first], _told(count, count - len(living), shown) + f"{more}.", place)
+    first, count = surviving[0][0], sum(map(len, BUGS.values()))
+    shown = [bug for kind, bug in surviving if kind == first]
+    more = f"; and {len(surviving) - len(shown)} in other groups" if len(surviving) > len(shown) else ""
+    return Card(DETECTS[first], _summary(count, count - len(surviving), shown) + f"{more}.", place)
 
 
 def hidden_survivors(is_found: IsFound, bugs: Sequence[Mutant], place: str) -> Card | None:
     """Return a report that lists the surviving hidden bugs, if more than half survive."""
-    living = [bug for bug in bugs if not is_found(bug)]
-    if 2 * len(living) <= len(bugs):
+    surviving = [bug for bug in bugs if not is_found(bug)]
+    if 2 * len(surviving) <= len(bugs):
         return None
-    return Card(KILLS["finds_others"], _told(len(bugs), len(bugs) - len(living), living) + ".", place)
+    return Card(
+        DETECTS["finds_others"], _summary(len(bugs), len(bugs) - len(surviving), surviving) + ".", place
+    )
 
 
-def _told(count: int, found: int, living: Sequence[Mutant]) -> str:
-    names = "; ".join(f"{bug.id} {bug.text}" for bug in living)
+def _summary(count: int, found: int, surviving: Sequence[Mutant]) -> str:
+    names = "; ".join(f"{bug.id} {bug.text}" for bug in surviving)
     return f"you detected {found} of {count} bugs. Not detected: {names}"

@@ -15,7 +15,7 @@ from raftkv.classroom.exercise import Effort
 from raftkv.classroom.exercises.ex13_tester.boxed import SECTION, place_of_rule
 from raftkv.classroom.explain import with_cause
 from raftkv.classroom.script import EXPECT, UNEXPECTED, Failure, Stage, play
-from raftkv.classroom.script_check import LONG
+from raftkv.classroom.script_check import LONG_FACTOR
 from raftkv.lab.ddmin import Script
 from raftkv.lab.invariants.rules import Observer, Rule
 from raftkv.lab.rafttest import schedules
@@ -27,7 +27,7 @@ NO_FALSE_ALARM = Claim(
 )
 READABLE = Claim("readable", "tester", "Every command of a scenario is valid and possible at its position.")
 
-KILLS = {
+DETECTS = {
     claim.name: claim
     for claim in (
         Claim("finds_elections", "tester", "Every election bug is detected: terms, votes and majorities."),
@@ -43,10 +43,10 @@ KILLS = {
     )
 }
 
-MOST_SHOWN = 60
+MAX_SHOWN_CHARACTERS = 60
 """Characters of a title or command that a report shows. The rest is truncated."""
 
-TOO_MUCH = re.compile(r"(?<!chance )(?<!\d)\d{4}|cluster \d\d|.{201}")
+TOO_LARGE = re.compile(r"(?<!chance )(?<!\d)\d{4}|cluster \d\d|.{201}")
 """Matches commands that would take too long: huge counts, ten or more servers, or very long lines."""
 
 
@@ -66,51 +66,55 @@ def scenarios_in(file: str, source: str, text: object) -> list[Scenario]:
     found = []
     for block in filter(None, re.split(r"\n\s*\n", text.strip())):
         title, *commands = block.splitlines()
-        name = title.removeprefix("#").strip()[:MOST_SHOWN]
+        name = title.removeprefix("#").strip()[:MAX_SHOWN_CHARACTERS]
         found.append(
             Scenario(name, tuple(commands) or ("nothing",), f"{file}:{lines.get(title, 1)} SCENARIOS")
         )
     return found
 
 
-class Trial(CoreStage):
+class ScenarioStage(CoreStage):
     """A cluster of raftkv's cores, possibly patched, that is checked by a custom observer."""
 
     make: ClassVar[CoreMaker] = staticmethod(make_core)
 
     def __init__(self, observer: Callable[[], Observer], begin: str, *, silent: bool = False) -> None:
-        refuse_too_much(begin)
+        reject_too_large(begin)
         super().__init__(self.make, begin, silent=silent, observer=observer)
 
     def do(self, command: str) -> None:
         """See ``Stage``."""
-        refuse_too_much(command)
+        reject_too_large(command)
         super().do(command)
 
 
-def refuse_too_much(command: str) -> None:
+def reject_too_large(command: str) -> None:
     """Raise Impossible for a command that would take too long."""
-    if TOO_MUCH.search(command):
+    if TOO_LARGE.search(command):
         raise Impossible(f"{command:.40} is too large")
 
 
-def watched_by(rules: Sequence[Rule], *, silent: bool = False) -> Callable[[str], Trial]:
+def checked_by(rules: Sequence[Rule], *, silent: bool = False) -> Callable[[str], ScenarioStage]:
     """Return a factory for clusters that are checked against ``rules``."""
-    return partial(Trial, partial(Observer, rules), silent=silent)
+    return partial(ScenarioStage, partial(Observer, rules), silent=silent)
 
 
 def fails(rules: Sequence[Rule], scenario: Scenario, answer: Path) -> bool:
     """Return whether a scenario detects a failure."""
-    return play(watched_by(rules), scenario.script, answer) is not None
+    return play(checked_by(rules), scenario.script, answer) is not None
 
 
 def false_alarm(rules: Sequence[Rule], scenario: Scenario, answer: Path) -> Card | None:
     """Run a scenario on the correct core. Return a report if it is invalid or raises a false alarm."""
     impossible: list[str] = []
-    failure = play(watched_by(rules), scenario.script, answer, told=partial(note_impossible, impossible))
-    if (nonsense := unreadable(scenario, impossible, failure)) is not None or failure is None:
-        return nonsense
-    return accusation(failure, rules, answer, f"found by your scenario {scenario.title!r}", scenario.place)
+    failure = play(
+        checked_by(rules), scenario.script, answer, on_command=partial(note_impossible, impossible)
+    )
+    if (invalid := invalid_scenario(scenario, impossible, failure)) is not None or failure is None:
+        return invalid
+    return false_alarm_report(
+        failure, rules, answer, f"found by your scenario {scenario.title!r}", scenario.place
+    )
 
 
 def note_impossible(impossible: list[str], command: str, lines: list[str]) -> None:
@@ -119,15 +123,17 @@ def note_impossible(impossible: list[str], command: str, lines: list[str]) -> No
         impossible.append(command)
 
 
-def unreadable(scenario: Scenario, impossible: Sequence[str], failure: Failure | None) -> Card | None:
+def invalid_scenario(scenario: Scenario, impossible: Sequence[str], failure: Failure | None) -> Card | None:
     """Return a report if a command of the scenario cannot run on the correct core."""
     if impossible:
-        detail = f"{impossible[0][:MOST_SHOWN]!r} is not possible at that point ({scenario.title})."
+        detail = f"{impossible[0][:MAX_SHOWN_CHARACTERS]!r} is not possible at that point ({scenario.title})."
         return Card(READABLE, detail, scenario.place)
     if failure is None or failure.claim == UNEXPECTED or failure.claim.section == SECTION or failure.place:
         return None
     why = "" if failure.claim == NO_EXCEPTION else f": {failure.detail}"  # a syntax error
-    detail = f"{failure.script[-1][:MOST_SHOWN]!r} cannot be carried out ({scenario.title}){why or '.'}"
+    detail = (
+        f"{failure.script[-1][:MAX_SHOWN_CHARACTERS]!r} cannot be carried out ({scenario.title}){why or '.'}"
+    )
     return Card(READABLE, detail, scenario.place)
 
 
@@ -136,14 +142,16 @@ def without_expectations(scenario: Scenario) -> Script:
     return tuple(command for command in scenario.script if not command.startswith(EXPECT))
 
 
-def accusation(failure: Failure, rules: Sequence[Rule], answer: Path, origin: str, place: str = "") -> Card:
+def false_alarm_report(
+    failure: Failure, rules: Sequence[Rule], answer: Path, origin: str, place: str = ""
+) -> Card:
     """Build the report for a false alarm."""
     steps: list[CardStep] = []
 
-    def told(command: str, lines: list[str]) -> None:
+    def on_command(command: str, lines: list[str]) -> None:
         steps.append(CardStep(command, tuple(map(Line, lines))))
 
-    play(watched_by(rules), failure.script, answer, told=told)
+    play(checked_by(rules), failure.script, answer, on_command=on_command)
     if failure.claim.section == CONTRACT:
         return Card(failure.claim, failure.detail, failure.place, with_cause(steps, failure), origin)
     place = next((place_of_rule(one, answer.name) for one in rules if one.name == failure.claim.name), place)
@@ -172,7 +180,7 @@ RARE_RUNS = (
 """Correct runs that random schedules rarely reach. They take the place of the last seeds of each check."""
 
 
-class SoundRuns(CoreRules):
+class CorrectRuns(CoreRules):
     """Random schedules on a correct core, where no invariant may fail. ``code`` is the list of invariants."""
 
     def __init__(self) -> None:
@@ -185,9 +193,9 @@ class SoundRuns(CoreRules):
             object, (), Path(), kinds=schedules.weighted({**kinds, schedules.stand: 4}), seeds=40
         )
 
-    def stage(self, code: Any, begin: str, *, silent: bool = False) -> Trial:
+    def stage(self, code: Any, begin: str, *, silent: bool = False) -> ScenarioStage:
         """See ``ScriptCheck``."""
-        return watched_by(code, silent=silent)(begin)
+        return checked_by(code, silent=silent)(begin)
 
     def begin(self, seed: int) -> str:
         """See ``ScriptCheck``."""
@@ -196,7 +204,7 @@ class SoundRuns(CoreRules):
 
     def draw(self, rng: Random, stage: Stage) -> Iterator[str]:
         """See ``ScriptCheck``."""
-        assert isinstance(stage, Trial), "see stage()"
+        assert isinstance(stage, ScenarioStage), "see stage()"
         script = self._rare_run(int(stage.schedule.commands[0].split()[-1]))
         return iter(script[1:]) if script else super().draw(rng, stage)
 
@@ -204,8 +212,8 @@ class SoundRuns(CoreRules):
         position = (-1 - seed) % self.seeds
         return RARE_RUNS[position] if position < len(RARE_RUNS) else ()
 
-    def _told(self, failure: Failure, code: Any, path: Path, origin: str) -> Card:
-        return accusation(failure, code, path, origin)
+    def _report(self, failure: Failure, code: Any, path: Path, origin: str) -> Card:
+        return false_alarm_report(failure, code, path, origin)
 
     def false_alarm(self, rules: Sequence[Rule], answer: Path, seeds: range) -> Card | None:
         """Return the report for the first false alarm, or None."""
@@ -213,10 +221,10 @@ class SoundRuns(CoreRules):
         return next((card for card in cards if card is not None), None)
 
 
-SOUND_RUNS = SoundRuns()
+CORRECT_RUNS = CorrectRuns()
 
 
-def accused_at_random(rules: Sequence[Rule], answer: Path, effort: Effort) -> Card | None:
+def random_false_alarm(rules: Sequence[Rule], answer: Path, effort: Effort) -> Card | None:
     """Return a report if the invariants raise a false alarm on a random schedule."""
-    seeds = range(effort.seed, effort.seed + SOUND_RUNS.seeds * (LONG if effort.long else 1))
-    return SOUND_RUNS.false_alarm(rules, answer, seeds)
+    seeds = range(effort.seed, effort.seed + CORRECT_RUNS.seeds * (LONG_FACTOR if effort.long else 1))
+    return CORRECT_RUNS.false_alarm(rules, answer, seeds)

@@ -54,20 +54,20 @@ class Server(Figure2):
         """Start from the persisted state. Raises ConfigError for a snapshot or lease reads."""
         if snapshot is not None or lease_reads:
             raise ConfigError("this core has no snapshots (see --snapshot-count) and no lease reads")
-        self._asked: list[ReadRequest] = []
-        self._reading: tuple[int, int, list[ReadRequest]] | None = None  # round, read index, reads
-        self._answered: dict[int, int] = {}  # latest acknowledged round, by peer
+        self._waiting_reads: list[ReadRequest] = []
+        self._pending_round: tuple[int, int, list[ReadRequest]] | None = None  # round, read index, reads
+        self._acked_rounds: dict[int, int] = {}  # latest acknowledged round, by peer
         self._round = 0
-        self._answers: list[ReadState] = []
-        self._led = 0  # the term that the read state belongs to
-        self._news = False
+        self._read_states: list[ReadState] = []
+        self._read_term = 0  # the term that the read state belongs to
+        self._has_new_entries = False
         super().__init__(node_id, entries, hard_state, rng=rng, election_ticks=election_ticks, emit=emit)
 
     def tick(self, intervals: int = 1) -> None:
         """See ``Consensus``. Also resend the pending heartbeat round, in case it was lost."""
         super().tick(intervals)
-        if self._reading is not None:
-            self._ask_all()
+        if self._pending_round is not None:
+            self._send_round()
 
     def step(self, message: Message) -> None:
         """See ``Consensus``."""
@@ -76,9 +76,9 @@ class Server(Figure2):
                 for data in message.commands:
                     self.propose(data)
             case ReadIndex() if self.role is Role.LEADER:
-                self._asked.append(ReadRequest(message.source, message.contexts))
+                self._waiting_reads.append(ReadRequest(message.source, message.contexts))
             case ReadIndexReply():
-                self._answers += [ReadState(context, message.index) for context in message.contexts]
+                self._read_states += [ReadState(context, message.index) for context in message.contexts]
             case TimeoutNow() if self.role is not Role.LEADER:
                 self.campaign()
             case Heartbeat() | HeartbeatReply():
@@ -96,7 +96,7 @@ class Server(Figure2):
     def read_index(self, context: int) -> None:
         """See ``Consensus``."""
         if self.role is Role.LEADER:
-            self._asked.append(ReadRequest(self.node_id, (context,)))
+            self._waiting_reads.append(ReadRequest(self.node_id, (context,)))
         else:
             self.send(ReadIndex(self.node_id, self._known_leader(), self.current_term, (context,)))
 
@@ -108,12 +108,12 @@ class Server(Figure2):
     def ready(self) -> Ready | None:
         """See ``Consensus``. Entries appended since the last Write are sent as one batch."""
         self._serve_reads()
-        if self._news and not self._writing:
-            self._news = False
+        if self._has_new_entries and not self._writing:
+            self._has_new_entries = False
             for peer in self.peers if self.role is Role.LEADER else ():
                 self.send_append(peer)
         ready = super().ready()
-        reads, self._answers = tuple(self._answers), []
+        reads, self._read_states = tuple(self._read_states), []
         if not reads:
             return ready
         return (ready or Ready((), None, (), (), None))._replace(reads=reads)
@@ -124,7 +124,9 @@ class Server(Figure2):
             self.become_follower(message.term, NO_NODE)
         if isinstance(message, HeartbeatReply):
             if message.term == self.current_term:
-                self._answered[message.source] = max(self._answered.get(message.source, 0), message.round)
+                self._acked_rounds[message.source] = max(
+                    self._acked_rounds.get(message.source, 0), message.round
+                )
             return
         leads = message.term == self.current_term
         if leads:
@@ -135,30 +137,33 @@ class Server(Figure2):
 
     def _serve_reads(self) -> None:
         """Run ReadIndex (thesis §6.4): once an entry of this term is committed, confirm with a majority."""
-        if self.role is not Role.LEADER or self._led != self.current_term:
-            self._reading, self._led = None, self.current_term  # the clients will retry
-            self._answered.clear()
-            self._asked = self._asked if self.role is Role.LEADER else []
+        if self.role is not Role.LEADER or self._read_term != self.current_term:
+            self._pending_round, self._read_term = None, self.current_term  # the clients will retry
+            self._acked_rounds.clear()
+            self._waiting_reads = self._waiting_reads if self.role is Role.LEADER else []
         may_read = self.log.term(self.commit_index) == self.current_term
-        if self._asked and self._reading is None and may_read:
+        if self._waiting_reads and self._pending_round is None and may_read:
             self._round += 1
-            self._reading, self._asked = (self._round, self.commit_index, self._asked), []
-            self._ask_all()
-        if self._reading is not None:
-            round_, index, reads = self._reading
-            confirmed = [peer for peer, answered in self._answered.items() if answered >= round_]
+            self._pending_round, self._waiting_reads = (
+                (self._round, self.commit_index, self._waiting_reads),
+                [],
+            )
+            self._send_round()
+        if self._pending_round is not None:
+            round_, index, reads = self._pending_round
+            confirmed = [peer for peer, acked in self._acked_rounds.items() if acked >= round_]
             if is_majority(self.configuration.voters, [self.node_id, *confirmed]):
-                self._reading = None
+                self._pending_round = None
                 for read in reads:
-                    self._answer(read, index)
+                    self._release_read(read, index)
 
-    def _ask_all(self) -> None:
+    def _send_round(self) -> None:
         for peer in self.peers:
             self.send(Heartbeat(self.node_id, peer, self.current_term, 0, self._round))
 
-    def _answer(self, read: ReadRequest, index: int) -> None:
+    def _release_read(self, read: ReadRequest, index: int) -> None:
         if read.source == self.node_id:
-            self._answers += [ReadState(context, index) for context in read.contexts]
+            self._read_states += [ReadState(context, index) for context in read.contexts]
         else:
             self.send(ReadIndexReply(self.node_id, read.source, self.current_term, read.contexts, index))
 
@@ -176,7 +181,7 @@ class Server(Figure2):
     def append(self, kind: EntryKind, data: bytes) -> None:
         """Append an entry of the current term to the leader's log. It is replicated shortly after."""
         self._append(kind, data)
-        self._news = True
+        self._has_new_entries = True
 
     def truncate_from(self, index: int) -> None:
         """Delete the entries from ``index`` on, and drop the queued AppendEntries replies."""

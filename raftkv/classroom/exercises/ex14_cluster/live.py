@@ -13,13 +13,13 @@ from raftkv.lab.chaos.report.record import Record, RunVerdict
 from raftkv.lab.chaos.runner import State
 from raftkv.lab.checkers.verdict import Validity
 
-SECONDS = 60.0
+RUN_SECONDS = 60.0
 """Duration of the client workload."""
 
 CLIENTS = 6
 """Number of clients. A few are enough, because the run tests ordering and not throughput."""
 
-LEAST = 20
+MIN_OPERATIONS = 20
 """Number of operations that must succeed. With fewer, the run proves nothing and fails."""
 
 
@@ -28,26 +28,26 @@ def check_live(answer: Answer, seed: int, claim: Claim) -> Card | None:
 
     Unlike the other checks, this one is not deterministic.
     """
-    folder = Path(mkdtemp(prefix="raftkv-learn-"))
+    directory = Path(mkdtemp(prefix="raftkv-learn-"))
     order = Order(
         "raftkv",
         3,
         "register",
         "kill,pause,partition",
-        SECONDS,
+        RUN_SECONDS,
         seed,
-        folder / "run",
+        directory / "run",
         clients=CLIENTS,
         core=f"{answer.path}:MyRaft",
     )
-    record = asyncio.run(carry_out(order, _unheard))
-    if record.verdict in (RunVerdict.PASSED, RunVerdict.WEAK) and _done(record) >= LEAST:
-        shutil.rmtree(folder)
+    record = asyncio.run(carry_out(order, _ignore_progress))
+    if record.verdict in (RunVerdict.PASSED, RunVerdict.WEAK) and _done(record) >= MIN_OPERATIONS:
+        shutil.rmtree(directory)
         return None
     return Card(claim, _wrong(record), answer.path.name, origin=f"full report: {order.out / 'report.html'}")
 
 
-def _unheard(state: State) -> None:
+def _ignore_progress(state: State) -> None:
     """Ignore a progress update."""
 
 
@@ -59,4 +59,6 @@ def _wrong(record: Record) -> str:
     found = [one for one in record.findings if one.verdict.validity is Validity.INVALID]
     if found:
         return f"{found[0].model}: {found[0].verdict.reason}"
-    return record.error or f"only {_done(record)} operations succeeded; at least {LEAST} are required."
+    return (
+        record.error or f"only {_done(record)} operations succeeded; at least {MIN_OPERATIONS} are required."
+    )

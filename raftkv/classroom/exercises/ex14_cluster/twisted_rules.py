@@ -36,12 +36,12 @@ def terms_in_turn(step: Step, ledger: Ledger) -> str | None:
     before, after = step.before, step.after
     if before is None or after.term == before.term or after.vote != after.node_id:
         return None
-    voters, due = after.configuration.voters, before.term + 1
-    while voters[(due - 2) % len(voters)] != after.node_id:
-        due += 1
+    voters, expected = after.configuration.voters, before.term + 1
+    while voters[(expected - 2) % len(voters)] != after.node_id:
+        expected += 1
     return (
-        f"it campaigns in term {after.term} after {before.term}; expected {due}"
-        if after.term != due
+        f"it campaigns in term {after.term} after {before.term}; expected {expected}"
+        if after.term != expected
         else None
     )
 
@@ -52,20 +52,20 @@ def backup_fields(step: Step, ledger: Ledger) -> str | None:
     if not isinstance(step.event, Received):
         return None
     match step.event.message:
-        case AppendEntries() as asked if asked.term == step.after.term:
-            return _wrong_refusal(step, asked)
+        case AppendEntries() as request if request.term == step.after.term:
+            return _wrong_refusal(step, request)
         case AppendEntriesReply() as refusal if not refusal.success:
             return _wrong_next(step, refusal)
     return None
 
 
-def _wrong_refusal(step: Step, asked: AppendEntries) -> str | None:
-    due = first_of_term(step.after.log, asked.prev_index)
-    for message in _said(step):
+def _wrong_refusal(step: Step, request: AppendEntries) -> str | None:
+    expected = first_of_term(step.after.log, request.prev_index)
+    for message in _messages_of(step):
         if isinstance(message, AppendEntriesReply) and not message.success:
-            told = message.hint_index, message.hint_term
-            if message.index == asked.prev_index and told != due:
-                return f"it rejects prevLogIndex {message.index} with the hint {told}; expected {due}"
+            hint = message.hint_index, message.hint_term
+            if message.index == request.prev_index and hint != expected:
+                return f"it rejects prevLogIndex {message.index} with the hint {hint}; expected {expected}"
     return None
 
 
@@ -85,20 +85,22 @@ def _wrong_next(step: Step, refusal: AppendEntriesReply) -> str | None:
         return None
     places = range(after.log.last_index, 0, -1)
     last = next((place for place in places if after.log.term(place) == refusal.hint_term), None)
-    due = max(before.peers[peer].match_index, refusal.hint_index - 1 if last is None else last)
-    tried = [one.prev_index for one in _said(step) if isinstance(one, AppendEntries) and one.target == peer]
+    expected = max(before.peers[peer].match_index, refusal.hint_index - 1 if last is None else last)
+    tried = [
+        one.prev_index for one in _messages_of(step) if isinstance(one, AppendEntries) and one.target == peer
+    ]
     return (
-        f"it retries n{peer} with prevLogIndex {tried[0]}; expected {due}"
-        if tried and due not in tried
+        f"it retries n{peer} with prevLogIndex {tried[0]}; expected {expected}"
+        if tried and expected not in tried
         else None
     )
 
 
-def _said(step: Step) -> list[Message]:
+def _messages_of(step: Step) -> list[Message]:
     """Return the messages that a step produced, including those that wait for its write.
 
     They are checked now because the log may have changed by the time they are sent.
     """
     written = [ready.write for ready in step.effects if ready.write is not None]
-    at_once = [message for ready in step.effects for message in ready.messages]
-    return [*at_once, *(message for write in written for message in write.after)]
+    immediate = [message for ready in step.effects for message in ready.messages]
+    return [*immediate, *(message for write in written for message in write.after)]
