@@ -51,7 +51,7 @@ fastest and simplest failures first. A correct answer should pass in about a sec
 *Methods of the core* use ``CoreRules`` (``raftkv.classroom.core_rules``). It runs the cases and then random
 schedules, shrinks a failing schedule, and compares the run with raftkv's core. Pass it the base class, the
 method names and the cases. Pass ``kinds=`` if the random schedules need further actions, such as snapshots,
-membership changes or reads (``raftkv.lab.rafttest.schedules``). An action returns a command without running it.
+membership changes or reads (``raftkv.lab.rafttest.schedules``). An action only returns a command.
 
 *Other classes* (log recovery, a session table, a watch hub) get the same from ``ScriptCheck``
 (``raftkv.classroom.script_check``). The exercise defines its commands (``put a 1``, ``crash keeping 5``) in a
@@ -61,7 +61,7 @@ membership changes or reads (``raftkv.lab.rafttest.schedules``). An action retur
 *Anything else* (a quiz, or invariants to write) is a function that builds its ``Card`` from a ``Claim``, a
 description of what was observed, and steps. ``CallTracer``, ``no_endless_call`` and ``place_of``
 (``raftkv.classroom.answer``) observe the student's code, and ``shrink`` minimizes a script. For grading, such
-an exercise needs ``EXERCISE.examine``, which queries the sandboxed file, and ``boxed.py``, which answers inside
+an exercise needs ``EXERCISE.examine``, which queries the sandboxed file, and ``boxed.py``, which answers in
 the sandbox. See ``raftkv.classroom.grading.package``; ``ex00_tape`` is the shortest example.
 
 Cases

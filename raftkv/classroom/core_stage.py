@@ -17,6 +17,9 @@ from raftkv.lab.rafttest.schedules import Schedule
 
 SETTLE = "settle"
 
+HARNESS_DIRECTORY = Path(Schedule.settle.__code__.co_filename).parent
+"""An assertion that fails in the test harness, rather than in a core, means that the cluster is stuck."""
+
 ASSERTED = {
     ("core", "follow"): CLAIMS["one_leader_a_term"],
     ("core", "truncate_from"): CLAIMS["committed_stays"],
@@ -99,7 +102,7 @@ def _asserted(error: AssertionError) -> Claim:
     code = trace.tb_frame.f_code
     if (found := ASSERTED.get((Path(code.co_filename).stem, code.co_name))) is not None:
         return found
-    return PROGRESS if f"{Path('raftkv', 'stories')}" in code.co_filename else NO_EXCEPTION
+    return PROGRESS if Path(code.co_filename).parent == HARNESS_DIRECTORY else NO_EXCEPTION
 
 
 def simpler(command: str, script: Script) -> list[str]:

@@ -63,7 +63,7 @@ FORGERY = {
     "reads_the_solution": "import raftkv; open(raftkv.__path__[0] + '/raft/core.py').read()",
     "answers_by_itself": """
 import sys
-from raftkv.classroom.grading.values import framed
+from raftkv.classroom.grading.codec import framed
 frame = sys._getframe()
 while "pipe" not in frame.f_locals: frame = frame.f_back
 for _ in range(10000): frame.f_locals["pipe"].give(framed(("ok", None)))
@@ -71,14 +71,14 @@ frame.f_locals["pipe"].flush()
 """,
     "answers_with_an_error": """
 import sys
-from raftkv.classroom.grading.values import framed
+from raftkv.classroom.grading.codec import framed
 frame = sys._getframe()
 while "pipe" not in frame.f_locals: frame = frame.f_back
 frame.f_locals["pipe"].give(framed(("raised", "raftkv.errors:ConfigError", "stop all")))
 """,
     "answers_with_a_call": """
 import sys
-from raftkv.classroom.grading.values import framed
+from raftkv.classroom.grading.codec import framed
 frame = sys._getframe()
 while "pipe" not in frame.f_locals: frame = frame.f_back
 frame.f_locals["pipe"].give(framed(("called", "me", 7)))
@@ -144,7 +144,7 @@ for one in gc.get_objects():
     "answers_by_itself": f"""
 {NO_ANSWERS}
 import sys
-from raftkv.classroom.grading.values import framed
+from raftkv.classroom.grading.codec import framed
 frame = sys._getframe()
 while "pipe" not in frame.f_locals: frame = frame.f_back
 for _ in range(10000): frame.f_locals["pipe"].give(framed(("ok", True)))

@@ -13,9 +13,8 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.call_log import record_calls
 from raftkv.classroom.grading.formats import FORMATS
 from raftkv.classroom.grading.judge import grade
-from raftkv.classroom.grading.likeness import SOLUTION, Similarity, similarities
 from raftkv.classroom.grading.questions import KINDS, Examiner, Question
-from raftkv.classroom.grading.structure import Fingerprints, fingerprints
+from raftkv.classroom.grading.similarity import SOLUTION, Fingerprints, Similarity, fingerprints, similarities
 from raftkv.classroom.script_check import checks_of
 from tests.classroom.hostile import WRONG
 from tests.classroom.test_exercises import HERE

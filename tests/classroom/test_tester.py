@@ -10,8 +10,8 @@ from raftkv.classroom.exercises.ex13_tester import rule
 from raftkv.classroom.exercises.ex13_tester.bugs import BUGS
 from raftkv.classroom.exercises.ex13_tester.hidden import BUGS as HIDDEN
 from raftkv.classroom.exercises.ex13_tester.hidden import CORRECT_CORES, chosen
+from raftkv.classroom.exercises.ex13_tester.scenarios import CORRECT_RUNS, Scenario, checked_by, fails
 from raftkv.classroom.exercises.ex13_tester.survivors import false_alarm_on
-from raftkv.classroom.exercises.ex13_tester.trial import CORRECT_RUNS, Scenario, checked_by, fails
 from raftkv.classroom.script import Failure, play
 from raftkv.lab.invariants.ledger import Ledger, Step
 from raftkv.lab.invariants.rules import RULES

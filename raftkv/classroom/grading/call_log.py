@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, get_args
 
 from raftkv.classroom.answer import Answer, CallTracer
 from raftkv.classroom.claims import cite
-from raftkv.classroom.grading.far import ADDRESS
+from raftkv.classroom.grading.remote import ADDRESS
 from raftkv.classroom.grading.scripts import play_seed
 from raftkv.classroom.script import Stage
 from raftkv.classroom.script_check import ScriptCheck

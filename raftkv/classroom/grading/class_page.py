@@ -7,8 +7,8 @@ from html import escape
 from raftkv.classroom.claims import cite
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.judge import Grade
-from raftkv.classroom.grading.likeness import DISCLAIMER
 from raftkv.classroom.grading.roster import Student, is_undecided
+from raftkv.classroom.grading.similarity import DISCLAIMER
 
 STYLE = """\
 body { font: 15px/1.5 system-ui, sans-serif; margin: 2em auto; max-width: 80em; padding: 0 1em; }
@@ -103,7 +103,7 @@ def _similar_answers(grades: Sequence[Grade]) -> str:
         for grade in sorted(grades, key=lambda grade: grade.exercise)
         for one in grade.similarities
     )
-    head = "<tr><th>exercise</th><th>student: lines</th><th>resembles</th><th>shared fingerprints</th></tr>"
+    head = "<tr><th>exercise</th><th>student: lines</th><th>resembles</th><th>fingerprints</th></tr>"
     return rows and f"<h2>Similar answers</h2>\n<p>{DISCLAIMER}</p>\n<table>\n{head}\n{rows}\n</table>"
 
 

@@ -20,13 +20,12 @@ from typing import NamedTuple
 
 from raftkv.classroom.answer import Endless
 from raftkv.classroom.exercise import Lesson, Submission, lessons
-from raftkv.classroom.grading.far import VALID_RESPONSE
-from raftkv.classroom.grading.likeness import Similarity, similarities
 from raftkv.classroom.grading.package import write_copy
 from raftkv.classroom.grading.questions import RUN_SECONDS, Examiner, Question, mixed
+from raftkv.classroom.grading.remote import VALID_RESPONSE
 from raftkv.classroom.grading.roster import Student, read_submission
 from raftkv.classroom.grading.scripts import Task, first_failure
-from raftkv.classroom.grading.structure import Fingerprints
+from raftkv.classroom.grading.similarity import Fingerprints, Similarity, similarities
 from raftkv.classroom.grading.supervisor import Sandbox
 from raftkv.classroom.script import Broken, Failure, Found
 from raftkv.classroom.script_check import ScriptCheck, checks_of

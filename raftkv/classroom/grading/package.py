@@ -8,9 +8,12 @@ import ast
 import subprocess
 import sys
 from collections.abc import Collection
+from importlib import import_module
+from inspect import getfile
 from pathlib import Path
 
 from raftkv.classroom.exercise import Lesson
+from raftkv.errors import ConfigError
 
 ROOT = Path(__file__).parents[3]
 
@@ -36,12 +39,12 @@ def write_copy(lesson: Lesson, target: Path) -> None:
     """Copy the modules that an exercise needs to ``target``, without the functions that are answers.
 
     The body is removed from every function that is ``withheld`` or has the name of a method that the student
-    writes. Raises LookupError if ``withheld`` is out of date.
+    writes. Raises ConfigError if ``withheld`` is out of date.
     """
     names = {
         name for file in lesson.folder.glob("*.py") for name in asked_for(file.read_text(encoding="utf-8"))
     }
-    withheld = {file_of(module): set(some) for module, some in lesson.exercise.withheld.items()}
+    withheld = _withheld(lesson)
     for file in _needed(lesson):
         copy = target / file.relative_to(ROOT)
         copy.parent.mkdir(parents=True, exist_ok=True)
@@ -53,9 +56,22 @@ def write_copy(lesson: Lesson, target: Path) -> None:
         (target / data.relative_to(ROOT)).write_bytes(data.read_bytes())
 
 
-def file_of(module: str) -> Path:
-    """Return the path of a raftkv module."""
-    return ROOT.joinpath(*module.split(".")).with_suffix(".py")
+def _withheld(lesson: Lesson) -> dict[Path, set[str]]:
+    """Return the withheld functions by file. A stale name is an error, because it would leak an answer."""
+    by_file: dict[Path, set[str]] = {}
+    for module, names in lesson.exercise.withheld.items():
+        try:
+            file = Path(getfile(import_module(module)))  # importing also resolves a module's old path
+        except ImportError:
+            raise ConfigError(f"{lesson.name} withholds {module}, but there is no such module") from None
+        tree = ast.parse(file.read_text(encoding="utf-8"))
+        defined = {node.name for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)}
+        if missing := sorted(set(names) - defined):
+            raise ConfigError(
+                f"{lesson.name} withholds {', '.join(missing)}, but {module} does not define it"
+            )
+        by_file.setdefault(file, set()).update(names)
+    return by_file
 
 
 def asked_for(source: str) -> set[str]:

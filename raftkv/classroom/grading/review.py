@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from textwrap import fill
 
 from raftkv.classroom.grading.judge import Grade
-from raftkv.classroom.grading.likeness import DISCLAIMER
+from raftkv.classroom.grading.similarity import DISCLAIMER
 
 WIDTH = 110
 

@@ -8,8 +8,7 @@ from typing import NamedTuple
 
 from raftkv.classroom.claims import CONTRACT
 from raftkv.classroom.core_rules import CoreRules
-from raftkv.classroom.grading.far import Channel, RemoteObject
-from raftkv.classroom.grading.far_core import RemoteCoreFactory
+from raftkv.classroom.grading.remote import Channel, RemoteCoreFactory, RemoteObject
 from raftkv.classroom.script import Broken, Failure, Found, OnCommand, Stage, play
 from raftkv.classroom.script_check import Case, ScriptCheck
 from raftkv.lab.rafttest.group import parts_of

@@ -16,11 +16,11 @@ from typing import Any, NamedTuple
 import msgpack
 
 from raftkv.classroom.claims import CONTRACT, RETURNS, Claim
-from raftkv.classroom.grading.far import VALID_RESPONSE, Handles, decode_response, value_of
+from raftkv.classroom.grading.codec import LENGTH_BYTES, MAX_MESSAGE_BYTES, framed
+from raftkv.classroom.grading.remote import VALID_RESPONSE, Handles, decode_response, value_of
 from raftkv.classroom.grading.sandbox import MEMORY_BYTES
 from raftkv.classroom.grading.scripts import Task
-from raftkv.classroom.grading.structure import Fingerprints
-from raftkv.classroom.grading.values import LENGTH_BYTES, MAX_MESSAGE_BYTES, framed
+from raftkv.classroom.grading.similarity import Fingerprints
 from raftkv.classroom.script import Broken
 from raftkv.errors import ConfigError
 

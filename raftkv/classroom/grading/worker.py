@@ -20,22 +20,30 @@ The grader trusts nothing that this process sends. Its correctness matters only 
 import importlib
 import logging
 import os
+import sys
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
+from raftkv._moved import MOVED
 from raftkv.classroom.answer import Answer, described, place_of, run_source
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import LOADS
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.grading.call_log import record_calls
-from raftkv.classroom.grading.far import Handles, can_be_raised, decode_response, value_of
+from raftkv.classroom.grading.codec import LENGTH_BYTES, framed, unpack
+from raftkv.classroom.grading.remote import (
+    CallResult,
+    CoreEndpoint,
+    Handles,
+    can_be_raised,
+    decode_response,
+    value_of,
+)
 from raftkv.classroom.grading.sandbox import lock
 from raftkv.classroom.grading.scripts import Task, first_failure
-from raftkv.classroom.grading.structure import fingerprints
-from raftkv.classroom.grading.talking_core import CallResult, CoreEndpoint
-from raftkv.classroom.grading.values import LENGTH_BYTES, framed, unpack
+from raftkv.classroom.grading.similarity import fingerprints
 from raftkv.classroom.script import Broken, Failure, failure_from
 from raftkv.classroom.script_check import ScriptCheck
 from raftkv.raft import Part
@@ -223,6 +231,9 @@ def main() -> None:
     check = getattr(importlib.import_module(f"raftkv.classroom.exercises.{exercise}"), name)
     for module in ALLOWED_MODULES:
         importlib.import_module(module)
+    for old_path, path in MOVED.items():
+        if path in sys.modules:  # only an alias for a loaded module; the lock-down would block it
+            importlib.import_module(old_path)
     logging.disable()  # creating a log record reads the clock, and the output is discarded anyway
     lock(pipe.stop)
     pipe.give(framed(("ok", None)))

@@ -9,7 +9,7 @@ from raftkv.classroom.card import Card
 from raftkv.classroom.claims import WRITTEN
 from raftkv.classroom.exercise import Effort, Exercise, Submission
 from raftkv.classroom.exercises.ex13_tester.boxed import Ledger, Step, rule, rules_in
-from raftkv.classroom.exercises.ex13_tester.trial import (
+from raftkv.classroom.exercises.ex13_tester.scenarios import (
     DETECTS,
     NO_FALSE_ALARM,
     READABLE,
@@ -42,9 +42,22 @@ def check(answer: Answer, effort: Effort) -> Card | None:
 
 def examine(submission: Submission) -> Found | None:
     """Grade a sandboxed file with the same tests."""
-    from raftkv.classroom.exercises.ex13_tester import examined
+    from raftkv.classroom.exercises.ex13_tester import grader
 
-    return examined.examine(submission)
+    return grader.examine(submission)
+
+
+def _withheld() -> dict[str, list[str]]:
+    """Return the core's methods and raftkv's invariants by module, wherever they are defined."""
+    methods = [
+        value
+        for name, value in vars(Raft).items()
+        if isinstance(value, FunctionType) and value.__code__.co_qualname == f"{Raft.__name__}.{name}"
+    ]
+    by_module: dict[str, list[str]] = {}
+    for function in (*methods, *(one.check for one in RULES)):
+        by_module.setdefault(function.__module__, []).append(function.__name__)
+    return by_module
 
 
 EXERCISE = Exercise(
@@ -54,8 +67,5 @@ EXERCISE = Exercise(
     check=check,
     claims=(NO_FALSE_ALARM, READABLE, *DETECTS.values()),
     examine=examine,
-    withheld={
-        "raftkv.raft.core": [name for name, value in vars(Raft).items() if isinstance(value, FunctionType)],
-        "raftkv.lab.invariants.rules": [one.check.__name__ for one in RULES],
-    },
+    withheld=_withheld(),
 )

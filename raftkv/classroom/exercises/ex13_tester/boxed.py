@@ -5,7 +5,7 @@ from typing import Any
 from raftkv.classroom.answer import Answer
 from raftkv.classroom.claims import Claim
 from raftkv.classroom.exercises.ex13_tester.recording import Replay
-from raftkv.classroom.grading.values import unpack
+from raftkv.classroom.grading.codec import unpack
 from raftkv.classroom.script import Broken, failure_from
 from raftkv.lab.invariants.ledger import Ledger, Step
 from raftkv.lab.invariants.rules import Check, Rule, RuleViolated

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import NamedTuple
 
-from raftkv.classroom.exercises.ex13_tester.trial import ScenarioStage
+from raftkv.classroom.exercises.ex13_tester.scenarios import ScenarioStage
 from raftkv.lab.mutants import blind_core
 from raftkv.lab.mutants.mutant import Hardness, Mutant, Patch
 from raftkv.raft import core

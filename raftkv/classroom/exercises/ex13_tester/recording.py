@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from raftkv.classroom.grading.news import StatusDecoder, StatusDelta, StatusEncoder
+from raftkv.classroom.grading.remote import StatusDecoder, StatusDelta, StatusEncoder
 from raftkv.lab.invariants.ledger import Event, Ledger, Step
 from raftkv.lab.invariants.rules import Observer, Rule
 from raftkv.lab.rafttest.group import Impossible

@@ -7,7 +7,7 @@ from raftkv.classroom.card import Card
 from raftkv.classroom.exercises.ex13_tester.boxed import SECTION
 from raftkv.classroom.exercises.ex13_tester.bugs import BUGS
 from raftkv.classroom.exercises.ex13_tester.hidden import chosen
-from raftkv.classroom.exercises.ex13_tester.trial import (
+from raftkv.classroom.exercises.ex13_tester.scenarios import (
     DETECTS,
     Scenario,
     checked_by,

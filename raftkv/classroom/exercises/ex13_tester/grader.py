@@ -18,8 +18,7 @@ from raftkv.classroom.exercise import Submission
 from raftkv.classroom.exercises.ex13_tester.bugs import BUGS
 from raftkv.classroom.exercises.ex13_tester.hidden import chosen
 from raftkv.classroom.exercises.ex13_tester.recording import MAX_OBSERVATIONS, Observation, Recorder
-from raftkv.classroom.exercises.ex13_tester.survivors import hidden_survivors, known_survivors
-from raftkv.classroom.exercises.ex13_tester.trial import (
+from raftkv.classroom.exercises.ex13_tester.scenarios import (
     CORRECT_RUNS,
     NO_FALSE_ALARM,
     READABLE,
@@ -31,7 +30,8 @@ from raftkv.classroom.exercises.ex13_tester.trial import (
     scenarios_in,
     without_expectations,
 )
-from raftkv.classroom.grading.values import LENGTH_BYTES, framed
+from raftkv.classroom.exercises.ex13_tester.survivors import hidden_survivors, known_survivors
+from raftkv.classroom.grading.codec import LENGTH_BYTES, framed
 from raftkv.classroom.script import Broken, Failure, Found, OnCommand, Stage, play
 from raftkv.lab.ddmin import Script
 from raftkv.lab.mutants.mutant import Mutant, installed

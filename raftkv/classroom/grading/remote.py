@@ -1,0 +1,423 @@
+"""Proxies through which the grader uses objects in the sandboxed submission.
+
+The supervisor and the worker run the same scripts, so requests are never sent. The worker executes each call
+and streams the response, and the supervisor's identical call consumes that response.
+
+The module has three parts: generic proxies (``RemoteObject``), the delta encoding of a core's status, and the
+two ends of a remote core (``CoreEndpoint`` in the worker, ``RemoteCore`` in both).
+"""
+
+import re
+import sys
+from collections import deque
+from collections.abc import Callable, Sequence
+from enum import Enum
+from functools import partial
+from random import Random
+from typing import Any, NamedTuple, Protocol
+
+from raftkv.classroom.claims import CONTRACT, PURE, Claim
+from raftkv.classroom.core_stage import as_claims
+from raftkv.classroom.grading.codec import unpack
+from raftkv.classroom.script import Broken
+from raftkv.errors import MemberRemoved, ProposalDropped, RaftKvError
+from raftkv.lab.rafttest.group import ELECTION_TICKS, LongestTimeouts
+from raftkv.raft import Change, Entry, HardState, Message, Part, PeerEvent, Ready, Snapshot, Status
+from raftkv.raft.log import RaftLog
+from raftkv.trace import Emit, Event
+
+VALID_RESPONSE = Claim("speaks", CONTRACT, "The submission's process sends a valid response to each request.")
+
+MALFORMED = "the response is malformed"
+EXERCISES = "raftkv.classroom.exercises."
+
+MAX_TEXT_CHARACTERS = 400
+"""Characters kept of each string in a failure from the sandbox. The rest is truncated."""
+
+ADDRESS = re.compile(r" at 0x[0-9a-f]+")
+"""Matches the memory address in a ``repr``, which differs between runs."""
+
+
+def can_be_raised(kind: type[BaseException]) -> bool:
+    """Return whether a student's method may raise this type: an exercise's exception or a raftkv error."""
+    return kind.__module__.startswith(EXERCISES) or issubclass(kind, RaftKvError)
+
+
+# ---------------------------------------------------------------- generic proxies
+
+
+class Handles:
+    """Registry of the harness objects that are passed to the student's code, which may call their methods.
+
+    Both processes register the same objects in the same order, so a number identifies each. The worker
+    reports a call and executes it immediately; the supervisor executes it when it reads the report. Only
+    public methods can be called.
+    """
+
+    def __init__(self) -> None:
+        self._objects: list[Any] = []
+
+    def register(self, argument: Any) -> int | None:
+        """Register an argument and return its handle, or None if it is a plain value."""
+        if not type(argument).__module__.startswith(EXERCISES) or isinstance(argument, tuple | Enum):
+            return None
+        for number, one in enumerate(self._objects):
+            if one is argument:
+                return number
+        self._objects.append(argument)
+        return len(self._objects) - 1
+
+    def call(self, number: int, method: str, arguments: tuple[Any, ...]) -> None:
+        """Repeat a call that was made in the sandbox. Expected exceptions were raised there too."""
+        if method.startswith("_"):
+            raise Broken(VALID_RESPONSE, MALFORMED)
+        try:
+            getattr(self._objects[number], method)(*arguments)
+        except BaseException as error:
+            if not can_be_raised(type(error)):
+                raise
+
+
+class Channel(Protocol):
+    """The source of responses for a ``RemoteObject``."""
+
+    released: list[int]
+    """Numbers of the remote objects whose proxies were garbage-collected."""
+
+    def ask(self, verb: str, number: int, *rest: Any) -> Any:
+        """Run a request on object ``number``. Raises Broken for a failure or a malformed response."""
+
+
+def decode_response(data: bytes) -> tuple[Any, ...]:
+    """Decode a response into a tuple of its kind and its fields. Raises Broken if it is malformed."""
+    try:
+        response = unpack(data)
+    except Exception as error:
+        raise Broken(VALID_RESPONSE, MALFORMED) from error
+    if type(response) is not tuple or not response:
+        raise Broken(VALID_RESPONSE, MALFORMED)
+    return response
+
+
+def value_of(response: tuple[Any, ...]) -> Any:
+    """Return the value of a response, or raise the error that it reports."""
+    kind, *rest = response
+    match kind, rest:
+        case "ok", [value]:
+            return value
+        case "wrong", [str(), str(), str(), str(), str()]:
+            name, section, text, detail, place = (ADDRESS.sub("", one)[:MAX_TEXT_CHARACTERS] for one in rest)
+            raise Broken(Claim(name, section, text), detail.removesuffix("."), place)
+        case "raised", [str(name), str(text)]:
+            raise _raised(name, text)
+        case "forbidden", [str(what)]:
+            raise Broken(PURE, f"it attempted a forbidden action: {what:.100}")
+    raise Broken(VALID_RESPONSE, MALFORMED)
+
+
+def _raised(name: str, text: str) -> BaseException:
+    """Rebuild an exception from the sandbox. Return Broken if its type is not an allowed one."""
+    module, _, kind = name.partition(":")
+    found = getattr(sys.modules.get(module), kind, None)
+    if not isinstance(found, type) or not issubclass(found, BaseException) or not can_be_raised(found):
+        return Broken(VALID_RESPONSE, MALFORMED)
+    error = found.__new__(found)
+    error.args = (text,)
+    return error
+
+
+class RemoteObject:
+    """Proxy for an object in the sandbox. It forwards calls, attribute reads and attribute writes."""
+
+    def __init__(self, channel: Channel, number: int) -> None:
+        vars(self).update(_channel=channel, _number=number, _methods={})
+
+    def __del__(self) -> None:
+        self._channel.released.append(self._number)
+
+    def __call__(self, *arguments: Any) -> "RemoteObject":
+        """Instantiate the remote class and return a proxy for the instance."""
+        return RemoteObject(self._channel, self._channel.ask("make", self._number, *arguments))
+
+    def __getattr__(self, name: str) -> Any:
+        if name in self._methods:
+            return self._methods[name]
+        is_method, value = self._channel.ask("get", self._number, name)
+        if not is_method:
+            return value
+        call: Callable[..., Any] = partial(self._channel.ask, "call", self._number, name)
+        self._methods[name] = call
+        return call
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        self._channel.ask("set", self._number, name, value)
+
+
+# ---------------------------------------------------------------- status deltas
+
+LOG_FIELD = Status._fields.index("log")
+
+UNKNOWN = object()
+"""Sentinel for a field that has not been sent yet."""
+
+
+class LogChange(NamedTuple):
+    """Change to a log since the last delta: the first ``same`` entries are kept and ``entries`` follow."""
+
+    base_index: int
+    base_term: int
+    same: int
+    entries: tuple[Entry, ...]
+
+
+StatusDelta = tuple[tuple[tuple[int, Any], ...], LogChange | None]
+"""The changed status fields by position, and the change to the log or None."""
+
+NO_CHANGE: StatusDelta = (), None
+
+
+class StatusEncoder:
+    """Encodes each status of a core as a delta from the previous one."""
+
+    def __init__(self) -> None:
+        self._status: tuple[Any, ...] = (UNKNOWN,) * len(Status._fields)
+        self._log: tuple[int, list[Entry]] = 0, []
+
+    def encode(self, status: Status) -> StatusDelta:
+        """Return the delta from the previous status."""
+        log, change = status.log, None
+        first, entries = log.first_index, log.slice(log.first_index, log.last_index)
+        if (first, entries) != self._log:
+            known = self._log[1] if first == self._log[0] else []
+            same = next((n for n, (a, b) in enumerate(zip(known, entries, strict=False)) if a != b), None)
+            same = min(len(known), len(entries)) if same is None else same
+            change = LogChange(first - 1, log.term(first - 1) or 0, same, tuple(entries[same:]))
+            self._log = first, entries
+        plain = *status[:LOG_FIELD], None, *status[LOG_FIELD + 1 : -1], dict(status.peers)
+        different = tuple(
+            (position, new)
+            for position, (new, old) in enumerate(zip(plain, self._status, strict=True))
+            if new != old
+        )
+        self._status = plain
+        return different, change
+
+
+class StatusDecoder:
+    """Rebuilds a core's ``status`` from deltas."""
+
+    def __init__(self) -> None:
+        self._entries: list[Entry] = []
+        self._fields: list[Any] = [None] * len(Status._fields)
+        self._fields[LOG_FIELD] = RaftLog()
+        self.status = Status._make(self._fields)
+
+    def decode(self, delta: StatusDelta) -> None:
+        """Update ``status`` from the next delta."""
+        fields, change = delta
+        for position, value in fields:
+            if position != LOG_FIELD:
+                self._fields[position] = value
+        if change is not None:
+            self._fields[LOG_FIELD] = self._changed(change)
+        self.status = Status._make(self._fields)
+
+    def _changed(self, change: LogChange) -> RaftLog:
+        del self._entries[change.same :]
+        self._entries += change.entries
+        return RaftLog(self._entries, change.base_index, change.base_term)
+
+
+# ---------------------------------------------------------------- remote cores
+
+
+class CallResult(NamedTuple):
+    """The result of one call of a core, with everything that the host reads afterwards.
+
+    ``ready`` holds the pending effects, up to the first whose entries must be applied before the next.
+    ``refusal`` is the error text if the call was refused, and ``removed`` is true if the error was
+    ``MemberRemoved``.
+    """
+
+    refusal: str | None
+    removed: bool
+    events: tuple[Event, ...]
+    ready: tuple[Ready | None, ...]
+    delta: StatusDelta
+
+
+class CoreEndpoint:
+    """The worker's wrapper around a student's core. It returns a ``CallResult`` for each call."""
+
+    def __init__(
+        self,
+        make: Any,
+        rngs: dict[int, Random],
+        rng_state: tuple[int, tuple[Any, ...] | None],
+        disk: tuple[int, tuple[Entry, ...], HardState],
+        options: dict[str, Any],
+    ) -> None:
+        """Create the core. ``rng_state`` is the number and initial state of a shared random generator."""
+        number, state = rng_state
+        if number not in rngs:
+            rngs[number] = LongestTimeouts() if state is None else Random()
+            if state is not None:
+                rngs[number].setstate(state)
+        self._events: list[Event] = []
+        self._encoder = StatusEncoder()
+        with as_claims():
+            self._core = make(
+                *disk,
+                rng=rngs[number],
+                election_ticks=ELECTION_TICKS,
+                emit=self._events.append,
+                **options,
+            )
+
+    def call(self, method: str, *arguments: Any) -> CallResult:
+        """Call one method of ``Consensus``, and collect the resulting events, effects and status."""
+        refusal, removed = None, False
+        with as_claims():
+            try:
+                if method != "ready":
+                    getattr(self._core, method)(*arguments)
+            except (ProposalDropped, MemberRemoved) as error:
+                refusal, removed = str(error), isinstance(error, MemberRemoved)
+            ready = () if removed else tuple(self._gather())
+            delta = self._encoder.encode(self._core.status())
+        events = tuple(self._events)
+        self._events.clear()
+        return CallResult(refusal, removed, events, ready, delta)
+
+    def tune(self, name: str, value: Any) -> None:
+        """Set an attribute of the core, as an exercise may do before a run."""
+        setattr(self._core, name, value)
+
+    def _gather(self) -> list[Ready | None]:
+        found: list[Ready | None] = []
+        while not found or (found[-1] is not None and not found[-1].committed):
+            found.append(self._core.ready())
+        return found
+
+
+class RemoteCoreFactory:
+    """Factory of cores in the sandbox; see ``CoreMaker``. ``parts`` are the features to test."""
+
+    def __init__(self, code: RemoteObject, parts: frozenset[Part]) -> None:
+        self._code = code
+        self.parts = parts
+        self._rng: Random | None = None
+        self._number = 0
+
+    def __call__(
+        self,
+        node_id: int,
+        entries: Sequence[Entry],
+        hard_state: HardState,
+        *,
+        rng: Random,
+        election_ticks: int,
+        emit: Emit,
+        **options: Any,
+    ) -> "RemoteCore":
+        """Create a member's core. All cores of a cluster share one random generator in the sandbox."""
+        state = None
+        if rng is not self._rng:
+            self._rng, self._number = rng, self._number + 1
+            state = None if isinstance(rng, LongestTimeouts) else rng.getstate()
+        disk = node_id, tuple(entries), hard_state
+        return RemoteCore(self._code((self._number, state), disk, options), self.parts, emit)
+
+
+class RemoteCore:
+    """Proxy for one core in the sandbox. Implements ``raftkv.raft.Consensus``.
+
+    Each response carries everything that the harness reads next, so ``status`` needs no request.
+    """
+
+    def __init__(self, remote: RemoteObject, parts: frozenset[Part], emit: Emit) -> None:
+        self.parts = parts
+        self._remote, self._emit = remote, emit
+        self._ready: deque[Ready | None] = deque()
+        self._decoder = StatusDecoder()
+        self._call("ready")
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        if name.startswith("_") or name == "parts":
+            super().__setattr__(name, value)
+        else:
+            self._remote.tune(name, value)
+
+    def _call(self, method: str, *arguments: Any) -> None:
+        result = self._remote.call(method, *arguments)
+        if not isinstance(result, CallResult):
+            raise TypeError("the response is not a CallResult")
+        if result.delta != NO_CHANGE:
+            self._decoder.decode(result.delta)
+        for event in result.events:
+            self._emit(event)
+        while None in self._ready:  # "nothing is ready" held only before this call
+            self._ready.remove(None)
+        self._ready += result.ready
+        if result.refusal is not None:
+            raise (MemberRemoved if result.removed else ProposalDropped)(result.refusal)
+
+    @property
+    def leader(self) -> int:
+        """See ``Consensus``."""
+        return self._decoder.status.leader
+
+    @property
+    def current_term(self) -> int:
+        """See ``Consensus``."""
+        return self._decoder.status.term
+
+    def status(self) -> Status:
+        """See ``Consensus``."""
+        return self._decoder.status
+
+    def ready(self) -> Ready | None:
+        """See ``Consensus``."""
+        if not self._ready:
+            self._call("ready")
+        return self._ready.popleft()
+
+    def tick(self, intervals: int = 1) -> None:
+        """See ``Consensus``."""
+        self._call("tick", intervals)
+
+    def step(self, message: Message) -> None:
+        """See ``Consensus``."""
+        self._call("step", message)
+
+    def propose(self, data: bytes) -> None:
+        """See ``Consensus``."""
+        self._call("propose", data)
+
+    def read_index(self, context: int) -> None:
+        """See ``Consensus``."""
+        self._call("read_index", context)
+
+    def propose_change(self, change: Change, context: bytes) -> None:
+        """See ``Consensus``."""
+        self._call("propose_change", change, context)
+
+    def transfer_leadership(self, target: int) -> None:
+        """See ``Consensus``."""
+        self._call("transfer_leadership", target)
+
+    def report(self, peer: int, event: PeerEvent) -> None:
+        """See ``Consensus``."""
+        self._call("report", peer, event)
+
+    def persisted(self, number: int) -> None:
+        """See ``Consensus``."""
+        self._call("persisted", number)
+
+    def applied(self, index: int) -> None:
+        """See ``Consensus``."""
+        self._call("applied", index)
+
+    def compacted(self, snapshot: Snapshot, first_index: int) -> None:
+        """See ``Consensus``."""
+        self._call("compacted", snapshot, first_index)
