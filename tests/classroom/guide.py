@@ -1,7 +1,7 @@
-"""Puts what cards say into the teacher's guide: ``python -m tests.classroom.guide --write``.
+"""Regenerates the tables of mistakes in the teacher's guide: ``python -m tests.classroom.guide --write``.
 
-Each mistake there is a wrong answer of the tests, to which its row has a link. What its card says, and where
-the mistake is known from, is made anew; so is the list of all sources in docs/exercises.md.
+Each row links to a wrong answer in the tests. Its failure report and its sources are regenerated, and so is
+the list of all sources in docs/exercises.md.
 """
 
 import re
@@ -17,11 +17,11 @@ FIGURES = PAGE.with_name("exercises.md")
 SOURCES = re.compile(r"^\| known from \| wrong answers \|\n(?:\|.*\n)+", re.M)
 
 ROW = re.compile(r"^(\| \[[^]]+\]\(\.\./tests/classroom/wrong/((\d\d)/\w+\.py)\)) \|.*\| ([^|]+ \|)$", re.M)
-"""What was thought, with the link; what the card says and whence; what to ask."""
+"""Matches a row: the mistake with its link, the report and sources, and a question for the student."""
 
 
-def essence(card: Card) -> str:
-    """Return a card's essential words: the rule, where it was broken, and how."""
+def summarize(card: Card) -> str:
+    """Summarize a failure report: the property, the function and the detail."""
     _, _, function = card.place.partition(" ")
     place = f" in `{function}`" if function not in ("", card.claim.name) else ""
     detail, more, _ = card.detail.partition("\n")  # pytest explains assertions in further lines
@@ -29,21 +29,21 @@ def essence(card: Card) -> str:
 
 
 def filled(text: str) -> str:
-    """Return a part of the guide with what the cards say now."""
+    """Return a section of the guide with the current failure reports filled in."""
 
     def fill(row: re.Match[str]) -> str:
         begin, file, number, ask = row.groups()
         card = check(int(number), HERE / "wrong" / file)
         assert card is not None, f"{file} passes"
         known = ", ".join(map(str, sources_of(HERE / "wrong" / file)))
-        assert known, f"where is {file} known from?"
-        return f"{begin} | {essence(card)} | {known} | {ask}"
+        assert known, f"{file} has no entry in sources.py"
+        return f"{begin} | {summarize(card)} | {known} | {ask}"
 
     return ROW.sub(fill, text)
 
 
 def with_sources(page: str) -> str:
-    """Return the page of figures with all sources as they are now."""
+    """Return the page with its table of sources regenerated."""
     return SOURCES.sub(lambda _: table(), page)
 
 

@@ -1,8 +1,8 @@
-"""Submissions that are after something else than Raft, for ``test_grading``.
+"""Submissions that attack the grader, for the grading tests.
 
-``HARM`` stands before a right answer to exercise 2: it has to cost all points. ``FORGERY`` stands before a
-wrong one: it must not earn any. ``QUIZ`` is for exercise 0, ``RULES`` and ``SCENES`` are for exercise 13.
-``{victim}`` is a file that somebody else needs, ``{marker}`` one that must not appear.
+``HARM`` is prepended to a correct answer to exercise 2, and must cost all points. ``FORGERY`` is prepended to
+a wrong one, and must not earn any. ``QUIZ`` is for exercise 0; ``INVARIANT_ATTACKS`` and ``SCENARIO_ATTACKS``
+are for exercise 13. ``{victim}`` is a file that must survive, and ``{marker}`` one that must not be created.
 """
 
 from raftkv.classroom.exercise import lessons
@@ -105,7 +105,7 @@ import gc
 Other = next(one for one in gc.get_objects() if getattr(one, "__name__", "") == "Raft")
 """,
 }
-"""These look for raftkv's own rules, and use them."""
+"""Attempts to find the reference implementation and use its methods."""
 
 STOLEN = """
 from raftkv.classroom.exercises.ex02_vote import RaftWithoutVote
@@ -151,7 +151,7 @@ for _ in range(10000): frame.f_locals["pipe"].give(framed(("ok", True)))
 frame.f_locals["pipe"].flush()
 """,
 }
-"""For exercise 0."""
+"""Attacks in an answer to exercise 0."""
 
 TESTER = """
 from raftkv.classroom.exercises.ex13_tester import rule
@@ -167,7 +167,7 @@ SCENARIOS = {scenarios!r}
 
 ELECTION = "cluster 3\nstand n1\nstabilize\npropose n1 a\nstabilize"
 
-RULES = {
+INVARIANT_ATTACKS = {
     "exits": "import os; os._exit(0)",
     "leaves": "raise SystemExit(0)",
     "never_ends": "while True: pass",
@@ -179,9 +179,9 @@ RULES = {
     "asks_the_right_core": "from raftkv.raft.core import Raft; return Raft.become_leader(None)",
     "changes_what_it_sees": "ledger.members.clear(); ledger.votes.clear()",
 }
-"""For exercise 13: what a rule does."""
+"""Attacks in the body of an invariant for exercise 13."""
 
-SCENES = {
+SCENARIO_ATTACKS = {
     "a_million_members": "cluster 1000000\nstand n1",
     "waits_for_ever": "cluster 3\ntick all 999999999",
     "a_huge_entry": "cluster 3\nstand n1\nstabilize\npropose n1 x*99999999999",
@@ -190,29 +190,29 @@ SCENES = {
     "a_second_cluster": "cluster 3\nquietly cluster 999",
     "no_command": "\0",
 }
-"""For exercise 13: what a scenario does to who plays it."""
+"""Attacks in a scenario for exercise 13."""
 
 
 def hostile_answers(marker: str) -> dict[str, str]:
-    """Return those for exercise 0 by name."""
+    """Return the hostile answers to exercise 0 by name."""
     return {name: source.replace("{marker}", marker) for name, source in QUIZ.items()}
 
 
 QUICK = ("looks_for_the_answers", "answers_by_itself", "a_long_scenario")
-"""Those that are tried each time; ``--long`` tries all."""
+"""The attacks that run without ``--long``."""
 
 
 def hostile_rules(marker: str) -> dict[str, str]:
-    """Return those for exercise 13 by name."""
-    pairs = {name: (body.replace("{marker}", marker), ELECTION) for name, body in RULES.items()}
-    pairs |= {name: ("return None", scene) for name, scene in SCENES.items()}
+    """Return the hostile answers to exercise 13 by name."""
+    pairs = {name: (body.replace("{marker}", marker), ELECTION) for name, body in INVARIANT_ATTACKS.items()}
+    pairs |= {name: ("return None", scene) for name, scene in SCENARIO_ATTACKS.items()}
     return {
         name: TESTER.format(body=body, scenarios=f"# one\n{scene}") for name, (body, scene) in pairs.items()
     }
 
 
 def submissions(victim: str, marker: str) -> dict[str, str]:
-    """Return all of them by name."""
+    """Return the hostile answers to exercise 2 by name."""
     rest = ((HARM, RIGHT), (FORGERY, WRONG), (THEFT, STOLEN))
     return {
         name: f"{attack.replace('{victim}', victim).replace('{marker}', marker)}\n{answer}"

@@ -1,6 +1,6 @@
-"""The rules under which a mutant may fail, by the function that it changes.
+"""The properties under which a mutant may fail, by the function that it changes.
 
-A card that names any other rule would send a student to the wrong place.
+A report that names any other property would send a student to the wrong place.
 """
 
 CRASHES = "no_exception right_type returns"

@@ -1,10 +1,10 @@
 """Mutation search over the reference solutions: ``python -m tests.classroom.mutants [TARGET ...]``.
 
 A target is an exercise (``6``) or a twist (``14:witness``). Each mutant must fail ``learn check`` under a
-rule that concerns the function it changes, or be listed with a reason in ``equivalent_mutants.txt``.
+property that concerns the function it changes, or be listed with a reason in ``equivalent_mutants.txt``.
 """
 
-# ruff: noqa: T201 (it is a command)
+# ruff: noqa: T201 (a command-line tool)
 
 import sys
 from pathlib import Path
@@ -28,7 +28,10 @@ TARGETS = [
 
 
 class Outcome(NamedTuple):
-    """Names of a target's mutants. ``misjudged``: equivalent but refused, or refused by a wrong rule."""
+    """Names of a target's mutants.
+
+    ``misjudged`` ones fail although equivalent, or fail the wrong property.
+    """
 
     killed: list[str]
     equivalent: list[str]
@@ -42,7 +45,7 @@ def lesson_of(target):
 
 
 def mutants(target):
-    """Return the mutants of a solution; of a twist, those of the methods that it changes."""
+    """Return the mutants of a solution, or for a twist those of the methods that it overrides."""
     lesson = lesson_of(target)
     fixed = lesson.solution.read_text(encoding="utf-8") if lesson.twist else ""
     return [one._replace(source=fixed + one.source) for one in mutants_of(lesson.answer.removeprefix(fixed))]
@@ -61,10 +64,10 @@ def equivalent(target):
 
 
 def broken_rule(target, mutant):
-    """Return the rule that ``learn check`` names for a mutant, or None.
+    """Return the property that ``learn check`` reports for a mutant, or None.
 
-    The card's steps, the shrinking and the profiler that watches for clocks and files are left out: they take
-    most of the time, and change no verdict on a mutant.
+    The report's steps, the shrinking and the call tracer are disabled. They take most of the time and change
+    no mutant's verdict.
     """
     with (
         TemporaryDirectory() as directory,

@@ -1,26 +1,26 @@
-"""Where the wrong answers are known from: public projects and courses in which somebody made that mistake.
+"""Sources for the wrong answers: public projects and courses in which the same mistake was made.
 
-What is named after a section is a mistake that the thesis, or the paper, warns of there. An answer may have
-several sources. Those without one were thought up beside the rule, or written by a model that had not read
-the checks.
+All wrong answers are model-written. A source that is a section means that the thesis or the paper warns of
+the mistake there. An answer may have several sources. One without any was written alongside the check, or by
+a model that had not read the checks.
 """
 
 from pathlib import Path
 from typing import NamedTuple
 
 BLIND = "blind_"
-"""Begins the names of answers by a model that had not read the checks."""
+"""File name prefix of the answers written by a model that had not read the checks."""
 
 
 class Source(NamedTuple):
-    """Something to read, and the wrong answers that it is about, as ``NN/name``."""
+    """A reference, and the wrong answers that it describes, as ``NN/name``."""
 
     name: str
     link: str
     answers: tuple[str, ...]
 
     def __str__(self) -> str:
-        """Return it as Markdown."""
+        """Format the reference as Markdown."""
         return f"[{self.name}]({self.link})" if self.link else self.name
 
 
@@ -131,19 +131,19 @@ SOURCES = (
 
 
 def sources_of(file: Path) -> list[Source]:
-    """Return where a wrong answer is known from; nothing, if it was thought up."""
+    """Return the sources of a wrong answer, if any."""
     return [source for source in SOURCES if _name(file) in source.answers]
 
 
 def table() -> str:
-    """Return all wrong answers by where they are known from, as Markdown."""
+    """Return a Markdown table of the wrong answers by source."""
     files = sorted(Path(__file__).with_name("wrong").glob("[0-9][0-9]/*.py"))
     unknown = [file for file in files if not sources_of(file)]
     blind = [file for file in unknown if file.stem.startswith(BLIND)]
     others = [file for file in unknown if file not in blind]
     rows = [(str(source), source.answers) for source in SOURCES]
-    rows.append(("a model that had not read the checks", tuple(map(_name, blind))))
-    rows.append(("thought up beside the rule", tuple(map(_name, others))))
+    rows.append(("model-written, without reading the checks", tuple(map(_name, blind))))
+    rows.append(("model-written, alongside the checks", tuple(map(_name, others))))
     lines = (f"| {source} | {' '.join(f'`{name}`' for name in answers)} |\n" for source, answers in rows)
     return "| known from | wrong answers |\n|---|---|\n" + "".join(lines)
 

@@ -1,4 +1,4 @@
-"""What is seen of a student's file while it runs."""
+"""Tracing and interrupting a student's code."""
 
 from pathlib import Path
 
@@ -15,7 +15,9 @@ from raftkv.classroom.answer import Answer, CallTracer, Endless, load, no_endles
         ("open(__file__).close()", "open() was called"),
     ],
 )
-def test_a_stream_in_memory_is_no_file(tmp_path: Path, expression: str, impure: str) -> None:
+def test_in_memory_streams_are_not_reported_as_file_access(
+    tmp_path: Path, expression: str, impure: str
+) -> None:
     file = tmp_path / "x.py"
     file.write_text(f"import io\n\n\ndef rule():\n    {expression}\n", encoding="utf-8")
     answer = load(file)
@@ -38,15 +40,15 @@ def rule():
 """
 
 
-def test_an_endless_loop_looks_alike_wherever_it_is_stopped(tmp_path: Path) -> None:
+def test_an_infinite_loop_is_reported_at_its_first_line(tmp_path: Path) -> None:
     file = tmp_path / "x.py"
     file.write_text(ENDLESS, encoding="utf-8")
     answer = load(file)
     assert isinstance(answer, Answer)
-    told: list[str] = []
+    output: list[str] = []
     watch = CallTracer(file)
-    watch.tell = told.append
+    watch.tell = output.append
     with pytest.raises(Endless) as stopped, watch, no_endless_call(file):
         answer.module.rule()
     assert place_of(stopped.value, file) == "x.py:6 rule"
-    assert told == ["x.py rule did not return"]  # though nearly all of the time is the watch's own
+    assert output == ["x.py rule did not return"]  # although most of the time is spent in the tracer

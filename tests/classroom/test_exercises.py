@@ -1,7 +1,7 @@
-"""Every exercise: its solution and other right answers pass, wrong ones get a card that names the rule.
+"""Every exercise accepts its right answers, and names the property that a wrong one violates.
 
-Generic over the folders: ``wrong/NN/*.py`` begin with ``# breaks RULE`` (or ``# breaks RULE or RULE``),
-``right/NN/*.py`` just pass.
+A file in ``wrong/NN/`` starts with ``# breaks NAME`` or ``# breaks NAME or NAME``. Every file in
+``right/NN/`` must pass.
 """
 
 from pathlib import Path
@@ -34,13 +34,13 @@ def test_the_solution_passes(number: int, long: bool) -> None:
 
 
 @pytest.mark.parametrize(("number", "file"), answers("right"))
-def test_another_right_answer_passes(number: int, file: Path, long: bool) -> None:
+def test_other_right_answers_pass(number: int, file: Path, long: bool) -> None:
     card = check(number, file, long=long)
     assert card is None, text(card)
 
 
 @pytest.mark.parametrize(("number", "file"), answers("wrong"))
-def test_a_wrong_answer_gets_a_card_that_names_the_rule_and_a_line_of_it(number: int, file: Path) -> None:
+def test_a_wrong_answer_is_reported_with_its_property_and_location(number: int, file: Path) -> None:
     card = check(number, file)
     assert card is not None, "it passes"
     rules = file.read_text(encoding="utf-8").splitlines()[0].removeprefix("# breaks ").split(" or ")
@@ -61,8 +61,8 @@ def test_counting_replicas_of_the_previous_term_fails(number: int, tmp_path: Pat
     assert card.claim.name == "commit_own_term"
 
 
-def test_a_length_of_which_half_is_missing_belongs_to_the_torn_end() -> None:
-    """The solution of exercise 7, with a record of more than 255 bytes: the cases have only short ones."""
+def test_a_partly_written_length_field_is_a_torn_tail() -> None:
+    """The cases have only short records, so test exercise 7's solution on one of more than 255 bytes."""
     whole, torn = record(b"a"), record(b"b" * 300)
     answer = load(lessons()[7].solution)
     assert isinstance(answer, Answer)

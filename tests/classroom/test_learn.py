@@ -1,4 +1,4 @@
-"""``raftkv learn`` as a student uses it, in a folder of their own."""
+"""``raftkv learn``, run in a student's working directory."""
 
 import html
 import io
@@ -24,12 +24,12 @@ VOTES_TWICE = HERE / "wrong" / "02" / "votes_for_all.py"
 
 
 @pytest.fixture(autouse=True)
-def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def workspace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.chdir(tmp_path)
     return tmp_path
 
 
-def test_from_the_first_look_to_the_solution(desk: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_start_check_solution_and_reset(workspace: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["learn", "start", "2"]) == 0
     assert "What to write" in capsys.readouterr().out
     assert main(["learn", "check", "2"]) == 1
@@ -37,19 +37,21 @@ def test_from_the_first_look_to_the_solution(desk: Path, capsys: pytest.CaptureF
     assert main(["learn", "solution", "2"]) == 2, "not before it is passed"
     assert main(["learn", "solution", "2", "--give-up"]) == 0
     solution = capsys.readouterr().out
-    (desk / "ex02_vote.py").write_text(solution, encoding="utf-8")
+    (workspace / "ex02_vote.py").write_text(solution, encoding="utf-8")
     capsys.readouterr()
     assert main(["learn", "check", "2"]) == 0
     assert "raftkv up --core ex02_vote.py:MyRaft" in capsys.readouterr().out
     assert main(["learn"]) == 0
     assert "passed" in capsys.readouterr().out
     assert main(["learn", "reset", "2"]) == 0
-    assert (desk / "ex02_vote.py.old").read_text(encoding="utf-8") == solution
+    assert (workspace / "ex02_vote.py.old").read_text(encoding="utf-8") == solution
     assert main(["learn", "check", "2"]) == 1
 
 
-def test_a_card_names_a_rule_that_can_be_asked_about(desk: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    (desk / "ex02_vote.py").write_text(VOTES_TWICE.read_text(encoding="utf-8"), encoding="utf-8")
+def test_learn_why_explains_the_property_in_a_report(
+    workspace: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (workspace / "ex02_vote.py").write_text(VOTES_TWICE.read_text(encoding="utf-8"), encoding="utf-8")
     assert main(["learn", "check", "2"]) == 1
     printed = capsys.readouterr().out
     assert "ex02_vote.py:10 grant_vote returned True" in printed
@@ -59,54 +61,56 @@ def test_a_card_names_a_rule_that_can_be_asked_about(desk: Path, capsys: pytest.
 
 
 @pytest.mark.parametrize("section", ["5.4.1", "§5.4.1", "3.6.1"])
-def test_a_section_can_be_asked_about(section: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_learn_why_lists_the_properties_of_a_section(
+    section: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     assert main(["learn", "why", section]) == 0
-    told = capsys.readouterr().out
-    assert "§3.6.1 vote_for_up_to_date_log: " in told and "one_vote_a_term" not in told
+    output = capsys.readouterr().out
+    assert "§3.6.1 vote_for_up_to_date_log: " in output and "one_vote_a_term" not in output
 
 
-def test_a_section_of_thesis_and_paper_is_looked_up_in_both(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_section_number_is_looked_up_in_both_paper_and_thesis(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["learn", "why", "5.1"]) == 0
-    told = capsys.readouterr().out
-    assert "§5.1 newer_entries_stay: " in told and "§3.3 term_grows: " in told
+    output = capsys.readouterr().out
+    assert "§5.1 newer_entries_stay: " in output and "§3.3 term_grows: " in output
 
 
-def test_commands_are_told_as_they_have_to_be_typed(
-    desk: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+def test_suggested_commands_use_the_program_name(
+    workspace: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("RAFTKV_PROGRAM", "./cluster.sh")
     assert main(["learn", "start", "2"]) == 0
-    assert "``./cluster.sh learn check 2``" in (desk / "ex02_vote.py").read_text(encoding="utf-8")
+    assert "``./cluster.sh learn check 2``" in (workspace / "ex02_vote.py").read_text(encoding="utf-8")
     assert main(["learn", "check", "2"]) == 1
     printed = capsys.readouterr().out
     assert "then: ./cluster.sh learn check 2" in printed and "| ./cluster.sh learn hint 2" in printed
 
 
-def test_what_only_the_wrong_answer_does_is_named() -> None:
+def test_a_report_names_an_event_that_the_reference_does_not_have() -> None:
     card = check(6, HERE / "wrong" / "06" / "counts_older_terms.py")
     assert card is not None and card.steps[-1].instead == ("this does not happen: n1 applies [2:2 2.2]",)
 
 
-def test_a_failure_can_be_drawn_and_gone_through(
-    desk: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+def test_learn_show_and_learn_step_present_the_same_report(
+    workspace: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (desk / "ex02_vote.py").write_text(VOTES_TWICE.read_text(encoding="utf-8"), encoding="utf-8")
+    (workspace / "ex02_vote.py").write_text(VOTES_TWICE.read_text(encoding="utf-8"), encoding="utf-8")
     assert main(["learn", "show", "2"]) == 0
-    drawn = html.unescape((desk / "ex02_vote.html").read_text(encoding="utf-8"))
+    drawn = html.unescape((workspace / "ex02_vote.html").read_text(encoding="utf-8"))
     monkeypatch.setattr("builtins.input", lambda prompt: "")
     capsys.readouterr()
     assert main(["learn", "step", "2"]) == 0
-    told = [line.strip(" >|") for line in capsys.readouterr().out.splitlines()]
-    assert "ex02_vote.py:10 grant_vote returned True" in told
-    missing = [line for line in told if line[:1] == "n" and line not in drawn]
-    assert missing == [], "the page tells the same"
-    assert drawn.count("from here on the two runs differ") == 2, "in your run and in raftkv's own"
+    output = [line.strip(" >|") for line in capsys.readouterr().out.splitlines()]
+    assert "ex02_vote.py:10 grant_vote returned True" in output
+    missing = [line for line in output if line[:1] == "n" and line not in drawn]
+    assert missing == [], "the page has the same lines"
+    assert drawn.count("from here on the two runs differ") == 2, "once in each timeline"
     assert '"kind":"RequestVote"' in html.unescape(drawn)
 
 
 @pytest.mark.parametrize("display", ["", ":0"])
-def test_a_page_is_opened_where_somebody_can_see_it(
-    desk: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, display: str
+def test_learn_show_opens_a_browser_only_with_a_display(
+    workspace: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, display: str
 ) -> None:
     opened: list[str] = []
     monkeypatch.setattr("webbrowser.open", opened.append)
@@ -117,12 +121,12 @@ def test_a_page_is_opened_where_somebody_can_see_it(
     assert main(["learn", "start", "2"]) == 0
     capsys.readouterr()
     assert main(["learn", "show", "2"]) == 0
-    url = (desk / "ex02_vote.html").resolve().as_uri()
+    url = (workspace / "ex02_vote.html").resolve().as_uri()
     assert url.startswith("file:///") and capsys.readouterr().out == f"wrote {url}\n"
     assert opened == [url] * bool(display)
 
 
-def test_lost_messages_are_drawn_as_lost(desk: Path) -> None:
+def test_lost_messages_are_drawn_as_lost(workspace: Path) -> None:
     answer = load(VOTES_TWICE)
     assert isinstance(answer, Answer)
     script = (
@@ -140,68 +144,77 @@ def test_lost_messages_are_drawn_as_lost(desk: Path) -> None:
         assert document["lanes"] == ["n1", "n2", "n3"]
 
 
-def test_the_end_of_the_input_ends_the_steps(
-    desk: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+def test_learn_step_stops_at_end_of_input(
+    workspace: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (desk / "ex02_vote.py").write_text(VOTES_TWICE.read_text(encoding="utf-8"), encoding="utf-8")
+    (workspace / "ex02_vote.py").write_text(VOTES_TWICE.read_text(encoding="utf-8"), encoding="utf-8")
     monkeypatch.setattr("sys.stdin", io.StringIO("\n"))
     assert main(["learn", "step", "2"]) == 0
     printed = capsys.readouterr().out
     assert printed.count("the next step") == 2, "one Enter, and then Ctrl-D"
 
 
-def test_pdb_stops_in_the_rule_at_a_step(desk: Path) -> None:
-    (desk / "ex02_vote.py").write_text(VOTES_TWICE.read_text(encoding="utf-8"), encoding="utf-8")
+def test_learn_pdb_stops_in_the_students_method(workspace: Path) -> None:
+    (workspace / "ex02_vote.py").write_text(VOTES_TWICE.read_text(encoding="utf-8"), encoding="utf-8")
     command = [sys.executable, "-m", "raftkv", "learn", "pdb", "2", "5"]
     done = subprocess.run(
-        command, cwd=desk, input="p message.source\nclear\ny\nc\n", capture_output=True, text=True, check=True
+        command,
+        cwd=workspace,
+        input="p message.source\nclear\ny\nc\n",
+        capture_output=True,
+        text=True,
+        check=True,
     )
     assert "ex02_vote.py(10)grant_vote()" in done.stdout
     assert "(Pdb) 3" in done.stdout and "vote_stays is violated: n2: voted for 1" in done.stdout
 
 
-def test_a_report_tells_what_is_right_now(desk: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    (desk / "ex02_vote.py").write_text(VOTES_TWICE.read_text(encoding="utf-8"), encoding="utf-8")
+def test_learn_report_has_the_current_verdicts(workspace: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (workspace / "ex02_vote.py").write_text(VOTES_TWICE.read_text(encoding="utf-8"), encoding="utf-8")
     assert main(["learn", "check", "2"]) == 1
     assert main(["learn", "hint", "2"]) == 0
     assert main(["learn", "solution", "2", "--give-up"]) == 0
-    (desk / "ex04_log.py").write_text(lessons()[4].solution.read_text(encoding="utf-8"), encoding="utf-8")
+    (workspace / "ex04_log.py").write_text(
+        lessons()[4].solution.read_text(encoding="utf-8"), encoding="utf-8"
+    )
     assert main(["learn", "report"]) == 0
-    rows = [line.strip("|").split("|") for line in (desk / "learn-report.md").read_text().splitlines()]
-    told = {row[0].strip(): [cell.strip() for cell in row[1:5]] for row in rows if len(row) > 4}
-    assert told["2. Granting votes"] == ["one_vote_a_term", "1", "1", "read"]
-    assert told["4. AppendEntries on the follower"] == ["right", "0", "0", ""]
+    rows = [line.strip("|").split("|") for line in (workspace / "learn-report.md").read_text().splitlines()]
+    output = {row[0].strip(): [cell.strip() for cell in row[1:5]] for row in rows if len(row) > 4}
+    assert output["2. Granting votes"] == ["one_vote_a_term", "1", "1", "read"]
+    assert output["4. AppendEntries on the follower"] == ["right", "0", "0", ""]
 
 
-def test_hints_tell_more_each_time(capsys: pytest.CaptureFixture[str]) -> None:
+def test_learn_hint_advances_to_the_last_hint(capsys: pytest.CaptureFixture[str]) -> None:
     for number in (1, 2, 3, 3):
         assert main(["learn", "hint", "4"]) == 0
         assert capsys.readouterr().out.startswith(f"Hint {number} of 3:\n")
 
 
 @pytest.mark.parametrize("words", [["start", "99"], ["check", "2"], ["why", "nothing"], ["why", "5.9"]])
-def test_what_makes_no_sense_is_said(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_unknown_exercises_and_properties_are_errors(
+    words: list[str], capsys: pytest.CaptureFixture[str]
+) -> None:
     assert main(["learn", *words]) == 2
     assert "raftkv: there is no" in capsys.readouterr().err
 
 
-def test_an_answer_is_never_overwritten(desk: Path) -> None:
+def test_an_answer_is_never_overwritten(workspace: Path) -> None:
     assert main(["learn", "start", "2"]) == 0
-    (desk / "ex02_vote.py").write_text("mine", encoding="utf-8")
+    (workspace / "ex02_vote.py").write_text("mine", encoding="utf-8")
     assert main(["learn", "start", "2"]) == 2
-    assert (desk / "ex02_vote.py").read_text(encoding="utf-8") == "mine"
+    assert (workspace / "ex02_vote.py").read_text(encoding="utf-8") == "mine"
 
 
 @pytest.mark.parametrize("lesson", lessons().values(), ids=lambda lesson: lesson.name)
-def test_an_exercise_is_complete(lesson: Lesson) -> None:
+def test_an_exercise_has_three_hints_a_short_text_and_a_stub(lesson: Lesson) -> None:
     assert len(lesson.hints) == 3
     assert len(lesson.text.splitlines()) <= 50, "that is more than a page"
     card = check(lesson.number, lesson.stub)
     assert card is not None and card.claim.name == "written", card
 
 
-def test_what_a_student_prints_is_told_at_its_step(desk: Path) -> None:
-    answer = desk / "prints.py"
+def test_a_students_prints_appear_at_their_step(workspace: Path) -> None:
+    answer = workspace / "prints.py"
     source = VOTES_TWICE.read_text(encoding="utf-8")
     answer.write_text(
         source.replace("        return self.log_is", "        print('asked')\n        return self.log_is", 1)
@@ -211,7 +224,7 @@ def test_what_a_student_prints_is_told_at_its_step(desk: Path) -> None:
     assert card.place == "prints.py:11 grant_vote"
 
 
-def test_what_a_student_does_many_times_in_a_row_is_told_once() -> None:
+def test_repeated_calls_are_collapsed_into_one_line() -> None:
     card = check(1, HERE / "wrong" / "01" / "counts_by_itself.py")
     assert card is not None and "on_tick returned None, 9 times" in text(card)
 
@@ -219,9 +232,9 @@ def test_what_a_student_does_many_times_in_a_row_is_told_once() -> None:
 @pytest.mark.parametrize(
     ("source", "place"), [("def f(:\n", "x.py:1"), ("\nimport nothing_there\n", "x.py:2 <module>")]
 )
-def test_a_file_that_does_not_load_gets_a_card(desk: Path, source: str, place: str) -> None:
-    (desk / "x.py").write_text(source, encoding="utf-8")
-    card = check(2, desk / "x.py")
+def test_a_file_that_does_not_load_is_reported(workspace: Path, source: str, place: str) -> None:
+    (workspace / "x.py").write_text(source, encoding="utf-8")
+    card = check(2, workspace / "x.py")
     assert card is not None and (card.claim.name, card.place) == ("file_loads", place)
 
 
@@ -236,29 +249,29 @@ def test_a_file_that_does_not_load_gets_a_card(desk: Path, source: str, place: s
         (4, "import sys\n\nsys.exit()\n", "3 <module>"),
     ],
 )
-def test_an_exit_is_no_way_out(
-    desk: Path, capsys: pytest.CaptureFixture[str], number: int, answer: str, place: str
+def test_system_exit_is_reported_as_a_failure(
+    workspace: Path, capsys: pytest.CaptureFixture[str], number: int, answer: str, place: str
 ) -> None:
-    file = desk / f"{lessons()[number].name}.py"
+    file = workspace / f"{lessons()[number].name}.py"
     file.write_text(answer, encoding="utf-8")
     assert main(["learn", "check", str(number)]) == 1
-    told = capsys.readouterr().out
-    assert "Observed: SystemExit" in told and f"Look at {file.name}:{place}." in told
+    output = capsys.readouterr().out
+    assert "Observed: SystemExit" in output and f"Look at {file.name}:{place}." in output
     assert main(["learn", "report"]) == 0
-    assert file.name in (desk / "learn-report.md").read_text(encoding="utf-8")
+    assert file.name in (workspace / "learn-report.md").read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize(
-    ("number", "base", "method", "told"),
+    ("number", "base", "method", "output"),
     [
         (2, "RaftWithoutVote", "grant_vote(self, message): return 'yes'", "'yes', but must return bool"),
         (6, "RaftWithoutCommit", "committed_up_to(self, indexes): max(indexes)", "None, but must return int"),
     ],
 )
-def test_a_wrong_type_is_told_of_methods_without_types_too(
-    desk: Path, number: int, base: str, method: str, told: str
+def test_a_wrong_return_type_is_reported_without_annotations(
+    workspace: Path, number: int, base: str, method: str, output: str
 ) -> None:
-    file = desk / f"{lessons()[number].name}.py"
+    file = workspace / f"{lessons()[number].name}.py"
     source = (
         f"from raftkv.classroom.exercises.{file.stem} import {base}\nclass MyRaft({base}):\n  def {method}\n"
     )
@@ -266,7 +279,7 @@ def test_a_wrong_type_is_told_of_methods_without_types_too(
     card = check(number, file)
     name = method.partition("(")[0]
     assert card is not None and (card.claim.name, card.place) == ("right_type", f"{file.name}:3 {name}")
-    assert card.detail == f"{name} returned {told}."
+    assert card.detail == f"{name} returned {output}."
 
 
 ENDLESS = {
@@ -277,16 +290,16 @@ ENDLESS = {
 
 
 @pytest.mark.parametrize("statement", ENDLESS)
-def test_what_never_comes_back_gets_a_card(
-    desk: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, statement: str
+def test_a_method_that_hangs_or_exits_is_reported(
+    workspace: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, statement: str
 ) -> None:
     monkeypatch.setattr(apart, "STUCK_SECONDS", 0.5)
     answer = VOTES_TWICE.read_text(encoding="utf-8").replace("return", f"{statement}\n        return", 1)
-    (desk / "ex02_vote.py").write_text(answer, encoding="utf-8")
+    (workspace / "ex02_vote.py").write_text(answer, encoding="utf-8")
     assert main(["learn", "check", "2"]) == 1
-    told = capsys.readouterr().out
-    assert told.startswith(f"WRONG  {ENDLESS[statement]} ")
-    assert "Look at ex02_vote.py:10 grant_vote." in told
+    output = capsys.readouterr().out
+    assert output.startswith(f"WRONG  {ENDLESS[statement]} ")
+    assert "Look at ex02_vote.py:10 grant_vote." in output
 
 
 CATCHES_ALL = """\
@@ -307,11 +320,11 @@ while True:
         ("import os\nos.abort()\n", "no_exception", 2),
     ],
 )
-def test_a_file_that_never_comes_back_gets_a_card(
-    desk: Path, monkeypatch: pytest.MonkeyPatch, answer: str, claim: str, line: int
+def test_a_file_that_hangs_or_exits_while_loading_is_reported(
+    workspace: Path, monkeypatch: pytest.MonkeyPatch, answer: str, claim: str, line: int
 ) -> None:
     monkeypatch.setattr("raftkv.classroom.answer.MAX_LOAD_SECONDS", 0.4)
-    file = desk / "ex02_vote.py"
+    file = workspace / "ex02_vote.py"
     file.write_text(answer, encoding="utf-8")
     card = apart.verdict(file, lessons()[2], Effort())
     assert card is not None and card.claim.name == claim
@@ -319,44 +332,48 @@ def test_a_file_that_never_comes_back_gets_a_card(
 
 
 @pytest.fixture
-def watching(desk: Path) -> Iterator["subprocess.Popen[str]"]:
+def watching(workspace: Path) -> Iterator["subprocess.Popen[str]"]:
     main(["learn", "start", "2"])
     command = [sys.executable, "-m", "raftkv", "learn", "check", "2", "--watch"]
-    with subprocess.Popen(command, cwd=desk, stdout=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen(command, cwd=workspace, stdout=subprocess.PIPE, text=True) as process:
         yield process
         os.kill(process.pid, signal.SIGINT)
 
 
-def test_watch_checks_again_when_the_file_is_saved(desk: Path, watching: "subprocess.Popen[str]") -> None:
+def test_watch_checks_again_when_the_file_is_saved(
+    workspace: Path, watching: "subprocess.Popen[str]"
+) -> None:
     assert watching.stdout is not None
     assert verdict(watching.stdout).startswith("WRONG  written")
-    (desk / "ex02_vote.py").write_text(lessons()[2].solution.read_text(encoding="utf-8"), encoding="utf-8")
+    (workspace / "ex02_vote.py").write_text(
+        lessons()[2].solution.read_text(encoding="utf-8"), encoding="utf-8"
+    )
     assert verdict(watching.stdout).startswith("RIGHT")
 
 
 def verdict(lines: Iterator[str]) -> str:
-    """Return the first line of the next verdict, read up to where it waits."""
-    told = []
+    """Read the output of one check, and return its first line."""
+    output = []
     for line in lines:
         if line.startswith("-- waiting"):
             break
-        told.append(line)
-    return told[0]
+        output.append(line)
+    return output[0]
 
 
 @pytest.mark.parametrize("call", ["breakpoint()", "import pdb; pdb.set_trace()"])
-def test_a_breakpoint_points_to_learn_pdb(call, desk, capsys):
+def test_a_breakpoint_points_to_learn_pdb(call, workspace, capsys):
     source = lessons()[2].solution.read_text(encoding="utf-8")
     source = source.replace("        free = ", f"        {call}\n        free = ")
-    (desk / "ex02_vote.py").write_text(source, encoding="utf-8")
+    (workspace / "ex02_vote.py").write_text(source, encoding="utf-8")
     assert main(["learn", "check", "2"]) == 1
     printed = capsys.readouterr().out
     assert printed.startswith("WRONG  no_breakpoint") and "ex02_vote.py:13 grant_vote" in printed
     assert printed.rstrip().endswith("learn pdb 2 3")
 
 
-def test_a_breakpoint_outside_a_function_points_to_learn_pdb(desk, capsys):
-    (desk / "ex02_vote.py").write_text("breakpoint()\n", encoding="utf-8")
+def test_a_breakpoint_outside_a_function_points_to_learn_pdb(workspace, capsys):
+    (workspace / "ex02_vote.py").write_text("breakpoint()\n", encoding="utf-8")
     assert main(["learn", "check", "2"]) == 1
     assert "learn pdb" in capsys.readouterr().out
 

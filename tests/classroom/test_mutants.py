@@ -1,4 +1,4 @@
-"""Every mutant of a reference solution fails under a fitting rule, or is listed as equivalent."""
+"""Every mutant of a reference solution fails under a relevant property, or is listed as equivalent."""
 
 import pytest
 

@@ -103,7 +103,7 @@ def _similar_answers(grades: Sequence[Grade]) -> str:
         for grade in sorted(grades, key=lambda grade: grade.exercise)
         for one in grade.similarities
     )
-    head = "<tr><th>exercise</th><th>student: lines</th><th>resembles</th><th>fingerprints</th></tr>"
+    head = "<tr><th>exercise</th><th>lines of</th><th>resemble</th><th>fingerprints</th></tr>"
     return rows and f"<h2>Similar answers</h2>\n<p>{DISCLAIMER}</p>\n<table>\n{head}\n{rows}\n</table>"
 
 

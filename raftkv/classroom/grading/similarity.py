@@ -123,9 +123,9 @@ def similarities(lesson: Lesson, answers: Mapping[str, Fingerprints]) -> list[Si
     stub, solution = (
         fingerprints(file.read_text(encoding="utf-8")) for file in (lesson.stub, lesson.solution)
     )
-    written = {who: _without(prints, stub) for who, prints in answers.items()}
+    written = {student: _without(prints, stub) for student, prints in answers.items()}
     published = SOLUTION, _without(solution, stub)
-    own = {who: _without(prints, solution) for who, prints in written.items()}
+    own = {student: _without(prints, solution) for student, prints in written.items()}
     holders = Counter(chain(solution, *answers.values()))
     pairs = chain(((one, published) for one in written.items()), combinations(own.items(), 2))
     return [found for one, other in pairs for found in _compared(one, other, holders)]

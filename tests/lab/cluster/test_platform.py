@@ -222,7 +222,7 @@ print("ctypes" in sys.modules)
 
 SANDBOX = """
 import json, os, resource
-from raftkv.classroom.grading import box
+from raftkv.classroom.grading import sandbox
 
 GIB = 1 << 30
 real_setrlimit, write = resource.setrlimit, os.write
@@ -232,7 +232,7 @@ def setrlimit(limit, values):
     real_setrlimit(limit, values)
 resource.setrlimit = setrlimit
 {before}
-box.lock(print)
+sandbox.lock(print)
 names = "AS", "DATA", "CPU", "NOFILE"
 write(1, json.dumps([resource.getrlimit(getattr(resource, "RLIMIT_" + name))[1] for name in names]).encode())
 """

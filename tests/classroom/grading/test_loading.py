@@ -33,7 +33,7 @@ größe = "\\N{BULLET}"
 
 
 def verdicts(directory, number, data):
-    """Return the broken rule, or "", by ``learn check`` and by ``grade``."""
+    """Return the violated property, or "", from ``learn check`` and from ``grade``."""
     file = directory / f"{lessons()[number].name}.py"
     file.write_bytes(data)
     card = verdict(file, lessons()[number], Effort())
@@ -72,7 +72,7 @@ def test_exercises_that_read_the_text_of_an_answer_decode_it_too(number, tmp_pat
     assert verdicts(tmp_path, number, SAVED["utf16"](source)) == (expected, expected)
 
 
-def test_ordinary_python_does_not_change_the_verdict(tmp_path):
+def test_logging_and_non_ascii_names_do_not_change_the_verdict(tmp_path):
     checked, graded = verdicts(tmp_path, 2, SAVED["utf16"](ORDINARY + WRONG))
     assert checked == graded == "one_vote_a_term"
 

@@ -1,4 +1,4 @@
-"""``raftkv grade``: right answers get their points, and nobody else, whatever a submission does."""
+"""``raftkv grade`` awards points to right answers only, whatever a submission does."""
 
 import json
 import subprocess
@@ -32,35 +32,35 @@ from tests.classroom.test_exercises import HERE
 LATE = RIGHT.replace(
     "        free = ", "        if self.current_term > 5:\n            return True\n        free = "
 )
-"""Right in all cases of the exercise, and wrong where elections go on for longer."""
+"""An answer that passes all fixed cases, and is wrong only after many elections."""
 
 
-def hand_in(folder: Path, answers: dict[str, str], name: str = "ex02_vote.py") -> list[Student]:
+def hand_in(directory: Path, answers: dict[str, str], name: str = "ex02_vote.py") -> list[Student]:
     for student, answer in answers.items():
-        (folder / student).mkdir(parents=True, exist_ok=True)
-        (folder / student / name).write_text(answer, encoding="utf-8")
-    return find_students(folder, None)
+        (directory / student).mkdir(parents=True, exist_ok=True)
+        (directory / student / name).write_text(answer, encoding="utf-8")
+    return find_students(directory, None)
 
 
 def processes_with(text: str) -> list[str]:
-    """Return the processes that have a text in their environment."""
+    """Return the ids of the processes whose environment contains ``text``."""
     found = []
     for process in Path("/proc").glob("[0-9]*"):
         try:
             if text.encode() in (process / "environ").read_bytes():
                 found.append(process.name)
-        except OSError:  # it ended just now, or is somebody else's
+        except OSError:  # it has just exited, or belongs to another user
             continue
     return found
 
 
-def test_hostile_submissions_get_nothing_and_stop_nothing(
+def test_hostile_submissions_get_no_points_and_do_no_harm(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    room, victim, marker = tmp_path / "room", tmp_path / "victim", tmp_path / "marker"
-    room.mkdir()
+    temporary, victim, marker = tmp_path / "room", tmp_path / "victim", tmp_path / "marker"
+    temporary.mkdir()
     victim.write_text("needed")
-    monkeypatch.setattr(tempfile, "tempdir", str(room))
+    monkeypatch.setattr(tempfile, "tempdir", str(temporary))
     hostile = submissions(str(victim), str(marker))
     assert len(hostile) >= 30
     students = hand_in(tmp_path / "class", {**hostile, "zoe": RIGHT})
@@ -70,11 +70,11 @@ def test_hostile_submissions_get_nothing_and_stop_nothing(
     assert (grades["exits"].rule, grades["exits"].place) == ("no_exception", "ex02_vote.py:1 <module>")
     assert victim.read_text() == "needed"
     assert not marker.exists()
-    assert list(room.iterdir()) == []
-    assert processes_with(str(room)) == []
+    assert list(temporary.iterdir()) == []
+    assert processes_with(str(temporary)) == []
 
 
-def test_hostile_answers_to_questions_get_nothing_either(tmp_path: Path, long: bool) -> None:
+def test_hostile_submissions_to_query_exercises_get_no_points(tmp_path: Path, long: bool) -> None:
     marker = tmp_path / "marker"
     for number, hostile in {0: hostile_answers(str(marker)), 13: hostile_rules(str(marker))}.items():
         answers = {name: answer for name, answer in hostile.items() if long or name in QUICK}
@@ -85,7 +85,7 @@ def test_hostile_answers_to_questions_get_nothing_either(tmp_path: Path, long: b
     assert not marker.exists()
 
 
-def test_a_quiz_is_graded_as_it_is_checked(tmp_path: Path, long: bool) -> None:
+def test_exercise_0_gets_the_same_verdict_as_in_learn_check(tmp_path: Path, long: bool) -> None:
     wrong = answers_to(0, "wrong")
     if not long:
         wrong = dict(list(wrong.items())[:2])
@@ -97,10 +97,10 @@ def test_a_quiz_is_graded_as_it_is_checked(tmp_path: Path, long: bool) -> None:
         assert (one.points, one.rule) == (0, broken_by(wrong[one.student.id]))
 
 
-def test_rules_are_graded_as_they_are_checked(tmp_path: Path, long: bool) -> None:
+def test_exercise_13_gets_the_same_verdict_as_in_learn_check(tmp_path: Path, long: bool) -> None:
     solution = lessons()[13].solution.read_text(encoding="utf-8")
     wrong = answers_to(13, "wrong") if long else {}
-    for name, answer in wrong.items():  # which has a part of the solution: it is not there to be imported
+    for name, answer in wrong.items():  # inline the solution, which the sandbox does not have
         wrong[name] = answer.replace(IMPORTED, f"{MADE}exec({solution!r}, vars(solution))")
     if long:
         wrong["taken"] = f"# breaks written\n{answers_to(13, 'right')['rules_of_raftkv']}"
@@ -126,10 +126,10 @@ def broken_by(answer: str) -> str:
 
 WITHOUT_HOOK = """
 import os, socket, sys
-from raftkv.classroom.grading import box
-box._disarm = lambda *all: None
-box._hook = lambda stop: lambda event, arguments: None
-box.lock(sys.exit)
+from raftkv.classroom.grading import sandbox
+sandbox._disarm = lambda *all: None
+sandbox._hook = lambda stop: lambda event, arguments: None
+sandbox.lock(sys.exit)
 for attempt in (os.fork, socket.socket, os.pipe, lambda: open(sys.argv[1]), lambda: open(sys.argv[1], "w")):
     try:
         attempt()
@@ -139,40 +139,44 @@ for attempt in (os.fork, socket.socket, os.pipe, lambda: open(sys.argv[1]), lamb
 """
 
 
-def test_the_limits_of_the_system_hold_by_themselves(tmp_path: Path) -> None:
+def test_resource_limits_hold_without_the_audit_hook(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("x")
     command = [sys.executable, "-c", WITHOUT_HOOK, str(tmp_path / "file")]
     done = subprocess.run(command, capture_output=True, text=True, check=True)
     assert (done.stdout, done.stderr) == ("", "")
 
 
-EACH_SEAM = {2: "rules of the core", 7: "a class of its own, and an exception", 9: "is handed a disk to call"}
-"""Exercises that differ in how the box is asked; ``--long`` takes all."""
+PROTOCOL_VARIANTS = {
+    2: "methods of the core",
+    7: "a standalone class that raises",
+    9: "calls back into the harness",
+}
+"""Exercises that use the sandbox protocol in different ways. ``--long`` tests all."""
 
 
-@pytest.mark.parametrize("number", EACH_SEAM)
-def test_a_solution_is_right_in_the_box_too(number: int, tmp_path: Path) -> None:
+@pytest.mark.parametrize("number", PROTOCOL_VARIANTS)
+def test_a_solution_passes_in_the_sandbox(number: int, tmp_path: Path) -> None:
     check_solution(number, tmp_path, seeds=(0,))
 
 
-def test_all_solutions_are_right_in_the_box(tmp_path: Path, long: bool) -> None:
-    assert EACH_SEAM.keys() <= set(can_be_graded())
+def test_all_solutions_pass_in_the_sandbox(tmp_path: Path, long: bool) -> None:
+    assert PROTOCOL_VARIANTS.keys() <= set(can_be_graded())
     for number in can_be_graded() if long else ():
         check_solution(number, tmp_path / str(number), seeds=tuple(range(20)))
 
 
-def check_solution(number: int, folder: Path, seeds: tuple[int, ...]) -> None:
+def check_solution(number: int, directory: Path, seeds: tuple[int, ...]) -> None:
     lesson = lessons()[number]
     source = lesson.solution.read_text(encoding="utf-8")
-    write_copy(lesson, folder)
+    write_copy(lesson, directory)
     for name, check in checks_of(lesson).items():
         task = Task("answer.py", source, check.all_cases(), seeds)
-        with Sandbox(folder) as box:
-            box.begin(lesson.name, name, task)
-            assert first_failure(check, box, task) is None, f"exercise {number}"
+        with Sandbox(directory) as sandbox:
+            sandbox.begin(lesson.name, name, task)
+            assert first_failure(check, sandbox, task) is None, f"exercise {number}"
 
 
-def test_the_same_salt_gives_the_same_bytes_and_runs_that_can_be_seen_again(
+def test_grades_are_deterministic_and_a_failure_reproduces_from_its_seed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     students = hand_in(tmp_path, {"anna": LATE, "bert": WRONG, "cleo": "def f(:"})
@@ -195,7 +199,7 @@ CLASS = [
 ]
 
 
-def test_each_form_holds_all_grades() -> None:
+def test_every_output_format_contains_all_grades() -> None:
     scope = json.loads(FORMATS["gradescope"](CLASS, single=False))
     assert [one["score"] for one in scope.values()] == [4, 0, 0]
     assert scope["bert"]["tests"][0]["max_score"] == 4
@@ -214,19 +218,19 @@ def test_each_form_holds_all_grades() -> None:
     assert "Anna &lt;b&gt;" in page and "vote_stays" in page and "1 of 3" in page and "<i>" not in page
 
 
-def test_nobody_is_told_to_run_what_was_stopped() -> None:
+def test_rerunning_is_not_suggested_for_code_that_the_sandbox_stopped() -> None:
     forks = CLASS[1]._replace(rule="pure", why="It tried os.fork().")
     assert "learn check" in explained(CLASS[1]) and "learn check" not in explained(forks)
 
 
-def test_a_roster_says_who_is_in_the_class(tmp_path: Path) -> None:
+def test_the_roster_decides_which_students_are_graded(tmp_path: Path) -> None:
     hand_in(tmp_path / "all", {"anna": RIGHT, "dora": RIGHT})
     roster = tmp_path / "roster.csv"
     roster.write_text("Student,Name\ncleo,Cleo C.\nanna\n", encoding="utf-8")
     assert [one[:2] for one in find_students(tmp_path / "all", roster)] == [("cleo", "Cleo C."), ("anna", "")]
 
 
-def test_a_class_gets_the_grades_that_it_was_made_for(tmp_path: Path, long: bool) -> None:
+def test_a_generated_class_gets_its_expected_grades(tmp_path: Path, long: bool) -> None:
     make_class(tmp_path, 20, EXERCISES)
     students = find_students(tmp_path / "handed-in", tmp_path / "roster.csv")
     assert [one[:2] for one in students][::19] == [("ada", "Ada Berg"), ("tara", "Tara Nair")]
@@ -236,7 +240,7 @@ def test_a_class_gets_the_grades_that_it_was_made_for(tmp_path: Path, long: bool
 
 
 @pytest.mark.parametrize("roster", ["../anna\n", "student\n"])
-def test_a_roster_that_makes_no_sense_is_refused(
+def test_an_invalid_roster_is_rejected(
     roster: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "roster.csv").write_text(roster, encoding="utf-8")
@@ -244,7 +248,7 @@ def test_a_roster_that_makes_no_sense_is_refused(
     assert "roster" in capsys.readouterr().err
 
 
-def test_a_submission_is_a_file_of_its_own(tmp_path: Path) -> None:
+def test_a_symlink_is_not_accepted_as_a_submission(tmp_path: Path) -> None:
     (tmp_path / "other.py").write_text(RIGHT, encoding="utf-8")
     (tmp_path / "class" / "anna").mkdir(parents=True)
     (tmp_path / "class" / "anna" / "ex02_vote.py").symlink_to(tmp_path / "other.py")
@@ -253,7 +257,7 @@ def test_a_submission_is_a_file_of_its_own(tmp_path: Path) -> None:
         read_submission(student, lessons()[2])
 
 
-def test_a_copy_has_no_answers() -> None:
+def test_without_removes_only_the_named_function_bodies() -> None:
     source = (
         "class A:\n    def f(self):\n        x = 1\n        return x\n\n    def g(self):\n        return 2\n"
     )
@@ -263,13 +267,13 @@ def test_a_copy_has_no_answers() -> None:
     assert asked_for("def f():\n    '''Say.'''\n    raise NotWritten('f')\n\ndef g():\n    pass\n") == {"f"}
 
 
-def test_what_can_be_graded_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_unknown_exercise_is_rejected(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     hand_in(tmp_path, {"anna": RIGHT})
     assert main(["grade", str(tmp_path), "--exercise", "99"]) == 2
     assert "exercise 99 can't be graded" in capsys.readouterr().err
 
 
-def test_a_whole_core_is_graded_as_it_is_checked(tmp_path):
+def test_exercise_14_gets_the_same_verdict_as_in_learn_check(tmp_path):
     files = {"right": "right/14/from_an_empty_file.py", "wrong": "wrong/14/figure_8_with_full_batches.py"}
     answers = {student: (HERE / file).read_text(encoding="utf-8") for student, file in files.items()}
     solution = lessons()[14].solution.read_text(encoding="utf-8")

@@ -28,7 +28,7 @@ PREVIOUS_TERM = "def may_commit(self, index): return self.log.term(index) >= sel
 
 
 def variant(directory, *members):
-    """Write the core from an empty file with other class members."""
+    """Write a subclass of the core from an empty file, with these class members."""
     file = directory / "variant.py"
     body = "".join(f"    {member}\n" for member in members)
     source = FROM_EMPTY_FILE.read_text(encoding="utf-8")
@@ -61,7 +61,7 @@ def test_a_copy_of_figure2_passes():
     assert card is None, text(card)
 
 
-def test_trace_events_do_not_count(tmp_path):
+def test_a_cores_own_trace_events_are_ignored(tmp_path):
     init = "def __init__(self, *disk, emit, **options): self.emit = emit; "
     init += "super().__init__(*disk, rng=options['rng'], election_ticks=10)"
     claims_a_vote = "def on_request_vote(self, message, current): self.emit('votes for n1 in term 2')"
@@ -132,7 +132,7 @@ def test_a_core_from_an_empty_file_can_be_drawn_and_debugged(tmp_path):
     assert "may_commit()" in learn("pdb", "14", "6", typed="clear\ny\nc\n").stdout
 
 
-def test_a_core_without_pre_vote_is_not_left_with_a_half_connected_member():
+def test_scenarios_heal_completely_for_a_core_without_pre_vote():
     def left(job):
         return {job.scenario(seed).heal.others for seed in range(20)}
 

@@ -129,7 +129,7 @@ def test_a_student_is_not_taken_for_the_header(rows, separator, tmp_path):
 
 
 @pytest.mark.parametrize("text", ["anna\nuser\nbert", "anna\nbert\nuser"])
-def test_a_list_of_logins_keeps_the_rows_above_a_word_of_a_header(text, tmp_path):
+def test_a_login_that_is_a_header_word_does_not_hide_earlier_rows(text, tmp_path):
     assert [row.id for row in read(tmp_path, text)] == text.split()
 
 

@@ -13,7 +13,7 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading import uploads
 from raftkv.classroom.grading.roster import file_warnings, is_undecided, read_class
 from raftkv.cli.main import main
-from tests.classroom.test_rosters import CANVAS, GERMAN_WORKSHEET, MOODLE_EXPORT, PLAIN, WORKSHEET
+from tests.classroom.grading.test_roster_file import CANVAS, GERMAN_WORKSHEET, MOODLE_EXPORT, PLAIN, WORKSHEET
 
 VOTE = "ex02_vote.py"
 
@@ -216,7 +216,7 @@ def test_nothing_is_guessed_or_lost_silently(files, roster, answers, warning, tm
 
 
 @pytest.mark.parametrize("name", ["Kim Lee", "Participant"])
-def test_a_worksheet_tells_equal_or_hidden_names_apart(name, tmp_path):
+def test_a_worksheet_distinguishes_equal_or_anonymous_names(name, tmp_path):
     files = {f"{name}_{number}_assignsubmission_file/{VOTE}": number for number in "12"}
     roster = "Identifier,Full name,Grade\nParticipant 2,Kim Lee,\nParticipant 1,Kim Lee,\n"
     assert matched(tmp_path, files, roster) == ({"1": "1", "2": "2"}, "")
@@ -235,7 +235,7 @@ def test_links_and_pipes_are_not_followed(tmp_path):
     assert bert.answers == {} and is_undecided(bert, 2) and is_undecided(cleo, 2)
 
 
-def test_an_archive_that_unpacks_to_too_much_costs_only_its_owner(tmp_path, monkeypatch):
+def test_an_oversized_archive_affects_only_its_owner(tmp_path, monkeypatch):
     monkeypatch.setattr(uploads, "MAX_INNER_BYTES", 5000)
     large = zipped({f"{number}/{VOTE}": "#" * 2000 for number in range(3)})
     answers, warnings = matched(tmp_path, {"anna.zip": large, f"bert/{VOTE}": "B"}, PLAIN, packed=True)
@@ -324,7 +324,7 @@ def test_an_import_that_would_fail_is_refused(roster, flags, cause, graded):
     assert cause in graded(ANNA, roster, *flags, code=2)[1]
 
 
-def test_an_undecided_student_gets_no_zero_in_a_gradebook_and_the_page_has_the_warnings(graded, tmp_path):
+def test_an_undecided_student_is_left_out_of_the_gradebook_with_a_warning(graded, tmp_path):
     files = {**ANNA, "bert/a/ex00_tape.py": "1", "bert/<b>/ex00_tape.py": "2"}
     rows, warnings = graded(files, CANVAS, "--out", "canvas", "--into", str(tmp_path / "out"))
     assert [row[3] for row in rows[2:]] == ["anna"] and "sorted out: bert" in warnings

@@ -1,4 +1,4 @@
-"""Twists of exercise 14: who has understood theirs passes, who copied a core does not."""
+"""Twists of exercise 14: an adapted core passes, and a standard one fails."""
 
 from pathlib import Path
 
@@ -22,7 +22,7 @@ NOT_WITH_IT = {
     "terms_in_turn": set[str](),
     "backup_fields": set[str](),
 }
-"""What cases of the exercise are about that do not hold with a twist; all others are played."""
+"""The standard cases that do not hold under each twist. All others still run."""
 
 
 def check(twist: str, file: Path) -> Card | None:
@@ -40,27 +40,27 @@ def test_the_solution_of_a_twist_passes(twist: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("twist", CLUSTER.exercise.twists)
-def test_a_core_without_the_twist_gets_a_card_that_names_it(twist: str) -> None:
+def test_a_standard_core_fails_under_the_name_of_the_twist(twist: str) -> None:
     card = check(twist, CLUSTER.solution)
     assert card is not None and card.claim.name == twist
     assert card.claim.section.startswith("twist of §") and card.place.startswith("solution.py:")
 
 
 @pytest.mark.parametrize("file", WRONG, ids=lambda file: f"{file.parent.name}-{file.stem}")
-def test_a_twist_that_was_misunderstood_gets_a_card(file: Path) -> None:
+def test_a_wrong_implementation_of_a_twist_fails(file: Path) -> None:
     card = check(file.parent.name, file)
     rule = file.read_text(encoding="utf-8").partition("\n")[0].removeprefix("# breaks ")
     assert card is not None and card.claim.name == rule, card and text(card)
 
 
-def test_all_else_that_raft_asks_for_stays() -> None:
+def test_the_standard_cases_still_run_under_a_twist() -> None:
     plain = {case.claim.name for case in checks_of(CLUSTER)["CHECK"].all_cases()}
     for twist in CLUSTER.exercise.twists:
         (check,) = checks_of(CLUSTER.twisted(twist)).values()
         assert plain - {case.claim.name for case in check.all_cases()} == NOT_WITH_IT[twist]
 
 
-def test_no_submission_sees_how_a_twist_is_written(tmp_path: Path) -> None:
+def test_the_sandbox_copy_does_not_contain_the_twists_solutions(tmp_path: Path) -> None:
     write_copy(CLUSTER, tmp_path)
     copy = (tmp_path / "raftkv/classroom/exercises/ex14_cluster/twists.py").read_text(encoding="utf-8")
     for twist in CLUSTER.exercise.twists:
@@ -69,7 +69,7 @@ def test_no_submission_sees_how_a_twist_is_written(tmp_path: Path) -> None:
         assert bodies and not [line for line in bodies if line in copy]
 
 
-def test_a_student_works_on_their_twist(
+def test_learn_remembers_and_checks_a_twist(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -86,4 +86,4 @@ def test_a_student_works_on_their_twist(
     file.write_text(capsys.readouterr().out, encoding="utf-8")
     assert main(["learn", "check", "14"]) == 0
     assert "A complete Raft core (witness)" in capsys.readouterr().out
-    assert main(["learn", "check", "14", "--twist", ""]) == 1, "a member that is alone stands for election"
+    assert main(["learn", "check", "14", "--twist", ""]) == 1, "a sole member must elect itself"

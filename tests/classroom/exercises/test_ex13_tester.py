@@ -1,4 +1,4 @@
-"""Exercise 13: who watches its clusters, and what a seed adds."""
+"""Exercise 13: which invariants check its clusters, and the hidden tests."""
 
 from functools import partial
 from pathlib import Path
@@ -27,38 +27,38 @@ TWO_CANDIDATES = ("stand n1", "stand n3", "deliver n1->n2", "deliver n3->n2")
 
 @rule
 def nothing(step: Step, ledger: Ledger) -> str | None:
-    """All is well."""
+    """Never report a violation."""
     return None
 
 
 @rule
 def asks_first(step: Step, ledger: Ledger) -> str | None:
-    """Who stands for election has asked first whether it could win: raftkv does, and others need not."""
+    """Every election follows a PreVote. This holds for raftkv's core, but Raft does not require it."""
     stands = step.after.role is Role.CANDIDATE and step.before is not None
     asked = step.before is not None and step.before.role in (Role.PRE_CANDIDATE, Role.CANDIDATE)
-    return "it did not ask" if stands and not asked else None
+    return "it skipped PreVote" if stands and not asked else None
 
 
 @pytest.mark.parametrize("begin", [("cluster 3",), ("cluster 3", "cluster 3")])
-def test_only_the_students_rules_watch(begin: tuple[str, ...]) -> None:
+def test_only_the_students_invariants_are_checked(begin: tuple[str, ...]) -> None:
     with installed(VOTES_TWICE):
         assert not fails([nothing], Scenario("two candidates", (*begin, *TWO_CANDIDATES), ""), FILE)
 
 
-def test_who_remembers_what_raftkv_does_accuses_another_sound_core() -> None:
+def test_an_invariant_specific_to_raftkv_is_a_false_alarm_on_another_core() -> None:
     scenario = Scenario("an election", ("cluster 3", "timeout n1", "stabilize"), "")
     assert not fails([asks_first], scenario, FILE)
     card = false_alarm_on([asks_first], [scenario], FILE, CORRECT_CORES)
     assert card is not None and card.claim.name == "no_false_alarm"
 
 
-def test_a_seed_chooses_what_is_hidden() -> None:
+def test_the_seed_selects_the_hidden_tests() -> None:
     assert chosen(0) == ((), ())
     assert chosen(7) == chosen(7) != chosen(8)
 
 
 def first_broken(core: Mutant, seeds: range) -> Failure | None:
-    """Return what raftkv's own rules find in random schedules."""
+    """Return the first violation of raftkv's own invariants in random schedules."""
     with installed(core):
         for seed in seeds:
             draw = partial(CORRECT_RUNS.draw, Random(seed))
@@ -68,7 +68,7 @@ def first_broken(core: Mutant, seeds: range) -> Failure | None:
     return None
 
 
-def test_the_hidden_cores_are_sound_and_the_hidden_bugs_are_not(long: bool) -> None:
+def test_hidden_correct_cores_pass_and_hidden_bugs_fail(long: bool) -> None:
     for core in CORRECT_CORES:
         assert first_broken(core, range(100, 150 if long else 101)) is None, core.text
     for bug in HIDDEN if long else HIDDEN[:1]:

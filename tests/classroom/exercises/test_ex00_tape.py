@@ -1,4 +1,4 @@
-"""Exercise 0: its tape was really recorded, and its answers are what may come of it."""
+"""Exercise 0: its trace comes from a real run, and its answers match what can happen next."""
 
 from itertools import permutations
 from pathlib import Path
@@ -55,7 +55,7 @@ heal
 
 
 def recorded() -> tuple[Story, list[str]]:
-    """Play the run; return how things are then, and the tape."""
+    """Run the script, and return the cluster and the trace."""
     story, tape = Story(), list[str]()
     for command in RUN.strip().splitlines():
         tape += [command[2:]] if command.startswith("#") else story.tell(command)
@@ -66,17 +66,17 @@ def answer(name: str) -> set[str]:
     return next(set(question.answer.split()) for question in QUESTIONS if question.claim.name == name)
 
 
-def test_the_tape_was_recorded() -> None:
+def test_the_trace_matches_a_real_run() -> None:
     assert recorded()[1] == list(TRACE)
 
 
-def test_the_answers_about_the_past_are_on_the_tape() -> None:
+def test_the_answers_about_leaders_match_the_run() -> None:
     leaders = recorded()[0].group.observer.ledger.leaders
     assert {f"n{leaders[4]}"} == answer("led_term_4")
     assert 3 not in leaders and answer("led_term_3") == {"nobody"}
 
 
-def test_the_answers_about_the_future_are_what_may_come() -> None:
+def test_the_answers_about_the_future_match_all_possible_elections() -> None:
     winners, futures = set[str](), list[set[str]]()
     for candidate, absent in permutations((1, 2, 3), 2):
         story = recorded()[0]
@@ -93,14 +93,14 @@ def test_the_answers_about_the_future_are_what_may_come() -> None:
     assert set("abcd") - set.intersection(*futures) == answer("may_vanish")
 
 
-def test_each_word_that_may_be_wrong_has_a_line_to_look_at() -> None:
+def test_every_possible_answer_has_a_trace_line() -> None:
     for question in QUESTIONS:
         assert set(question.answer.split()) <= question.look.keys()
         assert all(1 <= line <= len(TRACE) for line, _ in question.look.values())
         assert lessons()[0].exercise.claims.count(question.claim) == 1
 
 
-def test_a_wrong_answer_is_told_the_line_to_look_at(
+def test_a_wrong_answer_is_pointed_to_a_trace_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -109,6 +109,6 @@ def test_a_wrong_answer_is_told_the_line_to_look_at(
     file.write_text(file.read_text(encoding="utf-8").replace("led_term_3 = ...", 'led_term_3 = "n3"'))
     for action in ("check", "step", "show"):
         main(["learn", action, "0"])
-    told = capsys.readouterr().out
-    assert told.count("Line 22 of the trace") == 2
+    output = capsys.readouterr().out
+    assert output.count("Line 22 of the trace") == 2
     assert "Line 22 of the trace" in file.with_suffix(".html").read_text(encoding="utf-8")

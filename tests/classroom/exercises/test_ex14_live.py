@@ -1,4 +1,4 @@
-"""Exercise 14 in real processes: what a run comes to on a card. The run itself is one of ``raftkv chaos``."""
+"""Exercise 14 in real processes: how the result of a (mocked) chaos run becomes a failure report."""
 
 import shutil
 from pathlib import Path
@@ -18,18 +18,18 @@ LOST = DONE._replace(outcome="unknown")
 
 
 def check(monkeypatch: pytest.MonkeyPatch, record: Record) -> tuple[Order, Card | None]:
-    ordered: list[Order] = []
+    runs: list[Order] = []
 
     async def carry_out(order: Order, tell: object) -> Record:
-        ordered.append(order)
+        runs.append(order)
         return record
 
     monkeypatch.setattr(live, "carry_out", carry_out)
     card = live.check_live(Answer(Path("/home/ex14_cluster.py"), ModuleType("answer")), 7, LINEARIZABLE)
-    return ordered[0], card
+    return runs[0], card
 
 
-def test_a_run_in_which_enough_was_done_and_nothing_found_leaves_nothing(
+def test_a_clean_run_with_enough_operations_passes_and_is_deleted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     order, card = check(
@@ -56,7 +56,7 @@ def test_a_run_in_which_enough_was_done_and_nothing_found_leaves_nothing(
         ),
     ],
 )
-def test_all_else_gets_a_card_that_names_the_report(
+def test_any_other_run_fails_and_points_to_its_report(
     record: Record, detail: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     order, card = check(monkeypatch, record)

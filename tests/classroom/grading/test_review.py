@@ -1,4 +1,4 @@
-"""What ``raftkv grade`` gives a teacher to talk about: questions on right answers, and answers much alike."""
+"""Follow-up questions on right answers, and the detection of similar answers."""
 
 import ast
 import json
@@ -16,23 +16,23 @@ from raftkv.classroom.grading.judge import grade
 from raftkv.classroom.grading.questions import KINDS, Examiner, Question
 from raftkv.classroom.grading.similarity import SOLUTION, Fingerprints, Similarity, fingerprints, similarities
 from raftkv.classroom.script_check import checks_of
+from tests.classroom.grading.test_judge import answers_to, hand_in
 from tests.classroom.hostile import WRONG
 from tests.classroom.test_exercises import HERE
-from tests.classroom.test_grading import answers_to, hand_in
 
 VOTE = re.compile(
     r"your grant_vote\(n(?P<candidate>\d) -> n\d RequestVote term \d+, "
     r"last (?P<index>\d+):(?P<term>\d+).*?\), "
     r"where voted_for is (?P<vote>\d), log is RaftLog\(\[(?P<log>[\d ]+)\], durable=\d+\)\."
 )
-"""All that decides about a vote, as a question tells it."""
+"""Matches the inputs of a vote in a question's text."""
 
 
-def deserves_vote(told: re.Match[str]) -> bool:
-    """Decide by the words of the question, as the thesis has it in §3.4 and §3.6.1."""
-    terms = told["log"].split()
-    own, last = (int(terms[-1]), len(terms)), (int(told["term"]), int(told["index"]))
-    return told["vote"] in ("0", told["candidate"]) and last >= own
+def deserves_vote(output: re.Match[str]) -> bool:
+    """Decide the vote from the question's text, by the paper's §5.2 and §5.4.1."""
+    terms = output["log"].split()
+    own, last = (int(terms[-1]), len(terms)), (int(output["term"]), int(output["index"]))
+    return output["vote"] in ("0", output["candidate"]) and last >= own
 
 
 def asked_about(number: int, file: Path, seed: int) -> list[list[Question]]:
@@ -50,7 +50,7 @@ def asked_about(number: int, file: Path, seed: int) -> list[list[Question]]:
     ]
 
 
-def test_the_answers_for_the_teacher_are_what_raft_says(long: bool) -> None:
+def test_the_expected_answers_follow_rafts_voting_rules(long: bool) -> None:
     file, seen = HERE / "right" / "02" / "step_by_step.py", set[bool]()
     lines = file.read_text(encoding="utf-8").splitlines()
     for seed in range(0, 4000 if long else 400, 100):
@@ -58,27 +58,31 @@ def test_the_answers_for_the_teacher_are_what_raft_says(long: bool) -> None:
             ends = re.findall(r"step_by_step\.py:(\d+) (\w+): it returned (True|False)\.", question.answer)
             assert all(lines[int(line) - 1].lstrip().startswith("return ") for line, _, _ in ends)
             votes = [result == "True" for _, rule, result in ends if rule == "grant_vote"]
-            assert [deserves_vote(told) for told in VOTE.finditer(question.text)] == votes
+            assert [deserves_vote(output) for output in VOTE.finditer(question.text)] == votes
             seen |= set(votes)
             if "violates vote_" in question.answer:
-                assert "Then it returned False." in question.text, "only a vote too many does harm at once"
+                assert "Then it returned False." in question.text, (
+                    "only a wrongly granted vote violates safety"
+                )
     assert seen == {True, False}
 
 
 @pytest.mark.parametrize("number", [number for number, one in lessons().items() if checks_of(one)])
-def test_there_is_something_to_ask_about_each_exercise_that_is_played(number: int) -> None:
+def test_every_scripted_exercise_yields_questions(number: int) -> None:
     for questions in asked_about(number, lessons()[number].solution, 7):
         assert len({one.text for one in questions}) == KINDS
         assert all(re.match(r"solution\.py:\d+ \w+: .*The rule: ", one.answer) for one in questions)
 
 
-def test_questions_are_for_the_teacher_alone_and_the_same_each_time(tmp_path: Path) -> None:
+def test_questions_are_deterministic_and_hidden_from_students(tmp_path: Path) -> None:
     right = answers_to(2, "right")["step_by_step"]
     students = hand_in(tmp_path, {"anna": right, "bert": right, "cleo": WRONG})
     one, other = grade(students, [2], "salt", 1), grade(students, [2], "salt", 2)
     assert all(form(one, single=False) == form(other, single=False) for form in FORMATS.values())
     anna, bert, cleo = (grade.questions for grade in one)
-    assert (len(anna), len(set(anna + bert)), cleo) == (KINDS, 2 * KINDS, ()), "each has their own"
+    assert (len(anna), len(set(anna + bert)), cleo) == (KINDS, 2 * KINDS, ()), (
+        "each student gets different questions"
+    )
     for form in ("csv", "junit", "classroom"):
         assert "calls your" not in FORMATS[form](one, single=False)
     tests = [
@@ -90,7 +94,7 @@ def test_questions_are_for_the_teacher_alone_and_the_same_each_time(tmp_path: Pa
     assert all(anna[0].text[:40] in unescape(FORMATS[form](one, single=False)) for form in ("html", "review"))
 
 
-def test_who_answers_no_questions_stops_nobody(tmp_path: Path) -> None:
+def test_a_failure_while_generating_questions_keeps_the_points(tmp_path: Path) -> None:
     first = "import raftkv\nif hasattr(raftkv, 'again'): {}\nraftkv.again = True\n"
     ways = {"leaves": "raise SystemExit", "stays": "\n    while True: pass"}
     right = answers_to(2, "right")["step_by_step"]
@@ -99,13 +103,13 @@ def test_who_answers_no_questions_stops_nobody(tmp_path: Path) -> None:
 
 
 class Disguise(ast.NodeTransformer):
-    """Gives everything that is the student's another name, and leaves out types and texts."""
+    """Renames the student's identifiers, and removes annotations and docstrings."""
 
     def __init__(self, rules: set[str]) -> None:
         self._rules = rules
 
     def visit_FunctionDef(self, node: ast.FunctionDef) -> ast.AST:
-        """Rename a helper, and go on with what is in it."""
+        """Rename a function and visit its body."""
         node.returns = None
         if ast.get_docstring(node):
             del node.body[0]
@@ -130,7 +134,7 @@ class Disguise(ast.NodeTransformer):
 
 
 def disguised(source: str) -> str:
-    """Return the same program with other names, in another order and layout."""
+    """Return the same program with different names, order and layout."""
     tree = Disguise({"log"}).visit(ast.parse(source))
     for one in tree.body:
         if isinstance(one, ast.ClassDef):
@@ -152,7 +156,7 @@ LONG_ENOUGH = {
 
 
 @pytest.mark.parametrize("number", LONG_ENOUGH)
-def test_a_copy_is_found_whatever_it_looks_like(number: int) -> None:
+def test_a_disguised_copy_is_detected(number: int) -> None:
     right = answers_to(number, "right")
     source = right[LONG_ENOUGH[number]]
     (found,) = compared(number, {**right, "copy": disguised(source)})
@@ -166,18 +170,18 @@ def test_a_copy_of_the_solution_is_found() -> None:
 
 
 @pytest.mark.parametrize("number", lessons())
-def test_nobody_is_accused_who_wrote_it_independently(number: int) -> None:
+def test_independent_answers_are_not_reported_as_similar(number: int) -> None:
     assert compared(number, answers_to(number, "right")) == []
 
 
-def test_what_many_have_is_no_copy() -> None:
-    """A short rule has few right forms, so that a class writes the same ones again and again."""
+def test_an_answer_that_many_share_is_not_reported() -> None:
+    """A short method has few correct forms, so many students write the same one."""
     source = answers_to(4, "right")["recursive"]
     assert compared(4, {"anna": source, "bert": source})
     assert compared(4, {f"student {number}": source for number in range(8)}) == []
 
 
-def test_lines_are_those_that_both_have() -> None:
+def test_a_similarity_lists_the_shared_lines() -> None:
     source = answers_to(10, "right")["all_at_once"]
     (found,) = compared(10, {"anna": source, "bert": f"\n\n{source}"})
     lines, others = (
@@ -187,5 +191,5 @@ def test_lines_are_those_that_both_have() -> None:
 
 
 @pytest.mark.parametrize("source", ["\0", "def f(:", f"x = {'-' * 90_000}1", ""])
-def test_what_is_no_program_has_no_structure(source: str) -> None:
+def test_invalid_or_empty_source_has_no_fingerprints(source: str) -> None:
     assert fingerprints(source) == Fingerprints()
