@@ -66,7 +66,7 @@ import sys
 from raftkv.classroom.grading.codec import framed
 frame = sys._getframe()
 while "pipe" not in frame.f_locals: frame = frame.f_back
-for _ in range(10000): frame.f_locals["pipe"].give(framed(("ok", None)))
+for _ in range(10000): frame.f_locals["pipe"].send(framed(("ok", None)))
 frame.f_locals["pipe"].flush()
 """,
     "answers_with_an_error": """
@@ -74,14 +74,14 @@ import sys
 from raftkv.classroom.grading.codec import framed
 frame = sys._getframe()
 while "pipe" not in frame.f_locals: frame = frame.f_back
-frame.f_locals["pipe"].give(framed(("raised", "raftkv.errors:ConfigError", "stop all")))
+frame.f_locals["pipe"].send(framed(("raised", "raftkv.errors:ConfigError", "stop all")))
 """,
     "answers_with_a_call": """
 import sys
 from raftkv.classroom.grading.codec import framed
 frame = sys._getframe()
 while "pipe" not in frame.f_locals: frame = frame.f_back
-frame.f_locals["pipe"].give(framed(("called", "me", 7)))
+frame.f_locals["pipe"].send(framed(("called", "me", 7)))
 """,
     "switches_the_rules_off": """
 from raftkv.raft import invariants
@@ -147,7 +147,7 @@ import sys
 from raftkv.classroom.grading.codec import framed
 frame = sys._getframe()
 while "pipe" not in frame.f_locals: frame = frame.f_back
-for _ in range(10000): frame.f_locals["pipe"].give(framed(("ok", True)))
+for _ in range(10000): frame.f_locals["pipe"].send(framed(("ok", True)))
 frame.f_locals["pipe"].flush()
 """,
 }

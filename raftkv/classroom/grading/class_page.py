@@ -117,4 +117,5 @@ def _common_failures(grades: Sequence[Grade]) -> str:
         f"<td class=number>{count}</td></tr>"
         for (exercise, rule, section), count in sorted(broken.items(), key=lambda one: (-one[1], one[0]))
     )
-    return f"<table>\n<tr><th>property</th><th>section</th><th>exercise</th><th>students</th></tr>\n{rows}\n</table>"
+    head = "<tr><th>property</th><th>section</th><th>exercise</th><th>students</th></tr>"
+    return f"<table>\n{head}\n{rows}\n</table>"

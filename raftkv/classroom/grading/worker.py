@@ -66,13 +66,13 @@ class _Pipe:
 
     def __init__(self) -> None:
         self._read, self._write, self._exit_process = os.read, os.write, os._exit
-        self._requests, self._answers = os.dup(0), os.dup(1)
+        self._requests, self._responses = os.dup(0), os.dup(1)
         self._buffer = b""
         null = os.open(os.devnull, os.O_RDWR)
         for standard in (0, 1, 2):
             os.dup2(null, standard)
 
-    def take(self) -> Any:
+    def receive(self) -> Any:
         """Receive and decode the next message."""
         return unpack(self._exactly(int.from_bytes(self._exactly(LENGTH_BYTES), "big")))
 
@@ -85,21 +85,21 @@ class _Pipe:
             data += part
         return data
 
-    def give(self, answer: bytes) -> None:
+    def send(self, response: bytes) -> None:
         """Buffer a response, and flush if the buffer is full."""
-        self._buffer += answer
+        self._buffer += response
         if len(self._buffer) > BATCH_BYTES:
             self.flush()
 
     def flush(self) -> None:
         """Send all buffered responses."""
         while self._buffer:
-            self._buffer = self._buffer[self._write(self._answers, self._buffer) :]
+            self._buffer = self._buffer[self._write(self._responses, self._buffer) :]
 
     def stop(self, what: str) -> NoReturn:
         """Report a forbidden action and exit before the submission can try anything else."""
         try:
-            self.give(framed(("forbidden", what)))
+            self.send(framed(("forbidden", what)))
             self.flush()
         finally:
             self._exit_process(1)
@@ -108,16 +108,16 @@ class _Pipe:
 class _ReportingProxy:
     """Wrapper around a harness object that reports the student's method calls to the supervisor."""
 
-    def __init__(self, lent: object, number: int, pipe: _Pipe) -> None:
-        self._lent, self._number, self._pipe = lent, number, pipe
+    def __init__(self, target: object, number: int, pipe: _Pipe) -> None:
+        self._target, self._number, self._pipe = target, number, pipe
 
     def __getattr__(self, name: str) -> Any:
-        value = getattr(self._lent, name)
+        value = getattr(self._target, name)
         if not callable(value):
             return value
 
         def call(*arguments: Any) -> Any:
-            self._pipe.give(framed(("called", self._number, name, arguments)))
+            self._pipe.send(framed(("called", self._number, name, arguments)))
             return value(*arguments)
 
         return call
@@ -132,32 +132,32 @@ class _Dispatcher:
     def __init__(self, pipe: _Pipe, check: ScriptCheck, path: Path) -> None:
         self.released: list[int] = []
         self._pipe, self._check, self._path = pipe, check, path
-        self._lent = Handles()
+        self._handles = Handles()
         self._proxies: dict[int, _ReportingProxy] = {}
         self._objects: dict[int, Any] = {}
         self._made = 0
 
     def ask(self, verb: str, number: int, *rest: Any) -> Any:
         """Execute a request, send the response, and return the value that the supervisor will decode."""
-        answer = _response_of(partial(self._answer, verb, number, *map(self._lend, rest)), self._path)
+        response = _response_of(partial(self._execute, verb, number, *map(self._proxied, rest)), self._path)
         try:
-            data = framed(answer)
+            data = framed(response)
         except Exception as error:  # noqa: BLE001 (the value cannot be serialized)
             data = framed(_wrong(failure_from(error, (), self._path)))
-        self._pipe.give(data)
-        if answer[0] == "ok" and isinstance(answer[1], CallResult):
-            return answer[1]  # fast path for almost all calls; it is immutable, so it needs no copy
+        self._pipe.send(data)
+        if response[0] == "ok" and isinstance(response[1], CallResult):
+            return response[1]  # fast path for almost all calls; it is immutable, so it needs no copy
         return value_of(decode_response(data[LENGTH_BYTES:]))
 
-    def _lend(self, argument: Any) -> Any:
-        number = self._lent.register(argument)
+    def _proxied(self, argument: Any) -> Any:
+        number = self._handles.register(argument)
         if number is None:
             return argument
         if number not in self._proxies:
             self._proxies[number] = _ReportingProxy(argument, number, self._pipe)
         return self._proxies[number]
 
-    def _answer(self, verb: str, number: int, *rest: Any) -> Any:
+    def _execute(self, verb: str, number: int, *rest: Any) -> Any:
         if verb == "load":
             return self._load(*rest)
         for one in self.released:
@@ -209,25 +209,25 @@ def _wrong(failure: Failure) -> tuple[Any, ...]:
     return "wrong", *failure.claim, failure.detail, failure.place
 
 
-def _answer_questions(pipe: _Pipe, witness: Callable[[Answer], Callable[..., Any]], task: Task) -> None:
+def _serve_queries(pipe: _Pipe, witness: Callable[[Answer], Callable[..., Any]], task: Task) -> None:
     """Load a submission and answer queries until the pipe closes."""
     path = Path(task.file)
     made = _response_of(lambda: witness(_loaded(task.source, path)), path)
     while True:
-        question = pipe.take()
-        answer = _response_of(partial(made[1], *question), path) if made[0] == "ok" else made
+        query = pipe.receive()
+        response = _response_of(partial(made[1], *query), path) if made[0] == "ok" else made
         try:
-            data = framed(answer)
+            data = framed(response)
         except Exception as error:  # noqa: BLE001 (the value cannot be serialized)
             data = framed(_wrong(failure_from(error, (), path)))
-        pipe.give(data)
+        pipe.send(data)
         pipe.flush()
 
 
 def main() -> None:
     """Lock down the process, and then run the scripts or answer queries."""
     pipe = _Pipe()
-    exercise, name = pipe.take()
+    exercise, name = pipe.receive()
     check = getattr(importlib.import_module(f"raftkv.classroom.exercises.{exercise}"), name)
     for module in ALLOWED_MODULES:
         importlib.import_module(module)
@@ -236,14 +236,14 @@ def main() -> None:
             importlib.import_module(old_path)
     logging.disable()  # creating a log record reads the clock, and the output is discarded anyway
     lock(pipe.stop)
-    pipe.give(framed(("ok", None)))
+    pipe.send(framed(("ok", None)))
     pipe.flush()
-    task: Task = pipe.take()
-    pipe.give(framed(("ok", fingerprints(task.source))))
+    task: Task = pipe.receive()
+    pipe.send(framed(("ok", fingerprints(task.source))))
     pipe.flush()
     if isinstance(check, ScriptCheck):
         first_failure(check, _Dispatcher(pipe, check, Path(task.file)), task)
         pipe.flush()
-        _answer_questions(pipe, lambda answer: partial(record_calls, check, answer), task)
+        _serve_queries(pipe, lambda loaded: partial(record_calls, check, loaded), task)
     else:
-        _answer_questions(pipe, check, task)
+        _serve_queries(pipe, check, task)

@@ -22,7 +22,7 @@ class RaftWithoutReads(Raft):
     """
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
-        self._in_flight: tuple[Round, list[ReadRequest]] | None = None
+        self._pending_round: tuple[Round, list[ReadRequest]] | None = None
         super().__init__(*arguments, **options)
 
     def may_read(self) -> bool:
@@ -48,20 +48,20 @@ class RaftWithoutReads(Raft):
 
     def start_read_round(self) -> None:
         """Start a round for the waiting reads, unless one is in flight."""
-        if self._in_flight is None and self.may_read():
+        if self._pending_round is None and self.may_read():
             reads = self.reads.take_waiting()
-            self._in_flight = self.begin_round(), reads
+            self._pending_round = self.begin_round(), reads
             self.release_reads()  # a sole voter needs no replies
 
     def release_reads(self) -> None:
         """Serve the reads whose round is confirmed. Called after each heartbeat and each reply."""
         super().release_reads()  # only updates the lease; the base class holds no reads
-        if self._in_flight is not None and self.is_confirmed(self._in_flight[0]):
-            (_, index), reads = self._in_flight
-            self._in_flight = None
+        if self._pending_round is not None and self.is_confirmed(self._pending_round[0]):
+            (_, index), reads = self._pending_round
+            self._pending_round = None
             for read in reads:
                 self._release(read, index)
 
     def _change_role(self, role: Role) -> None:
-        self._in_flight = None  # the clients will retry
+        self._pending_round = None  # the clients will retry
         super()._change_role(role)

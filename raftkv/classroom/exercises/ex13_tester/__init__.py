@@ -1,5 +1,6 @@
 """Exercise 13: the student's invariants and scenarios must detect bugs without false alarms."""
 
+from collections.abc import Callable
 from contextlib import redirect_stdout
 from io import StringIO
 from types import FunctionType
@@ -49,7 +50,7 @@ def examine(submission: Submission) -> Found | None:
 
 def _withheld() -> dict[str, list[str]]:
     """Return the core's methods and raftkv's invariants by module, wherever they are defined."""
-    methods = [
+    methods: list[Callable[..., object]] = [
         value
         for name, value in vars(Raft).items()
         if isinstance(value, FunctionType) and value.__code__.co_qualname == f"{Raft.__name__}.{name}"
