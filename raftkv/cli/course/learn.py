@@ -10,7 +10,7 @@ from pathlib import Path
 
 from raftkv.classroom.answer import load
 from raftkv.classroom.card import Card, parts_of, text
-from raftkv.classroom.claims import CLAIMS, NO_BREAKPOINT, THESIS_SECTIONS, Claim, claims_in
+from raftkv.classroom.claims import CLAIMS, NO_BREAKPOINT, THESIS_SECTIONS, Claim, cite, claims_in
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Effort, Lesson, lessons
 from raftkv.classroom.isolate import verdict
@@ -218,7 +218,7 @@ def _why(name: str) -> int:
         return _rules_in(section, found)
     if name not in claims:
         raise ConfigError(f"there is no rule {name}; a card names it in its first line")
-    print(f"{claims[name].section}: {claims[name].text}")
+    print(f"{cite(claims[name].section)}: {claims[name].text}")
     for lesson in lessons().values():
         if reason := lesson.why(name):
             print(f"\n{reason}")
