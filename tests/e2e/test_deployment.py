@@ -147,7 +147,7 @@ def cluster(hosts: Hosts) -> Iterator[list[Host]]:
     with ExitStack() as stack:
         for number, place in enumerate(places, 1):
             place.folder.parent.mkdir(parents=True, exist_ok=True)
-            command = command_of("raftkv.server.service", hosts, number)
+            command = command_of("raftkv.service", hosts, number)
             log = hosts.folder / f"{place.name}.log"
             process = stack.enter_context(started(command, hosts.settings(number), log))
             running.append(Host(place, process))

@@ -51,7 +51,7 @@ class Site:
 
     def start(self, number):
         settings = parse((self.home(number) / "raftkv.env").read_text())
-        command = command_of("raftkv.server.service", self.hosts, number)
+        command = command_of("raftkv.service", self.hosts, number)
         service = started(command, settings, self.home(number) / "journal")
         self.processes[number] = self.services[number].enter_context(service)
 

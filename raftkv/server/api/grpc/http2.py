@@ -69,7 +69,7 @@ _PATH: Final = re.compile(r"/[^\0- \x7f]*|\*")
 _LENGTH: Final = re.compile(r"[0-9]{1,18}")
 _CONTROL: Final = re.compile(r"[\0-\x08\n-\x1f\x7f]")
 
-_log = logging.getLogger("raftkv.server.api")
+_log = logging.getLogger("raftkv.api")
 
 
 def one_budget() -> BudgetOf:

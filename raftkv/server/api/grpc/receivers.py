@@ -14,7 +14,7 @@ from raftkv.server.api.grpc.stream import Stream
 from raftkv.server.api.http.streams import ClientGone
 from raftkv.server.api.status import CallFailed, Status
 
-_log = logging.getLogger("raftkv.server.api")
+_log = logging.getLogger("raftkv.api")
 
 Answer = Callable[[], Coroutine[Any, Any, None]]
 

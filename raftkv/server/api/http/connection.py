@@ -32,7 +32,7 @@ NO_HEAD = b"\0\r\n\r\n"
 LONG_PIECE = 32 * 1024
 """With more of it, each piece that is so long has to wait for a turn."""
 
-_log = logging.getLogger("raftkv.server.api")
+_log = logging.getLogger("raftkv.api")
 
 
 class HttpConnection(web.RequestHandler):
