@@ -1,4 +1,8 @@
-"""What ``--auth-token`` says: simple tokens, or signed ones with etcd's options."""
+"""Signed tokens (JWT, RFC 7519) with etcd's claims and ``--auth-token`` options.
+
+Members need not remember these tokens: each states its user, its expiry time and the auth revision. Any
+change to the auth store invalidates all older tokens, and clients then log in again.
+"""
 
 from typing import Final, NamedTuple
 
@@ -14,7 +18,7 @@ DEFAULT_TTL: Final = "5m"
 
 
 class JwtOptions(NamedTuple):
-    """What ``--auth-token jwt,...`` says: files of keys, and the seconds that a token lives."""
+    """The options of ``--auth-token jwt,...``: signing method, key files and token TTL in seconds."""
 
     method: str
     public: str
@@ -23,7 +27,7 @@ class JwtOptions(NamedTuple):
 
 
 def options_of(text: str) -> JwtOptions | None:
-    """Read ``--auth-token``; None for simple tokens. Raises ConfigError."""
+    """Parse ``--auth-token``. Return None for simple tokens. Raises ConfigError."""
     kind, *parts = text.split(",")
     if kind == SIMPLE and not parts:
         return None
@@ -33,13 +37,13 @@ def options_of(text: str) -> JwtOptions | None:
     for part in parts:
         name, equals, value = part.partition("=")
         if name not in given or not equals:
-            raise ConfigError(f"--auth-token: {part!r} is none of {', '.join(given)} with =VALUE")
+            raise ConfigError(f"--auth-token: {part!r} is not NAME=VALUE with one of {', '.join(given)}")
         given[name] = value
     method, public, private, ttl = given.values()
     if method not in METHODS:
-        raise ConfigError(f"--auth-token: sign-method {method!r} is none of {', '.join(METHODS)}")
+        raise ConfigError(f"--auth-token: sign-method {method!r} is not one of {', '.join(METHODS)}")
     if not (private or (public and not method.startswith("HS"))):
-        raise ConfigError("--auth-token jwt needs priv-key=FILE, or pub-key=FILE to take others' tokens only")
+        raise ConfigError("--auth-token jwt needs priv-key=FILE, or pub-key=FILE to only verify tokens")
     seconds = parse_duration(ttl)
     if not seconds:
         raise ConfigError(f"--auth-token: ttl {ttl!r}: use a duration such as 5m")

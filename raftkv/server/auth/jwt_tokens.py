@@ -16,23 +16,26 @@ from raftkv.server.state.auth.store import Asker
 SIGNATURE_ONLY: Final[Any] = {
     f"verify_{claim}": False for claim in ("exp", "nbf", "iat", "aud", "iss", "sub", "jti")
 }
-"""Times are looked at here, by this member's clock; etcd looks at no other claim."""
+"""PyJWT verifies only the signature. Times are checked with our own clock; etcd checks no other claim."""
 
 KEPT: Final = 10_000
-"""Tokens that are known to be well signed: to look at one takes as long as a put."""
+"""Verified tokens to cache, since verifying one costs as much as a put. A full cache is cleared."""
 
 LONGEST_KEPT: Final = 2048
-"""Letters of these. PyJWT up to 2.12 overlooks what is no base64, so that any user can make long ones of its
-own that are as well signed; if all were kept they would fill the memory."""
+"""Tokens with more characters are not cached.
+
+PyJWT up to 2.12 ignores characters that are not base64, so any user can pad a valid token to any length.
+Caching those would exhaust memory.
+"""
 
 
 class JwtTokens:
-    """See ``Tokens``. ``now`` tells the seconds since 1970."""
+    """The JWT implementation of ``Tokens``. ``now`` returns Unix time in seconds."""
 
     def __init__(self, options: JwtOptions, now: Callable[[], float]) -> None:
         """Read the keys. Raises ConfigError."""
         try:
-            import jwt  # only where it is asked for: it takes time, and brings a package in C
+            import jwt  # imported late: it is slow to import and needs a C extension
         except ImportError:
             raise ConfigError(
                 "--auth-token jwt needs PyJWT; install it with: pip install 'raftkv[jwt]'"
@@ -52,7 +55,7 @@ class JwtTokens:
         return self._jwt.encode(claims, self._private, self._options.method)
 
     def asker_of(self, token: str, revision: int) -> Asker:
-        """See ``Tokens``. Who asks has the revision of the token: an older one is refused by who is asked."""
+        """See ``Tokens``. The principal has the token's own revision; the auth store rejects an old one."""
         known = self._known.get(token)
         if known is None:
             known = self._read(token)
@@ -66,19 +69,19 @@ class JwtTokens:
         return asker
 
     def is_to_come(self, token: str) -> bool:
-        """See ``Tokens``: all that there is to know is in it."""
+        """See ``Tokens``: a JWT does not depend on the log."""
         return False
 
     def tick(self) -> None:
-        """See ``Tokens``: they end by themselves."""
+        """See ``Tokens``: a JWT carries its own expiry time."""
 
     def _read(self, token: str) -> tuple[Asker, float]:
-        """Return whose a token is, and when it ends. Raises InvalidAuthToken."""
+        """Verify a token and return its principal and expiry time. Raises InvalidAuthToken."""
         try:
             claims = self._jwt.decode(
                 token, self._public, algorithms=[self._options.method], options=SIGNATURE_ONLY
             )
-        except (self._jwt.PyJWTError, ValueError, RecursionError):  # the last: a head of many brackets
+        except (self._jwt.PyJWTError, ValueError, RecursionError):  # RecursionError: a deeply nested header
             raise InvalidAuthToken from None
         match claims:
             case {"username": str(user), "revision": int(revision)} if revision > 0:
@@ -92,19 +95,21 @@ class JwtTokens:
         raise InvalidAuthToken
 
     def _read_keys(self) -> tuple[Any, Any]:
-        """Return what signs, None for nothing, and what a signature is looked at with."""
+        """Return the signing key, or None if there is none, and the verification key."""
         method, public, private, _ = self._options
         try:
             algorithm = self._jwt.get_algorithm_by_name(method)
         except NotImplementedError:
-            raise ConfigError(f"--auth-token: {method} needs more: pip install 'raftkv[jwt]'") from None
+            raise ConfigError(
+                f"--auth-token: {method} needs an extra package: pip install 'raftkv[jwt]'"
+            ) from None
         keys = {name: self._read_key(algorithm, name, path) for name, path in _given(public, private)}
         signs, looks = keys.get("priv-key"), keys.get("pub-key")
         if method.startswith("HS"):
             return signs, signs
         own = None if signs is None else signs.public_key()
         if own is not None and looks is not None and own != looks:
-            raise ConfigError("--auth-token: pub-key is not that of priv-key")
+            raise ConfigError("--auth-token: pub-key does not match priv-key")
         return signs, own or looks
 
     def _read_key(self, algorithm: Any, name: str, path: str) -> Any:
@@ -113,10 +118,12 @@ class JwtTokens:
         except OSError as error:
             raise ConfigError(f"--auth-token: {name} {path}: {error.strerror or error}") from error
         except (self._jwt.PyJWTError, ValueError, TypeError) as error:
-            raise ConfigError(f"--auth-token: {name} {path} is no key for {self._options.method}") from error
+            raise ConfigError(
+                f"--auth-token: {name} {path} is not a key for {self._options.method}"
+            ) from error
         is_private = isinstance(key, bytes) or hasattr(key, "public_key")
         if is_private is not (name == "priv-key"):
-            raise ConfigError(f"--auth-token: {path} is no {name}")
+            raise ConfigError(f"--auth-token: {path} is not a {name}")
         return key
 
 

@@ -1,4 +1,4 @@
-"""Turns for what takes long: one at a time, and fair between those who ask, not between what they ask."""
+"""Fair queue for password hashing."""
 
 import asyncio
 from collections import deque
@@ -9,9 +9,10 @@ from raftkv.errors import TooManyLogins
 
 
 class Turns:
-    """Who waits has its turn after one of each other address, and there after one of each other user.
+    """A mutex that serves waiters round-robin by address, and within an address by user.
 
-    So who asks a hundred times makes nobody wait longer but itself. Of one user at one address ``most`` wait.
+    So a client that sends a hundred logins delays only itself. At most ``max_waiting`` logins may wait for
+    one user at one address.
     """
 
     def __init__(self, most: int) -> None:
@@ -21,7 +22,7 @@ class Turns:
 
     @asynccontextmanager
     async def turn(self, address: str, user: str) -> AsyncIterator[None]:
-        """Wait for a turn, which lasts as long as the block. Raises TooManyLogins."""
+        """Wait for the mutex and hold it for the block. Raises TooManyLogins."""
         if self._is_taken:
             await self._wait(address, user)
         self._is_taken = True
@@ -41,11 +42,11 @@ class Turns:
             await turn
         except asyncio.CancelledError:
             if not turn.cancelled():
-                self._pass_on()  # it had just come
+                self._pass_on()  # cancelled just after its turn came
             raise
 
     def _pass_on(self) -> None:
-        """Give the turn to the next one; who had one goes behind all others."""
+        """Hand the mutex to the next waiter, and move its address and user to the back of the queue."""
         while self._waiting:
             address = next(iter(self._waiting))
             users = self._waiting.pop(address)

@@ -1,4 +1,4 @@
-"""Tokens: what a client shows in place of its password."""
+"""Auth tokens, which a client presents in place of its password: the interface, and simple tokens."""
 
 import re
 from collections.abc import Awaitable, Callable
@@ -9,36 +9,36 @@ from raftkv.server.state.auth.store import Asker
 from raftkv.server.state.machine import Machine
 
 _INDEX = re.compile("[0-9]{1,19}")
-"""What the text of a simple token ends with: the entry that it is in."""
+"""The suffix of a simple token: the index of the log entry that issued it."""
 
 Grant = Callable[[Asker], Awaitable[str]]
-"""Lets all members know a new token of a user, and returns it. Raises AuthOldRevision."""
+"""Replicates a new simple token for a user and returns it. Raises AuthOldRevision."""
 
 
 class Tokens(Protocol):
-    """Makes tokens, and tells whose they are."""
+    """A token provider: issues tokens and resolves them to principals."""
 
     async def make(self, user: str, revision: int, grant: Grant) -> str:
-        """Return a new token of a user whose password was looked at in this revision of the auth store.
+        """Issue a token for a user whose password was checked at this auth revision.
 
-        Raises AuthOldRevision if the password may be another one by now.
+        Raises AuthOldRevision if the password may have changed since.
         """
 
     def asker_of(self, token: str, revision: int) -> Asker:
-        """Return whose token it is, now that the revision is this one. Raises InvalidAuthToken."""
+        """Return a token's principal, given the current auth revision. Raises InvalidAuthToken."""
 
     def is_to_come(self, token: str) -> bool:
-        """Whether another member may have given it out, in an entry that is still to be applied here."""
+        """Return whether the token may come from a log entry that this member has not applied yet."""
 
     def tick(self) -> None:
-        """Look, now and then, whose time is over."""
+        """Drop expired tokens. Called periodically."""
 
 
 class SimpleTokens:
-    """Tokens that all members know from the log; one that nobody uses here for ``ttl`` seconds ends here.
+    """Random tokens replicated through the log. One expires on a member after ``ttl`` idle seconds there.
 
-    How long it lives each member counts by its own clock, as in etcd. A member that starts can't know how old
-    those are that its log holds by then, up to the index ``before``: they are over.
+    As in etcd, each member uses its own clock. A restarting member cannot know the age of the tokens already
+    in its log, up to the index ``before``, so it treats them as expired.
     """
 
     def __init__(self, machine: Machine, ttl: float, now: Callable[[], float], before: int = 0) -> None:
@@ -53,7 +53,7 @@ class SimpleTokens:
         return await grant(Asker(user, revision))
 
     def asker_of(self, token: str, revision: int) -> Asker:
-        """See ``Tokens``; its time begins anew."""
+        """See ``Tokens``. Using a token restarts its TTL."""
         user, now = self._machine.auth.tokens.get(token), self._now()
         if user is None or self._ends.get(token, now + self._time_of(token)) <= now:
             raise InvalidAuthToken
@@ -66,7 +66,7 @@ class SimpleTokens:
         return bool(_INDEX.fullmatch(index)) and int(index) > self._machine.applied_index
 
     def tick(self) -> None:
-        """See ``Tokens``; the time of new ones begins."""
+        """See ``Tokens``. Also starts the TTL of new tokens."""
         tokens = self._machine.auth.tokens
         if not tokens and not self._ends:
             return
@@ -78,5 +78,5 @@ class SimpleTokens:
             tokens.pop(token, None)
 
     def _time_of(self, token: str) -> float:
-        """Return how many seconds a token has that was not seen before; its text ends with its index."""
+        """Return the TTL in seconds of a token that is seen for the first time."""
         return self._ttl if int(token.rpartition(".")[2]) > self._before else 0.0

@@ -1,6 +1,6 @@
-"""Events for who joins later: each listener has a bounded buffer, and is told what it missed.
+"""Event bus that fans ``raftkv.trace`` events out to subscribers.
 
-Beside ``trace``, whose events these are; nothing here waits, so whoever emits is never held up.
+Each subscriber has a bounded buffer and learns how many events it missed, so emitting never blocks.
 """
 
 from collections import deque
@@ -13,14 +13,14 @@ from raftkv.trace import Emit, Event
 
 
 class Heard(NamedTuple):
-    """An event, and when it was."""
+    """An event and its time."""
 
     at: datetime
     event: Event
 
 
 class Listener:
-    """One who listens; ``wake`` is called whenever there is something to take."""
+    """One subscriber's buffer. ``wake`` is called for each new event."""
 
     def __init__(self, capacity: int, wake: Callable[[], None]) -> None:
         self._heard: deque[Heard] = deque(maxlen=capacity)
@@ -28,14 +28,14 @@ class Listener:
         self._wake = wake
 
     def put(self, heard: Heard) -> None:
-        """Keep an event; when there is no room the oldest goes."""
+        """Buffer an event, dropping the oldest one if the buffer is full."""
         if len(self._heard) == self._heard.maxlen:
             self._lost += 1
         self._heard.append(heard)
         self._wake()
 
     def take(self) -> tuple[int, list[Heard]]:
-        """Return how many events were lost since the last call, and those that followed them."""
+        """Return the number of events dropped since the last call, and the buffered events."""
         taken = self._lost, list(self._heard)
         self._heard.clear()
         self._lost = 0
@@ -43,7 +43,7 @@ class Listener:
 
 
 class Listeners:
-    """Hands each event to ``first`` (the log) and then to everybody who listens."""
+    """Passes each event to ``first`` (the log) and then to all subscribers."""
 
     def __init__(self, first: Emit, now: Callable[[], datetime]) -> None:
         self._first = first
@@ -52,11 +52,11 @@ class Listeners:
 
     @property
     def count(self) -> int:
-        """How many listen now, beside ``first``."""
+        """The number of subscribers, not counting ``first``."""
         return len(self._others)
 
     def emit(self, event: Event) -> None:
-        """Take an event."""
+        """Publish an event."""
         self._first(event)
         if self._others:
             heard = Heard(self._now(), event)
@@ -65,7 +65,7 @@ class Listeners:
 
     @contextmanager
     def listening(self, capacity: int, wake: Callable[[], None]) -> Iterator[Listener]:
-        """Hear every event from now on to the end of the block; at most ``capacity`` wait."""
+        """Subscribe for the duration of the block, buffering at most ``capacity`` events."""
         listener = Listener(capacity, wake)
         self._others.append(listener)
         try:

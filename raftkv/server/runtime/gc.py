@@ -1,7 +1,7 @@
-"""Keeps the pauses of Python's garbage collector short while something large is loaded or freed.
+"""Garbage collector tuning that keeps pauses short while a large state is loaded or freed.
 
-A million loaded keys are a million tuples, and none of them can be part of a cycle. A full collection would
-look at all of them, again and again while they become more, and hold the member up each time.
+A million loaded keys are a million tuples, none of which can be part of a cycle. Full collections would scan
+all of them repeatedly as their number grows, and block the member each time.
 """
 
 import gc
@@ -15,15 +15,14 @@ from raftkv.server.state.mvcc.slicing import Sliced
 T = TypeVar("T")
 
 FREEZE_SLICES: Final = 200
-"""Slices between two freezes, 100,000 keys. Rare, because frozen objects in a cycle are never freed."""
+"""Slices between two freezes: 100,000 keys. Freezing is rare because frozen cycles are never freed."""
 
 
 @contextmanager
 def set_aside() -> Iterator[None]:
-    """Collect nothing in the body; what lives after it is never looked at again.
+    """Disable collection during the block, then exempt all surviving objects from later collections.
 
-    It is freed as before when nothing refers to it any more. Where the collector is off already, what becomes
-    of it is left to whoever switched it off.
+    Reference counting still frees them. If the collector is already disabled, this does nothing.
     """
     if not gc.isenabled():
         yield
@@ -54,10 +53,10 @@ def freezing(work: Sliced[T]) -> Sliced[T]:
 
 
 def look_at_young() -> None:
-    """Collect the young generations, unless the collector is off: for now and then while much is freed.
+    """Collect the young generations, unless the collector is disabled. Call it periodically while freeing.
 
-    The collector counts what was made less what was freed. While as much is freed as is made it does not run,
-    and afterwards it looks at all that was made meanwhile in one step: 100 ms after a compaction under load.
+    The collector is triggered by allocations minus deallocations. While the two balance it does not run, and
+    afterwards it scans everything allocated meanwhile in one pause: 100 ms after a compaction under load.
     """
     if gc.isenabled():
         gc.collect(1)

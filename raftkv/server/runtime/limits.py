@@ -6,9 +6,10 @@ from raftkv import errors
 
 
 class Limit(NamedTuple):
-    """One limit. ``name`` is its flag, and its label in the metrics.
+    """A limit on clients (see docs/limits.md). ``name`` is both its flag and its metrics label.
 
-    ``refusals``: what a call is refused with; none where something else than a call ends, or waits.
+    ``refusals`` are the errors that report it. There are none if the limit closes a connection or applies
+    backpressure instead.
     """
 
     name: str
@@ -37,4 +38,4 @@ LIMITS: Final = (
 )
 
 NAME_OF: Final = {error: limit.name for limit in LIMITS for error in limit.refusals}
-"""Error -> the limit that it tells of."""
+"""Maps each error to the name of the limit that it reports."""

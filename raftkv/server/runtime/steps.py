@@ -10,17 +10,20 @@ from contextlib import contextmanager
 from raftkv.trace import Emit, SlowStep
 
 BUCKETS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0)
-"""Upper bounds of the histogram, in seconds; one more bucket takes the rest."""
+"""Upper bounds of the latency histogram; one more bucket counts longer steps."""
 
 WARN_SECONDS = 0.1
-"""A step this long is told about (twenty such in a row would cost a leader its followers)."""
+"""A step that takes this long is logged. Twenty in a row would cost a leader its leadership."""
 
 QUIET_SECONDS = 1.0
-"""At most one warning in this time."""
+"""Minimum time between two such warnings."""
 
 
 class Steps:
-    """Times named steps of one member."""
+    """Measures how long named steps block the event loop. The design target is at most 10 ms each.
+
+    Time that no named step accounts for shows up as lag of the clock task.
+    """
 
     def __init__(self, now: Callable[[], float], emit: Emit) -> None:
         self._now = now
@@ -33,7 +36,7 @@ class Steps:
 
     @contextmanager
     def timed(self, name: str) -> Iterator[None]:
-        """Time the body as one step."""
+        """Time the block as one step."""
         begin = self._now()
         try:
             yield
@@ -41,7 +44,7 @@ class Steps:
             self.took(name, self._now() - begin)
 
     def took(self, name: str, seconds: float) -> None:
-        """Take note that a step held the loop for ``seconds``."""
+        """Record that a step blocked the event loop for ``seconds``."""
         self.histogram[bisect_left(BUCKETS, seconds)] += 1
         self.total += seconds
         if seconds > self.longest:

@@ -1,4 +1,4 @@
-"""The streams that clients hold open: they end when the member stops, or has no leader for long."""
+"""Registry of open client streams, which end when the member stops or stays without a leader."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -8,7 +8,7 @@ from typing import NamedTuple
 from raftkv.errors import NodeStopped, NoLeader, RaftKvError, TooManyStreams
 
 LEADERLESS_ELECTIONS = 3
-"""Election time-outs without a leader after which a stream that needs one ends, as in etcd."""
+"""Election timeouts without a leader after which a stream that requires one ends, as in etcd."""
 
 End = Callable[[RaftKvError], None]
 
@@ -19,28 +19,28 @@ class _Stream(NamedTuple):
 
 
 class OpenStreams:
-    """Who is to be told what ends a stream; ``most`` can be open at a time.
+    """The open streams, each registered with a callback that ends it. At most ``max_streams`` are open.
 
-    One client may have all of them while nobody else wants any. When there is none left, an address that
-    has more than half makes room for others, with its newest stream.
+    One client may use all of them while there is no other demand. At the limit, an address that holds more
+    than half loses its newest stream to a newcomer.
     """
 
     def __init__(self, election_seconds: float, most: int) -> None:
         self._most = most
         self._patience = LEADERLESS_ELECTIONS * election_seconds
         self._streams: dict[End, _Stream] = {}
-        self._of: dict[str, dict[End, None]] = {}  # the same by address, oldest first
-        self._largest = ""  # the last address that had more than half: no two can have that at a time
+        self._of: dict[str, dict[End, None]] = {}  # the same streams by address, oldest first
+        self._largest = ""  # the last address to hold more than half; only one can at a time
         self._leaderless_since: float | None = None
         self._leader_known = asyncio.Event()
-        self._waits: dict[asyncio.Timeout, None] = {}  # of ``until_stopped``
+        self._waits: dict[asyncio.Timeout, None] = {}  # the open ``until_stopped`` blocks
         self._is_stopped = False
 
     def __len__(self) -> int:
         return len(self._streams)
 
     def add(self, end: End, *, needs_leader: bool = False, address: str = "") -> None:
-        """Call ``end`` once with what ends the stream of a client, unless it is removed before.
+        """Register a stream. Unless it is removed first, ``end`` is called once with the error that ends it.
 
         Raises NodeStopped, TooManyStreams.
         """
@@ -54,18 +54,18 @@ class OpenStreams:
             self._largest = address
 
     def _make_room(self, address: str) -> None:
-        """End a stream of who has more than half of all. Raises TooManyStreams if no other address has."""
+        """End a stream of another address that holds more than half, or raise TooManyStreams."""
         theirs = self._of.get(self._largest, {})
         if address == self._largest or not self._is_more_than_half(len(theirs)):
             raise TooManyStreams
         self._end([next(reversed(theirs))], TooManyStreams())
 
     def _is_more_than_half(self, streams: int) -> bool:
-        """Whether half of all are left to an address when it gives up one of its ``streams``."""
+        """Return whether an address with ``streams`` streams would still hold half after losing one."""
         return 2 * (streams - 1) >= self._most
 
     def remove(self, end: End) -> None:
-        """Forget a stream; one that was ended is forgotten already."""
+        """Unregister a stream. Does nothing if it has already ended."""
         stream = self._streams.pop(end, None)
         if stream is None:
             return
@@ -110,7 +110,10 @@ class OpenStreams:
             raise NodeStopped("the member is stopping")
 
     def tick(self, now: float, *, has_leader: bool) -> None:
-        """End what needs a leader if there has been none for too long; ``now`` in seconds."""
+        """End the streams that require a leader if there has been none for too long.
+
+        ``now`` is in seconds.
+        """
         if has_leader:
             self._leaderless_since = None
             self._leader_known.set()
@@ -120,7 +123,7 @@ class OpenStreams:
             self._end([end for end, stream in self._streams.items() if stream.needs_leader], NoLeader())
 
     def stop(self) -> None:
-        """End all streams and waits, and refuse new ones: the member stops."""
+        """End all streams and waits and reject new ones, because the member is stopping."""
         self._is_stopped = True
         while self._waits:
             self._waits.popitem()[0].reschedule(0.0)

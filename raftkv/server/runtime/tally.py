@@ -1,6 +1,7 @@
-"""What happened in a member since its start, in plain numbers: counted where it happens, shown elsewhere.
+"""A member's metrics since its start: counters, histograms, limits reached and event-loop latency.
 
-Nothing here costs more than an addition and, for a histogram, a bisection.
+Recording a value costs an addition and, for a histogram, a binary search. ``raftkv.server.api.ops`` exposes
+them.
 """
 
 from bisect import bisect_left
@@ -19,12 +20,12 @@ def exponential(start: float, factor: float, count: int) -> tuple[float, ...]:
 
 
 class Histogram:
-    """How often a value fell into which bucket; one more bucket takes what is above all ``bounds``."""
+    """A histogram with one bucket per bound, and one more for larger values."""
 
     __slots__ = ("bounds", "buckets", "sum")
 
     def __init__(self, bounds: Sequence[float]) -> None:
-        """``bounds`` are the buckets' upper ends, which belong to them, in ascending order."""
+        """``bounds`` are the inclusive upper bounds of the buckets, in ascending order."""
         self.bounds = bounds
         self.buckets = [0] * (len(bounds) + 1)
         self.sum = 0.0
@@ -36,25 +37,25 @@ class Histogram:
 
 
 class WatchCounts(Protocol):
-    """A stream of watches, as it is now."""
+    """The gauges of one watch stream."""
 
     @property
     def watching(self) -> int:
-        """How many watches it has."""
+        """The number of watches."""
 
     @property
     def behind(self) -> int:
-        """How many of these still read the past."""
+        """The number of unsynced watches."""
 
     @property
     def queued(self) -> int:
-        """How many replies wait to be sent."""
+        """The number of replies waiting to be sent."""
 
 
 class Tally:
-    """One member's counts; names say what was counted, histograms are of seconds, bounds are etcd's.
+    """One member's counters and histograms. Histograms are in seconds and use etcd's bounds.
 
-    ``now`` is the clock that seconds are measured with: what is decided by time has another one.
+    ``now`` is the clock for measuring durations. Timeouts use a different one.
     """
 
     def __init__(self, now: Callable[[], float]) -> None:
@@ -70,7 +71,7 @@ class Tally:
         self.dropped_log_lines: Callable[[], int] = lambda: 0
         self.watch_streams: dict[WatchCounts, None] = {}
         self.refused = {limit.name: 0 for limit in LIMITS}
-        """How often a limit was reached, by its name."""
+        """How often each limit was exceeded, by name."""
 
         self.saves = Histogram(exponential(0.001, 2, 14))
         self.applies = Histogram(exponential(0.001, 2, 14))
@@ -80,12 +81,12 @@ class Tally:
         self.backups = Histogram(exponential(0.01, 2, 17))
 
     def refuse(self, limit: str) -> None:
-        """Count that a client wanted more than a limit allows."""
+        """Count a request that exceeded a limit."""
         self.refused[limit] += 1
 
 
 class PeerTraffic:
-    """What went to and came from one peer."""
+    """Traffic counters for one peer."""
 
     __slots__ = ("connected", "disconnects", "dropped", "received_bytes", "round_trips", "sent_bytes")
 
@@ -99,17 +100,17 @@ class PeerTraffic:
 
 
 class Traffic:
-    """The traffic with each peer that there was since the start, by its id."""
+    """Traffic counters for every peer seen since the start, by id."""
 
     most = 64
-    """Peers that are told apart; ids come from strangers, who must not fill the memory."""
+    """Peers tracked individually; the rest share one counter, so that unknown senders cannot fill memory."""
 
     def __init__(self) -> None:
         self.peers: dict[int, PeerTraffic] = {}
         self._others = PeerTraffic()
 
     def of(self, peer: int) -> PeerTraffic:
-        """Return where to count what concerns a peer."""
+        """Return the counters for a peer."""
         known = self.peers.get(peer)
         if known is not None:
             return known

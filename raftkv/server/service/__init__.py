@@ -1,6 +1,7 @@
-"""etcd's services over a node: schema request in, schema response with a full header out.
+"""etcd's services, implemented on top of a node.
 
-Free of HTTP and gRPC; both are adapters on top.
+Each method takes a request from ``raftkv.schema`` and returns a response with a complete header. Nothing here
+knows HTTP or gRPC; both are adapters in ``raftkv.server.api``.
 """
 
 from raftkv.server.service.auth import AuthService

@@ -1,7 +1,7 @@
-"""etcd's Auth service: users, roles and permissions, and tokens for those who know a password.
+"""etcd's Auth service: users, roles, permissions and logins.
 
-Changes go through the log, with hashes and never with passwords. Reads wait for a read barrier, where etcd
-makes a log entry of each.
+Changes go through the log, which holds password hashes and never passwords. Reads wait for a read barrier;
+etcd appends a log entry for each.
 """
 
 import asyncio
@@ -35,42 +35,42 @@ T = TypeVar("T")
 
 TOKEN_LETTERS: Final = 16
 HASHED_BYTES: Final = 72
-"""bcrypt looks at no more of a password."""
+"""bcrypt ignores the bytes of a password beyond this length."""
 
 
 class AuthService:
-    """The auth calls of one member.
+    """The Auth service of one member.
 
-    Changes raise RequestError (refused, nothing done), RequestTimedOut (outcome unknown), NotCapable and
-    TooManyRequests (certainly not done).
+    Changes raise RequestError (rejected, no effect), RequestTimedOut (outcome unknown), or NotCapable and
+    TooManyRequests (definitely not applied).
     """
 
     def __init__(self, node: Node) -> None:
         self._node = node
         self._cost = node.config.bcrypt_cost
-        # one at a time: each takes a core for a twentieth of a second, and who guesses must not take all
+        # Hash one password at a time: each takes 50 ms of CPU, and password guessing must not use every core.
         self._hashing = Turns(node.config.max_waiting_logins)
-        self._nobodys = ""  # a hash for those who are not there, so that they take as long as others
+        self._nobodys = ""  # checked for unknown users, so that timing does not reveal them
 
     @property
     def _auth(self) -> AuthStore:
         return self._node.machine.auth
 
     async def enable(self, request: schema.AuthEnableRequest) -> schema.AuthEnableResponse:
-        """Ask for tokens from now on."""
+        """Enable authentication."""
         return schema.AuthEnableResponse(await self._change(request))
 
     async def disable(self, request: schema.AuthDisableRequest) -> schema.AuthDisableResponse:
-        """Let everybody do everything again; all tokens end."""
+        """Disable authentication and invalidate all tokens."""
         return schema.AuthDisableResponse(await self._change(request))
 
     async def status(self, request: schema.AuthStatusRequest) -> schema.AuthStatusResponse:
-        """Tell whether tokens are asked for."""
+        """Report whether authentication is enabled."""
         await self._check_root()
         return schema.AuthStatusResponse(self._header(), self._auth.enabled, self._auth.revision)
 
     async def authenticate(self, request: schema.AuthenticateRequest) -> schema.AuthenticateResponse:
-        """Give out a token for a password.
+        """Check a password and issue a token.
 
         Raises AuthNotEnabled, AuthFailed, PasswordNotWanted, TooManyLogins.
         """
@@ -78,12 +78,12 @@ class AuthService:
         while True:
             revision = self._auth.revision
             await self._check_password(request.name, request.password)
-            with suppress(AuthOldRevision):  # the password may have been changed meanwhile
+            with suppress(AuthOldRevision):  # the password may have changed meanwhile: check it again
                 token = await self._node.tokens.make(request.name, revision, self._grant)
                 return schema.AuthenticateResponse(self._header(), token)
 
     async def _grant(self, user: Asker) -> str:
-        """Let all members know a new simple token."""
+        """Create a simple token and replicate it to all members."""
         text = "".join(secrets.choice(string.ascii_letters) for _ in range(TOKEN_LETTERS))
         response: schema.AuthenticateResponse = await self._node.propose(GrantToken(user.user, text), user)
         return response.token
@@ -110,7 +110,7 @@ class AuthService:
         return schema.AuthUserAddResponse(await self._change(logged))
 
     async def user_get(self, request: schema.AuthUserGetRequest) -> schema.AuthUserGetResponse:
-        """Tell a user's roles: to root, and to that user."""
+        """Return a user's roles. Allowed for root and for that user."""
         await self._node.read_barrier()
         try:
             self._auth.check_root(asker())
@@ -129,7 +129,7 @@ class AuthService:
     async def user_change_password(
         self, request: schema.AuthUserChangePasswordRequest
     ) -> schema.AuthUserChangePasswordResponse:
-        """Give a user another password."""
+        """Change a user's password."""
         await self._check_root()
         hashed = await self._hash(request.password)
         logged = schema.AuthUserChangePasswordRequest(request.name, "", hashed)
@@ -138,13 +138,13 @@ class AuthService:
     async def user_grant_role(
         self, request: schema.AuthUserGrantRoleRequest
     ) -> schema.AuthUserGrantRoleResponse:
-        """Give a user a role."""
+        """Grant a role to a user."""
         return schema.AuthUserGrantRoleResponse(await self._change(request))
 
     async def user_revoke_role(
         self, request: schema.AuthUserRevokeRoleRequest
     ) -> schema.AuthUserRevokeRoleResponse:
-        """Take a role from a user."""
+        """Revoke a role from a user."""
         return schema.AuthUserRevokeRoleResponse(await self._change(request))
 
     async def user_list(self, request: schema.AuthUserListRequest) -> schema.AuthUserListResponse:
@@ -157,7 +157,7 @@ class AuthService:
         return schema.AuthRoleAddResponse(await self._change(request))
 
     async def role_get(self, request: schema.AuthRoleGetRequest) -> schema.AuthRoleGetResponse:
-        """Tell what a role may do: to root, and to who has it."""
+        """Return a role's permissions. Allowed for root and for users with that role."""
         await self._node.read_barrier()
         try:
             self._auth.check_root(asker())
@@ -180,9 +180,9 @@ class AuthService:
     async def role_grant_permission(
         self, request: schema.AuthRoleGrantPermissionRequest
     ) -> schema.AuthRoleGrantPermissionResponse:
-        """Let a role do more. Raises InvalidAuthManagement for an empty key or an empty range.
+        """Grant a permission to a role. Raises InvalidAuthManagement for an empty key or an empty range.
 
-        The state machine does not check the range: logs of older versions may hold such a grant.
+        The state machine does not check the range, because logs of older versions may contain such a grant.
         """
         if request.perm is not None and not _is_valid_range(request.perm):
             await self._check_root()
@@ -192,7 +192,7 @@ class AuthService:
     async def role_revoke_permission(
         self, request: schema.AuthRoleRevokePermissionRequest
     ) -> schema.AuthRoleRevokePermissionResponse:
-        """Let a role do less."""
+        """Revoke a permission from a role."""
         return schema.AuthRoleRevokePermissionResponse(await self._change(request))
 
     async def _change(self, request: Any) -> ResponseHeader:
@@ -201,12 +201,12 @@ class AuthService:
         return header
 
     async def _check_root(self) -> None:
-        """Refuse what is for root before it costs anything."""
+        """Require the root role. Called before any expensive work."""
         await self._node.read_barrier()
         self._auth.check_root(asker())
 
     async def _hash(self, password: str) -> str:
-        """Return a hash, made beside the event loop: it is meant to take long."""
+        """Hash a password in a thread, because bcrypt is slow by design."""
         async with self._hashing.turn(address(), ""):
             return await _beside(_hashed, _cut(password), self._cost)
 
@@ -222,7 +222,7 @@ def _is_valid_range(permission: schema.Permission) -> bool:
 
 
 def _fits(password: bytes, hashed: bytes) -> bool:
-    import bcrypt  # only where there are users: the simulator runs without packages
+    import bcrypt  # imported late: the simulator runs without third-party packages
 
     return bcrypt.checkpw(password, hashed)
 
@@ -234,8 +234,8 @@ def _hashed(password: bytes, cost: int) -> str:
 
 
 async def _beside(call: Callable[..., T], *arguments: Any) -> T:
-    """Let others run while something is worked out that is meant to take long."""
-    return await asyncio.to_thread(call, *arguments)  # noqa: TID251 - it touches nothing of the node
+    """Run a slow function in a thread, so that it does not block the event loop."""
+    return await asyncio.to_thread(call, *arguments)  # noqa: TID251 - it touches no node state
 
 
 def _cut(password: str) -> bytes:

@@ -1,4 +1,4 @@
-"""etcd's Cluster service: who the members are, and changes of that."""
+"""etcd's Cluster service: listing and changing the members."""
 
 import asyncio
 from collections.abc import Callable, Iterable
@@ -33,14 +33,14 @@ from raftkv.server.service.reconfiguration import check_addition, check_promotio
 from raftkv.server.state.membership import MemberInfo
 
 AGAIN_SECONDS = 0.05
-"""The pause before a change that has to wait for another one is tried once more."""
+"""Delay before retrying a change that was refused because another one is in flight."""
 
 
 class ClusterService:
-    """The membership calls of one member. As in etcd the headers of their replies carry no revision.
+    """The Cluster service of one member. As in etcd, its response headers carry no revision.
 
-    Changes raise RequestError (they do not fit the members, or are not safe now), LearnerNotReady,
-    RequestTimedOut and NodeStopped (outcome unknown). ``clock`` tells the seconds since 1970.
+    Changes raise RequestError (invalid for the current members, or unsafe now), LearnerNotReady, or
+    RequestTimedOut and NodeStopped (outcome unknown). ``clock`` returns Unix time in seconds.
     """
 
     def __init__(self, node: Node, clock: Callable[[], float]) -> None:
@@ -48,9 +48,10 @@ class ClusterService:
         self._clock = clock
 
     async def member_list(self, request: MemberListRequest) -> MemberListResponse:
-        """List the members sorted by id; ``linearizable`` waits for a read barrier first.
+        """List the members, sorted by id.
 
-        Otherwise a change that is in force here counts although it is not committed yet.
+        A ``linearizable`` request waits for a read barrier. Otherwise the list includes a change that is in
+        this member's log but not committed yet.
         """
         if request.linearizable:
             await self._node.read_barrier()
@@ -60,9 +61,9 @@ class ClusterService:
         return MemberListResponse(self._header(), [_shown(member) for member in members])
 
     async def member_add(self, request: MemberAddRequest) -> MemberAddResponse:
-        """Add a member, which is to be started after the answer.
+        """Add a member; the operator starts it after this call returns.
 
-        Its id follows from its peer URLs and the time, so that it can come back as another member.
+        The id is derived from the peer URLs and the time, so a removed member can rejoin under a new id.
         """
         urls = usable_peer_urls(request.peerURLs)
         if self._node.config.strict_reconfig_check:
@@ -74,28 +75,31 @@ class ClusterService:
         return MemberAddResponse(self._header(), _shown(added), members)
 
     async def member_remove(self, request: MemberRemoveRequest) -> MemberRemoveResponse:
-        """Remove a member for good; it stops by itself when it hears of it."""
+        """Remove a member permanently. It shuts down when it learns of its removal."""
         if self._node.config.strict_reconfig_check:
             check_removal(self._node, request.ID)
         members = await self._change(ChangeKind.REMOVE, _known_by_id(request.ID))
         return MemberRemoveResponse(self._header(), members)
 
     async def member_update(self, request: MemberUpdateRequest) -> MemberUpdateResponse:
-        """Replace a member's peer URLs; etcd takes any, and none, and stops for ever on the former."""
+        """Replace a member's peer URLs.
+
+        etcd accepts invalid ones and then cannot start; they are rejected here.
+        """
         urls = usable_peer_urls(request.peerURLs)
         told = _known_by_id(request.ID)._replace(peer_urls=urls)
         members = await self._change(ChangeKind.UPDATE, told)
         return MemberUpdateResponse(self._header(), members)
 
     async def member_promote(self, request: MemberPromoteRequest) -> MemberPromoteResponse:
-        """Let a learner vote that holds nine tenths of the leader's log."""
+        """Promote a learner to a voter. It must have at least 90 % of the leader's log."""
         if self._node.config.strict_reconfig_check:
             check_promotion(self._node)
         members = await self._change(ChangeKind.PROMOTE, _known_by_id(request.ID))
         return MemberPromoteResponse(self._header(), members)
 
     async def _change(self, kind: ChangeKind, member: MemberInfo) -> list[Member]:
-        """Make a change, after others that are under way; return all members."""
+        """Apply a membership change, waiting for changes in flight, and return all members."""
         loop = asyncio.get_running_loop()
         until = loop.time() + self._node.config.request_timeout
         while True:
@@ -110,7 +114,7 @@ class ClusterService:
             except NoLeader as error:
                 if kind is ChangeKind.PROMOTE:
                     raise
-                raise RequestTimedOut(str(error)) from error  # as etcd, whose proposals wait for a leader
+                raise RequestTimedOut(str(error)) from error  # as in etcd, where proposals wait
             else:
                 return [_shown(one) for one in members]
 
@@ -121,7 +125,7 @@ class ClusterService:
 
 
 def usable_peer_urls(given: Iterable[str]) -> tuple[str, ...]:
-    """Return a member's peer URLs in order, without white space around them. Raises MemberBadURLs."""
+    """Validate peer URLs and return them stripped and sorted. Raises MemberBadURLs."""
     urls = sorted(url.strip() for url in given)
     if not urls:
         raise MemberBadURLs("no peer URL was given")

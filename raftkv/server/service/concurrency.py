@@ -1,8 +1,8 @@
-"""What locks and elections have in common: keys in a queue, the oldest of which owns.
+"""The wait queue behind locks and elections, as in etcd's ``concurrency`` package.
 
-As in etcd both are recipes over keys, leases and watches (its package ``concurrency``): whoever wants the
-lock puts a key of its own, ``NAME/`` and its lease's id in hexadecimal, under its lease, and owns from the
-moment on at which no older key is left there. So an owner that is gone loses the lock with its lease.
+Both are built from keys, leases and watches. Each contender puts the key ``NAME/<lease id in hex>``, attached
+to its lease, and becomes the owner once no older key is left under that prefix. An owner that dies loses the
+lock when its lease expires.
 """
 
 import asyncio
@@ -38,13 +38,13 @@ from raftkv.server.state.auth.store import MEMBER
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS
 
 SESSION_TTL = 60
-"""Seconds of the lease that a request without one is given; nobody keeps it alive."""
+"""TTL of the lease granted to a request that names none. Nothing renews that lease."""
 
 
 class Place(NamedTuple):
-    """A place in a queue: its key, the key's create revision, and the header of what put it there.
+    """A contender's place in a queue: its key, the key's create revision, and the header of the enqueuing txn.
 
-    ``found``: the key as it was, when it was there before.
+    ``found`` is the existing key-value pair if the contender was already queued.
     """
 
     key: bytes
@@ -54,7 +54,7 @@ class Place(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """A look at a queue: the youngest key that is older than a place's, and whether that place stands."""
+    """One read of a queue: the newest key that is older than a ticket, and whether the ticket still exists."""
 
     header: ResponseHeader
     older: KeyValue | None
@@ -62,10 +62,10 @@ class Seen(NamedTuple):
 
 
 class Front(NamedTuple):
-    """The end of a wait: nobody is before. ``header``: of the look that told so.
+    """The result of a wait: no older key is left.
 
-    It is not that of what put the key: who was before may have gone between the two.
-    ``stands``: it is still the key that was put; without it nothing is owned.
+    ``header`` belongs to the read that found this, not to the enqueuing txn: the predecessor may have left
+    between the two. ``is_queued`` is false if the ticket's key was deleted, and then nothing is owned.
     """
 
     header: ResponseHeader
@@ -73,7 +73,7 @@ class Front(NamedTuple):
 
 
 class Events:
-    """Changes as they happen, for a call that waits for one."""
+    """Source of watch events for server-side calls that wait for a change."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -82,9 +82,9 @@ class Events:
     async def of(
         self, key: bytes, range_end: bytes, start_revision: int
     ) -> AsyncGenerator[tuple[ResponseHeader, Event], None]:
-        """Yield every change of a range from a revision on, with the header of its reply.
+        """Yield each event in a range from a revision on, with the header of its watch response.
 
-        Never ends by itself. Raises Compacted, PermissionDenied.
+        Never returns. Raises Compacted, PermissionDenied.
         """
         create = WatchRequest(WatchCreateRequest(key, range_end, start_revision))
         async with aclosing(self._service.watch(_only(create))) as stream:
@@ -95,7 +95,7 @@ class Events:
                     header = header_of(reply.response)
                     for count, event in enumerate(reply.events(lambda: self._node.machine.store), 1):
                         yield header, event
-                        if count % SLICE_KEYS == 0:  # one revision may have a million
+                        if count % SLICE_KEYS == 0:  # one revision may have a million events
                             await self._node.slices.next()
 
 
@@ -104,7 +104,7 @@ async def _only(request: WatchRequest) -> AsyncIterator[WatchRequest]:
 
 
 class Queue:
-    """The keys below ``NAME/``, oldest first by their create revisions."""
+    """The keys under ``NAME/``, ordered by create revision."""
 
     def __init__(self, name: bytes, kv: KvService, events: Events) -> None:
         self._kv = kv
@@ -113,7 +113,7 @@ class Queue:
         self.end = name + bytes([ord("/") + 1])
 
     async def enter(self, lease: int, value: bytes) -> Place:
-        """Put the key of a lease, unless it is there."""
+        """Put the key for a lease, unless it already exists."""
         key = self.prefix + b"%x" % lease
         response = await self._kv.txn(
             TxnRequest(
@@ -126,14 +126,14 @@ class Queue:
         if response.succeeded:
             return Place(key, header.revision, header, None)
         there = response.responses[0].response_range
-        assert there is not None, "a range is answered by a range"
+        assert there is not None, "a range operation has a range response"
         return Place(key, there.kvs[0].create_revision, header, there.kvs[0])
 
     async def wait_for_front(self, place: Place) -> Front:
-        """Return once no older key is left, and whether the place was still there then.
+        """Wait until no older key is left, and report whether the ticket still exists.
 
-        A wait that is given up, or fails, takes the key back: the one of this place, and not another that
-        was put since under the same lease, which may own by now.
+        If the wait is cancelled or fails, the ticket's key is deleted. A key that was created again under the
+        same lease is left alone, because it may own the lock by now.
         """
         try:
             seen = await self._look(place)
@@ -141,23 +141,23 @@ class Queue:
                 await self._wait_deleted(seen.older.key, seen.header.revision + 1)
                 seen = await self._look(place)
         except (asyncio.CancelledError, RaftKvError):
-            # in the member's own name: who asked may have lost its token or its rights by now
+            # Act as the member itself: the caller's token or permissions may be gone by now.
             with suppress(RaftKvError), asking(lambda: MEMBER):
                 await self.take_back(place.key, place.revision)
             raise
         return Front(seen.header, seen.stands)
 
     async def take_back(self, key: bytes, revision: int) -> TxnResponse:
-        """Delete a key if it is the one that was created at ``revision``."""
+        """Delete ``key`` if it was created at ``revision``."""
         delete = RequestOp(request_delete_range=DeleteRangeRequest(key))
         return await self._kv.txn(TxnRequest([created_at(key, revision)], [delete]))
 
     async def first(self) -> RangeResponse:
-        """Return the oldest key, if there is one."""
+        """Read the oldest key in the queue, if any."""
         return await self._kv.range(self._by_age(SortOrder.ASCEND))
 
     async def _look(self, place: Place) -> Seen:
-        """Read what is before a place, and whether it stands, both at one moment."""
+        """Read a ticket's predecessor and the ticket's own key at the same revision."""
         before = self._by_age(SortOrder.DESCEND)
         before.max_create_revision = place.revision - 1
         reads = [RequestOp(request_range=before), RequestOp(request_range=RangeRequest(place.key))]
@@ -170,7 +170,7 @@ class Queue:
         return RangeRequest(self.prefix, self.end, limit=1, sort_order=order, sort_target=SortTarget.CREATE)
 
     async def _wait_deleted(self, key: bytes, revision: int) -> None:
-        with suppress(Compacted):  # then it is looked at anew
+        with suppress(Compacted):  # the caller reads the queue again
             async with aclosing(self._events.of(key, b"", revision)) as events:
                 async for _, event in events:
                     if event.type == EventType.DELETE:
@@ -178,16 +178,16 @@ class Queue:
 
 
 async def lease_or_new(lease: int, leases: LeaseService) -> int:
-    """Return the lease that a request names, or a new one."""
+    """Return ``lease``, or grant a new one if it is 0."""
     return lease or (await leases.grant(LeaseGrantRequest(TTL=SESSION_TTL))).ID
 
 
 def created_at(key: bytes, revision: int) -> Compare:
-    """Return the guard that ``key`` was created at ``revision``; 0: that it is not there."""
+    """Return a compare that holds if ``key`` was created at ``revision``; 0 means that it does not exist."""
     return Compare(CompareResult.EQUAL, CompareTarget.CREATE, key, create_revision=revision)
 
 
 def header_of(response: TxnResponse | RangeResponse | WatchResponse) -> ResponseHeader:
-    """Return the header, which every reply of a service has."""
+    """Return a response's header, which is never None."""
     assert response.header is not None, "a reply without a header"
     return response.header

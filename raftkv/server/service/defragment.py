@@ -1,8 +1,4 @@
-"""Defragmentation: a member gives up the room that its data does not need.
-
-etcd rewrites its database file and serves nothing meanwhile; here every step but the last is sliced,
-and the member serves on. No answer changes by it.
-"""
+"""Defragmentation."""
 
 import asyncio
 from contextlib import suppress
@@ -10,17 +6,18 @@ from contextlib import suppress
 from raftkv.server.node.node import Node
 
 POLL_SECONDS = 0.01
-"""How often it looks whether the removal of compacted history is done."""
+"""Interval at which ``defragment`` checks whether physical compaction has finished."""
 
 REPACK_BLOCKS = 16
 """Blocks of the key index rewritten in one slice: well under a millisecond."""
 
 
 async def defragment(node: Node) -> None:
-    """Remove compacted history, fill the key index's blocks, rewrite the snapshot, free memory.
+    """Finish compaction, repack the key index, write a new snapshot and return free memory to the OS.
 
-    The new snapshot lets the log before it go. Raises NoSpace (the snapshot does not fit), StorageError,
-    NodeStopped.
+    etcd rewrites its database file and serves nothing meanwhile. Here every step but the last is sliced, the
+    member keeps serving, and no response changes. The new snapshot allows the log before it to be deleted.
+    Raises NoSpace (the snapshot does not fit), StorageError, NodeStopped.
     """
     await _removed(node, node.machine.store.compact_revision)
     place: bytes | None = b""
@@ -40,7 +37,7 @@ async def _removed(node: Node, revision: int) -> None:
 
 
 def _free_memory() -> None:
-    """Let the C library give free memory back to the system, where it is one that can (glibc)."""
+    """Ask the C library to return free memory to the OS. Only glibc supports this."""
     with suppress(ImportError, OSError, AttributeError):  # no ctypes, a static Python, or another C library
         import ctypes
 

@@ -16,10 +16,10 @@ from raftkv.errors import (
 from raftkv.schema.maintenance import DowngradeAction, DowngradeRequest
 
 CLUSTER_VERSION = "3.5.0"
-"""The lowest API version of all members, as etcd tells it."""
+"""The lowest API version among the members, in the form that etcd reports it."""
 
 TARGET = (3, 4)
-"""The version before it, in which etcd's clusters can go back to."""
+"""The previous minor version: the only one to which etcd would allow a downgrade."""
 
 _NUMBER = r"([0-9]{1,19})"
 _WORDS = r"(?:[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?"
@@ -28,10 +28,11 @@ _LARGEST = 2**63 - 1
 
 
 async def check_downgrade(request: DowngradeRequest, barrier: Callable[[], Awaitable[None]]) -> None:
-    """Return if the cluster could be downgraded to the version asked about.
+    """Validate a downgrade request, with the checks of etcd 3.5.1 in the same order.
 
-    Raises WrongVersionFormat, InvalidDowngradeTarget, NoDowngrade (nothing to give up), UnknownAction,
-    DowngradeImpossible (to begin one), and what ``barrier`` raises.
+    raftkv has only one storage version, so a downgrade can be validated but never started. Raises
+    WrongVersionFormat, InvalidDowngradeTarget, NoDowngrade (nothing to cancel), UnknownAction,
+    DowngradeImpossible (on an attempt to start one), and the errors of ``barrier``.
     """
     match request.action:
         case DowngradeAction.VALIDATE | DowngradeAction.ENABLE:

@@ -1,4 +1,4 @@
-"""etcd's Election service: one leader at a time by name, for as long as its lease lives."""
+"""etcd's Election service: one leader per name, for as long as the leader's lease lives."""
 
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
@@ -31,7 +31,7 @@ from raftkv.server.service.lease import LeaseService
 
 
 class ElectionService:
-    """The election calls of one member."""
+    """The Election service of one member."""
 
     def __init__(self, kv: KvService, leases: LeaseService, events: Events) -> None:
         self._kv = kv
@@ -39,9 +39,10 @@ class ElectionService:
         self._events = events
 
     async def campaign(self, request: CampaignRequest) -> CampaignResponse:
-        """Stand for election, and return once elected.
+        """Join an election and return once elected.
 
-        A candidate that stands already gets the new proposal. Raises what kv and lease calls raise.
+        If the candidate has already joined, its value is updated. Raises the errors of the KV and Lease
+        services.
         """
         lease = await lease_or_new(request.lease, self._leases)
         queue = self._queue(request.name)
@@ -57,21 +58,24 @@ class ElectionService:
         return CampaignResponse(place.header, leader)
 
     async def proclaim(self, request: ProclaimRequest) -> ProclaimResponse:
-        """Replace a leader's proposal. Raises LeaderKeyMissing, ElectionNotLeader (it leads no more)."""
+        """Update the leader's value. Raises LeaderKeyMissing, ElectionNotLeader."""
         if request.leader is None:
             raise LeaderKeyMissing
         lease = await lease_or_new(request.leader.lease, self._leases)
         return ProclaimResponse(await self._replace(request.leader, lease, request.value))
 
     async def leader(self, request: LeaderRequest) -> LeaderResponse:
-        """Return who leads. Raises ElectionNoLeader."""
+        """Return the current leader. Raises ElectionNoLeader."""
         first = await self._queue(request.name).first()
         if not first.kvs:
             raise ElectionNoLeader
         return LeaderResponse(first.header, first.kvs[0])
 
     async def observe(self, request: LeaderRequest) -> AsyncGenerator[LeaderResponse, None]:
-        """Yield who leads, then every new proposal and every new leader; waits while there is none."""
+        """Yield the current leader, then each new value and each new leader.
+
+        Waits while there is no leader.
+        """
         queue = self._queue(request.name)
         while True:
             header, kv = await self._next_leader(queue)
@@ -83,7 +87,7 @@ class ElectionService:
                     yield LeaderResponse(changed, event.kv)
 
     async def resign(self, request: ResignRequest) -> ResignResponse:
-        """Give leadership up; without effect if it is lost already. Raises LeaderKeyMissing."""
+        """Give up leadership; does nothing if it is already lost. Raises LeaderKeyMissing."""
         if request.leader is None:
             raise LeaderKeyMissing
         return ResignResponse(header_of(await self._give_up(request.leader)))
@@ -96,7 +100,7 @@ class ElectionService:
         async with aclosing(self._events.of(queue.prefix, queue.end, revision)) as events:
             async for header, event in events:
                 if event.type == EventType.PUT and event.kv is not None:
-                    # what comes after this very put is told next
+                    # ``observe`` continues from the revision after this put.
                     return replace(header, revision=event.kv.mod_revision), event.kv
         raise AssertionError("a watch ended without an error")
 

@@ -37,7 +37,7 @@ from raftkv.server.node.node import Node
 from raftkv.server.service.principal import asker
 
 FOR_ALL: Final = (AuthenticateRequest, HealthCheckRequest)
-"""Who asks for a new token may still show the old one, that is over: it is not looked at."""
+"""Requests whose token is ignored, so that a client with an expired token can log in again."""
 
 FOR_ROOT: Final = (
     MemberAddRequest,
@@ -64,7 +64,12 @@ FOR_USERS: Final = (
 
 
 def check_asker(node: Node, request: Any) -> None:
-    """Raise UserEmpty, AuthOldRevision or PermissionDenied for a call that its asker may not make at all."""
+    """Check that the caller has the valid token or the root role that this kind of request requires.
+
+    Permissions on keys are checked later: by the service for reads, by the state machine for writes. Calls
+    that etcd 3.5.1 allows without a token and later versions reject are rejected here too. Raises UserEmpty,
+    AuthOldRevision, PermissionDenied.
+    """
     auth = node.machine.auth
     if not auth.enabled:
         return

@@ -1,4 +1,4 @@
-"""gRPC's health service as etcd 3.5 has it: the server as a whole serves, and it knows no other names."""
+"""gRPC's Health service as in etcd 3.5: only the server as a whole (the empty name) is known."""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -8,13 +8,13 @@ from raftkv.schema.health import HealthCheckRequest, HealthCheckResponse, Servin
 
 
 async def check(request: HealthCheckRequest) -> HealthCheckResponse:
-    """Say that the server serves. Raises UnknownService for any name."""
+    """Report that the server is serving. Raises UnknownService for a non-empty name."""
     if request.service:
         raise UnknownService(request.service)
     return HealthCheckResponse(ServingStatus.SERVING)
 
 
 async def watch(request: HealthCheckRequest) -> AsyncGenerator[HealthCheckResponse, None]:
-    """Say so once, and again whenever it changes: it does not."""
+    """Yield the status once, then keep the stream open: the status never changes."""
     yield HealthCheckResponse(ServingStatus.SERVICE_UNKNOWN if request.service else ServingStatus.SERVING)
     await asyncio.get_running_loop().create_future()

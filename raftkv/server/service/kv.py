@@ -46,10 +46,10 @@ from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.txn import is_read_only, is_serializable, plan_txn
 
 RANGE_SLICE_KEYS = 1000
-"""Keys looked at in one turn of the event loop, one to two milliseconds; most reads need no second one."""
+"""Keys scanned per slice, 1 to 2 ms. A longer range yields to other requests between slices."""
 
 COMPACTION_POLL_SECONDS = 0.005
-"""How often a physical compaction looks whether the removal is done."""
+"""Interval at which a physical compaction checks whether the old versions have been removed."""
 
 
 class KvService:

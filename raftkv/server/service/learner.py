@@ -8,13 +8,13 @@ from raftkv.schema.maintenance import SnapshotRequest, StatusRequest
 from raftkv.server.node.node import Node
 
 ANSWERED = (StatusRequest, SnapshotRequest)
-"""Requests that a learner answers as any member does."""
+"""Requests that a learner serves like any other member."""
 
 
 def check_learner(node: Node, request: Any) -> None:
-    """Raise NotSupportedForLearner if ``node`` is a learner and ``request`` is not for one.
+    """Raise NotSupportedForLearner if ``node`` is a learner and only voters serve ``request``.
 
-    As in etcd it is one once it has applied its own addition.
+    As in etcd, a member counts as a learner once it has applied its own addition.
     """
     if not node.is_learner or isinstance(request, ANSWERED):
         return

@@ -1,7 +1,7 @@
-"""etcd's Lease service: grant, revoke, keep alive, ask for the time left, list.
+"""etcd's Lease service: grant, revoke, keep-alive, time to live and list.
 
-Grants and revocations go through the log. How long a lease has left only the leader knows: the other
-members ask it.
+Grants and revocations go through the log. Only the leader knows a lease's remaining time, so other members
+forward keep-alives and time-to-live requests to it.
 """
 
 import asyncio
@@ -34,18 +34,18 @@ from raftkv.server.state.mvcc import validate
 from raftkv.server.state.mvcc.bounds import bounds
 
 LISTED_AT_ONCE = 2000
-"""Leases put into a list between two turns of the event loop: about a millisecond."""
+"""Leases listed per slice, about 1 ms."""
 
 CHECKED_AT_ONCE = 500
-"""Keys whose reading is checked between two turns: about a millisecond."""
+"""Keys checked for read permission per slice, about 1 ms."""
 
 
 class LeaseService:
-    """The lease calls of one member.
+    """The Lease service of one member.
 
-    All raise NodeStopped. ``grant`` and ``revoke`` raise RequestError (refused, nothing done),
-    RequestTimedOut (outcome unknown), NoSpace and TooManyRequests (certainly not done); ``keep_alive`` and
-    ``time_to_live`` raise NoLeader, RequestTimedOut and PermissionDenied.
+    All methods raise NodeStopped. ``grant`` and ``revoke`` raise RequestError (rejected, no effect),
+    RequestTimedOut (outcome unknown), or NoSpace and TooManyRequests (definitely not applied). ``keep_alive``
+    and ``time_to_live`` raise NoLeader, RequestTimedOut and PermissionDenied.
     """
 
     def __init__(self, node: Node) -> None:
@@ -53,10 +53,10 @@ class LeaseService:
         self._renewals = RenewalCheck(node)
 
     async def grant(self, request: LeaseGrantRequest) -> LeaseGrantResponse:
-        """Make a lease, of the least seconds at least; without an id it gets one picked here."""
+        """Grant a lease. A TTL below the minimum is raised to it; an id is chosen if the request has none."""
         if not self._node.quota.admits(request):
             await self._node.quota.refuse()
-        self._node.machine.alarms.check(request)  # an alarm is told first, as by etcd
+        self._node.machine.alarms.check(request)  # as in etcd, alarms take precedence
         validate.check_grant(request)
         if len(self._node.machine.leases) >= self._node.config.max_leases:
             raise TooManyLeases
@@ -67,7 +67,7 @@ class LeaseService:
         return response
 
     async def revoke(self, request: LeaseRevokeRequest) -> LeaseRevokeResponse:
-        """End a lease and delete its keys."""
+        """Revoke a lease and delete its keys."""
         response: LeaseRevokeResponse = await self._node.propose(request, asker())
         complete(response.header, self._node)
         return response
@@ -75,10 +75,10 @@ class LeaseService:
     async def keep_alive(
         self, requests: AsyncIterator[LeaseKeepAliveRequest]
     ) -> AsyncGenerator[LeaseKeepAliveResponse, None]:
-        """Let leases begin anew. One that is not there, or is over, gets no seconds and is no error.
+        """Renew a lease for each request. An unknown or expired lease gets TTL 0, which is not an error.
 
-        As in etcd a header is from before, so that a lease that is seen revoked at a revision was not kept
-        alive after it.
+        As in etcd, the header is taken before the renewal. So a lease that is seen revoked at some revision
+        was not renewed after that revision.
         """
         async for request in requests:
             check_learner(self._node, request)
@@ -94,7 +94,7 @@ class LeaseService:
         return LeaseKeepAliveResponse(header, request.ID, seconds)
 
     async def time_to_live(self, request: LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse:
-        """Tell how many seconds a lease has left and, if asked, which keys are attached to it."""
+        """Return a lease's remaining seconds and, on request, its attached keys."""
         left, granted = await self._node.ask_leader_again(TimeToLive(request.ID))
         keys: list[bytes] = []
         if request.keys and granted:
@@ -104,7 +104,7 @@ class LeaseService:
         return LeaseTimeToLiveResponse(self._header(), request.ID, left, granted, keys)
 
     async def leases(self, request: LeaseLeasesRequest) -> LeaseLeasesResponse:
-        """List the leases that this member knows; the leader lists first what is over first."""
+        """List the leases that this member knows. The leader sorts them by expiry time."""
         leases = await self._node.leases_in_order()
         listed: list[LeaseStatus] = []
         for start in range(0, len(leases), LISTED_AT_ONCE):
@@ -115,7 +115,7 @@ class LeaseService:
         return LeaseLeasesResponse(self._header(), listed)
 
     async def _check_keys(self, keys: Sequence[bytes]) -> None:
-        """Refuse to tell of keys that the asker may not read, letting others run now and then."""
+        """Raise PermissionDenied unless the caller may read all of ``keys``. Runs in slices."""
         for start in range(0, len(keys), CHECKED_AT_ONCE):
             ranges = self._node.machine.auth.ranges_of(asker())
             if ranges is None:

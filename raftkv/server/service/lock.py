@@ -1,4 +1,4 @@
-"""etcd's Lock service: a mutex by name, held for as long as a lease lives."""
+"""etcd's Lock service: a named mutex, held for as long as the owner's lease lives."""
 
 from raftkv.errors import SessionExpired
 from raftkv.schema.kv import DeleteRangeRequest
@@ -9,7 +9,7 @@ from raftkv.server.service.lease import LeaseService
 
 
 class LockService:
-    """The lock calls of one member."""
+    """The Lock service of one member."""
 
     def __init__(self, kv: KvService, leases: LeaseService, events: Events) -> None:
         self._kv = kv
@@ -17,9 +17,9 @@ class LockService:
         self._events = events
 
     async def lock(self, request: LockRequest) -> LockResponse:
-        """Return when the lock is held; at once if this lease holds it.
+        """Acquire a lock. Returns immediately if this lease already holds it.
 
-        Raises SessionExpired (the lease ended while it waited) and what kv and lease calls raise.
+        Raises SessionExpired (the lease ended during the wait) and the errors of the KV and Lease services.
         """
         lease = await lease_or_new(request.lease, self._leases)
         queue = Queue(request.name, self._kv, self._events)
@@ -30,6 +30,6 @@ class LockService:
         return LockResponse(front.header, place.key)
 
     async def unlock(self, request: UnlockRequest) -> UnlockResponse:
-        """Delete the key that stands for the lock; one that is not there is no error."""
+        """Release a lock by deleting its key. A missing key is not an error."""
         response = await self._kv.delete_range(DeleteRangeRequest(request.key))
         return UnlockResponse(response.header)

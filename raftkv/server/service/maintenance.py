@@ -1,4 +1,4 @@
-"""etcd's Maintenance service: one member's own state, alarms, backups, checksums, who leads."""
+"""etcd's Maintenance service: status, alarms, backups, hashes, defragmentation and leadership transfer."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Iterator
@@ -38,27 +38,27 @@ from raftkv.server.state.machine import Machine
 from raftkv.server.state.parts import Block
 
 ETCD_VERSION = "3.5.1"
-"""The etcd version whose API is spoken."""
+"""The etcd version whose API raftkv implements."""
 
 NO_LEADER = "etcdserver: no leader"
 
 EMPTY_BYTES = 4096
-"""What an empty store counts for in a status: a file is never empty, and clients divide by its size."""
+"""Size reported for an empty store. etcd's file is never empty, and clients divide by its size."""
 
 BLOB_BYTES = 32 * 1024
-"""Size of one piece of a backup, as in etcd."""
+"""Size of one chunk of a backup stream, as in etcd."""
 
 SECTOR_BYTES = 512
-"""A backup is filled up to a multiple of it, and its checksum follows: by the size etcdctl knows that."""
+"""A backup is padded to a multiple of this. etcdctl detects the trailing checksum from the file size."""
 
 LEADER_POLL_SECONDS = 0.01
-"""How often it looks whether the target leads: a transfer that the leader gives up is told by nobody."""
+"""Interval at which ``move_leader`` polls the leader: no event reports an aborted transfer."""
 
 READ_BYTES = 8 * BLOB_BYTES
 
 
 class MaintenanceService:
-    """The maintenance calls of one member."""
+    """The Maintenance service of one member."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -69,7 +69,7 @@ class MaintenanceService:
         return self._node.machine
 
     async def status(self, request: StatusRequest) -> StatusResponse:
-        """Report this member's state, from memory: it answers without a leader too."""
+        """Report this member's status from memory. Works without a leader."""
         raft = self._node.status()
         store = self._machine.store
         response = StatusResponse(
@@ -89,10 +89,10 @@ class MaintenanceService:
         return response
 
     async def alarm(self, request: AlarmRequest) -> AlarmResponse:
-        """List alarms (a linearizable read), or raise or clear one through the log.
+        """List alarms (a linearizable read), or activate or deactivate one through the log.
 
-        Raises InvalidRequest for an action or alarm that does not exist, on which etcd 3.5 panics, and
-        what ``Node.propose`` raises.
+        Raises InvalidRequest for an unknown action or alarm (etcd 3.5 panics), and the errors of
+        ``Node.propose``.
         """
         match request.action:
             case AlarmAction.GET:
@@ -109,7 +109,7 @@ class MaintenanceService:
         return response
 
     async def defragment(self, request: DefragmentRequest) -> DefragmentResponse:
-        """Give up the room that this member's data does not need; raises what its steps raise."""
+        """Release the space that this member's data does not need. See the function ``defragment``."""
         tally = self._node.tally
         tally.defragmenting += 1
         begin = tally.now()
@@ -121,10 +121,10 @@ class MaintenanceService:
         return DefragmentResponse()
 
     async def snapshot(self, request: SnapshotRequest) -> AsyncGenerator[SnapshotResponse, None]:
-        """Yield a backup of all data as of now in pieces, filled up to a whole sector, then its SHA-256.
+        """Stream a backup of the current state in chunks, padded to a whole sector, followed by its SHA-256.
 
-        It is written to a file first, which goes when the generator is closed: so a slow reader holds
-        a file and no memory, and holds nobody up. Raises TooManyBackups, NoSpace, StorageError.
+        The backup is first written to a file, which is deleted when the generator is closed. So a slow reader
+        holds a file rather than memory, and blocks nothing. Raises TooManyBackups, NoSpace, StorageError.
         """
         if self._backups >= self._node.config.max_backups:
             raise TooManyBackups(f"{self._backups} backups are being sent")
@@ -149,9 +149,10 @@ class MaintenanceService:
             self._backups -= 1
 
     async def hash(self, request: HashRequest) -> HashResponse:
-        """Return a CRC-32 of the snapshot that could be taken now: of one member, not for comparing two.
+        """Return the CRC-32 of a snapshot of the current state.
 
-        What a compaction lets go counts until it is removed, which is each member's own affair.
+        It is not comparable between members: compacted versions count until they are physically removed,
+        which each member does at its own pace.
         """
         begin = self._node.tally.now()
         response = HashResponse(ResponseHeader(revision=self._machine.store.revision))
@@ -172,7 +173,7 @@ class MaintenanceService:
             return next(blocks, None)
 
     async def hash_kv(self, request: HashKVRequest) -> HashKVResponse:
-        """Return a checksum of keys and history up to a revision, for comparing members.
+        """Return a checksum of the keys and their history up to a revision, for comparing members.
 
         Raises FutureRevision, Compacted.
         """
@@ -188,9 +189,9 @@ class MaintenanceService:
         return HashKVResponse(header, hashing.value, hashing.compact_revision)
 
     async def move_leader(self, request: MoveLeaderRequest) -> MoveLeaderResponse:
-        """Hand leadership to a voter, and answer once it leads (thesis §3.10).
+        """Transfer leadership to a voter and return once it leads (thesis §3.10).
 
-        Raises NotLeader, BadTransferee (nothing was begun) and TransferTimedOut.
+        Raises NotLeader or BadTransferee (no transfer was started), and TransferTimedOut.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self._node.config.request_timeout
@@ -203,7 +204,7 @@ class MaintenanceService:
         return MoveLeaderResponse()
 
     async def downgrade(self, request: DowngradeRequest) -> DowngradeResponse:
-        """Answer whether the cluster can go back to a version; raises what ``check_downgrade`` raises."""
+        """Validate a downgrade request. See ``check_downgrade``."""
         await check_downgrade(request, self._node.read_barrier)
         header = ResponseHeader(revision=self._machine.store.revision)
         complete(header, self._node)
@@ -211,6 +212,6 @@ class MaintenanceService:
 
 
 def describe_alarm(alarm: AlarmMember) -> str:
-    """Return an alarm as etcd writes it in a status, with a space at its end."""
+    """Format an alarm as etcd does in a status response, including the trailing space."""
     member = f"memberID:{alarm.memberID} " if alarm.memberID else ""
     return f"{member}alarm:{AlarmType(alarm.alarm).name} "

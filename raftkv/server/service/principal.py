@@ -1,6 +1,7 @@
-"""Who asks, for the services: told once by who took the call in, and known in all that is done for it.
+"""The principal and the client address of the current request, held in context variables.
 
-Locks and elections are made of calls of their own, which are the asker's too.
+The API layer sets them once, and every service call made for the request sees them. That includes the KV and
+lease calls that locks and elections make internally.
 """
 
 from collections.abc import Callable, Iterator
@@ -10,25 +11,25 @@ from contextvars import ContextVar
 from raftkv.server.state.auth.store import NOBODY, Asker
 
 Caller = Callable[[], Asker]
-"""Tells who makes a call, as of now: a stream or a wait for a lock goes on while users change."""
+"""Returns a request's current principal. It is a function because streams and lock waits outlive tokens."""
 
 _address: ContextVar[str] = ContextVar("address", default="")
 _caller: ContextVar[Caller] = ContextVar("caller", default=lambda: NOBODY)
 
 
 def asker() -> Asker:
-    """Return who asks for what is done now. Raises InvalidAuthToken for a token that ended meanwhile."""
+    """Return the principal of the current request. Raises InvalidAuthToken if its token has expired."""
     return _caller.get()()
 
 
 def address() -> str:
-    """Return the address that a login comes from, "" where nobody said."""
+    """Return the address that the current login came from, or "" if it is unknown."""
     return _address.get()
 
 
 @contextmanager
 def coming_from(address: str) -> Iterator[None]:
-    """Let what is done in the block come from an address."""
+    """Set the client address for the duration of the block."""
     before = _address.set(address)
     try:
         yield
@@ -38,7 +39,7 @@ def coming_from(address: str) -> Iterator[None]:
 
 @contextmanager
 def asking(who: Caller) -> Iterator[None]:
-    """Let ``who`` ask for all that is done in the block, and in tasks that it begins."""
+    """Run the block, and the tasks that it starts, as the principal that ``caller`` returns."""
     before = _caller.set(who)
     try:
         yield

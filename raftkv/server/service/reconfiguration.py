@@ -7,13 +7,14 @@ from raftkv.server.node.node import Node
 from raftkv.server.state.membership import MemberInfo
 
 HEALTHY_SECONDS = 5.0
-"""A member counts as active once it has been connected for so long."""
+"""A peer counts as active once it has been connected for this long."""
 
 
 def check_addition(node: Node, *, is_learner: bool) -> None:
-    """Refuse a new member when the majority with it would not be of started ones, or some voter is away.
+    """Reject an addition if the started voters would not form the new quorum, or if a voter is inactive.
 
-    One started voter alone may always get a second one.
+    This and the next two checks are etcd 3.5's ``--strict-reconfig-check``. A cluster with one started voter
+    may always add a second.
     """
     voters = _voters(node)
     started = _started(voters)
@@ -25,16 +26,16 @@ def check_addition(node: Node, *, is_learner: bool) -> None:
 
 
 def check_promotion(node: Node) -> None:
-    """Refuse a further voter, which counts as started, when the majority with it would not be."""
+    """Reject a promotion if the started voters, including the promoted one, would not form the new quorum."""
     voters = _voters(node)
     if 1 + _started(voters) < _majority(len(voters) + 1):
         raise MemberNotEnoughStarted(f"{1 + _started(voters)} of {len(voters) + 1} voters would be started")
 
 
 def check_removal(node: Node, member_id: int) -> None:
-    """Refuse a removal after which the majority would not be of started, or not of active voters.
+    """Reject a removal if the remaining started voters, or the active ones, would not form a quorum.
 
-    A learner, and a member that is not reached anyway, may always go.
+    A learner can always be removed. The check on active voters is skipped for an unreachable member.
     """
     if any(member.id == member_id and member.is_learner for member in node.members()):
         return

@@ -41,19 +41,19 @@ SECONDS_AN_OPERATION: Final = 50e-6
 
 
 class Cost(NamedTuple):
-    """What a txn will cost: its operations and compares, and the keys that it has to look at in ranges."""
+    """The estimated cost of a txn: its operations and compares, and the keys that its ranges scan."""
 
     operations: int
     keys: int
 
     @property
     def whole(self) -> int:
-        """All of it, in operations."""
+        """The total cost, in operations."""
         return self.operations + self.keys // KEYS_AN_OPERATION
 
 
 def operations_of(request: TxnRequest) -> int:
-    """Return how many operations and compares a txn has, with all txns inside it."""
+    """Count the operations and compares of a txn, including those of nested txns."""
     count = len(request.compare)
     for op in (*request.success, *request.failure):
         count += 1 if op.request_txn is None else operations_of(op.request_txn)
@@ -61,7 +61,7 @@ def operations_of(request: TxnRequest) -> int:
 
 
 def keys_of(request: TxnRequest, table: VersionTable) -> int:
-    """Return how many keys the ranges of a txn have now; only the branch with more keys counts."""
+    """Estimate how many keys the ranges of a txn cover now. Only the branch with more keys counts."""
     keys = 0
     for compare in request.compare:
         if compare.range_end:
@@ -88,7 +88,7 @@ def _keys_of_operation(op: RequestOp, table: VersionTable) -> int:
 
 
 def _keys_read(request: RangeRequest, table: VersionTable) -> int:
-    """Return how many keys a range has to look at: all of them, unless it can stop at its limit."""
+    """Estimate how many keys a range scans: all of them, unless it can stop at its limit."""
     if request.count_only and request.revision <= 0:
         return 0
     keys = table.entries.estimate(*bounds(request.key, request.range_end))
@@ -96,7 +96,7 @@ def _keys_read(request: RangeRequest, table: VersionTable) -> int:
 
 
 def most_keys(table: VersionTable) -> int:
-    """Return how many keys the ranges of a txn may have together: each one twice."""
+    """Return the limit on the total keys in a txn's ranges: enough to scan the whole store twice."""
     return max(LEAST_KEYS, 2 * len(table.entries))
 
 

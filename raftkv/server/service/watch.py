@@ -1,8 +1,9 @@
-"""etcd's Watch service: streams of requests in, replies out, each about one of the stream's watches.
+"""etcd's Watch service: bidirectional streams, each of which carries many watches.
 
-A stream holds a bounded queue of live replies. A watch that finds it full reads history instead, when
-the client has taken what was there: what a slow client costs is bounded, and it loses nothing that is not
-compacted. Replies are made when somebody asks for the next ones, in the caller's own task.
+A stream has a bounded queue of replies for its synced watches. A watch that finds the queue full becomes
+unsynced, and catches up from the store's history once the client has drained the queue. So a slow client uses
+bounded memory and misses nothing that has not been compacted. Replies are built on demand, in the task that
+consumes the stream.
 """
 
 import asyncio
@@ -30,40 +31,42 @@ from raftkv.server.state.mvcc.versions import KEY, VALUE
 from raftkv.server.state.watch.watchers import Changes, Watcher
 
 QUEUED_REPLIES = 128
-"""Replies that wait for a slow client, on each stream; as in etcd."""
+"""Replies queued per stream, as in etcd. Beyond this, watches become unsynced and requests wait."""
 
 COUNTED = 1000
-"""A reply of more changes is large without being measured."""
+"""A reply with more events than this is treated as oversized without being measured."""
 
 LARGE = 1 << 40
-"""Bytes that fit into no queue."""
+"""A size that exceeds any queue limit."""
 
 PAST_WATCHES = 16
-"""Watches of a stream that read history in turn before it gives way to others."""
+"""Unsynced watches of one stream that catch up in one slice."""
 
 PAST_CHANGES = 250
-"""Changes that each of them looks at then: all together some two milliseconds. With so many to be told it
-gives way as well: to write them takes as long."""
+"""Changes that each unsynced watch scans per slice, about 2 ms for all of them together.
+
+A slice also ends once it has found this many events, because encoding them takes about as long.
+"""
 
 CLOSED_AT_ONCE = 1000
-"""Watches that end in one step: three milliseconds."""
+"""Watches removed per slice when a stream closes, about 3 ms."""
 
 NO_WATCH = -1
-"""The id in a reply that is about all watches of a stream, or about none."""
+"""The watch id of a reply that concerns the whole stream, or a watch that was never created."""
 
 EMPTY_RANGE = "mvcc: watcher range is empty"
 DENIED = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
 DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream"
 
 JITTER = 0.1
-"""Part of the interval by which streams differ in when they notify, so that not all do it at once."""
+"""Fraction by which the progress intervals of streams differ, so that they do not all fire together."""
 
 GOLDEN_RATIO = 0.6180339887498949
-"""Multiples of it are spread evenly modulo 1, without chance."""
+"""Its multiples are evenly spread modulo 1, which gives jitter without randomness."""
 
 
 class Watch(Watcher):
-    """One watch of a stream. ``quiet``: it had no event since the last tick of the progress notifications."""
+    """One watch on a stream. ``quiet`` is true if it has had no event since the last progress tick."""
 
     __slots__ = ("fragment", "id", "is_over", "notified", "prev_kv", "quiet", "stream")
 
@@ -97,16 +100,17 @@ Queued: TypeAlias = tuple[Watch, Changes] | WatchResponse
 
 
 class WatchService:
-    """The watch streams of one member."""
+    """The Watch service of one member."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
         self._opened = 0
 
     async def watch(self, requests: AsyncIterator[WatchRequest]) -> AsyncGenerator[list[WatchReply], None]:
-        """Serve one stream: yield the replies that are there, as soon as there are any, until it is closed.
+        """Serve one stream: yield each batch of replies as soon as it is available, until closed.
 
-        It goes on when ``requests`` have ended. Raises NotSupportedForLearner, and what ``requests`` raise.
+        The stream stays open after ``requests`` ends. Raises NotSupportedForLearner, and any error from
+        ``requests``.
         """
         if self._node.member_id in self._node.status().configuration.learners:
             raise NotSupportedForLearner
@@ -126,7 +130,7 @@ class WatchService:
                 await stream.close()
 
     def next_interval(self) -> float:
-        """Return the seconds between two progress notifications of the next stream."""
+        """Return the progress notification interval for the next stream, in seconds and with jitter."""
         self._opened += 1
         return self._node.config.progress_interval * (1 + JITTER * (self._opened * GOLDEN_RATIO % 1))
 
@@ -141,7 +145,7 @@ class WatchStream:
         self._most_bytes = node.config.max_watch_queue_bytes
         self._watches: dict[int, Watch] = {}
         self._next_id = 0
-        self._queue: list[Queued] = []  # an empty deque takes ten times as much
+        self._queue: list[Queued] = []  # an empty deque takes ten times the memory
         self._queued_bytes = 0
         self._behind: dict[Watch, None] = {}
         self._waiting: asyncio.Future[None] | None = None
@@ -162,16 +166,16 @@ class WatchStream:
     # ---------------------------------------------------------------- requests
 
     async def read(self, requests: AsyncIterator[WatchRequest]) -> None:
-        """Carry out requests in their order, as fast as their answers are taken."""
+        """Handle requests in order, pausing while the reply queue is full."""
         async for request in requests:
             while len(self._queue) >= QUEUED_REPLIES:
                 self._room = self._loop.create_future()
                 await self._room
             await self._carry_out(request)
-            await asyncio.sleep(0)  # a body full of requests is there at once
+            await asyncio.sleep(0)  # a body full of requests would never yield otherwise
 
     def requests_ended(self, reader: "asyncio.Task[None]") -> None:
-        """Go on without requests, or fail with what the reading of them failed with."""
+        """Fail the stream if reading its requests failed; otherwise leave it open."""
         if not reader.cancelled() and (error := reader.exception()) is not None:
             self._error = error
             self._wake()
@@ -231,7 +235,7 @@ class WatchStream:
         self._answer(self._store.revision, WatchResponse(watch_id=watch.id, canceled=True))
 
     async def _report_progress(self) -> None:
-        """Tell how far all watches are, unless one of them is not at the present."""
+        """Send a progress notification for the whole stream, unless one of its watches is not up to date."""
         watches, revision = self._node.watches, self._store.revision
         while watches.delivered < revision:
             watches.step()
@@ -244,13 +248,13 @@ class WatchStream:
         return watch.live and watch.start_revision <= self._node.watches.delivered + 1
 
     def _tick(self) -> None:
-        """Tell watches that asked for it, and had nothing since the last tick, how far they are."""
+        """Send a progress notification to each watch that requested them and was quiet since the last tick."""
         notified = [watch for watch in self._watches.values() if watch.notified]
         self._ticking = self._loop.call_later(self._interval, self._tick) if notified else None
         for watch in notified:
             if watch.quiet and self._is_at_present(watch) and len(self._queue) < QUEUED_REPLIES:
                 self._answer(self._node.watches.delivered, WatchResponse(watch_id=watch.id))
-                # to the end of the line: where there is not room for all, others have it at the next tick
+                # Move it to the back, so that the others go first next time if the queue fills up.
                 self._watches[watch.id] = self._watches.pop(watch.id)
             watch.quiet = True
 
@@ -279,12 +283,12 @@ class WatchStream:
         """See ``WatchCounts``."""
         return len(self._queue)
 
-    # ---------------------------------------------------------------- for the watches
+    # ---------------------------------------------------------------- called by the watches
 
     def take(self, watch: Watch, changes: Changes) -> bool:
-        """Queue a live reply; return False if there is no room for it.
+        """Queue a reply for a synced watch. Return False if the queue is full.
 
-        One larger than the whole queue is taken all the same, but then no other.
+        An empty queue accepts a reply of any size.
         """
         size = size_of(changes)
         full = len(self._queue) >= QUEUED_REPLIES or self._queued_bytes + size > self._most_bytes
@@ -298,14 +302,17 @@ class WatchStream:
         return True
 
     def fall_behind(self, watch: Watch) -> None:
-        """Let a watch read history."""
+        """Schedule a watch to catch up from history."""
         self._behind[watch] = None
         self._wake()
 
     # ---------------------------------------------------------------- replies
 
     async def replies(self) -> list[WatchReply]:
-        """Wait for the next replies and return those there are. Raises what the requests failed with."""
+        """Wait for replies and return all that are ready.
+
+        Raises the error that ended the requests, if any.
+        """
         while True:
             if self._error is not None:
                 raise self._error
@@ -322,7 +329,7 @@ class WatchStream:
                 await self._waiting
 
     async def close(self) -> None:
-        """End all watches, letting others run now and then; at once when it is cancelled."""
+        """Remove all watches in slices, or in one step if this is cancelled."""
         if self._ticking is not None:
             self._ticking.cancel()
         try:
@@ -339,9 +346,9 @@ class WatchStream:
             self._node.watches.remove(self._watches.pop(number))
 
     def _end_denied(self) -> None:
-        """When users have changed, end the watches of what this one may not read any more; etcd goes on.
+        """After an auth change, cancel the watches that the user may no longer read. etcd keeps them running.
 
-        Its token may be over: it counts where a watch begins.
+        An expired token does not matter here: the token is checked only when a watch is created.
         """
         if self._rights_of == (state := self._auth_state()):
             return
@@ -374,7 +381,7 @@ class WatchStream:
         return WatchReply(response, changes, watch.prev_kv, watch.fragment)
 
     def _read_past(self) -> list[WatchReply]:
-        """Let some of the watches that are behind read on, in turn."""
+        """Let some of the unsynced watches catch up, round-robin."""
         found, told = [], 0
         for watch in list(islice(self._behind, PAST_WATCHES)):
             if told >= PAST_CHANGES:
@@ -413,7 +420,7 @@ def _may_read(auth: AuthStore, who: Asker, keys: Bounds) -> bool:
 
 
 def size_of(changes: Changes) -> int:
-    """Return about how many bytes of keys and values a reply keeps."""
+    """Estimate the bytes of keys and values that a queued reply holds."""
     versions = changes.versions
     if len(versions) > COUNTED:
         return LARGE

@@ -1,7 +1,7 @@
-"""What a watch stream answers: small replies as messages, large ones piece by piece.
+"""Watch replies, built lazily and split into fragments.
 
-One revision may change a million keys, so a reply with events keeps them as the store has them, and they
-become messages only while it is sent.
+One revision may change a million keys. So a reply holds the store's own version tuples, and converts them to
+events only while it is being sent.
 """
 
 from collections.abc import Callable, Iterator
@@ -16,14 +16,15 @@ from raftkv.server.state.watch.watchers import Changes
 
 _TAG_BYTES = 1
 _WATCHED_ALONE = 1
-"""A reply of so many events is never cut."""
+"""A fragment has at least this many events, however large they are."""
 
 
 @dataclass(slots=True)
 class WatchReply:
-    """One reply. ``response`` has all of it but the events, which are in ``changes`` (None: there are none).
+    """One watch reply: ``response`` without its events, and the ``changes`` to build them from, if any.
 
-    ``fragment``: it may be cut into several. ``prev_kv``: each event has the pair before it.
+    If ``fragment`` is set, the reply may be split. If ``prev_kv`` is set, each event includes the previous
+    key-value pair.
     """
 
     response: WatchResponse
@@ -32,9 +33,10 @@ class WatchReply:
     fragment: bool = False
 
     def events(self, store: Callable[[], Store]) -> Iterator[Event]:
-        """Yield the events; ``store`` returns the current one, for the pairs before.
+        """Yield the events. ``store`` returns the current store, in which previous pairs are looked up.
 
-        It may be replaced between two of them, and what was there before is taken apart then.
+        It is a function because a snapshot may replace the store between two events, and the old one is then
+        freed.
         """
         for version in self.changes.versions if self.changes is not None else ():
             yield to_event(version, store().previous(version) if self.prev_kv else None)
@@ -46,7 +48,7 @@ class WatchReply:
 
 
 def to_event(version: Version, previous: Version | None) -> Event:
-    """Return a change as the client API shows it."""
+    """Convert a version to an API event."""
     prev_kv = to_key_value(previous) if previous is not None else None
     if version[VERSION]:
         return Event(EventType.PUT, to_key_value(version), prev_kv)
@@ -54,7 +56,7 @@ def to_event(version: Version, previous: Version | None) -> Event:
 
 
 class FragmentSizes:
-    """Says where a reply is cut, so that no piece reaches ``limit`` bytes in protobuf but by one event."""
+    """Splits a reply into fragments below ``limit`` protobuf bytes; only a single event may exceed it."""
 
     def __init__(self, response: WatchResponse, limit: int) -> None:
         self._base = encoded_size(response)
@@ -63,7 +65,7 @@ class FragmentSizes:
         self._events = 0
 
     def fits(self, event: Event) -> bool:
-        """Count an event in; return False where it begins the next piece."""
+        """Add an event. Return False if it starts a new fragment."""
         size = encoded_size(event)
         size += _TAG_BYTES + varint_size(size)
         if self._events >= _WATCHED_ALONE and self._size + size >= self._limit:

@@ -1,8 +1,8 @@
-"""Alarms: what is wrong with a member and keeps all members from taking writes, as in etcd.
+"""Alarms: conditions on one member that make the whole cluster reject writes, as in etcd.
 
-NOSPACE is raised by a member whose data passed its quota; from then on what makes the data grow is
-refused everywhere. CORRUPT stops every write. Both last until they are cleared by request, over restarts
-and in snapshots too: nothing that frees room clears them (etcd's documentation, "Space quota").
+A member raises NOSPACE when its data exceeds its quota; all members then reject requests that would grow the
+data. CORRUPT blocks every write. Both survive restarts and snapshots until a request deactivates them.
+Freeing space does not clear NOSPACE (etcd's documentation, "Space quota").
 """
 
 from typing import ClassVar
@@ -16,7 +16,7 @@ from raftkv.server.state.leases import LEASE_BYTES
 from raftkv.server.state.parts import CopiedDump, nonsense, pack_block, unpack_block
 
 PUT_OVERHEAD = 256
-"""Bytes that etcd counts for a put beside its key and value."""
+"""Bytes that etcd's quota charges for a put in addition to its key and value."""
 
 _WRITES = (
     PutRequest,
@@ -30,10 +30,10 @@ _WRITES = (
 
 
 def growth_of(request: object) -> int:
-    """Return by how many bytes a request may make the data grow, as etcd's quota counts it.
+    """Return how many bytes a request may add to the data, as etcd's quota counts them.
 
-    A txn counts with the larger of its branches. The puts of nested txns count too, which etcd
-    forgets: there they pass any quota.
+    A txn counts as the larger of its branches. Puts in nested txns count too; etcd overlooks them, so they
+    bypass its quota.
     """
     match request:
         case PutRequest():
@@ -54,7 +54,7 @@ def _growth_of_branch(branch: list[RequestOp]) -> int:
 
 
 class Alarms:
-    """The alarms that are raised."""
+    """The active alarms."""
 
     name: ClassVar[str] = "alarms"
     version: ClassVar[int] = 1
@@ -63,7 +63,7 @@ class Alarms:
         self._raised: dict[tuple[int, int], None] = {}
 
     def raised(self, kind: int = AlarmType.NONE) -> list[AlarmMember]:
-        """Return the alarms of one kind, or all, ordered by kind and member."""
+        """Return the active alarms of one kind, or of all kinds, ordered by kind and member."""
         return [
             AlarmMember(member, alarm)
             for alarm, member in sorted(self._raised)
@@ -71,14 +71,14 @@ class Alarms:
         ]
 
     def is_raised(self, kind: int, member: int) -> bool:
-        """Whether an alarm of ``kind`` is raised for ``member``."""
+        """Return whether ``member`` has an active alarm of ``kind``."""
         return (kind, member) in self._raised
 
     def apply(self, request: AlarmRequest) -> list[AlarmMember]:
-        """Raise or clear one alarm; return it if it is one now, or was one until now.
+        """Activate or deactivate an alarm and return it, or return an empty list if the request is ignored.
 
-        What makes no sense (an alarm NONE, an unknown action) changes nothing: etcd 3.5 panics on some
-        of it, again at every restart.
+        Meaningless requests (alarm NONE, an unknown action) are ignored. etcd 3.5 panics on some of them, and
+        again at every restart.
         """
         place = (request.alarm, request.memberID)
         match request.action:
@@ -93,8 +93,8 @@ class Alarms:
     def check(self, request: CommandRequest) -> None:
         """Raise ClusterCorrupt or QuotaExceeded if an alarm forbids the request.
 
-        Both alarms can be raised; then clearing one leaves the other in force, unlike in etcd 3.5,
-        where clearing CORRUPT lets puts through in spite of NOSPACE.
+        If both alarms are active, clearing one leaves the other in force. In etcd 3.5, clearing CORRUPT lets
+        puts through despite NOSPACE.
         """
         if not self._raised:
             return

@@ -1,8 +1,9 @@
-"""The cluster's level: which words of the log all its members understand.
+"""The cluster's feature level, which plays the role of etcd's cluster version.
 
-A release that adds to what a log or a snapshot says has a level above the one before. Members announce
-theirs to each other, and the leader raises the cluster's once all have a higher one; it never goes down.
-What is newer than the cluster's level is not proposed, so it has no content that a snapshot would hold.
+A release that adds a command or a snapshot section gets a higher level. Members announce the level that they
+support, and the leader raises the cluster's level once all support a higher one. It never decreases. A
+command above the cluster's level is not proposed, so no log or snapshot contains anything that a member
+cannot read.
 """
 
 from collections.abc import Iterable
@@ -12,16 +13,16 @@ from raftkv.errors import FormatTooNew
 from raftkv.server.state.parts import CopiedDump, nonsense, pack_block, unpack_block
 
 FIRST = 1
-"""The level of the first log format; that of a member that announces none, and of a log that names none."""
+"""The level of the first log format. Assumed for a member or a log that states no level."""
 
 WITH_LEASES, WITH_AUTH = 2, 3
-"""What came with a level: leases and the level itself; users and roles."""
+"""The levels that introduced leases (and levels themselves), and users and roles."""
 
 WITH_STORAGE_IDS = 4
 """The level from which the members' storage ids are recorded."""
 
 LEVEL = WITH_STORAGE_IDS
-"""What this version understands."""
+"""The highest level that this version supports."""
 
 BOOTSTRAP_LEVEL = WITH_AUTH
 """The level in a new cluster's first entry. It is fixed: founders of different releases must write the same
@@ -29,15 +30,15 @@ entry."""
 
 
 def check_known(level: int) -> None:
-    """Raise FormatTooNew for a level that this version does not know."""
+    """Raise FormatTooNew for a level that this version does not support."""
     if level > LEVEL:
         raise FormatTooNew(
-            f"the cluster is at level {level}, which came with a later version; known here is {LEVEL}"
+            f"the cluster is at level {level}, from a later version; this version supports up to {LEVEL}"
         )
 
 
 class Level:
-    """The level of the cluster."""
+    """The cluster's current feature level."""
 
     name: ClassVar[str] = "level"
     version: ClassVar[int] = 1
@@ -46,7 +47,7 @@ class Level:
         self.number = FIRST
 
     def raise_to(self, number: int) -> None:
-        """Raise the level; raises FormatTooNew for one that this version does not know."""
+        """Raise the level to at least ``number``. Raises FormatTooNew if this version does not support it."""
         check_known(number)
         self.number = max(self.number, number)
 
@@ -55,7 +56,7 @@ class Level:
         return (self.number,)
 
     def dump(self) -> CopiedDump:
-        """See ``Part``: one block, empty at the first level, of which nobody had to be told."""
+        """See ``Section``: one block, which is empty at the first level."""
         return CopiedDump([pack_block(self.number) if self.number > FIRST else pack_block()])
 
     def load(self, data: bytes) -> None:

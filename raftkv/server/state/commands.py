@@ -1,13 +1,11 @@
-"""Commands: what an entry of the log says, and its bytes.
+"""Commands: the payload of log entries, and their encoding.
 
-A command is encoded once, by the member that proposes it, and stays the same bytes in every log. It
-is a msgpack array::
+The proposing member encodes a command once, and every log stores the same bytes, a msgpack array::
 
     [VERSION, member, boot, sequence, kind, user, auth_revision, fields]
 
-``fields`` is the request in the positional form of ``raftkv.schema.packed``. A member that meets a
-version or kind it does not know stops before it applies the entry: skipping it would make its content
-differ from the others'.
+``fields`` is the request in the positional form of ``raftkv.schema.packed``. A member that meets an unknown
+version or kind stops before applying the entry, because skipping it would make its state diverge.
 """
 
 from collections.abc import Callable
@@ -31,7 +29,7 @@ FORMAT_VERSION = 1
 
 
 class RequestId(NamedTuple):
-    """Who asked: a member, which start of it (a number that grows), and the how-manieth request."""
+    """Unique id of a request: the proposing member, its boot number (which grows) and a sequence number."""
 
     member: int
     boot: int
@@ -39,7 +37,7 @@ class RequestId(NamedTuple):
 
 
 class CommandKind(IntEnum):
-    """What a command does; the numbers are in every log and never change their meaning."""
+    """Command tags. They are stored in logs, so a number never changes its meaning."""
 
     PUT = 1
     DELETE_RANGE = 2
@@ -69,7 +67,7 @@ class CommandKind(IntEnum):
 
 @dataclass(slots=True)
 class PublishMember:
-    """A member that has started tells its name and where clients reach it."""
+    """Announces the name and client URLs of a member that has started."""
 
     id: int = 0
     name: str = ""
@@ -78,10 +76,10 @@ class PublishMember:
 
 @dataclass(slots=True)
 class ExpireLease:
-    """A leader revokes a lease because its time is over by the leader's clock, in ``term`` only.
+    """Revokes a lease that has expired by the leader's clock. Valid only in an entry of ``term``.
 
-    ``seen``: the index up to which the leader had applied. A lease that was granted after it has but the same
-    id.
+    ``seen`` is the leader's applied index at the time. A lease with this id that was granted after that index
+    is a different lease and is left alone.
     """
 
     term: int
@@ -91,7 +89,7 @@ class ExpireLease:
 
 @dataclass(slots=True)
 class CheckpointLeases:
-    """A leader keeps for the next one how long leases have left, in ``term`` only; ``seen`` as above."""
+    """Records the remaining TTLs of leases for the next leader. See ``ExpireLease`` for the other fields."""
 
     term: int
     checkpoints: list[LeaseCheckpoint]
@@ -100,7 +98,7 @@ class CheckpointLeases:
 
 @dataclass(slots=True)
 class RaiseLevel:
-    """A leader lets the cluster use what all its members understand, in ``term`` only."""
+    """Raises the cluster's feature level to one that all members support. Valid only in ``term``."""
 
     term: int
     level: int
@@ -117,7 +115,7 @@ class RecordStorage:
 
 @dataclass(slots=True)
 class GrantToken:
-    """A member has seen a user's password, and gives out a token: this secret and the entry's index."""
+    """Issues a simple token after a password check. The token is this secret plus the entry's index."""
 
     user: str = ""
     secret: str = ""
@@ -199,7 +197,7 @@ _MAX_STORAGE_RECORD_BYTES = 64
 
 @dataclass(slots=True)
 class Command:
-    """A decoded command. ``asker`` is checked when it is applied."""
+    """A decoded command. The principal's permissions are checked when it is applied."""
 
     request_id: RequestId
     asker: Asker
@@ -207,10 +205,10 @@ class Command:
 
 
 def level_of(request: CommandRequest) -> int:
-    """Return the cluster's level from which on all members understand ``request``.
+    """Return the feature level that the cluster needs before ``request`` may be proposed.
 
-    By its kind: no field of a kind is newer than the kind so far. A put with a lease is not, for without a
-    lease every version refuses it alike.
+    The kind decides, because no field is newer than its kind so far. A put with a lease needs no higher
+    level: while no lease exists, every version rejects it in the same way.
     """
     kind = _KINDS[type(request)]
     if kind in _FIRST_KINDS:
@@ -221,7 +219,7 @@ def level_of(request: CommandRequest) -> int:
 
 
 def encode_command(request_id: RequestId, request: CommandRequest, asker: Asker = NOBODY) -> bytes:
-    """Return the bytes of a command; its kind follows from the class of ``request``."""
+    """Encode a command. Its kind follows from the class of ``request``."""
     kind = _KINDS[type(request)]
     fields = _own_fields(request) if type(request) in _OWN_READERS else pack(request)
     packed: bytes = _pack((FORMAT_VERSION, *request_id, kind, *asker, fields))
@@ -243,26 +241,27 @@ def _own_fields(request: CommandRequest) -> list[Any]:
         case CheckpointLeases():
             return [request.term, [pack(checkpoint) for checkpoint in request.checkpoints], request.seen]
         case _:
-            raise AssertionError(f"a {type(request).__name__} is no member's own command")
+            raise AssertionError(f"{type(request).__name__} is not an internal command")
 
 
 def decode_command(data: bytes) -> Command:
-    """Return the command in ``data``.
+    """Decode a command.
 
-    Raises FormatTooNew for a version or kind that is not known here, and PeerProtocolError for bytes
-    that no proposer of this version writes.
+    Raises FormatTooNew for an unknown version or kind, and PeerProtocolError for malformed bytes.
     """
     values = _unpack_array(data)
     if values[0] != FORMAT_VERSION:
-        raise FormatTooNew(f"the log holds a command of format {values[0]!r}; known here is {FORMAT_VERSION}")
+        raise FormatTooNew(
+            f"the log has a command of format {values[0]!r}; this version supports {FORMAT_VERSION}"
+        )
     if len(values) != 8 or [*map(type, values[:7])] != _ENVELOPE:
         raise PeerProtocolError(f"not a command: {data[:40]!r}")
     _, member, boot, sequence, kind, user, auth_revision, fields = values
-    if member < 0 or boot < 0 or sequence < 0:  # a snapshot that has such a request can't be loaded
-        raise PeerProtocolError(f"a command of request {member}, {boot}, {sequence}")
+    if member < 0 or boot < 0 or sequence < 0:  # a snapshot with such an id could not be loaded
+        raise PeerProtocolError(f"a command has a negative request id: {member}, {boot}, {sequence}")
     cls = _CLASSES.get(kind)
     if cls is None:
-        raise FormatTooNew(f"the log holds a command of kind {kind}, which is not known here")
+        raise FormatTooNew(f"the log has a command of kind {kind}, which this version does not support")
     try:
         request = _OWN_READERS[cls](fields) if cls in _OWN_READERS else unpack(cls, fields)
     except ValueError as error:
@@ -272,11 +271,11 @@ def decode_command(data: bytes) -> Command:
 
 
 def is_command(data: bytes) -> bool:
-    """Whether ``data`` is a command that is known here and can be applied, so that it may enter a log.
+    """Return whether ``data`` is a valid command that may be appended to the log.
 
-    A service looks at a request before it is proposed. That another member did so only its word says, and a
-    txn with an operation that is none would stop whoever applies it. So would one of more levels than can be
-    decoded.
+    A service validates each request before proposing it, but a peer that forwards a proposal is not trusted
+    to have done so. A txn with an empty operation, or one nested too deeply to decode, would crash every
+    member that applies it.
     """
     try:
         check_write(decode_command(data).request)
@@ -354,4 +353,4 @@ _OWN_READERS: dict[type, Callable[[Any], CommandRequest]] = {
     GrantToken: _grant_token,
     CheckpointLeases: _checkpoint_leases,
 }
-"""The commands that are no message of the API, and what makes each of its fields."""
+"""Decoders for the internal commands, which are not messages of the client API."""

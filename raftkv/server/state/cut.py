@@ -1,4 +1,4 @@
-"""A cut: the whole content as it was at one applied index, written out while more is applied."""
+"""Snapshots of the state machine: writing one while entries are applied, and loading one."""
 
 from collections.abc import Iterator
 
@@ -6,17 +6,17 @@ from raftkv.server.state.parts import Block, pack_block
 from raftkv.server.state.state import ADDED_LATER, Content
 
 MACHINE = "machine"
-"""The first block's part: it holds the applied index, so that this can't come apart from the data."""
+"""Name of the first section, which holds the applied index so that it is stored together with the data."""
 
 MACHINE_VERSION = 1
 _NOTHING = pack_block()
 
 
 class MachineCut:
-    """The content at ``index``. Close it, or compaction waits for ever.
+    """A point-in-time view of the state at ``index``. Compaction is blocked until it is closed.
 
-    Taking it is one short step, whatever the store holds: what is keyed by revision is not copied but
-    kept from being compacted away (thesis §5.1 needs a copy on write here, a multi-version store has it).
+    Creating it is cheap for a store of any size, because versions are pinned rather than copied. The
+    multi-version store provides the copy-on-write that thesis §5.1 asks for.
     """
 
     def __init__(self, content: Content) -> None:
@@ -27,7 +27,10 @@ class MachineCut:
         self._dumps = [(part.name, part.version, part.dump()) for part in content.parts()]
 
     def blocks(self) -> Iterator[Block]:
-        """Yield the blocks, each a bounded step; anything may be applied or removed in between."""
+        """Yield the snapshot's blocks.
+
+        Each takes bounded time; applying and compacting may go on in between.
+        """
         yield Block(MACHINE, MACHINE_VERSION, pack_block(self.index))
         for name, version, dump in self._dumps:
             for data in dump.blocks():
@@ -35,6 +38,6 @@ class MachineCut:
                     yield Block(name, version, data)
 
     def close(self) -> None:
-        """Let compaction go on; may be repeated."""
+        """Release the pinned versions. May be called more than once."""
         for _, _, dump in self._dumps:
             dump.close()

@@ -1,12 +1,12 @@
-"""Which requests were applied already: so that a node may forward or repeat a proposal safely.
+"""Request deduplication, which makes it safe to forward and retry proposals (thesis §6.3).
 
-A proposal can reach the log twice: a follower forwards it, hears nothing and forwards it again; a
-message is delivered twice. The second entry must do nothing. Each member numbers its starts (boots)
-and its requests in each of them; this table holds, replicated like the rest of the content, which of
-the last numbers of the last boots were applied (thesis §6.3, with the members in the clients' place).
+A proposal can reach the log twice: a follower forwards it again after a timeout, or a message is duplicated.
+The second entry must have no effect. Each member numbers its starts (boots), and its requests within each
+boot. This replicated table records which recent sequence numbers of the recent boots were applied. These are
+the thesis' client sessions, with members in the role of clients.
 
-What is too old to be remembered is taken for a duplicate: doing nothing is safe, since whoever asked
-has long been told that the outcome is unknown. So a member must have at most ``WINDOW`` requests under way.
+A request too old to be in the table is treated as a duplicate. That is safe, because its client was told long
+ago that the outcome is unknown. So a member must have at most ``WINDOW`` requests in flight.
 """
 
 import zlib
@@ -17,16 +17,16 @@ from raftkv.server.state.commands import RequestId
 from raftkv.server.state.parts import CopiedDump, nonsense, pack_block, unpack_block
 
 WINDOW = 65_536
-"""How many of the newest sequence numbers of a boot are told apart, one byte each."""
+"""Sequence numbers tracked per boot, one byte each. Older ones count as duplicates."""
 
 BOOTS = 4
-"""How many boots of a member are remembered."""
+"""Boots tracked per member. Requests from older boots count as duplicates."""
 
 
 class _Boot:
-    """The applied requests of one boot: a ring with one byte for each of the last WINDOW numbers.
+    """The applied requests of one boot: a ring buffer with one byte for each of the last WINDOW numbers.
 
-    Until it has come round once, it ends with the highest number.
+    The buffer grows on demand: until it wraps for the first time, it ends at the highest number.
     """
 
     __slots__ = ("highest", "ring")
@@ -122,7 +122,7 @@ class Sessions:
         ]
 
     def dump(self) -> CopiedDump:
-        """See ``Part``: an empty block, then one a boot, ``[member, boot, highest, ring as zlib]``."""
+        """See ``Section``: an empty block, then ``[member, boot, highest, zlib-compressed ring]`` per boot."""
         copied = self.content()
         return CopiedDump(_encode(session) for session in [(), *copied])
 
@@ -153,17 +153,17 @@ def _encode(session: tuple[Any, ...]) -> bytes:
 
 @lru_cache(maxsize=32)
 def _encode_ring(ring: bytes) -> bytes:
-    """Return a ring in its full length, compressed; that of an earlier boot is the same in each snapshot."""
+    """Pad a ring to its full length and compress it. Cached, because past boots do not change."""
     return zlib.compress(ring.ljust(WINDOW, b"\0"), 1)
 
 
 def _decode_ring(packed: bytes) -> bytes:
-    """Return the ring; never more memory than a ring is taken, whatever ``packed`` claims."""
+    """Decompress a ring, allocating no more than a ring's size whatever ``packed`` claims."""
     inflater = zlib.decompressobj()
     try:
         ring = inflater.decompress(packed, WINDOW + 1)
     except zlib.error as error:
         raise nonsense(f"a session: {error}") from error
     if len(ring) != WINDOW or not inflater.eof or ring.translate(None, b"\0\1"):
-        raise nonsense("a session without its window")
+        raise nonsense("a session has an invalid window")
     return ring

@@ -9,7 +9,7 @@ from raftkv.server.state.parts import Part
 
 
 def digest_of(parts: Iterable[Part]) -> bytes:
-    """Return a SHA-256 over the content of all parts."""
+    """Return a SHA-256 over the content of all sections, for comparing members."""
     hashed = sha256()
     for part in parts:
         hashed.update(msgpack.packb((part.name, part.version)))

@@ -1,7 +1,7 @@
-"""The leases: which there are, and for how many seconds each was granted.
+"""The replicated lease table: which leases exist, and their granted TTLs.
 
-When a lease is over only the leader knows, by its own clock (``raftkv.server.node.tasks.expiry``); here nothing counts
-down. Which keys are attached to a lease follows from the keys (``raftkv.server.state.mvcc.attachments``).
+Nothing counts down here. Only the leader knows when a lease expires, by its own clock
+(``raftkv.server.node.tasks.lessor``). The keys of each lease are indexed by ``Attachments``.
 """
 
 from collections.abc import Iterator
@@ -13,17 +13,16 @@ from raftkv.schema.lease import LeaseCheckpoint
 from raftkv.server.state.parts import nonsense, pack_block, unpack_block
 
 LEASE_BYTES = 64
-"""What a lease counts for in the size of the data, as in etcd."""
+"""Bytes that a lease adds to the size of the data, as in etcd."""
 
 _AT_ONCE = 5000
-"""Leases in one block of a dump."""
+"""Leases per snapshot block."""
 
 
 class Leases:
     """Leases by id, in the order in which they were granted.
 
-    ``grant``, ``revoke`` and ``checkpoint`` are called by ``Machine`` when an entry is applied, and by
-    nobody else.
+    Only ``Machine`` may call ``grant``, ``revoke`` and ``checkpoint``, when it applies an entry.
     """
 
     name: ClassVar[str] = "leases"
@@ -31,13 +30,13 @@ class Leases:
 
     def __init__(self) -> None:
         self._granted: dict[int, int] = {}
-        self._granted_at: dict[int, int] = {}  # index of the entry; tells one grant of an id from another
-        self._remaining: dict[int, int] = {}  # of those with a checkpoint
+        self._granted_at: dict[int, int] = {}  # log index; distinguishes two grants of the same id
+        self._remaining: dict[int, int] = {}  # seconds, for leases with a checkpoint
         self._changed: dict[int, None] = {}
-        self.grants = self.revocations = self.expiries = 0  # since the start, or since a snapshot was loaded
+        self.grants = self.revocations = self.expiries = 0  # since the start or the last snapshot load
         self.granted_seconds = 0
         self.lengths = [0] * 25
-        """How many leases were granted for at most 1, 2, 4 ... 2**23 seconds, and for more."""
+        """Histogram of granted TTLs: at most 1, 2, 4 ... 2**23 seconds, and longer."""
 
     def __contains__(self, lease: object) -> bool:
         return lease in self._granted
@@ -47,7 +46,7 @@ class Leases:
 
     @property
     def size_bytes(self) -> int:
-        """Estimate of the room that the leases take, in bytes."""
+        """Estimated size of the leases in bytes."""
         return LEASE_BYTES * len(self._granted)
 
     def ids(self) -> list[int]:
@@ -55,23 +54,23 @@ class Leases:
         return list(self._granted)
 
     def granted(self, lease: int) -> int | None:
-        """Return the seconds that a lease was granted for, None if there is no such lease."""
+        """Return a lease's granted TTL in seconds, or None if it does not exist."""
         return self._granted.get(lease)
 
     def remaining(self, lease: int) -> int:
-        """Return the seconds that a new leader gives a lease: what its checkpoint says, or all of them."""
+        """Return the seconds that a new leader gives a lease: its checkpoint, or else its full TTL."""
         return self._remaining.get(lease) or self._granted[lease]
 
     def has_checkpoint(self, lease: int) -> bool:
-        """Whether less than the granted seconds is kept for a new leader."""
+        """Return whether a lease has a checkpoint below its full TTL."""
         return lease in self._remaining
 
     def is_newer(self, lease: int, index: int) -> bool:
-        """Whether there is a lease of this id that was granted after ``index``."""
+        """Return whether a lease with this id exists and was granted after ``index``."""
         return self._granted_at.get(lease, index) > index
 
     def grant(self, lease: int, seconds: int, index: int) -> None:
-        """Make a lease, at ``index``; raises LeaseExists, and LeaseNotFound for id 0 (which means none)."""
+        """Create a lease at log ``index``. Raises LeaseExists, or LeaseNotFound for the reserved id 0."""
         if lease == 0:
             raise errors.LeaseNotFound
         if lease in self._granted:
@@ -84,7 +83,7 @@ class Leases:
         self.lengths[min(max(0, seconds - 1).bit_length(), len(self.lengths) - 1)] += 1
 
     def revoke(self, lease: int) -> None:
-        """Forget a lease; raises LeaseNotFound."""
+        """Remove a lease. Raises LeaseNotFound."""
         if lease not in self._granted:
             raise errors.LeaseNotFound
         del self._granted[lease], self._granted_at[lease]
@@ -93,9 +92,9 @@ class Leases:
         self.revocations += 1
 
     def checkpoint(self, checkpoint: LeaseCheckpoint, seen: int) -> None:
-        """Keep for a new leader how many seconds a lease has left; 0 = all of them.
+        """Record a lease's remaining seconds for the next leader; 0 resets it to the full TTL.
 
-        Nothing happens where there is no such lease, or one that was granted after the index ``seen``.
+        Does nothing if the lease does not exist or was granted after the index ``seen``.
         """
         lease, seconds = checkpoint.ID, checkpoint.remaining_TTL
         if lease not in self._granted or self.is_newer(lease, seen):
@@ -106,7 +105,7 @@ class Leases:
             self._remaining.pop(lease, None)
 
     def take_changed(self) -> list[int]:
-        """Return which leases were granted or revoked here since this was called last."""
+        """Return the leases that were granted or revoked since the last call."""
         if not self._changed:
             return []
         changed, self._changed = list(self._changed), {}
@@ -118,11 +117,11 @@ class Leases:
             yield lease, self._granted[lease], self._remaining.get(lease, 0), self._granted_at[lease]
 
     def begin_at(self, index: int) -> None:
-        """Take all leases for granted at ``index``: only when a backup is restored, whose log begins anew."""
+        """Mark all leases as granted at ``index``. Used when restoring a backup, which starts a new log."""
         self._granted_at = dict.fromkeys(self._granted, index)
 
     def dump(self) -> "LeasesDump":
-        """See ``Part``: copies tables of numbers, some 6 ms for a hundred thousand leases."""
+        """See ``Section``: copies three dicts of integers, about 6 ms for 100,000 leases."""
         return LeasesDump(self._granted.copy(), self._granted_at.copy(), self._remaining.copy())
 
     def load(self, data: bytes) -> None:
@@ -145,7 +144,7 @@ class Leases:
 
 
 class LeasesDump:
-    """A dump of copied tables: blocks of [id, granted seconds, seconds of the checkpoint or 0, index]."""
+    """A copy of the lease table, dumped as blocks of [id, TTL, checkpoint or 0, index of the grant]."""
 
     def __init__(
         self, granted: dict[int, int], granted_at: dict[int, int], remaining: dict[int, int]

@@ -7,9 +7,10 @@ from raftkv.server.state.state import ADDED_LATER, Content
 
 
 class MachineLoader:
-    """Takes the blocks of a cut in their order, then finishes in steps; ``Machine.adopt`` ends it.
+    """Loads a snapshot into a new state while the member keeps serving the old one.
 
-    Every step is bounded. An error leaves it of no use: throw it away.
+    Call ``add`` for each block in order, ``finish_step`` until it returns False, then ``Machine.restore``.
+    Each call takes bounded time. After an error the loader must be discarded.
     """
 
     def __init__(self) -> None:
@@ -23,16 +24,15 @@ class MachineLoader:
         self._taken = False
 
     def add(self, part: str, version: int, data: bytes) -> None:
-        """Take in the next block.
+        """Load the next block.
 
-        Raises FormatTooNew for a part or a version that is not known here, and PeerProtocolError for
-        what no cut of this version holds.
+        Raises FormatTooNew for an unknown section or version, and PeerProtocolError for a malformed block.
         """
         known = self._versions.get(part)
         if known is None or version > known:
             raise FormatTooNew(
-                f"the snapshot holds {part!r} of format {version}, which is not known here; "
-                f"it was written by a newer raftkv"
+                f"the snapshot has section {part!r} of format {version}, which this version does not "
+                f"support; it was written by a newer raftkv"
             )
         if version != known:
             raise nonsense(f"{part} of format {version}")
@@ -50,9 +50,9 @@ class MachineLoader:
                 raise nonsense("no applied index")
 
     def finish_step(self) -> bool:
-        """Do one bounded step of what is left after the last block; return True while there is more.
+        """Do one slice of the work that follows the last block. Return True while more remains.
 
-        Raises PeerProtocolError when the blocks don't make a whole.
+        Raises PeerProtocolError if the snapshot is incomplete or inconsistent.
         """
         missing = [name for name in self._versions if name not in self._seen and name not in ADDED_LATER]
         if missing:
@@ -62,15 +62,15 @@ class MachineLoader:
         return bool(self._unfinished)
 
     def take_loaded(self) -> Content:
-        """Return the content, for ``Machine.adopt`` and only once."""
-        assert not self._unfinished, "half a snapshot was adopted"
-        assert not self._taken, "a snapshot was adopted twice"
+        """Return the loaded state. Called once, by ``Machine.restore``."""
+        assert not self._unfinished, "a snapshot was restored before it was fully loaded"
+        assert not self._taken, "a snapshot was restored twice"
         self._taken = True
         return self.content
 
     def discard_step(self) -> bool:
-        """Free some of the content held here: the old one after ``Machine.adopt``, else what was loaded.
+        """Free one slice of the state held here: the old one after ``Machine.restore``, else the loaded one.
 
-        Returns True while there is more. While something still reads it, nothing happens.
+        Return True while more remains. Nothing is freed while a reader is still open.
         """
         return self.content.store.discard_step()

@@ -1,4 +1,4 @@
-"""The members of the cluster as the log tells of them: the same list on every member."""
+"""The replicated member list, built from the configuration entries of the log."""
 
 from collections.abc import Iterable
 from enum import StrEnum
@@ -23,7 +23,7 @@ FORMAT_VERSION = 1
 
 
 class MemberInfo(NamedTuple):
-    """One member; ``name`` and ``client_urls`` are empty until it has started and said so."""
+    """One member. ``name`` and ``client_urls`` are empty until it has started and published them."""
 
     id: int
     name: str
@@ -33,7 +33,7 @@ class MemberInfo(NamedTuple):
 
 
 class ChangeOf(StrEnum):
-    """What a change does to one member; the words are in every log and never change their meaning."""
+    """The kind of a membership change. The values are stored in logs and never change their meaning."""
 
     ADD = "add"
     PROMOTE = "promote"
@@ -42,7 +42,7 @@ class ChangeOf(StrEnum):
 
 
 class MemberChange(NamedTuple):
-    """One change of the members' list, and the request that it answers."""
+    """A change to one member, and the id of the request that proposed it."""
 
     request_id: RequestId
     kind: ChangeOf
@@ -50,28 +50,25 @@ class MemberChange(NamedTuple):
 
 
 def encode_change(change: MemberChange) -> bytes:
-    """Return the context of a configuration entry that changes one member."""
+    """Encode a change as the context of a configuration entry."""
     packed: bytes = msgpack.packb([FORMAT_VERSION, change.request_id, str(change.kind), change.member])
     return packed
 
 
 def encode_members(members: Iterable[MemberInfo]) -> bytes:
-    """Return a list of all members, the same for the same members."""
+    """Encode a member list, independently of its order."""
     packed: bytes = msgpack.packb([FORMAT_VERSION, sorted(members)])
     return packed
 
 
 def encode_bootstrap(members: Iterable[MemberInfo], level: int = BOOTSTRAP_LEVEL) -> bytes:
-    """Return the context of a new cluster's first entry: its members, and the level that it begins at."""
+    """Encode the context of a new cluster's first entry: its members and its initial feature level."""
     packed: bytes = msgpack.packb([FORMAT_VERSION, sorted(members), level])
     return packed
 
 
 def level_in(data: bytes) -> int:
-    """Return the level that the context of a configuration entry gives the cluster.
-
-    Raises PeerProtocolError.
-    """
+    """Return the feature level in the context of a configuration entry. Raises PeerProtocolError."""
     match _unpacked(data):
         case (_, tuple(), int(level)):
             return level
@@ -79,7 +76,7 @@ def level_in(data: bytes) -> int:
 
 
 def decode_members(data: bytes) -> list[MemberInfo]:
-    """Return the members in ``data``; raises FormatTooNew, PeerProtocolError."""
+    """Decode a member list. Raises FormatTooNew, PeerProtocolError."""
     decoded = decode_context(data)
     if isinstance(decoded, MemberChange):
         raise PeerProtocolError(f"not a list of members: {data[:40]!r}")
@@ -87,13 +84,15 @@ def decode_members(data: bytes) -> list[MemberInfo]:
 
 
 def decode_context(data: bytes) -> list[MemberInfo] | MemberChange:
-    """Return what the context of a configuration entry says: all members, or one change.
+    """Decode the context of a configuration entry: either the full member list or one change.
 
     Raises FormatTooNew, PeerProtocolError.
     """
     match _unpacked(data):
         case (int(version), *_) if version > FORMAT_VERSION:
-            raise FormatTooNew(f"the log holds members of format {version}; known here is {FORMAT_VERSION}")
+            raise FormatTooNew(
+                f"the log has a member list of format {version}; this version supports {FORMAT_VERSION}"
+            )
         case (int(version), tuple(members)) | (int(version), tuple(members), int()) if (
             version == FORMAT_VERSION
         ):
@@ -101,7 +100,7 @@ def decode_context(data: bytes) -> list[MemberInfo] | MemberChange:
         case (int(version), (int(), int(), int()) as request_id, str(kind), fields) if (
             version == FORMAT_VERSION and kind in list(ChangeOf)
         ):
-            # Clients may name the member 0, who is not found; one that is added has a number.
+            # A client may name member 0, which is then not found. An added member has a non-zero id.
             least = 1 if kind == ChangeOf.ADD else 0
             return MemberChange(RequestId(*request_id), ChangeOf(kind), _member(fields, least))
     raise PeerProtocolError(f"not a list of members: {data[:40]!r}")
@@ -124,7 +123,7 @@ def _member(fields: Any, least: int = 1) -> MemberInfo:
 
 
 def check_change(members: Iterable[MemberInfo], kind: ChangeOf, told: MemberInfo, max_learners: int) -> None:
-    """Refuse a change that does not fit the members, with etcd's errors in etcd's order."""
+    """Reject a change that is invalid for the current members, with etcd's errors in etcd's order."""
     by_id = {member.id: member for member in members}
     known = by_id.get(told.id)
     if kind is ChangeOf.ADD:
@@ -145,11 +144,11 @@ def _check_urls(members: Iterable[MemberInfo], told: MemberInfo) -> None:
     for member in members:
         for url in member.peer_urls:
             if member.id != told.id and url in told.peer_urls:
-                raise PeerURLExist(f"{url} is that of member {member.id:x}")
+                raise PeerURLExist(f"{url} belongs to member {member.id:x}")
 
 
 class Membership:
-    """The members' list."""
+    """The member list."""
 
     name: ClassVar[str] = "members"
     version: ClassVar[int] = FORMAT_VERSION
@@ -162,7 +161,7 @@ class Membership:
         return sorted(self._members.values())
 
     def after(self, contexts: Iterable[bytes]) -> list[MemberInfo]:
-        """Return what the members will be once the contexts of configuration entries are applied.
+        """Return the member list that applying these configuration contexts would give, without changing it.
 
         Raises FormatTooNew, PeerProtocolError.
         """
@@ -173,13 +172,13 @@ class Membership:
         return later.members()
 
     def apply_bootstrap(self, data: bytes) -> None:
-        """Take over the members that the cluster starts with; raises what ``decode_members`` raises."""
+        """Set the initial members. Raises the errors of ``decode_members``."""
         self._members = {member.id: member for member in decode_members(data)}
 
     def apply(self, data: bytes) -> RequestId | None:
-        """Apply the context of a configuration entry; return the request that it answers, if one does.
+        """Apply the context of a configuration entry, and return the id of the request behind it, if any.
 
-        Raises FormatTooNew, PeerProtocolError, before anything is changed.
+        Raises FormatTooNew or PeerProtocolError before anything is modified.
         """
         decoded = decode_context(data)
         if not isinstance(decoded, MemberChange):
@@ -201,7 +200,7 @@ class Membership:
                 self._members[told.id] = known._replace(peer_urls=told.peer_urls)
 
     def publish(self, request: PublishMember) -> None:
-        """Note a started member's name and client URLs; one that is no member (any more) is ignored."""
+        """Record a started member's name and client URLs. An unknown member is ignored."""
         member = self._members.get(request.id)
         if member is not None:
             urls = tuple(request.client_urls)

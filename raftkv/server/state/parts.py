@@ -1,7 +1,7 @@
-"""What every part of the machine offers: a dump of one moment, made in slices, and its loading.
+"""Snapshot sections: the interface through which each part of the state is dumped and loaded.
 
-A dump is a sequence of *blocks*, each the bytes of one msgpack array. Blocks of some 256 KiB and some
-500 keys keep each step short, so that a member goes on serving while it dumps or loads.
+A dump is a sequence of *blocks*, each one msgpack array of up to about 256 KiB or 500 keys. Small blocks keep
+each step short, so that a member keeps serving while it writes or loads a snapshot.
 """
 
 from collections.abc import Iterable, Iterator
@@ -13,7 +13,7 @@ from raftkv.errors import PeerProtocolError
 
 
 class Block(NamedTuple):
-    """A piece of one part's content, in that part's format ``version``."""
+    """One block of a section, in that section's format ``version``."""
 
     part: str
     version: int
@@ -21,48 +21,49 @@ class Block(NamedTuple):
 
 
 class Dump(Protocol):
-    """One part as it was in one moment. ``close`` it when it is done with; that may be repeated."""
+    """A point-in-time view of one section. It must be closed after use."""
 
     def blocks(self) -> Iterator[bytes]:
-        """Yield at least one block; each is one bounded step, with anything applied in between."""
+        """Yield at least one block. Each takes bounded time, and entries may be applied in between."""
 
     def close(self) -> None:
-        """Let go of what was kept for the dump."""
+        """Release what the dump holds. May be called more than once."""
 
 
 class Part(Protocol):
-    """A part of the machine's content.
+    """A part of the replicated state that has its own section in a snapshot.
 
-    A part that is dumped, loaded into an empty one and asked for its ``content`` gives the same.
+    ``name`` and ``version`` are stored in snapshot files. Loading a dump into an empty instance must
+    reproduce the same ``content``.
     """
 
     name: ClassVar[str]
     version: ClassVar[int]
 
     def content(self) -> Iterable[Any]:
-        """Yield what the part holds, as values for msgpack in an order that is the same everywhere."""
+        """Yield the section's data as msgpack values, in the same order on every member."""
 
     def dump(self) -> Dump:
-        """Hold on to the content as it is now: in one short step, whatever it holds."""
+        """Capture the current state in one short step, whatever its size."""
 
     def load(self, data: bytes) -> None:
-        """Take in the next block of a dump, in a part that was empty before the first.
+        """Load the next block of a dump. The section must have been empty before the first block.
 
-        Raises PeerProtocolError for bytes that no dump of this version holds.
+        Raises PeerProtocolError for a malformed block.
         """
 
     def finish_load(self) -> bool:
-        """Do one bounded step of what is left after the last block; return True while there is more.
+        """Do one slice of the work that follows the last block. Return True while more remains.
 
-        Raises PeerProtocolError when the blocks don't make a whole.
+        Raises PeerProtocolError if the blocks are incomplete or inconsistent.
         """
 
 
 class CopiedDump:
-    """The dump of a part that is small enough to be copied in one step."""
+    """The dump of a section that is small enough to copy in one step."""
 
     def __init__(self, blocks: Iterable[bytes]) -> None:
-        """Take the blocks, which must not depend on anything that can still change."""
+        """``blocks`` must not depend on anything that can still change."""
         self._blocks = blocks
 
     def blocks(self) -> Iterator[bytes]:
@@ -74,22 +75,22 @@ class CopiedDump:
 
 
 def pack_block(*values: Any) -> bytes:
-    """Return the block that holds ``values``."""
+    """Encode ``values`` as one block."""
     packed: bytes = msgpack.packb(values)
     return packed
 
 
 def unpack_block(data: bytes) -> tuple[Any, ...]:
-    """Return what ``pack_block`` was given, every array as a tuple. Raises PeerProtocolError."""
+    """Decode a block, with every array as a tuple. Raises PeerProtocolError."""
     try:
         values = msgpack.unpackb(data, use_list=False)
     except (ValueError, msgpack.UnpackException) as error:
         raise nonsense(str(error)) from error
     if not isinstance(values, tuple):
-        raise nonsense("a block is no array")
+        raise nonsense("a block is not an array")
     return values
 
 
 def nonsense(reason: str) -> PeerProtocolError:
-    """Return the error for a dump that no machine of this version makes."""
+    """Return the error for a malformed snapshot."""
     return PeerProtocolError(f"not a dump of the state machine: {reason}")

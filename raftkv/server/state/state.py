@@ -1,4 +1,4 @@
-"""All that is replicated, by part."""
+"""The replicated state, as a set of snapshot sections."""
 
 from raftkv.server.state.alarms import Alarms
 from raftkv.server.state.auth.store import AuthStore
@@ -11,18 +11,18 @@ from raftkv.server.state.parts import Part
 from raftkv.server.state.storage_ids import StorageIds
 
 ADDED_LATER = frozenset({"auth", "leases", "level", "storage"})
-"""Parts that the first format of 0.1 did not have.
+"""Sections that the first format of 0.1 did not have.
 
-While one is empty a dump leaves it out, so that members of before can read it, and one that a dump lacks is
-empty: so a cluster can be upgraded member by member.
+A snapshot omits such a section while it is empty, so that older members can read the snapshot, and a missing
+one is loaded as empty. This allows rolling upgrades.
 """
 
 
 class Content:
-    """The parts, and the index of the entry that was applied last.
+    """All replicated state, and the index of the last applied entry.
 
-    They know nothing of one another, but that the store asks whether a lease is there. A new part is a
-    class (see ``Part``), an attribute here, and its place in ``parts``.
+    The sections are independent, except that the store checks whether a lease exists. To add one, implement
+    ``Section``, add an attribute here and list it in ``sections``.
     """
 
     def __init__(self) -> None:
@@ -39,11 +39,11 @@ class Content:
 
     @property
     def size_bytes(self) -> int:
-        """Estimate of the room that the data takes, in bytes: what a quota is about."""
+        """Estimated size of the data in bytes. The quota applies to this figure."""
         return self.store.size_bytes + self.leases.size_bytes
 
     def parts(self) -> tuple[Part, ...]:
-        """Return every part, in the order in which they are dumped."""
+        """Return all sections in snapshot order."""
         return (
             self.level,
             self.store,
@@ -56,7 +56,7 @@ class Content:
         )
 
     def exchange(self, other: "Content") -> None:
-        """Give ``other`` everything held here and take what it holds, in one short step."""
-        mine, its = dict(vars(self)), dict(vars(other))  # all: a part added later can't be forgotten
+        """Swap all state with ``other``, in constant time."""
+        mine, its = dict(vars(self)), dict(vars(other))  # all attributes, so none can be missed
         vars(self).update(its)
         vars(other).update(mine)

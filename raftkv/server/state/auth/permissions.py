@@ -1,4 +1,4 @@
-"""Which keys somebody may read and write, and what a request needs of that."""
+"""Key permissions: which ranges a user may read and write, and which ones a request needs."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
@@ -13,14 +13,14 @@ from raftkv.server.state.mvcc.slicing import Sliced, batches
 from raftkv.server.state.mvcc.store import Store
 
 MOST_LEASES = 10_000
-"""Leases of a user that are remembered."""
+"""Checked leases cached per user. Beyond this number the cache is cleared."""
 
 
 class Ranges(NamedTuple):
-    """What a user may read, and what it may write: the union over its roles.
+    """The ranges that a user may read and write: the union over its roles.
 
-    ``leases``: up to which revision the keys of a lease were found to be writable, so that a put looks at the
-    new ones only.
+    ``leases`` caches, for each lease, the revision up to which all its keys were found writable, so that
+    later checks look only at newer keys.
     """
 
     read: BoundsSet
@@ -29,7 +29,7 @@ class Ranges(NamedTuple):
 
 
 def ranges_of(permissions: Iterable[Permission]) -> Ranges:
-    """Return the union of permissions."""
+    """Merge permissions into readable and writable ranges."""
     ranges = Ranges(BoundsSet(), BoundsSet(), {})
     for permission in permissions:
         keys = bounds(permission.key, permission.range_end)
@@ -53,9 +53,10 @@ def check_write(ranges: Ranges, keys: Bounds) -> None:
 
 
 def check_request(ranges: Ranges, request: Any, store: Store) -> None:
-    """Raise PermissionDenied unless a request needs no more than ``ranges``, as etcd sees it.
+    """Raise PermissionDenied unless ``ranges`` allows a request, by etcd's rules.
 
-    A txn needs what its compares and both its branches need, nested ones too, which etcd 3.5.1 forgets.
+    A txn needs permission for its compares and both branches. That includes nested txns, which etcd 3.5.1
+    overlooks.
     """
     match request:
         case PutRequest():
@@ -93,7 +94,7 @@ def _check_put(ranges: Ranges, request: PutRequest, store: Store) -> None:
     check_write(ranges, keys)
     if request.prev_kv:
         check_read(ranges, keys)
-    # who may end a lease ends its keys: so nobody gets power over those of others by joining them
+    # As in etcd, attaching a key needs write permission on the lease's other keys, since they share its fate.
     if request.lease:
         _check_lease(ranges, request.lease, store)
 

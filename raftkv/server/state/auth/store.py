@@ -1,8 +1,8 @@
-"""Users, roles and what they may do, as in etcd: the same on every member, changed by the log only.
+"""The replicated auth store: users, roles and permissions, as in etcd.
 
-Every change makes the revision grow, and a call that was let in at an older one is refused when it is
-applied. Passwords are here as hashes. Tokens are here too, but in no snapshot: they live some minutes, and
-who loses one asks for another.
+Changes increment the auth revision, and a request that was authenticated at an older revision is rejected
+when it is applied. Passwords are stored as hashes. Simple tokens are replicated too, but left out of
+snapshots: they live for minutes, and a client that loses one logs in again.
 """
 
 from collections.abc import Callable, Iterable
@@ -27,7 +27,7 @@ from raftkv.server.state.auth.permissions import Ranges, ranges_of
 from raftkv.server.state.parts import CopiedDump, nonsense, pack_block, unpack_block
 
 ROOT = "root"
-"""The user without whom nothing is asked for, and the role that may do everything."""
+"""The user that must exist before authentication can be enabled, and the role with all permissions."""
 
 FIRST_REVISION = 1
 
@@ -47,7 +47,7 @@ AuthChange: TypeAlias = (
 
 
 class User(NamedTuple):
-    """A user: the hash of its password ("" for one who has none), and its roles in order."""
+    """A user's password hash ("" if it has no password) and sorted roles."""
 
     hashed: str
     roles: tuple[str, ...] = ()
@@ -55,7 +55,7 @@ class User(NamedTuple):
 
 
 class Asker(NamedTuple):
-    """Who asks for something, and the revision of the auth store at which that was found out."""
+    """The user who makes a request, and the auth revision at which that was verified (etcd's ``AuthInfo``)."""
 
     user: str = ""
     revision: int = 0
@@ -63,7 +63,7 @@ class Asker(NamedTuple):
 
 NOBODY = Asker()
 MEMBER = Asker("\0member")
-"""A member itself: a name that no user can have."""
+"""The principal of a member's own requests. No user can have this name."""
 
 
 class AuthStore:
@@ -78,10 +78,10 @@ class AuthStore:
         self.users: dict[str, User] = {}
         self.roles: dict[str, tuple[Permission, ...]] = {}
         self.tokens: dict[str, str] = {}
-        """Simple tokens and whose they are; how long is for each member's clock."""
+        """Maps simple tokens to their users. Each member expires tokens by its own clock."""
 
         self._ranges: dict[str, Ranges] = {}
-        """What users may do, worked out when it is asked for and until something changes."""
+        """Cache of each user's merged permissions, cleared on every change."""
 
         self._changes: dict[type, Callable[[Any], None]] = {
             AuthEnableRequest: self._enable,
@@ -97,12 +97,12 @@ class AuthStore:
             AuthRoleRevokePermissionRequest: self._revoke_permission,
         }
 
-    # ---------------------------------------------------------------- who may do what
+    # ---------------------------------------------------------------- authorization
 
     def check_user(self, asker: Asker) -> None:
-        """Refuse who has shown no valid token, while tokens are wanted.
+        """Require a valid user if authentication is enabled.
 
-        Raises UserEmpty, AuthOldRevision, PermissionDenied (the user is gone).
+        Raises UserEmpty (no token), AuthOldRevision, PermissionDenied (the user was deleted).
         """
         if not self.enabled or asker == MEMBER:
             return
@@ -114,17 +114,20 @@ class AuthStore:
             raise errors.PermissionDenied
 
     def check_root(self, asker: Asker) -> None:
-        """Refuse who has not the role root. Raises PermissionDenied, and what ``check_user`` raises."""
+        """Require the root role. Raises PermissionDenied and the errors of ``check_user``."""
         self.check_user(asker)
         if self.enabled and asker != MEMBER and not self.is_root(asker.user):
             raise errors.PermissionDenied
 
     def is_root(self, user: str) -> bool:
-        """Whether a user may do everything."""
+        """Return whether a user has the root role."""
         return user in self.users and ROOT in self.users[user].roles
 
     def ranges_of(self, asker: Asker) -> Ranges | None:
-        """Return what somebody may read and write, None for everything. Raises as ``check_root``."""
+        """Return the ranges that a principal may read and write, or None for all.
+
+        Raises as ``check_user``.
+        """
         self.check_user(asker)
         if not self.enabled or asker == MEMBER or self.is_root(asker.user):
             return None
@@ -136,11 +139,11 @@ class AuthStore:
     # ---------------------------------------------------------------- changes
 
     def change(self, request: AuthChange) -> None:
-        """Carry out a change. Raises RequestError, before anything is changed."""
+        """Apply a change. Raises RequestError before anything is modified."""
         self._changes[type(request)](request)
 
     def add_token(self, token: str, user: str) -> None:
-        """Let a token stand for a user, unless the user is gone by now."""
+        """Register a token, unless its user was deleted or authentication was disabled meanwhile."""
         if user in self.users and self.enabled:
             self.tokens[token] = user
 
@@ -255,7 +258,7 @@ class AuthStore:
             raise errors.RoleNotFound
         return self.roles[name]
 
-    # ---------------------------------------------------------------- as a part
+    # ---------------------------------------------------------------- snapshot section
 
     def content(self) -> Iterable[Any]:
         """See ``Part``."""
@@ -264,7 +267,7 @@ class AuthStore:
         yield from ([name, _packed(perms)] for name, perms in sorted(self.roles.items()))
 
     def dump(self) -> CopiedDump:
-        """See ``Part``: one block, empty while nobody has used any of this."""
+        """See ``Section``: one block, which is empty if the auth store was never changed."""
         if self.revision == FIRST_REVISION:
             return CopiedDump([pack_block()])
         users = [[name, *user] for name, user in sorted(self.users.items())]
@@ -279,7 +282,7 @@ class AuthStore:
                 self.users = dict(map(_loaded_user, users))
                 self.roles = dict(map(_loaded_role, roles))
             case _:
-                raise nonsense("no users and roles")
+                raise nonsense("invalid users and roles")
 
     def finish_load(self) -> bool:
         """See ``Part``: nothing is left to do."""

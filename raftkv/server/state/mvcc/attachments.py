@@ -1,8 +1,4 @@
-"""Which live keys are attached to which lease.
-
-It is not stored: every live key's newest version names its lease, so this follows from the keys, and is
-made anew from them when they are loaded.
-"""
+"""Index from leases to their keys."""
 
 from collections.abc import Iterator, Sequence
 from itertools import islice
@@ -13,9 +9,10 @@ _FREED_AT_ONCE = 10_000
 
 
 class Attachments:
-    """The keys of each lease; a lease without keys takes no room here, whether or not it exists.
+    """Index from each lease to the live keys attached to it. A lease without keys has no entry.
 
-    While a revision is ``staged``, every query answers as of the revision before it.
+    The index is not part of a snapshot: each key's newest version names its lease, so loading rebuilds it.
+    While a revision is ``staged``, queries return the state before that revision.
     """
 
     def __init__(self) -> None:
@@ -23,7 +20,7 @@ class Attachments:
         self.staged: StagedRevision | None = None
 
     def move(self, key: bytes, held: int, lease: int) -> None:
-        """Take ``key`` from the lease ``held`` and attach it to ``lease``; 0 stands for none."""
+        """Detach ``key`` from the lease ``held`` and attach it to ``lease``; 0 means no lease."""
         if held:
             keys = self._keys[held]
             del keys[key]
@@ -37,20 +34,20 @@ class Attachments:
         return sorted(self.unsorted_keys_of(lease))
 
     def unsorted_keys_of(self, lease: int) -> list[bytes]:
-        """Return the keys of a lease in no order: 5 ms for a million, where sorting takes a second."""
+        """Return the keys of a lease in any order: 5 ms for a million keys, where sorting takes a second."""
         keys = list(self._keys.get(lease, ()))
         keys[len(keys) - self._staged_count(lease) :] = self.detached(lease)
         return keys
 
     def newest_first(self, lease: int) -> Iterator[bytes]:
-        """Yield the keys of a lease except those ``detached``, the one that was attached last first.
+        """Yield the keys of a lease, most recently attached first, omitting the ``detached`` ones.
 
-        Nothing may change meanwhile.
+        The index must not change during the iteration.
         """
         return islice(reversed(self._keys.get(lease, {})), self._staged_count(lease), None)
 
     def detached(self, lease: int) -> Sequence[bytes]:
-        """Return the keys that the staged revision has taken from a lease so far."""
+        """Return the keys that the staged revision has detached from a lease so far."""
         return () if self.staged is None else self.staged.detached.get(lease, ())
 
     def count(self, lease: int) -> int:
@@ -62,7 +59,7 @@ class Attachments:
         return 0 if self.staged is None else len(self.staged.attached.get(lease, ()))
 
     def discard_step(self) -> bool:
-        """Forget some more of what is not used any more; return True while anything is left."""
+        """Free one slice of an index that is no longer used. Return True while more remains."""
         for _ in range(_FREED_AT_ONCE):
             if not self._keys:
                 break

@@ -1,7 +1,8 @@
-"""What key and range_end of a request mean, and sets of such ranges.
+"""Key ranges, and sets of them.
 
-The API has three forms: an empty range_end is the one key, one zero byte is "from key on", anything
-else an exclusive end. An end at or below the key is an empty range and no error.
+A request names a range with ``key`` and ``range_end``. An empty range_end means the single key, one zero byte
+means all keys from ``key`` on, and anything else is an exclusive end. An end at or below the key gives an
+empty range, which is not an error.
 """
 
 from bisect import bisect_left, bisect_right
@@ -9,14 +10,14 @@ from collections.abc import Iterator
 from typing import TypeAlias
 
 Bounds: TypeAlias = tuple[bytes, bytes | None]
-"""[start, end) in bytes order; end None = no upper bound."""
+"""The range [start, end) in byte order. An end of None means no upper bound."""
 
 FROM_KEY = b"\x00"
-"""The range_end that means: no end."""
+"""The range_end that means "no upper bound"."""
 
 
 def bounds(key: bytes, range_end: bytes) -> Bounds:
-    """Return the range of keys a request names."""
+    """Convert a request's key and range_end to bounds."""
     if not range_end:
         return key, key + b"\x00"
     if range_end == FROM_KEY:
@@ -25,7 +26,7 @@ def bounds(key: bytes, range_end: bytes) -> Bounds:
 
 
 class BoundsSet:
-    """The union of ranges, kept as disjoint ranges in order, so that a look-up is one bisection."""
+    """A union of ranges, stored sorted and disjoint so that a lookup is one binary search."""
 
     def __init__(self) -> None:
         self._starts: list[bytes] = []
@@ -55,7 +56,7 @@ class BoundsSet:
             yield start, None if unbounded else end
 
     def covers(self, start: bytes, end: bytes | None) -> bool:
-        """Whether all keys of [start, end) are in it; of an empty range its first key counts."""
+        """Return whether the set contains all of [start, end). For an empty range, ``start`` is checked."""
         number = bisect_right(self._starts, start) - 1
         if number < 0:
             return False

@@ -1,7 +1,7 @@
-"""Compaction: forbidden at once when applied, carried out in slices when there is time.
+"""Physical compaction: removing old versions in slices.
 
-The first is the same on every member; how far the second has come is each member's own affair and
-shows in no answer.
+Applying a compaction only moves the compact revision, below which reads fail, and it does so identically on
+every member. Each member then removes the old versions at its own pace, which no response reveals.
 """
 
 from collections.abc import Callable
@@ -10,21 +10,21 @@ from raftkv.server.state.mvcc.version_table import VersionTable
 from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, Version, position_of
 
 NEVER = -1
-"""The compact revision of a store that was never compacted (so that compacting to 0 works once)."""
+"""The compact revision of a store that was never compacted. It is -1 so that compacting to 0 works once."""
 
 _DROPPED_AT_ONCE = 32_768
-"""Most versions that one step takes away, of all keys together: some 3 ms."""
+"""Versions dropped per step across all keys, about 3 ms. The rest waits for the next step."""
 
 _REMEMBERED = 32_768
 _REMEMBERED_LENGTH = 512
-"""Most keys that are remembered as pruned, and most bytes of one: they may all be freed in one step."""
+"""Limits on the number and size of keys cached as already pruned; the cache is freed in one step."""
 
 
 class Compactor:
-    """Walks the changes up to the compact revision and prunes the keys they belong to.
+    """Walks the change log up to the compact revision and prunes the keys that it finds.
 
-    Only keys changed since the last compaction can have something to prune: a version goes when a
-    later change at or below the compact revision replaced it, and that change is among those walked.
+    Only keys changed since the last compaction need pruning: a version is removed when a later change at or
+    below the compact revision has replaced it, and the walk visits that change.
     """
 
     def __init__(self, table: VersionTable) -> None:
@@ -37,7 +37,7 @@ class Compactor:
         self.done = NEVER
 
     def pin(self, revision: int) -> Callable[[], None]:
-        """Keep what a read at ``revision`` needs until the function returned is called (once)."""
+        """Keep the versions that a read at ``revision`` needs. Return a function to call once to unpin."""
         self._pins[revision] = self._pins.get(revision, 0) + 1
 
         def unpin() -> None:
@@ -51,29 +51,29 @@ class Compactor:
 
     @property
     def pins(self) -> int:
-        """How many reads are under way."""
+        """The number of open readers."""
         return sum(self._pins.values())
 
     @property
     def pinned(self) -> bool:
-        """Whether anything is being read."""
+        """Whether any reader is open."""
         return bool(self._pins)
 
     def restore(self, revision: int) -> None:
-        """Begin with a table from which everything was removed that a compaction to ``revision`` removes."""
+        """Start from a loaded table that is already physically compacted to ``revision``."""
         self.revision = self.done = revision
         self._next = (revision + 1, 0)
 
     def compact(self, revision: int) -> None:
-        """Take ``revision`` for the new compact revision; ``step`` does the work."""
-        assert revision > self.revision, "a compaction went back"
+        """Set the compact revision. ``step`` removes the old versions later."""
+        assert revision > self.revision, "the compact revision went backwards"
         self.revision = revision
 
     def step(self, budget: int) -> bool:
-        """Look at up to ``budget`` changes; return True while there is more to do.
+        """Process up to ``budget`` changes. Return True while more remains.
 
-        The first change of a key drops all that the key can spare, which may be a long history, so
-        what is dropped is bounded beside what is looked at.
+        The first change of a key drops all of that key's obsolete versions, which may be a long history. So
+        the number of dropped versions has a limit of its own.
         """
         if self.done >= self.revision:
             return False
@@ -93,10 +93,10 @@ class Compactor:
         return self.done < self.revision
 
     def _prune(self, batch: list[Version], target: int) -> bool:
-        """Prune the keys of the next changes, and move on behind them; return False where a step's room ends.
+        """Prune the keys in ``batch`` and advance past it. Return False if the step's drop limit is reached.
 
-        A key that is pruned has nothing more to spare until the target moves. To find that out in the table
-        for each of its changes would be most of the work of a compaction.
+        A pruned key has nothing more to drop until the target moves, so it is cached. Looking it up again for
+        each of its changes would be most of the work of a compaction.
         """
         pruned = self._pruned
         if target != self._pruned_to:

@@ -1,9 +1,12 @@
-"""The store at one revision, written out in key order while it goes on changing.
+"""Dumping the store at one revision, in key order, while it keeps changing.
 
-The first block is ``[HEADER, revision, compact revision, live keys]``. Blocks ``[VERSIONS, [version ...]]``
-follow, with all versions that reads from the compact revision to that revision can see, by key and then
-from the oldest to the newest; then blocks ``[CHANGES, [version ...]]``, with what was changed at the compact
-revision itself and no read can see (deletions, mostly): who watches from there on must be told of it.
+A dump consists of:
+
+- ``[HEADER, revision, compact revision, live keys]``.
+- ``[VERSIONS, [version ...]]`` blocks with every version that is readable between the compact revision and
+  the dump's revision, ordered by key and then by age.
+- ``[CHANGES, [version ...]]`` blocks with the changes at the compact revision that no read can see, mostly
+  deletions. A watch that starts at that revision must still receive them.
 """
 
 from bisect import bisect_right
@@ -30,23 +33,23 @@ VERSIONS: Final = 1
 CHANGES: Final = 2
 
 _AT_ONCE = 500
-"""Most keys that are looked at, and versions written, in one step."""
+"""Limit on the keys scanned and the versions written for one block."""
 
 _BLOCK_BYTES = 256 << 10
-"""A block ends with the first version that takes it beyond this."""
+"""A block ends with the first version that takes it beyond this size."""
 
 _START = (0, 0)
 
 
 def _nothing() -> None:
-    """Unpin what is not pinned any more."""
+    """Do nothing; stands in for the unpin function of a closed dump."""
 
 
 class StoreDump:
     """A dump of ``table`` at ``revision``.
 
-    It keeps no position but the last key and version it wrote, so whatever happens between two blocks
-    can't disturb it; ``unpin`` ends the rule that nothing it may need is removed.
+    Its cursor is the last key and version written, so the table may change between blocks. ``unpin`` releases
+    the versions that the dump needs.
     """
 
     def __init__(
@@ -70,17 +73,17 @@ class StoreDump:
             yield pack_block(CHANGES, changes)
 
     def versions(self) -> Iterator[list[Version]]:
-        """Yield the versions that can be read, some at a time, by key and then from the oldest on."""
+        """Yield the readable versions in batches, ordered by key and then by age."""
         while (versions := self._read_versions()) is not None:
             yield versions
 
     def close(self) -> None:
-        """Let compaction go on; no block may be asked for after."""
+        """Release the pinned versions. No block may be read afterwards."""
         unpin, self._unpin = self._unpin, _nothing
         unpin()
 
     def _read_versions(self) -> list[Version] | None:
-        """Return the next versions, perhaps none of them, and None at the end."""
+        """Return the next batch of versions, which may be empty, or None at the end."""
         assert self._unpin is not _nothing, "a dump was closed while it was read"
         entries = self._table.entries.slice(self._key, None, _AT_ONCE)
         if not entries:
@@ -104,9 +107,9 @@ class StoreDump:
         return found
 
     def _left_of(self, entry: Entry) -> list[Version]:
-        """Return the next versions of a key that belong into the dump and were not written yet."""
+        """Return the next versions of a key that belong in the dump and are not written yet."""
         if not isinstance(entry, list) and entry[VERSION] and entry[KEY] != self._key:
-            return [entry] if entry[MOD] <= self._revision else []  # most keys of a large store
+            return [entry] if entry[MOD] <= self._revision else []  # the common case in a large store
         versions = entry if isinstance(entry, list) else [entry]
         first = superseded(versions, self._compact_revision)
         if versions[0][KEY] == self._key:

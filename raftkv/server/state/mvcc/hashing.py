@@ -1,8 +1,8 @@
-"""A checksum of the keys and their history up to a revision, taken in slices while the store goes on.
+"""Checksum of the keys and their history up to a revision, computed in slices (etcd's HashKV).
 
-It covers each version that can be read (see ``visible_from``), so it is the same on all members at an
-equal revision and compact revision: however far each has carried the compaction out, and whether it has
-applied the log, started from a snapshot or been sent one.
+It covers exactly the readable versions (see ``visible_from``). So members with the same revision and compact
+revision get the same value, however far their physical compaction has come and whether they replayed the log
+or loaded a snapshot.
 """
 
 from collections.abc import Callable
@@ -15,15 +15,15 @@ import msgpack
 from raftkv.server.state.mvcc.dump import StoreDump
 
 START = b"raftkv"
-"""What is hashed first, so that an empty store has a number too: JSON leaves out a zero."""
+"""Hashed first, so that an empty store has a non-zero checksum: JSON omits a zero."""
 
 
 class RevisionHash:
-    """One checksum being taken; call ``step`` until it returns False, then read ``value``.
+    """A checksum in progress. Call ``step`` until it returns False, then read ``value``.
 
-    ``current`` and ``compact_revision`` are the store's when it was begun. It is zlib's CRC-32 of
-    ``START`` and then the versions, by key and then from the oldest on, each in msgpack. Close it, or use
-    it as a context manager: until then nothing that it may need is removed.
+    The value is zlib's CRC-32 of ``HASH_PREFIX`` followed by each version in msgpack, ordered by key and then
+    by age. ``current`` and ``compact_revision`` are the store's at the start. The versions stay pinned until
+    it is closed; it can be used as a context manager.
     """
 
     def __init__(self, dump: StoreDump, current: int, compact_revision: int) -> None:
@@ -35,7 +35,7 @@ class RevisionHash:
         self._pack: Callable[[object], bytes] = msgpack.Packer().pack
 
     def step(self) -> bool:
-        """Take in some more, in about a millisecond; return True while there is more."""
+        """Hash one slice, about 1 ms. Return True while more remains."""
         versions = next(self._versions, None)
         if versions is None:
             return False
@@ -43,7 +43,7 @@ class RevisionHash:
         return True
 
     def close(self) -> None:
-        """Let compaction go on."""
+        """Release the pinned versions."""
         self._dump.close()
 
     def __enter__(self) -> Self:

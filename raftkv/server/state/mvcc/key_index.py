@@ -1,11 +1,12 @@
-"""An ordered map from keys to what is known of them, made for a million of them.
+"""A sorted map from keys to values, designed for a million keys without long pauses.
 
-Keys stand in sorted blocks, their values in blocks beside, and the last key of each block in one
-list. Two bisections find a place (one among the last keys, one in the block), so looking up, adding,
-removing and seeking cost a few microseconds at most and never more: a block is split, but nothing as large as
-the whole is ever copied, as a growing dict does (23 ms at 700,000 keys). A range is read as slices of
-lists. A reader keeps no position but the last key it saw, so it survives any change between two slices.
-The measurement behind the choice: docs/decisions/002-key-index.md.
+Keys are stored in sorted blocks, with parallel blocks of values and a list of each block's last key. A lookup
+is two binary searches, one among the last keys and one in the block. Lookups, inserts and removals take a few
+microseconds even in the worst case: a block may be split, but the whole map is never copied, as a growing
+dict is (23 ms at 700,000 keys). A range is read by slicing lists. A reader remembers only the last key it
+saw, so the map may change between two reads.
+
+The measurements behind this choice are in docs/decisions/002-key-index.md.
 """
 
 from bisect import bisect_left
@@ -34,7 +35,7 @@ class KeyIndex(Generic[V]):
         return self._length
 
     def get(self, key: bytes) -> V | None:
-        """Return the value of ``key``, None if it is not there."""
+        """Return the value of ``key``, or None if it is absent."""
         number = bisect_left(self._last, key)
         if number == len(self._keys):
             return None
@@ -43,13 +44,13 @@ class KeyIndex(Generic[V]):
         return self._values[number][offset] if block[offset] == key else None
 
     def replace(self, key: bytes, value: V) -> None:
-        """Give a key that is there another value."""
+        """Replace the value of an existing key."""
         number, offset = self._seek(key)
-        assert self._keys[number][offset] == key, "a key that is not in the index got a new value"
+        assert self._keys[number][offset] == key, "the key to replace is not in the index"
         self._values[number][offset] = value
 
     def add(self, key: bytes, value: V) -> None:
-        """Insert a key that is not there."""
+        """Insert a new key."""
         number, offset = self._seek(key)
         if number == len(self._keys):
             self._append(key, value)
@@ -63,7 +64,7 @@ class KeyIndex(Generic[V]):
             self._split(number)
 
     def _append(self, key: bytes, value: V) -> None:
-        # Ascending keys are a common load: full blocks stay full, where splitting would halve them.
+        # Keys often arrive in ascending order. Starting a new block keeps blocks full; a split halves them.
         if self._keys and len(self._keys[-1]) < _BLOCK:
             self._keys[-1].append(key)
             self._values[-1].append(value)
@@ -75,7 +76,7 @@ class KeyIndex(Generic[V]):
         self._length += 1
 
     def extend(self, keys: Sequence[bytes], values: Sequence[V]) -> None:
-        """Add many keys at once: ascending, and above all that are there."""
+        """Append ascending keys that are all greater than the existing ones."""
         assert not keys or not self._last or self._last[-1] < keys[0], "keys were not added in order"
         start = 0
         while start < len(keys):
@@ -91,7 +92,7 @@ class KeyIndex(Generic[V]):
         self._length += len(keys)
 
     def add_all(self, keys: Sequence[bytes], value: V) -> None:
-        """Insert ascending keys that are not there, all with one value."""
+        """Insert new keys, given in ascending order, all with the same value."""
         if keys and self._last and keys[0] <= self._last[-1]:
             for key in keys:
                 self.add(key, value)
@@ -106,7 +107,7 @@ class KeyIndex(Generic[V]):
         del keys[_BLOCK:], values[_BLOCK:]
 
     def remove(self, key: bytes) -> None:
-        """Take out a key that is there."""
+        """Remove an existing key."""
         number, offset = self._seek(key)
         block = self._keys[number]
         assert block[offset] == key, "a key that is not in the index was removed"
@@ -118,9 +119,9 @@ class KeyIndex(Generic[V]):
             self._last[number] = block[-1]
 
     def repack(self, start: bytes, blocks: int) -> bytes | None:
-        """Rewrite ``blocks`` neighbouring blocks (at least 2), from that of ``start`` on, as full ones.
+        """Rewrite ``blocks`` adjacent blocks (at least 2) as full ones, beginning with the block of ``start``.
 
-        Return where to go on, None at the end; anything may change between two calls.
+        Return the key to continue from, or None at the end. The index may change between calls.
         """
         first = bisect_left(self._last, start)
         if first == len(self._keys):
@@ -133,11 +134,11 @@ class KeyIndex(Generic[V]):
         self._values[window] = [values[start : start + _BLOCK] for start in starts]
         self._last[window] = [block[-1] for block in self._keys[first : first + len(starts)]]
         last = first + len(starts) - 1
-        # the last of them may be short: the next call begins with it and fills it up
+        # The last block may be short; the next call starts with it and fills it.
         return self._keys[last][0] if last + 1 < len(self._keys) else None
 
     def drop_block(self) -> bool:
-        """Forget the last block, for freeing a large index bit by bit; return whether there was one."""
+        """Drop the last block, to free a large index in slices. Return False if the index was empty."""
         if not self._keys:
             return False
         self._length -= len(self._keys[-1])
@@ -145,9 +146,9 @@ class KeyIndex(Generic[V]):
         return True
 
     def slice(self, start: bytes, end: bytes | None, limit: int) -> list[V]:
-        """Return the values of at most ``limit`` keys of [start, end), in key order.
+        """Return the values of at most ``limit`` keys in [start, end), in key order.
 
-        ``end`` None is no upper bound.
+        An ``end`` of None means no upper bound.
         """
         found: list[V] = []
         number, offset = self._seek(start)
@@ -164,7 +165,7 @@ class KeyIndex(Generic[V]):
         return found
 
     def count(self, start: bytes, end: bytes | None) -> int:
-        """Return how many keys are in [start, end); the cost grows with the blocks, not with the keys."""
+        """Count the keys in [start, end), in time proportional to the number of blocks."""
         if end is not None and end <= start:
             return 0
         first, low = self._seek(start)
@@ -172,7 +173,7 @@ class KeyIndex(Generic[V]):
         return sum(map(len, self._keys[first:last])) - low + high
 
     def estimate(self, start: bytes, end: bytes | None) -> int:
-        """Return about how many keys are in [start, end), in 3 microseconds; of all keys it is exact."""
+        """Estimate the number of keys in [start, end) in 3 microseconds. Exact for the whole index."""
         if end is not None and end <= start:
             return 0
         first, low = self._seek(start)

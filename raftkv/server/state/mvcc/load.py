@@ -1,7 +1,7 @@
-"""Building a store's versions from the blocks of ``store_dump``.
+"""Loading the store from the blocks of a dump.
 
-A million keys must load in a few seconds, so whole blocks are checked and moved by column and not one
-version at a time. Nothing is searched: keys come in their order and the index is built by appending.
+A million keys must load in a few seconds, so each block is validated and inserted by column rather than
+version by version. Keys arrive in order, so the index is built by appending, without searches.
 """
 
 from bisect import bisect_left, bisect_right
@@ -20,13 +20,13 @@ from raftkv.server.state.parts import nonsense, unpack_block
 _COLUMN_TYPES = [{int}, {int}, {int}, {int}, {int}, {bytes}, {bytes}]
 
 _BUCKET_BITS = 6
-"""Changes are sorted by 64 revisions at a time, so that one sort is short."""
+"""Changes are sorted in buckets of 2**6 revisions, so that each sort is short."""
 
 _SORTED_AT_ONCE = 4096
-"""A step of the end sorts buckets until it has sorted this many changes."""
+"""``finish_step`` returns after sorting this many changes."""
 
 _LARGEST_BUCKET = 32_768
-"""Changes in a bucket beyond which it is split before it is sorted: one revision may have a million."""
+"""A bucket with more changes is split before sorting: one revision may have a million."""
 
 _NO_KEY = (b"", 0, 0)
 
@@ -36,7 +36,7 @@ def _ascends(values: Sequence[Any]) -> bool:
 
 
 class StoreLoader:
-    """Fills an empty ``table``. ``revision`` and ``compact_revision`` are there after the first block."""
+    """Fills an empty ``table``. ``revision`` and ``compact_revision`` are set by the first block."""
 
     def __init__(self, table: VersionTable) -> None:
         self.revision = 0
@@ -44,13 +44,13 @@ class StoreLoader:
         self._table = table
         self._live_keys = 0
         self._last = _NO_KEY
-        self._run: list[Version] = []  # the versions of the last key so far: the next block may go on with it
-        self._attached = (b"", 0)  # the last key, and the lease that it has so far
+        self._run: list[Version] = []  # versions of the last key, which the next block may continue
+        self._attached = (b"", 0)  # the last key and its lease so far
         self._changes: defaultdict[int, list[Version]] = defaultdict(list)
         self._sorted: Iterator[int] | None = None
 
     def add(self, data: bytes) -> None:
-        """Take in the next block; raises PeerProtocolError."""
+        """Load the next block. Raises PeerProtocolError."""
         match unpack_block(data):
             case (int(kind), int(revision), int(compact_revision), int(live_keys)) if kind == HEADER:
                 self._take_header(revision, compact_revision, live_keys)
@@ -82,7 +82,7 @@ class StoreLoader:
         self._add_entries(versions, keys, is_plain=is_one_each and all(numbers))
 
     def _attach(self, versions: list[Version]) -> None:
-        """Attach keys to the leases that their newest versions name, going through all versions in order."""
+        """Attach each key to the lease of its newest version, by replaying the versions in order."""
         last, held = self._attached
         for version in versions:
             key, lease = version[KEY], version[LEASE] if version[VERSION] else 0
@@ -98,22 +98,22 @@ class StoreLoader:
             return
         mods = self._columns(changes)[0]
         if min(mods) < self.compact_revision or max(mods) > self.compact_revision:
-            raise nonsense("changes that the compaction removed")
+            raise nonsense("a change is not at the compact revision")
         self._note_changes(changes, self.compact_revision)
 
     def _columns(self, versions: list[Version]) -> list[tuple[Any, ...]]:
-        """Return the seven fields of all versions, by field, their types checked."""
+        """Transpose versions into their seven columns and check the types."""
         if set(map(type, versions)) != {tuple} or set(map(len, versions)) != {len(_COLUMN_TYPES)}:
             raise nonsense("not a version")
         columns: list[tuple[Any, ...]] = list(zip(*versions, strict=True))
         if [set(map(type, column)) for column in columns] != _COLUMN_TYPES:
             raise nonsense("not a version")
         if max(columns[MOD]) > self.revision or min(columns[MOD]) < 1:
-            raise nonsense("a version of a revision that was not reached")
+            raise nonsense("a version has a revision that is out of range")
         return columns
 
     def _note_changes(self, versions: list[Version], newest: int) -> None:
-        """Put what the change log will hold into buckets by revision."""
+        """Collect the versions that belong in the change log, in buckets by revision."""
         oldest = self.compact_revision
         if newest < oldest:
             return
@@ -123,9 +123,9 @@ class StoreLoader:
                 changes[version[MOD] >> _BUCKET_BITS].append(version)
 
     def _add_entries(self, versions: list[Version], keys: Sequence[bytes], *, is_plain: bool) -> None:
-        """Add all keys but the last, which stays open: its versions may go on in the next block.
+        """Index all keys except the last, whose versions may continue in the next block.
 
-        ``is_plain``: each key has one version here, and none is a deletion.
+        ``is_plain`` means that each key has exactly one version here and none is a deletion.
         """
         start = bisect_right(keys, self._run[0][KEY]) if self._run else 0
         self._run += versions[:start]
@@ -144,17 +144,17 @@ class StoreLoader:
             self._add_runs([self._run])
 
     def _add_runs(self, runs: list[list[Version]]) -> None:
-        """Add keys, each given by all its versions."""
+        """Index keys, each given as the list of all its versions."""
         deleted = [run for run in runs if not run[-1][VERSION]]
         if any(len(run) == 1 for run in deleted):
-            raise nonsense("a key that never was is deleted")
+            raise nonsense("a key has only a deletion")
         entries: list[Entry] = [run if len(run) > 1 else run[0] for run in runs]
         self._table.load([run[0][KEY] for run in runs], entries, [run[0][KEY] for run in deleted])
 
     def finish_step(self) -> bool:
-        """Put some more changes into the change log; return True while there are more.
+        """Move one slice of changes into the change log. Return True while more remains.
 
-        Raises PeerProtocolError when the keys are not as many as the header says.
+        Raises PeerProtocolError if the number of live keys differs from the header.
         """
         if self._sorted is None:
             self._close_run()
@@ -169,14 +169,14 @@ class StoreLoader:
         return False
 
     def _sort_changes(self) -> Iterator[int]:
-        """Move the buckets into the change log; after each piece of work, yield how many changes it had."""
+        """Move the buckets into the change log, yielding the number of changes handled by each step."""
         for number in sorted(self._changes):
             buckets = [self._changes.pop(number)]
             if len(buckets[0]) > _LARGEST_BUCKET:
                 buckets = yield from _split(buckets.pop())
             while buckets:
                 changes = buckets.pop()
-                # Numbers are compared much faster than tuples, and the second sort is stable.
+                # Integers compare much faster than tuples, and the second sort is stable.
                 changes.sort(key=itemgetter(SUB))
                 changes.sort(key=itemgetter(MOD))
                 self._table.changes.extend(changes)
@@ -184,7 +184,7 @@ class StoreLoader:
 
 
 def _split(changes: list[Version]) -> Generator[int, None, list[list[Version]]]:
-    """Empty a large bucket into small ones and return them, the newest first; yields as ``_sort_changes``."""
+    """Split a large bucket into small ones and return them, newest first. Yields like ``_sort_changes``."""
     buckets: defaultdict[tuple[int, int], list[Version]] = defaultdict(list)
     while some := changes[-_SORTED_AT_ONCE:]:
         del changes[-_SORTED_AT_ONCE:]

@@ -14,15 +14,18 @@ from raftkv.schema.kv import ResponseOp, TxnResponse
 from raftkv.server.state.mvcc.range import RangeScan
 
 LEAST_KEYS = 10
-"""What the shortest read costs, in keys that could be looked at meanwhile."""
+"""The fixed cost of one range read, in keys."""
 
 
 class OpenTxn:
-    """A txn that was applied, and whose ranges are still to be read.
+    """An applied txn whose ranges have not been read yet.
 
-    ``reads`` are the ranges, and where in ``response`` their answers belong. Call ``step`` until it returns
-    True, then take the response; close it, or use it as a context manager, so that compaction may remove what
-    it read.
+    Every member applies a txn, but a client waits for the response on only one. What a range sees is fixed by
+    its position among the changes, and versions are immutable. So applying only opens the ranges, and that
+    one member reads them later, in slices, while further entries are applied.
+
+    ``reads`` pairs each scan with its slot in ``response``. Call ``step`` until it returns True, then take
+    the response. The versions stay pinned until it is closed; it can be used as a context manager.
     """
 
     def __init__(
@@ -33,7 +36,7 @@ class OpenTxn:
         self._unpin: Callable[[], None] | None = unpin
 
     def step(self, budget_keys: int) -> bool:
-        """Look at about ``budget_keys`` keys; return True when the response is whole."""
+        """Scan about ``budget_keys`` keys. Return True when the response is complete."""
         while self._reads and budget_keys > 0:
             reply, scan = self._reads[0]
             before = scan.looked_at
@@ -44,7 +47,7 @@ class OpenTxn:
         return not self._reads
 
     def close(self) -> None:
-        """Let compaction go on; may be repeated."""
+        """Release the pinned versions. May be called more than once."""
         unpin, self._unpin = self._unpin, None
         if unpin is not None:
             unpin()

@@ -1,9 +1,13 @@
-"""A range read in slices, at one revision, while the store goes on changing.
+"""Range reads at a fixed revision, in slices, while the store keeps changing.
 
-The order of the work is etcd's, quirks included: pairs come in key order; with an explicit order or
-a filter the whole range is read, filtered, sorted and only then cut to the limit; with a sort target
-but no order the limit (and one more, for ``more``) is applied first, and what is left sorted ascending;
-an unknown order sorts nothing, so the pairs stay in key order.
+The order of operations is etcd's, including its quirks:
+
+- By default, pairs come in key order.
+- With an explicit sort order or a filter, the whole range is read, filtered and sorted, and then truncated to
+  the limit.
+- With a sort target but no order, the limit (plus one, for ``more``) is applied first, and the rest is sorted
+  ascending.
+- An unknown order sorts nothing.
 """
 
 from collections.abc import Callable, Iterator
@@ -39,15 +43,15 @@ _SORT_FIELD = {
 }
 
 _SPARE_KEYS = 32
-"""Read beyond a limit, so that a few deleted keys on the way cost no further round."""
+"""Extra keys read beyond a limit, so that a few deleted keys do not cost another round."""
 
 
 def _nothing() -> None:
-    """Unpin what was never pinned."""
+    """Do nothing; stands in for an unpin function."""
 
 
 def is_filtered(request: RangeRequest) -> bool:
-    """Return whether not all pairs of a range are wanted."""
+    """Return whether a range has a revision filter."""
     return bool(
         request.min_mod_revision
         or request.max_mod_revision
@@ -57,18 +61,18 @@ def is_filtered(request: RangeRequest) -> bool:
 
 
 def stops_at_limit(request: RangeRequest) -> bool:
-    """Return whether a range is read no further than to its limit: not to sort, to filter or to count."""
+    """Return whether a scan can stop at its limit, with nothing left to sort, filter or count."""
     is_now, is_sorted = request.revision <= 0, request.sort_order != SortOrder.NONE
     return is_now and request.limit > 0 and not is_sorted and not is_filtered(request)
 
 
 def is_lookup(request: RangeRequest) -> bool:
-    """Return whether a range asks for one key as it is now, as most do: that needs no scan."""
+    """Return whether a range reads one key at the current revision: the common case, which needs no scan."""
     return not request.range_end and request.revision <= 0 and not is_filtered(request)
 
 
 def look_up(table: VersionTable, request: RangeRequest, revision: int) -> RangeResponse:
-    """Answer a range that ``is_lookup`` as of ``revision``."""
+    """Read a single key at ``revision``. The request must satisfy ``is_lookup``."""
     response = RangeResponse(ResponseHeader(revision=revision))
     entry = table.entries.get(request.key)
     if entry is not None and (version := seen_at(entry, revision)) is not None:
@@ -79,13 +83,13 @@ def look_up(table: VersionTable, request: RangeRequest, revision: int) -> RangeR
 
 
 class RangeScan:
-    """One range request being answered.
+    """A range read in progress.
 
-    ``revision`` is the one read, ``current`` the store's when the scan was opened (it goes into the
-    header). Inside a txn the first change that it does not see is at ``position`` (revision, sub-revision);
-    None: it sees all of its revision. Call ``step`` until it returns True, then ``response``; close it, or
-    use it as a context manager, so that compaction may remove what it read. ``looked_at``: keys so far.
+    Call ``step`` until it returns True, then ``response``. The versions stay pinned until it is closed; it
+    can be used as a context manager. ``keys_scanned`` is the work done so far.
 
+    ``revision`` is the revision to read, and ``current`` is the store's revision for the header. Inside a
+    txn, ``position`` is the (revision, sub-revision) of the first change that the scan must not see.
     ``count`` is the number of keys in the range if the caller knows it; otherwise the scan counts them.
     """
 
@@ -149,9 +153,9 @@ class RangeScan:
         return passes
 
     def step(self, budget_keys: int) -> bool:
-        """Look at about ``budget_keys`` keys; return True when the response is ready.
+        """Scan about ``budget_keys`` keys. Return True when the response is ready.
 
-        A key costs about half a microsecond to look at and one to sort.
+        A key takes about 0.5 microseconds to scan and 1 to sort.
         """
         while budget_keys > 0 and not self._done:
             if self._sorted is not None:
@@ -185,7 +189,7 @@ class RangeScan:
             self._next = after(newest_of(entries[-1])[KEY])
 
     def _seen_of(self, entries: list[Entry]) -> list[Version]:
-        """Return what this read sees of the versions of some keys."""
+        """Return the version of each key that is visible to this scan, omitting keys that have none."""
         if self._position is None:
             revision = self.revision
             return [version for entry in entries if (version := seen_at(entry, revision)) is not None]
@@ -193,7 +197,7 @@ class RangeScan:
         return [version for entry in entries if (version := seen_before(entry, position)) is not None]
 
     def _has_enough(self) -> bool:
-        """Whether the limit is reached, or only deleted keys are left: there may be a million of them."""
+        """Return whether the limit is reached or only deleted keys remain; there may be a million of those."""
         return self._seen == self._count or (self._most is not None and self._kept_count >= self._most)
 
     def _keep(self, found: list[Version]) -> None:
@@ -235,14 +239,14 @@ class RangeScan:
         self._done = len(part) < budget_keys
 
     def run(self) -> RangeResponse:
-        """Go to the end at once: for small ranges."""
+        """Run the scan to its end without pausing. For small ranges."""
         while not self.step(4096):
             pass
         return self.response()
 
     def response(self) -> RangeResponse:
         """Return the response; its header holds the revision only."""
-        assert self._done, "the scan is not at its end"
+        assert self._done, "the scan has not finished"
         limit = self._request.limit
         return RangeResponse(
             header=ResponseHeader(revision=self._current),
@@ -252,7 +256,7 @@ class RangeScan:
         )
 
     def close(self) -> None:
-        """Let compaction go on."""
+        """Release the pinned versions."""
         unpin, self._unpin = self._unpin, _nothing
         unpin()
 

@@ -1,4 +1,4 @@
-"""The multi-version store: etcd's KV service over memory."""
+"""The multi-version key-value store: etcd's data model, in memory."""
 
 from collections.abc import Callable, Container, Iterator
 from typing import Any, ClassVar, TypeVar
@@ -35,15 +35,15 @@ from raftkv.server.state.mvcc.write_txn import RevisionWriter
 T = TypeVar("T")
 
 FIRST_REVISION = 1
-"""The revision of an empty store: the first write makes 2."""
+"""The revision of an empty store; the first write creates revision 2."""
 
 
 class Store:
-    """Keys, their history, and the revision they are at.
+    """The keys, their history and the current revision.
 
-    ``put``, ``delete_range``, ``txn``, ``delete_attached`` and ``compact`` are called by ``Machine`` when
-    an entry is applied, and by nobody else; the rest reads. Responses carry a header with the revision
-    only. ``writes`` counts the puts and txns that this store took here; a loaded one begins at 0.
+    Only ``Machine`` may call ``put``, ``delete_range``, ``txn``, ``delete_attached`` and ``compact``, when it
+    applies an entry. Response headers hold only the revision. ``writes`` counts the puts and txns applied
+    since this store was created or loaded.
 
     A write that may be large also has a form ``..._in_slices``. Readers may run between its slices if it is
     wrapped in ``atomically``.
@@ -53,7 +53,7 @@ class Store:
     version: ClassVar[int] = 1
 
     def __init__(self, leases: Container[int] = ()) -> None:
-        """``leases`` tells, now and later, to which leases a key can be attached."""
+        """``leases`` is a live view of the leases to which keys can be attached."""
         self._leases = leases
         self.revision = FIRST_REVISION
         self.writes = 0
@@ -64,36 +64,35 @@ class Store:
 
     @property
     def compact_revision(self) -> int:
-        """Reads below it are refused; -1 = never compacted."""
+        """The revision below which reads fail, or -1 if the store was never compacted."""
         return self._compactor.revision
 
     @property
     def live_keys(self) -> int:
-        """How many keys exist now."""
+        """The number of keys that exist now."""
         return self.table.live_keys
 
     @property
     def size_bytes(self) -> int:
-        """Estimate of the room taken by keys, values and their history, in bytes.
+        """Estimated size of the keys, values and history, in bytes.
 
-        As that of etcd's file it does not shrink with a compaction, which only makes room inside, but
-        with a defragmentation.
+        Like etcd's database file, it shrinks on defragmentation, not on compaction.
         """
         return self.table.size_bytes
 
     @property
     def size_in_use_bytes(self) -> int:
-        """The part of ``size_bytes`` that holds something."""
+        """The part of ``size_bytes`` that is in use."""
         return self.table.size_in_use_bytes
 
     @property
     def counts(self) -> OperationCounts:
-        """What was done here since the start, or since a snapshot took the place of all there was."""
+        """Operation counts since this store was created or loaded."""
         return self.table.counts
 
     @property
     def readers(self) -> int:
-        """How many scans, dumps and checksums are being read."""
+        """The number of open scans, dumps and checksums."""
         return self._compactor.pins
 
     def put(self, request: PutRequest) -> PutResponse:
@@ -105,20 +104,20 @@ class Store:
         return response
 
     def delete_range(self, request: DeleteRangeRequest) -> DeleteRangeResponse:
-        """Delete a range in one revision; the revision stays if nothing was there."""
+        """Delete a range in one revision. The revision does not advance if the range is empty."""
         return finish(self.delete_range_in_slices(request, SLICE_KEYS, is_awaited=True))
 
     def delete_range_in_slices(
         self, request: DeleteRangeRequest, slice_keys: int, *, is_awaited: bool
     ) -> Sliced[DeleteRangeResponse]:
-        """See ``delete_range``; a response that is not awaited lacks the previous pairs."""
+        """See ``delete_range``. A response that is not awaited omits the previous pairs."""
         writer = self._writer(slice_keys, is_awaited=is_awaited)
         response = yield from writer.delete_range(request)
         self.revision = writer.revision
         return response
 
     def delete_attached(self, lease: int) -> None:
-        """Delete the keys of a lease in one revision; the revision stays if there are none."""
+        """Delete the keys of a lease in one revision. The revision does not advance if there are none."""
         finish(self.delete_attached_in_slices(lease, SLICE_KEYS))
 
     def delete_attached_in_slices(self, lease: int, slice_keys: int) -> Sliced[None]:
@@ -128,7 +127,7 @@ class Store:
         self.revision = writer.revision
 
     def txn(self, request: TxnRequest) -> TxnResponse:
-        """Run a small txn and answer it at once; raises what ``open_txn`` raises."""
+        """Run a small txn, including its reads. Raises the errors of ``open_txn``."""
         answer = self.open_txn(request)
         if isinstance(answer, TxnResponse):
             return answer
@@ -138,10 +137,10 @@ class Store:
             return txn.response
 
     def open_txn(self, request: TxnRequest, *, is_awaited: bool = True) -> TxnResponse | OpenTxn:
-        """Run a txn in one revision; if it reads ranges, that is to be done later, but as they are now.
+        """Run a txn in one revision. If it reads ranges, return an ``OpenTxn`` that reads them later.
 
-        A response that is not awaited lacks them, and those of its puts.
-        Raises KeyNotFound, LeaseNotFound, FutureRevision, Compacted.
+        A response that is not awaited omits the results of ranges and puts. Raises KeyNotFound,
+        LeaseNotFound, FutureRevision, Compacted.
         """
         return finish(self.open_txn_in_slices(request, SLICE_KEYS, is_awaited=is_awaited))
 
@@ -200,14 +199,14 @@ class Store:
             raise errors.Compacted
 
     def open_range(self, request: RangeRequest) -> RangeScan:
-        """Start a range at its revision, or at the newest one, which stays readable until ``close``.
+        """Open a scan at the request's revision, or at the newest one, and pin that revision.
 
-        Raises what ``check_range`` raises.
+        Raises the errors of ``check_range``.
         """
         return self.open_range_as_of(request, self.revision)
 
     def open_range_as_of(self, request: RangeRequest, current: int) -> RangeScan:
-        """Start a range as if ``current``, which the caller has kept pinned, were the newest revision."""
+        """Open a scan as if ``current``, which the caller has pinned, were the newest revision."""
         self.check_range(request)
         if request.revision > current:
             raise errors.FutureRevision
@@ -218,7 +217,7 @@ class Store:
         return RangeScan(self.table, request, revision, current, self._compactor.pin(revision), count=count)
 
     def range(self, request: RangeRequest) -> RangeResponse:
-        """Answer a small range at once; raises what ``check_range`` raises."""
+        """Read a small range without pausing. Raises the errors of ``check_range``."""
         if is_lookup(request):
             check_range(request)
             self.table.counts.ranges += 1
@@ -227,7 +226,7 @@ class Store:
             return scan.run()
 
     def compact(self, request: CompactionRequest) -> CompactionResponse:
-        """Forbid reads below a revision from now on; what they alone needed goes by ``compact_step``.
+        """Make reads below a revision fail from now on. ``compact_step`` removes the old versions later.
 
         Raises Compacted (at or below the last compaction) or FutureRevision.
         """
@@ -239,37 +238,37 @@ class Store:
         return CompactionResponse(ResponseHeader(revision=self.revision))
 
     def bump_revision(self, amount: int) -> None:
-        """Move the revision on by ``amount`` and compact to it: only when a backup is restored.
+        """Advance the revision by ``amount`` and compact to it. Used only when restoring a backup.
 
-        Then no client takes what it remembers of revisions that were lost for what is there now: its
-        reads and watches of old revisions are refused. Raises Compacted when the revision is compacted to.
+        Reads and watches at old revisions then fail, so no client mistakes its memory of lost revisions for
+        the current state. Raises Compacted if the resulting revision is already compacted.
         """
         self.revision += amount
         self.compact(CompactionRequest(self.revision))
 
     def pin(self, revision: int) -> Callable[[], None]:
-        """Keep changes from ``revision`` on, and what reads at it need, until the result is called, once."""
+        """Keep what reads and watches from ``revision`` on need. Return a function to call once to unpin."""
         return self._compactor.pin(revision)
 
     def previous(self, version: Version) -> Version | None:
-        """Return the version that a change replaced; None if there was none, or if it is compacted."""
+        """Return the version that a change replaced, or None if there was none or it is compacted."""
         if version[MOD] - 1 < self.compact_revision:
             return None
         return self.table.before(version)
 
     def compact_step(self, budget: int) -> bool:
-        """Remove what compactions left behind, looking at ``budget`` changes; True = not done yet.
+        """Do one slice of physical compaction, ``budget`` changes. Return True while more remains.
 
-        A pinned scan holds it back: then it returns True without doing anything, and the caller waits
-        a little before it calls again. It also frees the bookkeeping of writes that ran ``atomically``.
+        If a pin blocks it, it returns True without progress, and the caller should wait before calling again.
+        It also frees the bookkeeping of writes that ran ``atomically``.
         """
         self._published = [staged for staged in self._published if staged.discard_step()]
         return self._compactor.step(budget) or bool(self._published)
 
     def repack_step(self, start: bytes, blocks: int) -> bytes | None:
-        """Fill up some ``blocks`` blocks of the key index from ``start`` on; b"" at first.
+        """Repack ``blocks`` blocks of the key index, beginning at ``start`` (b"" on the first call).
 
-        Return where to go on; None when all is done, and ``size_bytes`` is what is in use then.
+        Return the key to continue from, or None at the end, when ``size_bytes`` drops to the size in use.
         """
         place = self.table.entries.repack(start, blocks)
         if place is None:
@@ -277,30 +276,30 @@ class Store:
         return place
 
     def compacted_physically(self) -> int:
-        """Return the revision up to which the removal is done here; -1 = never."""
+        """Return the revision up to which old versions have been removed on this member, or -1."""
         return self._compactor.done
 
     def discard_step(self) -> bool:
-        """Free some memory of a store that was replaced; return True while there is more to free.
+        """Free one slice of a store that was replaced. Return True while more remains.
 
-        While a scan or a dump still reads it, nothing happens and it returns True. Freeing a million keys
-        at once would take half a second.
+        Nothing is freed while a scan or dump is open. Freeing a million keys in one step would take half a
+        second.
         """
         return self._compactor.pinned or self.table.discard_step()
 
     def content(self) -> Iterator[Any]:
-        """Yield the revisions and all versions that can be read; see ``Part``.
+        """See ``Section``: the revision and compact revision, then all readable versions.
 
-        What a compaction has forbidden to read is left out, whether or not it is gone here yet.
+        Compacted versions are omitted even if this member has not removed them yet.
         """
         yield self.revision, self.compact_revision
         for entry in self.table.walk(b"", None):
             yield from visible_from(entry, self.compact_revision)
 
     def open_hash(self, revision: int) -> RevisionHash:
-        """Begin a checksum of what was written up to ``revision``; 0 is the newest one.
+        """Start a checksum of the history up to ``revision``; 0 means the newest.
 
-        Raises FutureRevision, and Compacted for one at or below the compact revision, as etcd 3.5.1 does.
+        Raises FutureRevision, or Compacted at or below the compact revision, as etcd 3.5.1 does.
         """
         if revision > self.revision:
             raise errors.FutureRevision

@@ -1,12 +1,14 @@
-"""Txns: if all compares hold do one list of operations, else the other, in one revision.
+"""Transactions: if all compares hold, run one list of operations, otherwise the other, in one revision.
 
-Three passes, as in etcd. First every compare, the outer txn's and those of the nested txns on the way,
-is decided on the state before; that fixes the path of branches. Then the operations on the path are
-checked (puts, then ranges), so that a txn fails as a whole or not at all. Only then do they run, in
-order, each seeing what the ones before it wrote.
+As in etcd there are three passes:
 
-Compares over ranges, deletions and long lists of operations run in slices (``raftkv.server.state.mvcc.slicing``). A range
-is only opened, and read when all is done: see ``raftkv.server.state.mvcc.open_txn``.
+1. All compares on the path, including those of nested txns, are evaluated on the state before the txn. That
+   fixes which branches run.
+2. The operations on the path are checked (puts, then ranges), so that a txn fails before it changes anything.
+3. The operations run in order, each seeing the writes of the previous ones.
+
+Compares over ranges, deletions and long lists of operations run in slices. A range is only opened here and is
+read afterwards: see ``OpenTxn``.
 """
 
 import operator
@@ -48,33 +50,33 @@ _TARGETS: dict[int, tuple[int, str]] = {
     CompareTarget.VALUE: (VALUE, "value"),
     CompareTarget.LEASE: (LEASE, "lease"),
 }
-"""What is compared: a place in a version, and a field of the compare."""
+"""For each compare target, the position in a version and the field of the compare."""
 
 
 def is_read_only(request: TxnRequest) -> bool:
     """Return whether every operation of both branches is a plain range (a nested txn is not)."""
-    for op in (*request.success, *request.failure):  # noqa: SIM110 - a generator takes thrice as long
+    for op in (*request.success, *request.failure):  # noqa: SIM110 - all() is three times slower
         if op.request_range is None:
             return False
     return True
 
 
 def is_serializable(request: TxnRequest) -> bool:
-    """Return whether a read-only txn may be answered from local state: every range allows it."""
+    """Return whether a read-only txn may skip the read barrier, because all its ranges are serializable."""
     ranges = [op.request_range for op in (*request.success, *request.failure)]
     return all(read is not None and read.serializable for read in ranges)
 
 
 @dataclass(slots=True)
 class TxnPlan:
-    """The path a txn takes, decided on the state before it: its branch, and the plans of nested txns."""
+    """The path that a txn takes: the chosen branch, and the plans of the nested txns in it."""
 
     succeeded: bool
     operations: list[RequestOp]
     nested: list["TxnPlan"]
 
     def path(self) -> Iterator[RequestOp]:
-        """Yield the operations that will run, nested ones in their place."""
+        """Yield the operations that will run, with nested txns flattened."""
         nested = iter(self.nested)
         for op in self.operations:
             if op.request_txn is not None:
@@ -89,7 +91,7 @@ class TxnPlan:
     def check(
         self, table: VersionTable, leases: Container[int], check_revision: Callable[[int], None]
     ) -> None:
-        """Raise what any operation of the path would; nothing has run yet.
+        """Raise the error of any operation on the path, before any of them runs.
 
         Raises KeyNotFound, LeaseNotFound, FutureRevision, Compacted.
         """
@@ -129,7 +131,7 @@ class TxnPlan:
 def plan_txn(
     table: VersionTable, request: TxnRequest, revision: int, slice_keys: int = SLICE_KEYS
 ) -> Sliced[TxnPlan]:
-    """Decide the compares of a txn, and those of the nested txns on its path, as of ``revision``."""
+    """Evaluate the compares of a txn, and of the nested txns on its path, at ``revision``."""
     succeeded = True
     for compare in request.compare:
         if not (yield from holds(table, compare, revision, slice_keys)):
@@ -143,7 +145,7 @@ def plan_txn(
 
 
 def _check_put(table: VersionTable, leases: Container[int], request: PutRequest, deleted: BoundsSet) -> None:
-    # A key put after its deletion in the same txn exists no more by then.
+    # A key that was deleted earlier in the same txn no longer exists for this put.
     if (request.ignore_value or request.ignore_lease) and (
         table.live(request.key) is None or request.key in deleted
     ):
@@ -152,7 +154,7 @@ def _check_put(table: VersionTable, leases: Container[int], request: PutRequest,
 
 
 def holds(table: VersionTable, compare: Compare, revision: int, slice_keys: int) -> Sliced[bool]:
-    """Return whether a compare holds for every key of its range; no key counts as one missing key."""
+    """Return whether a compare holds for every key in its range. An empty range counts as one missing key."""
     if compare.range_end:
         exists = False
         for entries in table.batches(*bounds(compare.key, compare.range_end), slice_keys):
@@ -165,16 +167,16 @@ def holds(table: VersionTable, compare: Compare, revision: int, slice_keys: int)
             return True
     elif (entry := table.entries.get(compare.key)) and (version := seen_at(entry, revision)):
         return holds_for(version, compare)
-    # There is no way to say "no value", so a value compare on a missing key never holds.
+    # A compare cannot express "no value", so a value compare on a missing key never holds.
     return compare.target != CompareTarget.VALUE and holds_for(_MISSING, compare)
 
 
 def holds_for(version: Version, compare: Compare) -> bool:
-    """Return whether one version is as a compare asks."""
+    """Return whether a compare holds for one version."""
     relation, target = _RELATIONS.get(compare.result), _TARGETS.get(compare.target)
     if relation is None:
-        return True  # etcd lets an unknown result hold
+        return True  # in etcd an unknown operator always holds
     if target is None:
-        return relation(0, 0)  # and takes an unknown target for equal
+        return relation(0, 0)  # and an unknown target compares as equal
     place, wanted = target
     return relation(version[place], getattr(compare, wanted))

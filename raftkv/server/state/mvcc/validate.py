@@ -1,7 +1,7 @@
-"""What can be said against a request without looking at the store.
+"""Request validation that does not depend on the store.
 
-The service calls this before it proposes anything; apply trusts that it was done. The order of the
-checks is etcd's, because it decides which of several errors a client sees.
+The services validate before proposing, and the state machine relies on that. The checks run in etcd's order,
+which decides which error a client sees if several apply.
 """
 
 import sys
@@ -21,23 +21,26 @@ from raftkv.schema.lease import LeaseGrantRequest
 from raftkv.server.state.mvcc.bounds import FROM_KEY, BoundsSet, bounds
 
 MAX_TXN_OPS = 128
-"""etcd's default for the most compares, successes or failures of a txn."""
+"""etcd's default limit on each list of a txn (compare, success, failure). Beyond it: TooManyOps."""
 
 MAX_LEASE_TTL = 9_000_000_000
-"""Seconds; etcd's limit."""
+"""etcd's limit, in seconds. Beyond it: LeaseTtlTooLarge."""
 
 MAX_TXN_DEPTH = 64
-"""Most levels of txns in one another. etcd has no such limit beside that of operations (so 128 levels by
-default); here a request is decoded by recursion when it is applied, and must never fail there."""
+"""Limit on the nesting depth of txns. Beyond it: TooManyOps.
+
+etcd is limited only by the number of operations (128 levels by default). Here a request is decoded
+recursively when it is applied, and that must never fail.
+"""
 
 _SORT_TARGETS = frozenset(int(target) for target in SortTarget)
 
 
 def check_range(request: RangeRequest) -> None:
-    """Raise EmptyKey, or InvalidSortOption for an unknown target.
+    """Raise EmptyKey, or InvalidSortOption for an unknown sort target.
 
-    etcd 3.5.1 panics on an unknown target; later versions answer as here. An unknown order is no error
-    there: the pairs then come in key order.
+    etcd 3.5.1 panics on an unknown target; later versions return this error. An unknown order is not an error
+    in etcd: the pairs come in key order.
     """
     if not request.key:
         raise errors.EmptyKey
@@ -62,7 +65,7 @@ def check_delete_range(request: DeleteRangeRequest) -> None:
 
 
 def check_compaction(request: CompactionRequest) -> None:
-    """Accept: whether a revision can be compacted to is known at apply only."""
+    """Accept any request: the revision can be checked only when the entry is applied."""
 
 
 def check_grant(request: LeaseGrantRequest) -> None:
@@ -72,7 +75,7 @@ def check_grant(request: LeaseGrantRequest) -> None:
 
 
 def check_write(request: object) -> None:
-    """Raise what the functions here would for this request; how many operations a txn has is no matter."""
+    """Validate a put, delete or txn, without a limit on the number of operations."""
     match request:
         case PutRequest():
             check_put(request)
@@ -83,14 +86,13 @@ def check_write(request: object) -> None:
 
 
 def check_txn(request: TxnRequest, max_txn_ops: int = MAX_TXN_OPS) -> None:
-    """Raise TooManyOps, EmptyKey, KeyNotFound (an empty operation), DuplicateKey or an operation's error.
+    """Raise TooManyOps, EmptyKey, KeyNotFound (for an empty operation), DuplicateKey or an operation's error.
 
-    TooManyOps is also the answer to nesting deeper than ``MAX_TXN_DEPTH``. Both branches are checked,
-    whichever will be taken.
+    Nesting deeper than ``MAX_TXN_DEPTH`` also raises TooManyOps. Both branches are checked.
     """
     _check_operations(request, max_txn_ops, MAX_TXN_DEPTH)
     for branch in (request.success, request.failure):
-        if len(branch) > 1 or (branch and branch[0].request_txn is not None):  # else nothing can be twice
+        if len(branch) > 1 or (branch and branch[0].request_txn is not None):  # else no duplicate is possible
             _changed_keys(branch)
 
 
@@ -102,7 +104,7 @@ def _check_operations(request: TxnRequest, max_txn_ops: int, levels: int) -> Non
         _check_compare(compare)
     for branch in (request.success, request.failure):
         for op in branch:
-            # A nested txn has what its parent's largest list left over.
+            # A nested txn gets the limit minus the length of its parent's longest list.
             _check_operation(op, max_txn_ops - longest, levels - 1)
 
 
@@ -152,8 +154,8 @@ def _changed_keys(branch: list[RequestOp]) -> tuple[set[bytes], BoundsSet]:
 
 
 def _add_deletes(deletes: BoundsSet, request: DeleteRangeRequest) -> None:
-    # etcd's rule takes an end of one zero byte literally, as an empty range, so clients may delete
-    # everything from a key on and put keys anew in one txn.
+    # etcd's duplicate check takes a range_end of one zero byte literally, as an empty range. So a txn may
+    # delete all keys from one key on and put some of them again.
     if request.range_end != FROM_KEY:
         deletes.add(*bounds(request.key, request.range_end))
 

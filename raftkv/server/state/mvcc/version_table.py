@@ -1,4 +1,4 @@
-"""All versions of all keys that the store holds, and how to find the one seen at a revision."""
+"""The version table: all versions of all keys, and lookups by revision."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
@@ -23,16 +23,16 @@ from raftkv.server.state.mvcc.versions import (
 )
 
 Entry: TypeAlias = Version | list[Version]
-"""The versions of one key: the only one, or a list of several, oldest first.
+"""The versions of one key: a single version, or a list of several, oldest first.
 
-Most keys of most stores have one version, and a list for each would cost a tenth more memory and keep
-a million objects under the garbage collector's eyes.
+Most keys have one version. A list for each would take 10 % more memory and give the garbage collector a
+million more objects to track.
 """
 
 _READ_AT_ONCE = 1024
 
 LATEST = 2**63
-"""Above every revision there can be."""
+"""A number greater than any revision."""
 
 
 def newest_of(entry: Entry) -> Version:
@@ -41,7 +41,7 @@ def newest_of(entry: Entry) -> Version:
 
 
 def seen_at(entry: Entry, revision: int) -> Version | None:
-    """Return the version that reads at ``revision`` see; None if there is none, or it is a deletion."""
+    """Return the version visible at ``revision``, or None if the key did not exist then."""
     version = newest_of(entry)
     if version[MOD] > revision:
         if not isinstance(entry, list):
@@ -54,9 +54,9 @@ def seen_at(entry: Entry, revision: int) -> Version | None:
 
 
 def seen_before(entry: Entry, position: tuple[int, int]) -> Version | None:
-    """Return the version that is seen when nothing from ``position`` (revision, sub) on has happened yet."""
+    """Return the version visible just before ``position`` (revision, sub-revision), or None."""
     version = newest_of(entry)
-    if version >= position:  # a version begins with its position
+    if version >= position:  # a version tuple starts with its position
         if not isinstance(entry, list):
             return None
         place = bisect_left(entry, position)
@@ -67,7 +67,7 @@ def seen_before(entry: Entry, position: tuple[int, int]) -> Version | None:
 
 
 class OperationCounts:
-    """What was done to a table since it was made: operations, not keys; ``put_bytes`` of keys and values."""
+    """Metrics of a table since its creation. They count operations; ``put_bytes`` sums keys and values."""
 
     __slots__ = ("compacted", "deletes", "put_bytes", "puts", "ranges", "txns")
 
@@ -78,14 +78,14 @@ class OperationCounts:
 
 
 class VersionTable:
-    """The versions of each key in key order, and all changes in the order in which they happened.
+    """The versions of each key in key order, and the log of all changes in revision order.
 
-    A key whose newest version is a deletion stays, for readers of older revisions, until a compaction
-    prunes it. ``deleted`` holds just these keys, so that the live keys of a range are counted by a
-    subtraction and not by a walk. ``attachments`` tells the live keys of each lease.
+    A deleted key stays in ``entries`` for readers of older revisions until compaction prunes it. ``deleted``
+    indexes these keys, so the live keys of a range are counted by a subtraction rather than a scan.
+    ``attachments`` indexes the live keys of each lease.
 
-    Between ``stage`` and ``publish`` the changes that are appended stay hidden: "now" is the revision before
-    them. Only ``entries``, ``deleted`` and ``changes`` show them, and their readers name a revision.
+    Changes appended between ``stage`` and ``publish`` stay hidden: "now" means the revision before them. Only
+    ``entries``, ``deleted`` and ``changes`` contain them, and their readers always name a revision.
     """
 
     def __init__(self) -> None:
@@ -116,22 +116,22 @@ class VersionTable:
 
     @property
     def size_bytes(self) -> int:
-        """The most that was in use at once since the start or the last ``forget_peak``, in bytes."""
+        """The peak size in bytes since the start or the last ``reset_peak``."""
         return max(self._peak_bytes, self.size_in_use_bytes)
 
     def forget_peak(self) -> None:
-        """Take what is in use now for all there is."""
+        """Reset the peak size to the size in use."""
         self._peak_bytes = 0
 
     def live(self, key: bytes) -> Version | None:
-        """Return the newest version of ``key`` unless it does not exist now."""
+        """Return the current version of ``key``, or None if it does not exist."""
         entry = self.entries.get(key)
         return None if entry is None else seen_at(entry, self._visible)
 
     def history(self, key: bytes, start: tuple[int, int], limit: int) -> list[Version]:
         """Return at most ``limit`` versions of ``key`` from ``start`` (revision, sub) on, oldest first.
 
-        They are all there if ``start`` is above the compact revision.
+        The history is complete only if ``start`` is above the compact revision.
         """
         entry = self.entries.get(key)
         if entry is None:
@@ -141,20 +141,21 @@ class VersionTable:
         return versions[place : min(place + limit, bisect_right(versions, self._visible, key=revision_of))]
 
     def before(self, version: Version) -> Version | None:
-        """Return what ``version`` replaced: the version of its key that was read before it, if any."""
+        """Return the version that ``version`` replaced, if any."""
         entry = self.entries.get(version[KEY])
         return None if entry is None else seen_at(entry, version[MOD] - 1)
 
     def attached_since(self, lease: int, revision: int) -> Iterator[bytes]:
-        """Yield the keys of a lease that were attached after a revision, and perhaps some older ones.
+        """Yield the keys attached to a lease after ``revision``, and possibly some older ones.
 
-        What was attached later stands later there, and no key was written last before it was attached.
+        Keys are stored in order of attachment, and a key's last write is never older than its attachment. So
+        the walk can stop at the first key last written at or before ``revision``.
         """
         if revision < self._visible:
             yield from self.attachments.detached(lease)
         for key in self.attachments.newest_first(lease):
             version = self.live(key)
-            assert version is not None, "a key is attached that is not there"
+            assert version is not None, "an attached key does not exist"
             if version[MOD] <= revision:
                 return
             yield key
@@ -195,28 +196,28 @@ class VersionTable:
         return count
 
     def load(self, keys: Sequence[bytes], entries: Sequence[Entry], deleted: Sequence[bytes] = ()) -> None:
-        """Add the entries of new keys above all there are, in key order, and say which keys are deleted.
+        """Append new keys in order, with their entries; ``deleted`` lists those that end in a deletion.
 
-        For filling an empty table fast; changes, sizes and attachments are the caller's.
+        This is the fast path for filling an empty table. The caller updates changes, sizes and attachments.
         """
         self.entries.extend(keys, entries)
         self.deleted.extend(deleted, [None] * len(deleted))
 
     def count_bytes(self, versions: int, content: int) -> None:
-        """Add to the size that many versions, whose keys and values have ``content`` bytes together."""
+        """Add ``versions`` versions, with ``content`` bytes of keys and values in total, to the size."""
         self.size_in_use_bytes += content + versions * VERSION_OVERHEAD
 
     def discard_step(self) -> bool:
-        """Forget some more of a table that is not used any more; return True while anything is left."""
+        """Free one slice of a table that is no longer used. Return True while more remains."""
         changes = self.changes.drop_block()
         attached = self.attachments.discard_step()
         staged = self._staged is not None and self._staged.discard_step()
         return self.entries.drop_block() or self.deleted.drop_block() or changes or attached or staged
 
     def append(self, entry: Entry | None, version: Version) -> None:
-        """Record a put, later than every change before.
+        """Append a put, which must be newer than all previous changes.
 
-        ``entry`` is the key's entry as it is now (None if it has none), which the caller has looked up.
+        ``entry`` is the key's current entry, which the caller has already looked up, or None for a new key.
         """
         key = version[KEY]
         self.changes.append(version)
@@ -260,10 +261,10 @@ class VersionTable:
             self._staged.record_deletions(replaced)
 
     def prune(self, key: bytes, revision: int, most: int) -> int:
-        """Drop the versions of ``key`` that no read at ``revision`` or later can see, oldest first.
+        """Drop up to ``limit`` versions of ``key`` that no read at ``revision`` or later can see, oldest first.
 
-        Kept is the newest version at or below ``revision`` if it is not a deletion, and all above.
-        Return how many went: ``most`` when there may be more.
+        All versions above ``revision`` are kept, and so is the newest one at or below it unless it is a
+        deletion. Return the number dropped; if that equals ``limit``, more may remain.
         """
         entry = self.entries.get(key)
         if entry is None:
@@ -289,7 +290,7 @@ class VersionTable:
 
 
 def superseded(versions: list[Version], revision: int) -> int:
-    """Return how many versions, from the oldest on, nobody who reads at ``revision`` or later sees."""
+    """Count the oldest versions that no read at ``revision`` or later can see."""
     below = bisect_right(versions, revision, key=revision_of)
     keeps_last = below > 0 and versions[below - 1][VERSION] > 0
     return below - 1 if keeps_last else below
@@ -298,7 +299,7 @@ def superseded(versions: list[Version], revision: int) -> int:
 def visible_from(entry: Entry, revision: int) -> list[Version]:
     """Return the versions that reads at ``revision`` or later can see, oldest first.
 
-    That is what a compaction to ``revision`` keeps, whether or not it has been carried out here.
+    These are the versions that a compaction to ``revision`` keeps.
     """
     versions = entry if isinstance(entry, list) else [entry]
     return versions[superseded(versions, revision) :]

@@ -1,8 +1,8 @@
-"""One version of one key, and the log of all changes in the order in which they happened.
+"""Versions of keys, and the change log that orders them by revision.
 
-A version is a plain tuple and not a class: the garbage collector stops looking at tuples that hold
-only numbers and bytes, and a store of a million keys must not cost a pause with each collection
-(NamedTuples and slotted objects are looked at for ever). The constants name its positions.
+A version is a plain tuple, because the garbage collector stops tracking tuples that hold only numbers and
+bytes. It tracks NamedTuples and slotted objects forever, so a million keys would cause a pause at every full
+collection. The constants below name the tuple's positions.
 """
 
 from bisect import bisect_left
@@ -31,37 +31,37 @@ revision_of = itemgetter(MOD)
 
 
 def position_of(version: Version) -> tuple[int, int]:
-    """Return what orders all changes: (revision, sub-revision)."""
+    """Return a version's position in the change log: (revision, sub-revision)."""
     return version[MOD], version[SUB]
 
 
 VERSION_OVERHEAD = 64
-"""Bytes counted for a version beside its key and value in size estimates: about a page entry's share."""
+"""Bytes added to the key and value of each version in size estimates, roughly a B-tree page entry."""
 
 
 def content_bytes(versions: Sequence[Version]) -> int:
-    """Return the bytes that versions of one key have in their keys and values together."""
+    """Return the total bytes of keys and values in ``versions``, which must all belong to one key."""
     if len(versions) > 1:
-        # They were made far apart, so each is a wait for memory. In the short loop of ``zip`` the processor
-        # waits for several at a time, and who goes through them next finds them in its cache.
+        # The versions were allocated far apart, so each is a cache miss. In the tight loop of ``zip`` the CPU
+        # overlaps several misses, and the next pass over the versions finds them cached.
         *_, keys, values = zip(*versions, strict=True)
         return len(keys) * len(keys[0]) + sum(map(len, values))
     return len(versions[0][KEY]) + len(versions[0][VALUE]) if versions else 0
 
 
 def deletion(revision: int, sub_revision: int, key: bytes) -> Version:
-    """Return the version that says that ``key`` is gone from ``revision`` on."""
+    """Return a tombstone: the version that deletes ``key`` at ``revision``."""
     return (revision, sub_revision, 0, 0, 0, key, b"")
 
 
 def to_key_value(version: Version) -> KeyValue:
-    """Return the version as the client API shows it."""
+    """Convert a version to an API key-value pair."""
     mod_revision, _, create_revision, number, lease, key, value = version
     return KeyValue(key, create_revision, mod_revision, number, value, lease)
 
 
 def to_bare_key(version: Version) -> KeyValue:
-    """Return the version as the client API shows it without its value."""
+    """Convert a version to an API key-value pair without its value."""
     mod_revision, _, create_revision, number, lease, key, _ = version
     return KeyValue(key, create_revision, mod_revision, number, b"", lease)
 
@@ -70,11 +70,10 @@ _BLOCK = 4096
 
 
 class ChangeLog:
-    """Changes ordered by (revision, sub-revision), oldest first, in blocks.
+    """All changes since the last physical compaction, ordered by (revision, sub-revision).
 
-    It holds every change from the last physical compaction on (that revision included, so that who
-    reads on from it misses nothing, not even a deletion at that very revision). Blocks make dropping
-    the old end cheap.
+    The compact revision itself is included, so a watch that starts there misses nothing, not even a deletion
+    at that revision. The log is stored in blocks, which makes dropping its old end cheap.
     """
 
     def __init__(self) -> None:
@@ -84,7 +83,7 @@ class ChangeLog:
         return sum(map(len, self._blocks))
 
     def append(self, version: Version) -> None:
-        """Add a change; it must be later than all before."""
+        """Append a change, which must be newer than all previous ones."""
         block = self._blocks[-1]
         if len(block) >= _BLOCK:
             block = []
@@ -92,7 +91,7 @@ class ChangeLog:
         block.append(version)
 
     def extend(self, versions: list[Version]) -> None:
-        """Add changes, in their order and later than all before."""
+        """Append ordered changes, which must be newer than all previous ones."""
         start = 0
         while start < len(versions):
             if len(self._blocks[-1]) >= _BLOCK:
@@ -116,7 +115,7 @@ class ChangeLog:
         return found
 
     def drop_block(self) -> bool:
-        """Forget the newest block, for freeing a large log bit by bit; return whether any is left."""
+        """Drop the newest block, to free a large log in slices. Return True while more remains."""
         del self._blocks[-1]
         if self._blocks:
             return True
@@ -124,7 +123,7 @@ class ChangeLog:
         return False
 
     def drop_before(self, revision: int, limit: int) -> int:
-        """Forget at most ``limit`` of the oldest changes below ``revision``; return how many went."""
+        """Drop at most ``limit`` of the oldest changes below ``revision``, and return how many."""
         dropped = 0
         while dropped < limit:
             block = self._blocks[0]

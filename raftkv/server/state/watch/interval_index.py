@@ -1,8 +1,8 @@
-"""Which of many ranges of keys hold a key.
+"""An interval index: finds all watched ranges that contain a key.
 
-Ranges stand in blocks in the order of their starts, and with each block how far its ranges reach at most.
-A look-up passes over the blocks that begin above the key or end below it, so that one among 10,000
-ranges that do not overlap costs some microseconds, and no more than 20 where they all do but few hold it.
+Ranges are stored in blocks, sorted by start, and each block records the highest end of its ranges. A lookup
+skips the blocks that start above the key or end below it. With 10,000 ranges it takes a few microseconds if
+they are disjoint, and at most 20 if they all overlap but few contain the key.
 """
 
 from bisect import bisect_left, bisect_right
@@ -13,7 +13,7 @@ from raftkv.server.state.mvcc.bounds import Bounds
 
 V = TypeVar("V")
 Upper: TypeAlias = tuple[bool, bytes]
-"""An exclusive upper bound that sorts as it should; (True, b"") = no upper bound."""
+"""An exclusive upper bound in a sortable form; (True, b"") means no upper bound."""
 
 _BLOCK = 32
 """A block is split in two when it has grown to twice this many ranges."""
@@ -23,7 +23,7 @@ _TOP: Final = (True, b"")
 
 
 class WatchedRanges(Generic[V]):
-    """A map from ranges to values that is asked for all values at a key."""
+    """A map from ranges to values that can return the values of all ranges containing a key."""
 
     def __init__(self) -> None:
         self._values: dict[Bounds, V] = {}
@@ -35,7 +35,7 @@ class WatchedRanges(Generic[V]):
         return len(self._values)
 
     def get(self, bounds: Bounds) -> V | None:
-        """Return the value of exactly this range, None if it is not there."""
+        """Return the value of exactly this range, or None if it is absent."""
         return self._values.get(bounds)
 
     def values(self) -> list[V]:
@@ -43,7 +43,7 @@ class WatchedRanges(Generic[V]):
         return list(self._values.values())
 
     def add(self, bounds: Bounds, value: V) -> None:
-        """Insert a range that is not there and is not empty."""
+        """Insert a new, non-empty range."""
         assert bounds not in self._values, "a range was added twice"
         self._values[bounds] = value
         start, upper = bounds[0], (bounds[1] is None, bounds[1] or b"")
@@ -63,7 +63,7 @@ class WatchedRanges(Generic[V]):
         self._look_at(number)
 
     def remove(self, bounds: Bounds) -> None:
-        """Take out a range that is there."""
+        """Remove an existing range."""
         del self._values[bounds]
         start, upper = bounds[0], (bounds[1] is None, bounds[1] or b"")
         number = self._block_of(start, upper)
@@ -75,7 +75,7 @@ class WatchedRanges(Generic[V]):
             del self._blocks[number], self._firsts[number], self._reaches[number]
 
     def holding(self, key: bytes) -> list[V]:
-        """Return the values of all ranges that hold ``key``."""
+        """Return the values of all ranges that contain ``key``."""
         point = (False, key)
         found: list[V] = []
         for number in range(bisect_right(self._firsts, (key, _TOP))):
@@ -92,7 +92,7 @@ class WatchedRanges(Generic[V]):
         return max(bisect_right(self._firsts, (start, upper)) - 1, 0)
 
     def _look_at(self, number: int) -> None:
-        """Note again where a block begins and how far it reaches."""
+        """Recompute a block's first range and highest end."""
         block = self._blocks[number]
         self._firsts[number] = block[0][:2]
         self._reaches[number] = max(map(_UPPER, block))

@@ -1,4 +1,4 @@
-"""What one watcher has missed, read from the store's history in slices."""
+"""Catching up an unsynced watcher from the store's history, in slices."""
 
 from collections.abc import Callable
 
@@ -7,19 +7,19 @@ from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VALUE, Version
 
 MAX_REVISIONS = 1000
-"""Most revisions told at once, as in etcd."""
+"""Revisions per reply, as in etcd. The rest goes into the next reply."""
 
 MAX_BYTES = 1 << 20
-"""A reply with this much in it ends with the revision that it is in."""
+"""A reply that reaches this size ends with its current revision."""
 
 Shown = Callable[[list[Version]], list[Version]]
 
 
 class Past:
-    """The changes of a range from one revision on, up to the present.
+    """A cursor over the changes of a range, from one revision to the present.
 
-    It keeps no hold on the store, and only values of it: that may be compacted, or replaced by one with
-    the same history, between two slices.
+    It neither pins nor references the store. Between two slices the store may be compacted, or replaced by
+    one with the same history.
     """
 
     __slots__ = ("_bounds", "_bytes", "_ended", "_found", "_last", "_position", "_revisions")
@@ -38,11 +38,11 @@ class Past:
 
     @property
     def revision(self) -> int:
-        """The revision at which it reads on: it must not be compacted."""
+        """The next revision to read, which must not be compacted."""
         return self._position[0]
 
     def read(self, store: Store, budget: int, shown: Shown) -> None:
-        """Look at up to ``budget`` more changes; ``shown`` leaves out what the watcher does not want."""
+        """Scan up to ``budget`` more changes, and keep those that pass ``select``."""
         start, end = self._bounds
         last = store.revision
         if end != start + b"\x00":
@@ -50,12 +50,12 @@ class Past:
         elif self._position[0] > store.compact_revision:
             batch = store.table.history(start, self._position, budget)
         else:
-            # all of a key's own versions are with it but for a deletion at the compact revision
+            # A key's own history lacks a deletion at the compact revision, so use the change log there.
             last = store.compact_revision
             batch = store.table.changes.read(self._position, last, budget)
         after = (batch[-1][MOD], batch[-1][SUB] + 1) if batch else self._position
         if len(batch) < budget:
-            after = max(self._position, (last + 1, 0))  # it may be waiting for the future
+            after = max(self._position, (last + 1, 0))  # the watch may start in the future
         inside = [v for v in batch if start <= v[KEY] and (end is None or v[KEY] < end)]
         self._position = after
         self._keep(shown(inside))
@@ -63,7 +63,7 @@ class Past:
             self._ended = True
 
     def _keep(self, versions: list[Version]) -> None:
-        """Collect changes until there is enough for a reply; what is beyond is read again."""
+        """Collect changes until a reply is full. The remaining ones are read again later."""
         for version in versions:
             if version[MOD] != self._last:
                 if self._revisions == MAX_REVISIONS or self._bytes >= MAX_BYTES:
@@ -76,7 +76,7 @@ class Past:
             self._bytes += len(version[KEY]) + len(version[VALUE])
 
     def take(self) -> list[Version]:
-        """Return the changes to tell now, whole revisions; nothing if it has to read on first."""
+        """Return the whole revisions that are ready to send, or an empty list if more must be read first."""
         if not self._ended:
             return []
         found = self._found

@@ -1,13 +1,13 @@
-"""The watchers of one member: who is told of which change.
+"""Delivery of changes to the watchers of one member.
 
-The store's change log is the only queue. Applying an entry does nothing for watchers; afterwards ``step``
-reads what is new there and hands each revision to the *live* watchers whose range it touches. A watcher
-whose receiver is full stops being live, and reads the change log on its own from the revision it did not
-get (``catch_up``) until it has seen all, as does one that starts in the past. So a slow watcher costs a
-number, not a queue, and holds up nobody.
+The store's change log is the only queue, and applying an entry does no work for watchers. Afterwards,
+``step`` reads the new changes and delivers each revision to the *synced* watchers whose range it touches. A
+watcher whose receiver is full becomes *unsynced*, as does one that starts in the past. It reads the change
+log by itself (``catch_up``) until it reaches the present. So a slow watcher costs a revision number rather
+than a queue, and delays no other watcher. The terms are etcd's.
 
-A store that is replaced by a leader's snapshot has the same history from its compact revision on: whoever
-needs no older revision goes on in it, and anyone else is told that history is compacted.
+A store restored from the leader's snapshot has the same history from its compact revision on. Watchers that
+need nothing older continue in it; the others get Compacted.
 """
 
 from abc import ABC, abstractmethod
@@ -24,15 +24,15 @@ from raftkv.server.state.watch.interval_index import WatchedRanges
 from raftkv.server.state.watch.unsynced import Past
 
 STEP = 1000
-"""Changes looked at, and replies handed out, in one step: one or two milliseconds."""
+"""Changes scanned, and replies delivered, per step: 1 to 2 ms."""
 
 
 class Changes:
-    """What a watcher is told at once: whole revisions, their changes in order.
+    """The events of one watch reply: whole revisions, with their changes in order.
 
-    ``revision`` is the one the reply is of: that of the changes when it was live, the current one when it
-    is history. All watchers of a range share one object, so whoever sends it may keep in ``texts`` and
-    ``messages`` (JSON and protobuf) what it made of it for the next one who does.
+    ``revision`` goes into the reply's header: the revision of the changes for a synced watcher, the store's
+    current one for an unsynced watcher. All watchers of a range share one batch, so the API layer caches its
+    encodings in ``texts`` (JSON) and ``messages`` (protobuf).
     """
 
     __slots__ = ("_shown", "messages", "revision", "texts", "versions")
@@ -45,7 +45,7 @@ class Changes:
         self._shown: dict[tuple[bool, bool], Changes] = {}
 
     def shown_to(self, watcher: "Watcher") -> "Changes":
-        """Return what of it ``watcher`` wants to see, made once for all who want the same."""
+        """Apply a watcher's filters. Watchers with the same filters share the result."""
         wanted = watcher.hides_puts, watcher.hides_deletes
         if not any(wanted):
             return self
@@ -55,7 +55,7 @@ class Changes:
 
 
 class Watcher(ABC):
-    """Who watches a range. ``next_revision`` is the first it has not been told of, while it is not live."""
+    """A watcher of one range. While it is unsynced, ``next_revision`` is the first revision it lacks."""
 
     __slots__ = ("bounds", "hides_deletes", "hides_puts", "live", "next_revision", "past", "start_revision")
 
@@ -72,14 +72,14 @@ class Watcher(ABC):
 
     @abstractmethod
     def take(self, changes: Changes) -> bool:
-        """Take a live revision, or return False if there is no room for it."""
+        """Accept a revision while synced, or return False if the receiver is full."""
 
     @abstractmethod
     def fall_behind(self) -> None:
-        """Take note that ``catch_up`` is needed from here on."""
+        """Handle becoming unsynced: the owner must call ``Watches.catch_up`` from now on."""
 
     def shown(self, versions: list[Version]) -> list[Version]:
-        """Return the changes that it wants to see."""
+        """Return the versions that pass this watcher's filters."""
         if self.hides_puts:
             versions = [version for version in versions if not version[VERSION]]
         if self.hides_deletes:
@@ -88,7 +88,7 @@ class Watcher(ABC):
 
 
 class _Group:
-    """The live watchers of one range, and the changes of the revision being looked at that are in it."""
+    """The synced watchers of one range, and that range's changes in the revision being scanned."""
 
     __slots__ = ("gathered", "watchers")
 
@@ -101,19 +101,19 @@ _NO_GROUPS: Final[list[_Group]] = []
 
 
 def _nothing() -> None:
-    """Unpin what is not pinned."""
+    """Do nothing; stands in for an unpin function."""
 
 
 def single_key(bounds: Bounds) -> bool:
-    """Return whether a range holds one key only."""
+    """Return whether a range holds exactly one key."""
     return bounds[1] == bounds[0] + b"\x00"
 
 
 class Watches:
-    """All watchers of the store in ``content``.
+    """All watchers of the store in ``state``.
 
-    ``seen`` is the revision up to which changes were looked at for live watchers; the position after it
-    stays pinned, so that no compaction removes what they have not got.
+    ``_seen`` is the last revision scanned for synced watchers. The position after it stays pinned, so that
+    compaction cannot remove changes that they have not received.
     """
 
     def __init__(self, content: Content) -> None:
@@ -130,49 +130,49 @@ class Watches:
 
     @property
     def live(self) -> int:
-        """How many watchers are told what is new."""
+        """The number of synced watchers."""
         return self._live
 
     @property
     def delivered(self) -> int:
-        """The revision up to which every live watcher has been told everything."""
+        """The revision up to which every synced watcher has received all its events."""
         if not self._live:
             return self._content.store.revision
         return self._pending[0][0].revision - 1 if self._pending else self._position[0] - 1
 
     @property
     def behind(self) -> bool:
-        """Whether ``step`` has something to do."""
+        """Whether ``step`` has work to do."""
         if not self._live:
             return self._store is not self._content.store
         return self.delivered < self._content.store.revision or self._store is not self._content.store
 
-    # ---------------------------------------------------------------- watchers come and go
+    # ---------------------------------------------------------------- adding and removing watchers
 
     def add(self, watcher: Watcher) -> None:
-        """Begin to tell ``watcher``: it is live at once, or reads the past first (``fall_behind``)."""
+        """Register a watcher. It becomes synced, or gets ``fall_behind`` if it starts in the past."""
         self._follow()
         if not self._live:
             self._begin_at(self._store.revision)
-        # What is compacted may still be kept for live watchers; one that comes now has no right to it.
+        # Compacted changes may still be pinned for synced watchers; a new watcher must not receive them.
         if watcher.next_revision > max(self._seen, self._store.compact_revision - 1):
             self._join(watcher)
         else:
             watcher.fall_behind()
 
     def remove(self, watcher: Watcher) -> None:
-        """Tell ``watcher`` nothing any more."""
+        """Unregister a watcher."""
         watcher.past = None
         if watcher.live:
             self._leave(watcher)
 
     def catch_up(self, watcher: Watcher, budget: int) -> Changes | None:
-        """Read on for a watcher that is not live, looking at ``budget`` changes; it is live at the end.
+        """Scan ``budget`` changes for an unsynced watcher, and make it synced when it reaches the present.
 
-        Return what it is to be told, None if there is nothing yet. Raises Compacted when what it needs
-        next is gone: then nothing more will come.
+        Return its next events, or None if there are none yet. Raises Compacted if the revision that it needs
+        is gone, which ends the watch.
         """
-        assert not watcher.live, "a live watcher reads the past"
+        assert not watcher.live, "a synced watcher was asked to catch up"
         self._follow()
         store = self._store
         past = watcher.past or Past(watcher.bounds, watcher.next_revision)
@@ -221,18 +221,18 @@ class Watches:
             self._unpin = _nothing
 
     def _begin_at(self, revision: int) -> None:
-        """Take all up to ``revision`` as told: nobody is live."""
+        """Skip delivery up to ``revision``. Valid only while no watcher is synced."""
         self._pending.clear()
         self._forget_gathered()
         self._seen = revision
         self._position = (revision + 1, 0)
 
-    # ---------------------------------------------------------------- live
+    # ---------------------------------------------------------------- synced watchers
 
     def step(self, budget: int = STEP) -> bool:
-        """Tell live watchers some more of what is new; return True while there is more.
+        """Deliver one slice of new changes to the synced watchers. Return True while more remains.
 
-        About ``budget`` changes are looked at, or as many replies handed out.
+        A slice scans about ``budget`` changes or delivers that many replies.
         """
         self._follow()
         budget = self._hand_out(budget)
@@ -242,7 +242,7 @@ class Watches:
         return self.behind
 
     def _look(self, budget: int) -> None:
-        """Look at changes until enough replies wait to be handed out."""
+        """Scan new changes until ``budget`` replies are pending."""
         store = self._store
         batch = store.table.changes.read(self._position, store.revision, budget)
         room = budget
@@ -273,7 +273,7 @@ class Watches:
         return groups if group is None else [*groups, group]
 
     def _close_revision(self) -> int:
-        """Line up what was gathered to be handed out; return how many will get it."""
+        """Queue the changes gathered for this revision, and return the number of watchers that will get them."""
         replies = 0
         for group in self._touched:
             changes = Changes(self._seen, group.gathered)
@@ -284,7 +284,7 @@ class Watches:
         return replies
 
     def _hand_out(self, budget: int) -> int:
-        """Give out up to ``budget`` replies; return how much of it is left."""
+        """Deliver up to ``budget`` pending replies, and return the unused budget."""
         while self._pending and budget > 0:
             changes, watchers = self._pending[0]
             some = list(islice(watchers, budget))
@@ -296,7 +296,7 @@ class Watches:
         return budget
 
     def _tell(self, watcher: Watcher, changes: Changes) -> None:
-        # one that left and came back, or came later, has it from its past or does not want it
+        # A watcher that joined or rejoined later has caught up on this revision or does not want it.
         if not watcher.live or changes.revision < watcher.next_revision:
             return
         changes = changes.shown_to(watcher)
@@ -317,10 +317,10 @@ class Watches:
         self._touched.clear()
 
     def _follow(self) -> None:
-        """Go on in the store that is there now, should it have been replaced."""
+        """Switch to the new store if a snapshot has replaced the old one."""
         if self._store is self._content.store:
             return
-        # what is lined up was read whole and stays good; a revision that was half read is read again
+        # Pending batches hold whole revisions and stay valid. A half-scanned revision is scanned again.
         self._forget_gathered()
         self._seen = self._position[0] - 1
         self._position = (self._seen + 1, 0)
@@ -335,7 +335,10 @@ class Watches:
             self._pin()
 
     def _send_back(self) -> None:
-        """Make all live watchers look for what they need next: it is compacted, unless it is yet to come."""
+        """Make all watchers unsynced.
+
+        They get Compacted when they catch up, unless they start in the future.
+        """
         groups = [*self._keys.values(), *self._ranges.values()]
         for watcher in [watcher for group in groups for watcher in group.watchers]:
             self._leave(watcher)
