@@ -26,7 +26,7 @@ from raftkv.raft.types import Configuration, Snapshot
 from raftkv.schema.kv import CompactionRequest, PutRequest
 from raftkv.server.main import GC_THRESHOLDS
 from raftkv.server.state.commands import RequestId
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.snapshot_format import Block, SnapshotMeta, SnapshotRef
@@ -91,18 +91,18 @@ async def write(machine: Machine, directory: str) -> tuple[Figures, SnapshotRef]
     cutting, reading = Steps(), Steps()
     disk = FileDisk()
     folder = SnapshotFolder(disk, directory)
-    cut = cutting.run(machine.cut)
+    view = cutting.run(machine.view)
     start = time.perf_counter()
     configuration = Configuration((1, 2, 3))
-    snapshot = Snapshot(cut.index, 1, configuration)
-    draft = await folder.create(SnapshotMeta(1, snapshot, cut.revision, cut.compact_revision, cut.keys))
-    blocks = cut.blocks()
+    snapshot = Snapshot(view.index, 1, configuration)
+    draft = await folder.create(SnapshotMeta(1, snapshot, view.revision, view.compact_revision, view.keys))
+    blocks = view.blocks()
     while (block := reading.run(lambda: next(blocks, None))) is not None:
         await draft.write(Block(*block))
     await draft.finish()
     ref = await folder.publish(draft)
     took = time.perf_counter() - start
-    cut.close()
+    view.close()
     await disk.close()
     figures = {
         "cut, ms": cutting.total * 1e3,
@@ -123,10 +123,10 @@ def measure_dump(keys: int, versions: int, compacted: bool, directory: str) -> t
     return asyncio.run(write(machine, directory))
 
 
-async def read(ref: SnapshotRef, directory: str) -> tuple[Figures, MachineLoader]:
+async def read(ref: SnapshotRef, directory: str) -> tuple[Figures, SnapshotLoader]:
     adding, finishing = Steps(), Steps()
     disk = FileDisk()
-    loader = MachineLoader()
+    loader = SnapshotLoader()
     before, start = resident_bytes(), time.perf_counter()
     async for part, version, data in SnapshotFolder(disk, directory).read(ref):
         adding.run(lambda: loader.add(part, version, data))  # noqa: B023 - called at once
@@ -140,7 +140,7 @@ async def read(ref: SnapshotRef, directory: str) -> tuple[Figures, MachineLoader
         "of it: all steps of the end, s": finishing.total,
         "longest block added, ms": adding.longest * 1e3,
         "longest step of the end, ms": finishing.longest * 1e3,
-        "memory, bytes a key": (resident_bytes() - before) / max(1, loader.content.store.live_keys),
+        "memory, bytes a key": (resident_bytes() - before) / max(1, loader.state.store.live_keys),
     }
     return figures, loader
 
@@ -151,8 +151,8 @@ def measure_load(ref: SnapshotRef, directory: str, thresholds: tuple[int, int, i
     gc.set_threshold(*thresholds)
     figures, loader = asyncio.run(read(ref, directory))
     machine, adopting, discarding = Machine(), Steps(), Steps()
-    adopting.run(lambda: machine.adopt(loader))
-    loader.content.exchange(machine)  # free what was loaded, as the next snapshot would
+    adopting.run(lambda: machine.restore(loader))
+    loader.state.swap(machine)  # free what was loaded, as the next snapshot would
     while discarding.run(loader.discard_step):
         pass
     return {

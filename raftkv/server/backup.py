@@ -20,8 +20,8 @@ from raftkv.server.datadir.bootstrap import bootstrap_members, write_new_cluster
 from raftkv.server.datadir.layout import DataDir, create_force_guard
 from raftkv.server.datadir.offline import replay_log
 from raftkv.server.service.maintenance import SECTOR_BYTES
-from raftkv.server.state.cut import MachineCut
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.cut import SnapshotView
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.records import Metadata
@@ -93,7 +93,7 @@ def open_backup(path: Path, *, skip_hash_check: bool = False) -> tuple[Machine, 
     Raises what ``read_backup`` does, BackupNotSealed for a missing seal unless ``skip_hash_check``, and
     PeerProtocolError for content that no snapshot of this version holds.
     """
-    loader = MachineLoader()
+    loader = SnapshotLoader()
     backup = read_backup(path, lambda block: loader.add(*block))
     if not (backup.sealed or skip_hash_check):
         raise BackupNotSealed(
@@ -103,7 +103,7 @@ def open_backup(path: Path, *, skip_hash_check: bool = False) -> tuple[Machine, 
     while loader.finish_step():
         continue
     machine = Machine()
-    machine.adopt(loader)
+    machine.restore(loader)
     return machine, backup
 
 
@@ -148,18 +148,18 @@ async def save_stopped_member(directory: DataDir, write: Callable[[bytes], objec
             stack.push_async_callback(lock.release)
         machine, metadata, last, _ = await replay_log(disk, directory)
     hashed = sha256()
-    with closing(machine.cut()) as cut:
-        meta = SnapshotMeta(metadata.cluster_id, last, cut.revision, cut.compact_revision, cut.keys)
-        for piece in _padded_snapshot(SnapshotEncoder(meta), cut):
+    with closing(machine.view()) as view:
+        meta = SnapshotMeta(metadata.cluster_id, last, view.revision, view.compact_revision, view.keys)
+        for piece in _padded_snapshot(SnapshotEncoder(meta), view):
             hashed.update(piece)
             write(piece)
     write(hashed.digest())
 
 
-def _padded_snapshot(encoder: SnapshotEncoder, cut: MachineCut) -> Iterator[bytes]:
+def _padded_snapshot(encoder: SnapshotEncoder, view: SnapshotView) -> Iterator[bytes]:
     """Yield the bytes of a snapshot, then zeros up to a whole sector."""
     yield encoder.begin()
-    for block in cut.blocks():
+    for block in view.blocks():
         yield encoder.block(Block(*block))
     yield encoder.end()
     yield bytes(-encoder.size % SECTOR_BYTES)

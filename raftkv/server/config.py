@@ -13,7 +13,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from raftkv.errors import ConfigError
-from raftkv.server.auth.jwt_options import options_of
+from raftkv.server.auth.jwt_options import parse_token_options
 from raftkv.server.compaction_policy import policy_of
 from raftkv.server.state.dedup import WINDOW
 from raftkv.text.durations import parse_duration, whole_duration
@@ -213,7 +213,7 @@ class Config:
         self._check_progress_interval()
         self._check_keepalive()
         self._check_chaos()
-        options_of(self.auth_token)
+        parse_token_options(self.auth_token)
         self._check_choices()
         if self.max_request_bytes > MAX_REQUEST_BYTES:
             raise ConfigError(f"--max-request-bytes {self.max_request_bytes}: at most {MAX_REQUEST_BYTES}")

@@ -24,7 +24,7 @@ from raftkv.errors import ConfigError, MemberRemoved, RaftKvError
 from raftkv.raft import Consensus
 from raftkv.server import api
 from raftkv.server.api.debug.message_tap import ShownTransport
-from raftkv.server.auth.jwt_options import options_of
+from raftkv.server.auth.jwt_options import parse_token_options
 from raftkv.server.auth.jwt_tokens import JwtTokens
 from raftkv.server.config import Config, is_local_url
 from raftkv.server.datadir.bootstrap import bootstrap_members
@@ -37,7 +37,7 @@ from raftkv.server.logs.sink import nonblocking_stderr
 from raftkv.server.node.node import Identity, Node
 from raftkv.server.node.snapshots.restore import Restored, restore
 from raftkv.server.peer.transport import PeerTransport
-from raftkv.server.runtime.event_bus import Listeners
+from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.service.downgrade import CLUSTER_VERSION
 from raftkv.server.service.maintenance import ETCD_VERSION
 from raftkv.server.storage.disk import FileDisk
@@ -176,7 +176,7 @@ async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) 
     DataDir(config.data_folder).check_startable()  # before --auto-tls writes certificates into it
     hooks = make_hooks(config)
     log.now = hooks.now
-    events = Listeners(log.emit, hooks.now)
+    events = EventBus(log.emit, hooks.now)
     tls = read_certificates(config, events.emit)
     async with AsyncExitStack() as resources:
         disk = hooks.disk(LOG, FileDisk())
@@ -212,7 +212,7 @@ async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) 
             emit=events.emit,
             stopwatch=time.perf_counter,
         )
-        server.node.tally.dropped_log_lines = log.dropped_lines
+        server.node.metrics.dropped_log_lines = log.dropped_lines
         choose_tokens(server.node, hooks.time)
         pages = hooks.routes(server.node, lambda: names_of(server.node, named), events.emit)
         live = api.LiveFrames(server.node, events, shown, time.perf_counter, hooks.time)
@@ -230,7 +230,7 @@ async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) 
 
 def choose_tokens(node: Node, now: Callable[[], float]) -> None:
     """Let a node give out signed tokens where ``--auth-token`` wants them. Raises ConfigError."""
-    signed = options_of(node.config.auth_token)
+    signed = parse_token_options(node.config.auth_token)
     if signed is not None:
         node.tokens = JwtTokens(signed, now)
 

@@ -13,7 +13,7 @@ from itertools import count
 import pytest
 
 from raftkv.lab.cluster.processes import wait_until
-from raftkv.server.state.cluster_version import LEVEL
+from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 from tests.cli.command import SECONDS
 from tests.e2e.members import RAFTKV, Place, get, post, put, revision_of, running, text, wait_healthy
 from tests.release import RELEASE, check_out_release
@@ -205,7 +205,7 @@ def test_a_rolling_upgrade_under_load_loses_no_acknowledged_write(tmp_path, rele
             assert cluster.levels() == {RELEASED_LEVEL}
             cluster.stop(n3)
             cluster.upgrade(n3)
-            assert wait_until(lambda: cluster.levels() == {LEVEL}, SECONDS)
+            assert wait_until(lambda: cluster.levels() == {SUPPORTED_LEVEL}, SECONDS)
             for member in members:  # each can restart from what it wrote in the mixed cluster
                 cluster.stop(member)
                 cluster.start(member)
@@ -224,11 +224,11 @@ def test_a_downgrade_works_or_is_refused_without_loss(tmp_path, released_code):
     member = Place.free(tmp_path)
     with running(RAFTKV, member, [member]):
         wait_healthy(member)
-        assert wait_until(lambda: level_of(member) == LEVEL, SECONDS)
+        assert wait_until(lambda: level_of(member) == SUPPORTED_LEVEL, SECONDS)
         assert put(member, b"key", b"value").status == 200
         written = keys_of(member)
     with running(RAFTKV, member, [member], code=released_code) as process:
-        if LEVEL > RELEASED_LEVEL:
+        if SUPPORTED_LEVEL > RELEASED_LEVEL:
             assert process.wait(SECONDS) == 1
             assert "known here" in log_of(member).splitlines()[-1]
         else:

@@ -318,7 +318,7 @@ def check_token(data: bytes) -> None:
     head = ParsedHead("", CIMultiDict({"Authorization": text}))
     token = call_options.token_of(head.headers)
     try:
-        user = tokens().asker_of(token, 1).user
+        user = tokens().principal_of(token, 1).user
     except InvalidAuthToken:
         return
     assert (token, user) == ("abcdefgh.12", "root")

@@ -19,8 +19,7 @@ from raftkv.errors import (
     SnapshotDamaged,
     StorageError,
 )
-from raftkv.lab.checkers.formats import edn
-from raftkv.lab.checkers.formats import runs_jsonl
+from raftkv.lab.checkers.formats import edn, runs_jsonl
 from raftkv.lab.checkers.formats.reader import parse_history
 from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET, parse_records
 from raftkv.lab.checkers.formats.runs_jsonl import read_watches
@@ -29,7 +28,7 @@ from raftkv.lab.faults import spec
 from raftkv.lab.replay.file import RecordFile, RecordUnreadable, read_records
 from raftkv.raft.types import Configuration, Snapshot
 from raftkv.schema.kv import RangeRequest
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.parts import Block
 from raftkv.server.storage import records, snapshot_format
@@ -148,7 +147,7 @@ def check_snapshot(data: bytes) -> None:
 
 def check_machine(data: bytes) -> None:
     """Load blocks of a state machine, each a piece behind the number of its part, and read from it."""
-    loader = MachineLoader()
+    loader = SnapshotLoader()
     try:
         for piece in pieces(data):
             loader.add(PARTS[(piece or b"\0")[0] % len(PARTS)], 1, piece[1:])
@@ -157,7 +156,7 @@ def check_machine(data: bytes) -> None:
     except (PeerProtocolError, FormatTooNew):
         return
     machine = Machine()
-    machine.adopt(loader)
+    machine.restore(loader)
     machine.digest()
     machine.store.range(RangeRequest(b"\x00", b"\x00"))
 

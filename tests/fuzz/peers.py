@@ -36,7 +36,13 @@ from raftkv.server.state.commands import (
     is_command,
 )
 from raftkv.server.state.machine import Machine
-from raftkv.server.state.membership import ChangeOf, MemberChange, MemberInfo, encode_change, encode_members
+from raftkv.server.state.membership import (
+    MemberChange,
+    MemberChangeKind,
+    MemberInfo,
+    encode_change,
+    encode_members,
+)
 from tests.fuzz.target import Target, in_two, joined, pieces
 from tests.server.state.snapshots import MEMBERS, Recorded, load, some_request, written
 
@@ -156,7 +162,7 @@ def check_command(data: bytes) -> None:
         command = decode_command(data)
     except (FormatTooNew, PeerProtocolError):
         return
-    assert decode_command(encode_command(command.request_id, command.request, command.asker)) == command
+    assert decode_command(encode_command(command.request_id, command.request, command.principal)) == command
 
 
 def command_examples() -> Iterator[bytes]:
@@ -206,7 +212,7 @@ def check_configuration(data: bytes) -> None:
 def configuration_examples() -> Iterator[bytes]:
     member = MemberInfo(5, "n5", ("http://a:1",), ("http://b:2",), is_learner=True)
     yield encode_configuration(GROUP, MEMBERS)
-    for change in ChangeOf:
+    for change in MemberChangeKind:
         yield encode_configuration(GROUP, encode_change(MemberChange(RequestId(1, 2, 3), change, member)))
 
 

@@ -18,7 +18,7 @@ from raftkv.server.config import Config, cluster_id, member_id
 from raftkv.server.datadir.layout import DataDir
 from raftkv.server.service.maintenance import SECTOR_BYTES
 from raftkv.server.state.commands import ExpireLease, PublishMember, RequestId, encode_command
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.membership import MemberInfo, encode_bootstrap
 from raftkv.server.storage.disk import FileDisk
@@ -55,11 +55,11 @@ def machine_with_data(keys: int = 5) -> Machine:
 
 
 def snapshot_of(machine: Machine) -> bytes:
-    cut = machine.cut()
-    place = Snapshot(cut.index, 3, Configuration((77,)))
-    encoder = SnapshotEncoder(SnapshotMeta(9, place, cut.revision, cut.compact_revision, cut.keys))
-    pieces = [encoder.begin(), *(encoder.block(Block(*block)) for block in cut.blocks()), encoder.end()]
-    cut.close()
+    view = machine.view()
+    place = Snapshot(view.index, 3, Configuration((77,)))
+    encoder = SnapshotEncoder(SnapshotMeta(9, place, view.revision, view.compact_revision, view.keys))
+    pieces = [encoder.begin(), *(encoder.block(Block(*block)) for block in view.blocks()), encoder.end()]
+    view.close()
     return b"".join(pieces)
 
 
@@ -98,7 +98,7 @@ async def recovered(folder: Path) -> tuple[Recovered, Machine]:
     """Open a data folder as a member does at its start."""
     disk = FileDisk()
     wal, log = await Wal.open(disk, f"{folder}/member/wal", segment_bytes=SEGMENT_BYTES)
-    loader = MachineLoader()
+    loader = SnapshotLoader()
     async with aclosing(SnapshotFolder(disk, f"{folder}/member/snap").read(log.snapshots[-1])) as blocks:
         async for block in blocks:
             loader.add(*block)
@@ -107,7 +107,7 @@ async def recovered(folder: Path) -> tuple[Recovered, Machine]:
     await wal.close()
     await disk.close()
     machine = Machine()
-    machine.adopt(loader)
+    machine.restore(loader)
     return log, machine
 
 

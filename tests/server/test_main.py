@@ -98,7 +98,7 @@ async def test_what_happens_in_a_member_is_told_to_who_asks(make_config: Callabl
         session.get(f"{config.listen_client_urls[0]}/raftkv/v1/trace") as reply,
     ):
         assert await reply.content.readline() == b": events of n1\n"
-        running.server.node.steps.took("a slow step", 3.0)
+        running.server.node.latency.took("a slow step", 3.0)
         told = [await reply.content.readline() for _ in range(3)]
         assert b"a slow step held the loop for 3000 ms" in told[2]
         await running.stop()

@@ -9,7 +9,7 @@ from raftkv.cli.admin.flags import settings, unknown_variables
 from raftkv.cli.output import say
 from raftkv.errors import ConfigError
 from raftkv.server.logs.sink import nonblocking_stderr
-from raftkv.server.runtime.gc import set_aside
+from raftkv.server.runtime.gc import gc_suspended
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -31,7 +31,9 @@ def _serve(arguments: argparse.Namespace) -> int:
     found = os.environ.get("SSL_CERT_FILE")
     os.environ["SSL_CERT_FILE"] = os.devnull
 
-    with set_aside():  # modules are no garbage, and looking for some takes an eighth of the time to load them
+    with (
+        gc_suspended()
+    ):  # modules are no garbage, and looking for some takes an eighth of the time to load them
         from raftkv.server import main
 
     if found is None:

@@ -16,7 +16,7 @@ from raftkv.lab.checkers.history import NamedProcess
 from raftkv.lab.checkers.registry import WITH_INITIAL, named_model, report_text
 from raftkv.lab.checkers.report import Given, Report
 from raftkv.lab.checkers.values import show_name
-from raftkv.server.runtime.gc import set_aside
+from raftkv.server.runtime.gc import gc_suspended
 
 _WRITES = ("write", "put", "append")
 _STDIN = "-"
@@ -65,7 +65,7 @@ def _check_file(file: str, arguments: argparse.Namespace) -> Exit:
     start = time.process_time()
     name = "stdin" if file == _STDIN else file
     try:
-        with set_aside():  # a history makes no cycles; to look for them took a quarter of the time
+        with gc_suspended():  # a history makes no cycles; to look for them took a quarter of the time
             text = to_text(sys.stdin.buffer.read(), name) if file == _STDIN else read_text(Path(file))
             model = arguments.model or named_model(text, name)
             report = report_text(text, name, _given(arguments, model), model)

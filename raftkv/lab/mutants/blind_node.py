@@ -16,9 +16,9 @@ from raftkv.server.state.dedup import WINDOW, _Boot
 from raftkv.server.state.mvcc import range as scan
 from raftkv.server.state.mvcc import txn
 from raftkv.server.state.mvcc.slicing import Sliced
-from raftkv.server.state.mvcc.version_table import LATEST, Entry, newest_of, seen_at
+from raftkv.server.state.mvcc.version_table import LATEST, IndexEntry, newest_of, visible_at
 from raftkv.server.state.mvcc.versions import MOD, VERSION, Version
-from raftkv.server.state.mvcc.write_txn import RevisionWriter
+from raftkv.server.state.mvcc.write_txn import WriteTxn
 from raftkv.server.storage import recovery, wal
 from raftkv.server.storage.disk import Disk
 from raftkv.server.storage.recovery import RecoveredLog
@@ -138,10 +138,10 @@ def b17_missing_key_compares_equal(patch: Patch) -> None:
 def b18_seen_too_early(patch: Patch) -> None:
     """See a version one revision before it was written."""
 
-    def early(entry: Entry, revision: int) -> Version | None:
-        return seen_at(entry, min(revision + 1, LATEST))
+    def early(entry: IndexEntry, revision: int) -> Version | None:
+        return visible_at(entry, min(revision + 1, LATEST))
 
-    patch.set(scan, "seen_at", early)
+    patch.set(scan, "visible_at", early)
 
 
 def b19_skipped_numbers_applied(patch: Patch) -> None:
@@ -156,9 +156,9 @@ def b19_skipped_numbers_applied(patch: Patch) -> None:
 
 def b20_version_of_the_deleted(patch: Patch) -> None:
     """Count a put on a deleted key as a change of nothing when its value is the same."""
-    write = RevisionWriter.write
+    write = WriteTxn.write
 
-    def unchanged(self: RevisionWriter, request: PutRequest) -> Any:
+    def unchanged(self: WriteTxn, request: PutRequest) -> Any:
         entry = self._table.entries.get(request.key)
         newest = newest_of(entry) if entry is not None else None
         changes = self._changes
@@ -167,7 +167,7 @@ def b20_version_of_the_deleted(patch: Patch) -> None:
             self._changes = changes
         return before
 
-    patch.set(RevisionWriter, "write", unchanged)
+    patch.set(WriteTxn, "write", unchanged)
 
 
 MUTANTS = (

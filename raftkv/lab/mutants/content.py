@@ -29,7 +29,7 @@ from raftkv.server.state.mvcc.store import FIRST_REVISION, Store
 from raftkv.server.state.mvcc.txn import plan_txn
 from raftkv.server.state.mvcc.version_table import VersionTable, newest_of
 from raftkv.server.state.mvcc.versions import CREATE, MOD, VERSION, Version
-from raftkv.server.state.mvcc.write_txn import RevisionWriter
+from raftkv.server.state.mvcc.write_txn import WriteTxn
 from raftkv.server.state.parts import CopiedDump, pack_block
 
 
@@ -171,15 +171,15 @@ def k3_version_after_delete(patch: Patch) -> None:
 
 def k3_delete_of_nothing(patch: Patch) -> None:
     """Let the delete of a missing key take a revision."""
-    delete_range = RevisionWriter.delete_range
+    delete_range = WriteTxn.delete_range
 
-    def counting(self: RevisionWriter, request: DeleteRangeRequest) -> Sliced[Any]:
+    def counting(self: WriteTxn, request: DeleteRangeRequest) -> Sliced[Any]:
         response = yield from delete_range(self, request)
         if not response.deleted:
             self._changes += 1
         return response
 
-    patch.set(RevisionWriter, "delete_range", counting)
+    patch.set(WriteTxn, "delete_range", counting)
 
 
 def k4_newer_than_asked(patch: Patch) -> None:

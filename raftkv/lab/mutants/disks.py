@@ -152,17 +152,17 @@ def a1_index_before_the_content(patch: Patch) -> None:
 
         def __init__(self, machine: Any) -> None:
             self._machine = machine
-            self._cut = machine.cut()
+            self._cut = machine.view()
 
         def __getattr__(self, name: str) -> Any:
             return getattr(self._cut, name)
 
-        def cut(self) -> "Late":
+        def view(self) -> "Late":
             return self
 
         def blocks(self) -> Any:
             self._cut.close()
-            self._cut = self._machine.cut()
+            self._cut = self._machine.view()
             return self._cut.blocks()
 
         def close(self) -> None:

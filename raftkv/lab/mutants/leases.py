@@ -11,7 +11,7 @@ from raftkv.lab.mutants.mutant import Hardness, Mutant, Patch
 from raftkv.schema.lock import LockRequest, LockResponse
 from raftkv.server.node.node import Node
 from raftkv.server.node.tasks.expiry import Expiry, OwnCommand
-from raftkv.server.service.concurrency import Queue
+from raftkv.server.service.concurrency import WaitQueue
 from raftkv.server.service.lock import LockService
 from raftkv.server.state.auth.store import MEMBER
 from raftkv.server.state.commands import ExpireLease
@@ -80,7 +80,7 @@ def z5_lock_without_a_lease(patch: Patch) -> None:
     """Give the lock to whom nobody is before, though its own key is gone with its lease."""
 
     async def lock(self: LockService, request: LockRequest) -> LockResponse:
-        queue = Queue(request.name, self._kv, self._events)
+        queue = WaitQueue(request.name, self._kv, self._events)
         place = await queue.enter(request.lease, b"")
         front = await queue.wait_for_front(place)
         return LockResponse(front.header, place.key)

@@ -15,7 +15,7 @@ from raftkv.server.state.commands import decode_command
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.version_table import newest_of
 from raftkv.server.state.mvcc.versions import CREATE, KEY, MOD, VERSION, Version, deletion
-from raftkv.server.state.watch.watchers import Changes, Watcher, Watches
+from raftkv.server.state.watch.watchers import EventBatch, Watcher, Watches
 
 FEW = 3
 """Revisions that nobody misses."""
@@ -26,7 +26,7 @@ def t1_gap_before_live(patch: Patch) -> None:
 
     def add(self: Watches, watcher: Watcher) -> None:
         self._follow()
-        if not self._live:
+        if not self._synced:
             self._begin_at(self._store.revision)
         if watcher.next_revision + FEW > self._seen:
             self._join(watcher)
@@ -50,7 +50,7 @@ def t2_doubled_on_resume(patch: Patch) -> None:
 
 def t4_note_ahead(patch: Patch) -> None:
     """Tell in a progress note the store's revision, and not how far the watches are."""
-    at_present = WatchStream._is_at_present
+    at_present = WatchStream._is_up_to_date
 
     def tick(self: WatchStream) -> None:
         notified = [watch for watch in self._watches.values() if watch.notified]
@@ -66,21 +66,21 @@ def t4_note_ahead(patch: Patch) -> None:
 def t5_future_gets_the_past(patch: Patch) -> None:
     """Tell live watchers everything, whatever revision they asked for."""
 
-    def tell(self: Watches, watcher: Watcher, changes: Changes) -> None:
-        changes = changes.shown_to(watcher)
-        if watcher.live and changes.versions and not watcher.take(changes):
+    def tell(self: Watches, watcher: Watcher, changes: EventBatch) -> None:
+        changes = changes.filtered_for(watcher)
+        if watcher.synced and changes.versions and not watcher.take(changes):
             watcher.next_revision = changes.revision
             self._leave(watcher)
             watcher.fall_behind()
 
-    patch.set(Watches, "_tell", tell)
+    patch.set(Watches, "_deliver", tell)
 
 
 def t7_silence_for_compacted(patch: Patch) -> None:
     """Go on at the present where the past is compacted."""
     catch_up = Watches.catch_up
 
-    def go_on(self: Watches, watcher: Watcher, budget: int) -> Changes | None:
+    def go_on(self: Watches, watcher: Watcher, budget: int) -> EventBatch | None:
         try:
             return catch_up(self, watcher, budget)
         except Compacted:
@@ -93,7 +93,7 @@ def t7_silence_for_compacted(patch: Patch) -> None:
 
 def t8_uncommitted_is_shown(patch: Patch) -> None:
     """Tell live watchers of the next entry once it is in the log, and not again when it is applied."""
-    carry_out, tell, at_present = Node._carry_out, Watches._tell, WatchStream._is_at_present
+    carry_out, tell, at_present = Node._carry_out, Watches._deliver, WatchStream._is_up_to_date
 
     async def early(self: Node, ready: Ready) -> None:
         if ready.write is not None and not self.watches.behind:
@@ -102,7 +102,7 @@ def t8_uncommitted_is_shown(patch: Patch) -> None:
                     _show(self.watches, _predicted(self.machine.store, entry))
         await carry_out(self, ready)
 
-    def once(self: Watches, watcher: Watcher, changes: Changes) -> None:
+    def once(self: Watches, watcher: Watcher, changes: EventBatch) -> None:
         if _shown_early(self).get(watcher) != changes.revision:
             tell(self, watcher, changes)
 
@@ -112,14 +112,14 @@ def t8_uncommitted_is_shown(patch: Patch) -> None:
         ahead = _shown_early(self._node.watches).get(watch, 0) > self._store.revision
         return not ahead and at_present(self, watch)
 
-    patch.set(Watches, "_tell", once)
-    patch.set(WatchStream, "_is_at_present", no_further)
+    patch.set(Watches, "_deliver", once)
+    patch.set(WatchStream, "_is_up_to_date", no_further)
 
 
 def _shown_early(watches: Watches) -> dict[Watcher, int]:
     """Return what was the last revision that each watcher was told before its time."""
-    shown: dict[Watcher, int] = watches.__dict__.setdefault("shown_early", {})
-    return shown
+    select: dict[Watcher, int] = watches.__dict__.setdefault("shown_early", {})
+    return select
 
 
 def _predicted(store: Store, entry: Entry) -> list[Version]:
@@ -155,8 +155,13 @@ def _show(watches: Watches, versions: list[Version]) -> None:
                 told.setdefault(watcher, []).append(version)
     for watcher, of_it in told.items():
         revision = of_it[0][MOD]
-        changes = Changes(revision, watcher.shown(of_it))
-        if watcher.live and watcher.next_revision <= revision and changes.versions and watcher.take(changes):
+        changes = EventBatch(revision, watcher.select(of_it))
+        if (
+            watcher.synced
+            and watcher.next_revision <= revision
+            and changes.versions
+            and watcher.take(changes)
+        ):
             _shown_early(watches)[watcher] = revision
 
 

@@ -81,10 +81,10 @@ class Replay:
     def _snapshot_at(self, entry: Entry) -> bytes:
         """Return the digest of the file that a snapshot of the content as it is now has to be."""
         snapshot = Snapshot(entry.index, entry.term, self._configuration_at(entry.index))
-        cut = self.machine.cut()
-        meta = SnapshotMeta(CLUSTER_ID, snapshot, cut.revision, cut.compact_revision, cut.keys)
-        digest = snapshot_digest(meta, cut.blocks())
-        cut.close()
+        view = self.machine.view()
+        meta = SnapshotMeta(CLUSTER_ID, snapshot, view.revision, view.compact_revision, view.keys)
+        digest = snapshot_digest(meta, view.blocks())
+        view.close()
         return digest
 
     def _apply(self, entry: Entry) -> None:

@@ -19,7 +19,7 @@ from raftkv.lab.sim.observer import NOBODY, Link, Watcher
 from raftkv.raft import Message, PeerEvent
 from raftkv.server.node.transport import Connection, Introduction, Receiver, SnapshotChunk
 from raftkv.server.peer.codec import decode_message, encode_message
-from raftkv.server.state.cluster_version import LEVEL
+from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 
 Serve = Callable[[int, int, int, int], Awaitable[SnapshotChunk | None]]
 """Lets a member serve a piece of a snapshot: member, index, term, offset. Raises PeerUnavailable."""
@@ -169,7 +169,7 @@ class SimNetwork:
     def connection(self, link: Link) -> Connection | None:
         """See ``Transport.connection``; a link that is whole has always been."""
         is_up = not self.is_cut(link) and link not in self._down and link[1] in self._receivers
-        return Connection(since=0.0, level=LEVEL) if is_up and link in self._streams else None
+        return Connection(since=0.0, level=SUPPORTED_LEVEL) if is_up and link in self._streams else None
 
     async def _request_passes(self, link: Link) -> None:
         await asyncio.sleep(self.conditions.longest)

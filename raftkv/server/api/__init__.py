@@ -8,7 +8,7 @@ from raftkv.server.api.http.fast_path import KnownHeads
 from raftkv.server.api.listener import ClientPort
 from raftkv.server.api.ops.health import Page
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.event_bus import Listeners
+from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.tally import Traffic
 
 __all__ = ["ClientPort", "Gateway", "LiveFrames", "build", "build_both"]
@@ -20,7 +20,7 @@ WATCHERS = 64
 """Connections to ``--listen-metrics-urls``: some of ``port.RESERVED_FILES``."""
 
 
-def build(node: Node, clock: Callable[[], float], events: Listeners | None = None) -> ClientPort:
+def build(node: Node, clock: Callable[[], float], events: EventBus | None = None) -> ClientPort:
     """Return the client port of a node: ``await port.start(urls)``, later ``await port.stop()``.
 
     ``clock`` tells the seconds since 1970. ``events`` is where those of the node can be heard; without it
@@ -32,7 +32,7 @@ def build(node: Node, clock: Callable[[], float], events: Listeners | None = Non
 def build_both(
     node: Node,
     clock: Callable[[], float],
-    events: Listeners,
+    events: EventBus,
     traffic: Traffic,
     more: Mapping[str, Page] | None = None,
     *,

@@ -7,8 +7,8 @@ from typing import Self
 
 from raftkv.errors import RaftKvError, TooManyBackups, TooManyRequests, TooManyStreams
 from raftkv.server.api.status import DEADLINE_EXCEEDED, Status, status_of, unavailable
-from raftkv.server.runtime.limits import NAME_OF
-from raftkv.server.runtime.tally import Histogram, Tally
+from raftkv.server.runtime.limits import LIMIT_OF_ERROR
+from raftkv.server.runtime.tally import Histogram, Metrics
 
 CODES = (
     "OK",
@@ -112,12 +112,12 @@ PATHS = {
 """Path of a call -> its service and method."""
 
 
-def refusal(error: RaftKvError | TimeoutError, tally: Tally) -> Status:
+def refusal(error: RaftKvError | TimeoutError, metrics: Metrics) -> Status:
     """Return what a client is told about an error; one that tells of a limit is counted."""
     if isinstance(error, TimeoutError):
         return DEADLINE_EXCEEDED
-    if (limit := NAME_OF.get(type(error))) is not None:
-        tally.refuse(limit)
+    if (limit := LIMIT_OF_ERROR.get(type(error))) is not None:
+        metrics.refuse(limit)
     return status_of(error)
 
 
@@ -144,12 +144,12 @@ class CallCounts:
 class Call:
     """One call under way: a context manager that counts its end."""
 
-    __slots__ = ("_begin", "_code", "_counts", "_tally")
+    __slots__ = ("_begin", "_code", "_counts", "_metrics")
 
-    def __init__(self, counts: CallCounts, tally: Tally) -> None:
+    def __init__(self, counts: CallCounts, metrics: Metrics) -> None:
         self._counts = counts
-        self._tally = tally
-        self._begin = tally.now()
+        self._metrics = metrics
+        self._begin = metrics.now()
         self._code = OK
 
     def receive(self, size: int) -> None:
@@ -178,14 +178,14 @@ class Call:
 
     def refuse(self, error: RaftKvError | TimeoutError) -> Status:
         """Note the error with which the call fails, and return what the client is told."""
-        return self.fail(refusal(error, self._tally))
+        return self.fail(refusal(error, self._metrics))
 
     def interrupt(self, error: RaftKvError | TimeoutError) -> Status:
         """Like ``refuse``, for a stream: a limit of this member is Unavailable, as another one may have room.
 
         etcd's Go clients resume a watch only after Unavailable or Internal (``isHaltErr``).
         """
-        status = refusal(error, self._tally)
+        status = refusal(error, self._metrics)
         return self.fail(unavailable(status.text) if is_member_full(error) else status)
 
     def __enter__(self) -> Self:
@@ -199,15 +199,15 @@ class Call:
         elif error is not None:
             self._code = CANCELED if isinstance(error, asyncio.CancelledError) else UNKNOWN
         self._counts.handled[self._code] += 1
-        self._counts.seconds.observe(self._tally.now() - self._begin)
+        self._counts.seconds.observe(self._metrics.now() - self._begin)
 
 
 class Calls:
     """The calls of all methods; ``versions`` counts them by kind and the version that clients tell."""
 
-    def __init__(self, tally: Tally) -> None:
-        """``tally`` has the clock that calls are measured with, and counts what is too much."""
-        self._tally = tally
+    def __init__(self, metrics: Metrics) -> None:
+        """``metrics`` has the clock that calls are measured with, and counts what is too much."""
+        self._metrics = metrics
         self.methods = {method: CallCounts() for method in METHODS}
         self.versions: dict[tuple[str, str], int] = {}
 
@@ -218,7 +218,7 @@ class Calls:
 
     def refuse(self, error: RaftKvError | TimeoutError) -> Status:
         """Return what a client is told about an error before which no call began."""
-        return refusal(error, self._tally)
+        return refusal(error, self._metrics)
 
     def begin(self, counts: CallCounts, headers: Mapping[str, str], *, stream: bool = False) -> Call:
         """Count a call that begins; what is returned counts what comes of it."""
@@ -230,4 +230,4 @@ class Calls:
             key = kind, version if len(self.versions) < MAX_VERSIONS else UNTOLD
             self.versions[key] = self.versions.get(key, 0) + 1
         counts.started += 1
-        return Call(counts, self._tally)
+        return Call(counts, self._metrics)

@@ -27,7 +27,7 @@ from raftkv.server.api.ops.metrics import MetricsPage
 from raftkv.server.api.routes import DuplexRoute, Routes
 from raftkv.server.api.web_pages import WebPages
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.event_bus import Listeners
+from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.tally import Traffic
 
 METRICS = "/metrics"
@@ -40,7 +40,7 @@ class Gateway:
         self,
         node: Node,
         clock: Callable[[], float],
-        events: Listeners | None = None,
+        events: EventBus | None = None,
         traffic: Traffic | None = None,
         more: Mapping[str, Page] | None = None,
         *,
@@ -61,7 +61,7 @@ class Gateway:
         self._metrics = MetricsPage(node, self._routes.calls, self._pages.health, traffic or Traffic())
         self._watched: dict[str, Page] = dict(self._pages.health.routes)
         self._more: dict[str, Page] = {METRICS: self._metrics, **(more or {})}
-        self.limits = limits_of(node.config, node.tally, node.slices)
+        self.limits = limits_of(node.config, node.metrics, node.scheduler)
         self._access = Access(node.config.host_whitelist, node.config.cors, self._client_urls)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -133,7 +133,7 @@ class Gateway:
 
     def _check_root(self, request: web.BaseRequest) -> None:
         options = self._calls.options_of(request)
-        self._node.machine.auth.check_root(self._routes.asker_of(options.token, options.name))
+        self._node.machine.auth.check_root(self._routes.principal_of(options.token, options.name))
 
     def _is_for_root(self, request: web.BaseRequest) -> bool:
         try:

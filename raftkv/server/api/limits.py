@@ -4,8 +4,8 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from raftkv.server.config import Config
-from raftkv.server.runtime.scheduler import Slices
-from raftkv.server.runtime.tally import Tally
+from raftkv.server.runtime.scheduler import Scheduler
+from raftkv.server.runtime.tally import Metrics
 from raftkv.text.durations import parse_duration
 
 
@@ -29,7 +29,7 @@ class ConnectionLimits(NamedTuple):
     ``calls``: those of all connections together over HTTP/2.
 
     ``streams``: calls at a time over HTTP/2. ``head_bytes``: headers of a request. ``refuse`` is told the
-    name of a limit at which something ended. ``slices``: turns for long bodies; without it none waits.
+    name of a limit at which something ended. ``scheduler``: turns for long bodies; without it none waits.
     ``head_seconds``: for the headers to come; ``write_seconds``: without a byte taken of an answer.
     """
 
@@ -38,7 +38,7 @@ class ConnectionLimits(NamedTuple):
     head_bytes: int = 64 * 1024
     pings: PingTimes = PING_TIMES
     refuse: Callable[[str], object] = lambda _: None
-    slices: Slices | None = None
+    scheduler: Scheduler | None = None
     head_seconds: float = 20.0
     write_seconds: float = 60.0
     calls: int = 30_000
@@ -47,7 +47,7 @@ class ConnectionLimits(NamedTuple):
 DEFAULT: Final = ConnectionLimits()
 
 
-def limits_of(config: Config, tally: Tally, slices: Slices) -> ConnectionLimits:
+def limits_of(config: Config, metrics: Metrics, scheduler: Scheduler) -> ConnectionLimits:
     """Return the limits that a member was started with."""
     times = config.grpc_keepalive_min_time, config.grpc_keepalive_interval, config.grpc_keepalive_timeout
     return ConnectionLimits(
@@ -55,8 +55,8 @@ def limits_of(config: Config, tally: Tally, slices: Slices) -> ConnectionLimits:
         config.max_concurrent_streams,
         config.max_header_bytes,
         PingTimes(*(parse_duration(time) or 0.0 for time in times)),
-        tally.refuse,
-        slices,
+        metrics.refuse,
+        scheduler,
         config.max_header_seconds,
         config.max_write_seconds,
         config.max_calls,

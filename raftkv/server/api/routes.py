@@ -62,10 +62,10 @@ from raftkv.server.service import (
     MaintenanceService,
     WatchService,
 )
-from raftkv.server.service.guard import FOR_ALL, check_asker
+from raftkv.server.service.guard import NEEDS_NO_TOKEN, authorize
 from raftkv.server.service.learner import check_learner
-from raftkv.server.service.principal import Caller, asking, coming_from
-from raftkv.server.state.auth.store import NOBODY, Asker
+from raftkv.server.service.principal import Caller, acting_as, with_client_address
+from raftkv.server.state.auth.store import ANONYMOUS, Principal
 
 OF_RECIPES = (
     LockRequest,
@@ -119,7 +119,7 @@ class Routes:
 
     def __init__(self, node: Node, clock: Callable[[], float]) -> None:
         self._node = node
-        self.calls = Calls(node.tally)
+        self.calls = Calls(node.metrics)
         kv, lease = KvService(node), LeaseService(node)
         routes = self._plain(kv, lease, ClusterService(node, clock), MaintenanceService(node))
         routes |= self._recipes(kv, lease) | self._auth(AuthService(node))
@@ -199,7 +199,7 @@ class Routes:
 
         No coroutine: a call that waits is put aside and taken up again through each one on its way.
         """
-        if self._node.machine.auth.enabled and not isinstance(message, FOR_ALL):
+        if self._node.machine.auth.enabled and not isinstance(message, NEEDS_NO_TOKEN):
             return self._answer_user(route, message, options)
         if options.address:
             return self._answer_login(route, message, options)
@@ -207,11 +207,11 @@ class Routes:
 
     async def _answer_user(self, route: Route, message: Any, options: CallOptions) -> Any:
         caller, options = await self._caller_for(message, options)
-        with asking(caller):
+        with acting_as(caller):
             return await self.carry_out(route.call, message, options)
 
     async def _answer_login(self, route: Route, message: Any, options: CallOptions) -> Any:
-        with coming_from(options.address):
+        with with_client_address(options.address):
             return await self.carry_out(route.call, message, options)
 
     async def _caller_for(self, message: Any, options: CallOptions) -> tuple[Caller, CallOptions]:
@@ -226,7 +226,7 @@ class Routes:
     def carry_out(
         self, call: Callable[[Any], Awaitable[Any]], message: Any, options: CallOptions
     ) -> Awaitable[Any]:
-        """Return the response of ``call`` for who is ``asking``, as ``answer`` does."""
+        """Return the response of ``call`` for who is ``acting_as``, as ``answer`` does."""
         self.check(message)
         if options.needs_leader and not self._node.has_leader:
             raise NoLeader
@@ -235,7 +235,7 @@ class Routes:
     def check(self, message: Any) -> None:
         """Refuse a request that is not for a learner, or not for who asks. Raises RequestError."""
         check_learner(self._node, message)
-        check_asker(self._node, message)
+        authorize(self._node, message)
 
     async def caller_of(self, options: CallOptions) -> tuple[Caller, CallOptions]:
         """Return what tells who calls, for as long as that goes on, and the options with the time left.
@@ -245,12 +245,12 @@ class Routes:
         """
         options = await self.hear_of_token(options)
         token, name = options.token, options.name
-        known = self.asker_of(token, name)
+        known = self.principal_of(token, name)
 
-        def caller() -> Asker:
+        def caller() -> Principal:
             nonlocal known
             if known.revision != self._node.machine.auth.revision:
-                known = self.asker_of(token, name)
+                known = self.principal_of(token, name)
             return known
 
         return caller, options
@@ -263,7 +263,7 @@ class Routes:
         """
         if not options.token or not self._node.machine.auth.enabled:
             return options
-        if not self._node.tokens.is_to_come(options.token):
+        if not self._node.tokens.is_not_yet_applied(options.token):
             return options
         if options.needs_leader and not self._node.has_leader:
             raise NoLeader
@@ -272,17 +272,17 @@ class Routes:
         end = limit.when()
         return options if end is None else options._replace(seconds=end - asyncio.get_running_loop().time())
 
-    def asker_of(self, token: str, name: str | None = None) -> Asker:
+    def principal_of(self, token: str, name: str | None = None) -> Principal:
         """Return who shows this token, and without one a certificate with this ``name``.
 
         Raises InvalidAuthToken; while none is wanted none is looked at.
         """
         auth = self._node.machine.auth
         if not auth.enabled or not (token or name is not None):
-            return NOBODY
+            return ANONYMOUS
         if not token:
-            return Asker(name or "", auth.revision)
-        return self._node.tokens.asker_of(token, auth.revision)
+            return Principal(name or "", auth.revision)
+        return self._node.tokens.principal_of(token, auth.revision)
 
 
 async def _within(seconds: float, call: Callable[[Any], Awaitable[Any]], message: Any) -> Any:

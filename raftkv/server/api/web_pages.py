@@ -18,7 +18,7 @@ from raftkv.server.api.debug.trace import TracePage
 from raftkv.server.api.http import replies
 from raftkv.server.api.ops.health import HealthPages, Page, Query
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.event_bus import Listeners
+from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.service.downgrade import CLUSTER_VERSION
 from raftkv.server.service.maintenance import ETCD_VERSION
 
@@ -35,7 +35,7 @@ _GO_STATES = {
 class WebPages:
     """What a browser, a load balancer or a person asks for."""
 
-    def __init__(self, node: Node, events: Listeners | None, live: LiveFrames | None = None) -> None:
+    def __init__(self, node: Node, events: EventBus | None, live: LiveFrames | None = None) -> None:
         self._node = node
         self.health = HealthPages(node)
         self.routes: dict[str, Page] = {

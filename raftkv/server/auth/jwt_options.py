@@ -26,7 +26,7 @@ class JwtOptions(NamedTuple):
     ttl: float
 
 
-def options_of(text: str) -> JwtOptions | None:
+def parse_token_options(text: str) -> JwtOptions | None:
     """Parse ``--auth-token``. Return None for simple tokens. Raises ConfigError."""
     kind, *parts = text.split(",")
     if kind == SIMPLE and not parts:

@@ -11,17 +11,17 @@ from typing import Any, Final
 from raftkv.errors import ConfigError, InvalidAuthToken, TokensNotMadeHere
 from raftkv.server.auth.jwt_options import JwtOptions
 from raftkv.server.auth.tokens import Grant
-from raftkv.server.state.auth.store import Asker
+from raftkv.server.state.auth.store import Principal
 
 SIGNATURE_ONLY: Final[Any] = {
     f"verify_{claim}": False for claim in ("exp", "nbf", "iat", "aud", "iss", "sub", "jti")
 }
 """PyJWT verifies only the signature. Times are checked with our own clock; etcd checks no other claim."""
 
-KEPT: Final = 10_000
+MAX_CACHED_TOKENS: Final = 10_000
 """Verified tokens to cache, since verifying one costs as much as a put. A full cache is cleared."""
 
-LONGEST_KEPT: Final = 2048
+MAX_CACHED_TOKEN_CHARS: Final = 2048
 """Tokens with more characters are not cached.
 
 PyJWT up to 2.12 ignores characters that are not base64, so any user can pad a valid token to any length.
@@ -44,38 +44,38 @@ class JwtTokens:
         self._options = options
         self._now = now
         self._private, self._public = self._read_keys()
-        self._known: dict[str, tuple[Asker, float]] = {}
+        self._cache: dict[str, tuple[Principal, float]] = {}
 
     async def make(self, user: str, revision: int, grant: Grant) -> str:
         """See ``Tokens``. Raises TokensNotMadeHere without a private key."""
         if self._private is None:
             raise TokensNotMadeHere
-        ends = int(self._now() + self._options.ttl)
-        claims = {"username": user, "revision": revision, "exp": ends}
+        expires_at = int(self._now() + self._options.ttl)
+        claims = {"username": user, "revision": revision, "exp": expires_at}
         return self._jwt.encode(claims, self._private, self._options.method)
 
-    def asker_of(self, token: str, revision: int) -> Asker:
+    def principal_of(self, token: str, revision: int) -> Principal:
         """See ``Tokens``. The principal has the token's own revision; the auth store rejects an old one."""
-        known = self._known.get(token)
+        known = self._cache.get(token)
         if known is None:
             known = self._read(token)
-            if len(self._known) >= KEPT:
-                self._known.clear()
-            if len(token) <= LONGEST_KEPT:
-                self._known[token] = known
-        asker, ends = known
-        if ends <= self._now():
+            if len(self._cache) >= MAX_CACHED_TOKENS:
+                self._cache.clear()
+            if len(token) <= MAX_CACHED_TOKEN_CHARS:
+                self._cache[token] = known
+        principal, expires_at = known
+        if expires_at <= self._now():
             raise InvalidAuthToken
-        return asker
+        return principal
 
-    def is_to_come(self, token: str) -> bool:
+    def is_not_yet_applied(self, token: str) -> bool:
         """See ``Tokens``: a JWT does not depend on the log."""
         return False
 
     def tick(self) -> None:
         """See ``Tokens``: a JWT carries its own expiry time."""
 
-    def _read(self, token: str) -> tuple[Asker, float]:
+    def _read(self, token: str) -> tuple[Principal, float]:
         """Verify a token and return its principal and expiry time. Raises InvalidAuthToken."""
         try:
             claims = self._jwt.decode(
@@ -85,13 +85,13 @@ class JwtTokens:
             raise InvalidAuthToken from None
         match claims:
             case {"username": str(user), "revision": int(revision)} if revision > 0:
-                ends, begins = claims.get("exp", float("inf")), claims.get("nbf", 0)
+                expires_at, not_before = claims.get("exp", float("inf")), claims.get("nbf", 0)
                 if (
-                    isinstance(ends, int | float)
-                    and isinstance(begins, int | float)
-                    and begins <= self._now()
+                    isinstance(expires_at, int | float)
+                    and isinstance(not_before, int | float)
+                    and not_before <= self._now()
                 ):
-                    return Asker(user, revision), ends
+                    return Principal(user, revision), expires_at
         raise InvalidAuthToken
 
     def _read_keys(self) -> tuple[Any, Any]:
@@ -104,13 +104,13 @@ class JwtTokens:
                 f"--auth-token: {method} needs an extra package: pip install 'raftkv[jwt]'"
             ) from None
         keys = {name: self._read_key(algorithm, name, path) for name, path in _given(public, private)}
-        signs, looks = keys.get("priv-key"), keys.get("pub-key")
+        private_key, public_key = keys.get("priv-key"), keys.get("pub-key")
         if method.startswith("HS"):
-            return signs, signs
-        own = None if signs is None else signs.public_key()
-        if own is not None and looks is not None and own != looks:
+            return private_key, private_key
+        own = None if private_key is None else private_key.public_key()
+        if own is not None and public_key is not None and own != public_key:
             raise ConfigError("--auth-token: pub-key does not match priv-key")
-        return signs, own or looks
+        return private_key, own or public_key
 
     def _read_key(self, algorithm: Any, name: str, path: str) -> Any:
         try:

@@ -8,15 +8,15 @@ from contextlib import asynccontextmanager
 from raftkv.errors import TooManyLogins
 
 
-class Turns:
+class LoginQueue:
     """A mutex that serves waiters round-robin by address, and within an address by user.
 
     So a client that sends a hundred logins delays only itself. At most ``max_waiting`` logins may wait for
     one user at one address.
     """
 
-    def __init__(self, most: int) -> None:
-        self._most = most
+    def __init__(self, max_waiting: int) -> None:
+        self._max_waiting = max_waiting
         self._is_taken = False
         self._waiting: dict[str, dict[str, deque[asyncio.Future[None]]]] = {}
 
@@ -34,7 +34,7 @@ class Turns:
     async def _wait(self, address: str, user: str) -> None:
         users = self._waiting.setdefault(address, {})
         queue = users.setdefault(user, deque())
-        if len(queue) >= self._most:
+        if len(queue) >= self._max_waiting:
             raise TooManyLogins
         turn = asyncio.get_running_loop().create_future()
         queue.append(turn)

@@ -5,13 +5,13 @@ from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from raftkv.errors import InvalidAuthToken
-from raftkv.server.state.auth.store import Asker
+from raftkv.server.state.auth.store import Principal
 from raftkv.server.state.machine import Machine
 
 _INDEX = re.compile("[0-9]{1,19}")
 """The suffix of a simple token: the index of the log entry that issued it."""
 
-Grant = Callable[[Asker], Awaitable[str]]
+Grant = Callable[[Principal], Awaitable[str]]
 """Replicates a new simple token for a user and returns it. Raises AuthOldRevision."""
 
 
@@ -24,10 +24,10 @@ class Tokens(Protocol):
         Raises AuthOldRevision if the password may have changed since.
         """
 
-    def asker_of(self, token: str, revision: int) -> Asker:
+    def principal_of(self, token: str, revision: int) -> Principal:
         """Return a token's principal, given the current auth revision. Raises InvalidAuthToken."""
 
-    def is_to_come(self, token: str) -> bool:
+    def is_not_yet_applied(self, token: str) -> bool:
         """Return whether the token may come from a log entry that this member has not applied yet."""
 
     def tick(self) -> None:
@@ -46,21 +46,21 @@ class SimpleTokens:
         self._ttl = ttl
         self._now = now
         self._before = before
-        self._ends: dict[str, float] = {}
+        self._expires_at: dict[str, float] = {}
 
     async def make(self, user: str, revision: int, grant: Grant) -> str:
         """See ``Tokens``."""
-        return await grant(Asker(user, revision))
+        return await grant(Principal(user, revision))
 
-    def asker_of(self, token: str, revision: int) -> Asker:
+    def principal_of(self, token: str, revision: int) -> Principal:
         """See ``Tokens``. Using a token restarts its TTL."""
         user, now = self._machine.auth.tokens.get(token), self._now()
-        if user is None or self._ends.get(token, now + self._time_of(token)) <= now:
+        if user is None or self._expires_at.get(token, now + self._initial_ttl(token)) <= now:
             raise InvalidAuthToken
-        self._ends[token] = now + self._ttl
-        return Asker(user, revision)
+        self._expires_at[token] = now + self._ttl
+        return Principal(user, revision)
 
-    def is_to_come(self, token: str) -> bool:
+    def is_not_yet_applied(self, token: str) -> bool:
         """See ``Tokens``."""
         index = token.rpartition(".")[2]
         return bool(_INDEX.fullmatch(index)) and int(index) > self._machine.applied_index
@@ -68,15 +68,15 @@ class SimpleTokens:
     def tick(self) -> None:
         """See ``Tokens``. Also starts the TTL of new tokens."""
         tokens = self._machine.auth.tokens
-        if not tokens and not self._ends:
+        if not tokens and not self._expires_at:
             return
         now = self._now()
         for token in tokens:
-            self._ends.setdefault(token, now + self._time_of(token))
-        for token in [token for token, end in self._ends.items() if end <= now or token not in tokens]:
-            del self._ends[token]
+            self._expires_at.setdefault(token, now + self._initial_ttl(token))
+        for token in [token for token, end in self._expires_at.items() if end <= now or token not in tokens]:
+            del self._expires_at[token]
             tokens.pop(token, None)
 
-    def _time_of(self, token: str) -> float:
+    def _initial_ttl(self, token: str) -> float:
         """Return the TTL in seconds of a token that is seen for the first time."""
         return self._ttl if int(token.rpartition(".")[2]) > self._before else 0.0

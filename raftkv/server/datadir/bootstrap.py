@@ -54,10 +54,10 @@ async def write_new_cluster(
     snapshots = SnapshotFolder(disk, f"{path}/snap")
     async with AsyncExitStack() as stack:
         stack.push_async_callback(snapshots.close)
-        cut = stack.enter_context(closing(machine.cut()))
-        meta = SnapshotMeta(metadata.cluster_id, position, cut.revision, cut.compact_revision, cut.keys)
+        view = stack.enter_context(closing(machine.view()))
+        meta = SnapshotMeta(metadata.cluster_id, position, view.revision, view.compact_revision, view.keys)
         draft = await snapshots.create(meta)
-        for block in cut.blocks():
+        for block in view.blocks():
             await draft.write(Block(*block))
         await draft.finish()
         ref = await snapshots.publish(draft)

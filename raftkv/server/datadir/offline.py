@@ -53,7 +53,7 @@ async def replay_log(disk: Disk, directory: DataDir) -> Replayed:
     snapshots = SnapshotFolder(disk, directory.snap)
     machine, intact, _ = await load_newest(snapshots, stored.snapshots, stored.base_index)
     index, term, configuration = intact[-1].snapshot if intact else Snapshot(0, 0, Configuration(()))
-    with gc.set_aside():
+    with gc.gc_suspended():
         for entry in stored.entries[index - stored.base_index :]:
             index, term = entry.index, entry.term
             if entry.kind == EntryKind.COMMAND:

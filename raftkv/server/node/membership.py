@@ -13,14 +13,20 @@ from raftkv.errors import (
 from raftkv.raft import ChangeKind, EntryKind, Role, Status, decode_configuration
 from raftkv.server.node.waiters import Waiters
 from raftkv.server.state.machine import Applied, Machine
-from raftkv.server.state.membership import ChangeOf, MemberChange, MemberInfo, check_change, decode_context
+from raftkv.server.state.membership import (
+    MemberChange,
+    MemberChangeKind,
+    MemberInfo,
+    check_change,
+    decode_context,
+)
 
-CHANGE_OF: Mapping[ChangeKind, ChangeOf] = {
-    ChangeKind.ADD_VOTER: ChangeOf.ADD,
-    ChangeKind.ADD_LEARNER: ChangeOf.ADD,
-    ChangeKind.PROMOTE: ChangeOf.PROMOTE,
-    ChangeKind.REMOVE: ChangeOf.REMOVE,
-    ChangeKind.UPDATE: ChangeOf.UPDATE,
+CHANGE_OF: Mapping[ChangeKind, MemberChangeKind] = {
+    ChangeKind.ADD_VOTER: MemberChangeKind.ADD,
+    ChangeKind.ADD_LEARNER: MemberChangeKind.ADD,
+    ChangeKind.PROMOTE: MemberChangeKind.PROMOTE,
+    ChangeKind.REMOVE: MemberChangeKind.REMOVE,
+    ChangeKind.UPDATE: MemberChangeKind.UPDATE,
 }
 """What the members' list makes of a change of the configuration."""
 
@@ -82,7 +88,7 @@ class Changes:
     def _check_fits(self, status: Status, told: MemberChange) -> None:
         if told.member.id in status.configuration.removed:
             raise MemberNotFound(f"member {told.member.id:x} was removed; its id is never used again")
-        if told.kind is ChangeOf.REMOVE and status.configuration.voters == (told.member.id,):
+        if told.kind is MemberChangeKind.REMOVE and status.configuration.voters == (told.member.id,):
             raise MemberNotEnoughStarted(f"member {told.member.id:x} is the only voter")
         check_change(self.members(), told.kind, told.member, self._max_learners)
 
@@ -96,7 +102,7 @@ class Changes:
         change = decode_context(contexts[-1]) if contexts else None
         if status.role is not Role.LEADER or not isinstance(change, MemberChange):
             return
-        second = change.kind is ChangeOf.ADD and set(status.configuration.voters) == {
+        second = change.kind is MemberChangeKind.ADD and set(status.configuration.voters) == {
             status.node_id,
             change.member.id,
         }

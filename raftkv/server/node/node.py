@@ -72,16 +72,16 @@ from raftkv.server.node.transport import Introduction, SnapshotChunk, Standing, 
 from raftkv.server.node.waiters import Waiters
 from raftkv.server.node.writer import Writer
 from raftkv.server.runtime.gc import freezing
-from raftkv.server.runtime.scheduler import Slices
-from raftkv.server.runtime.steps import BUCKETS, Steps
+from raftkv.server.runtime.scheduler import Scheduler
+from raftkv.server.runtime.steps import LATENCY_BUCKETS_SECONDS, LoopLatency
 from raftkv.server.runtime.streams import OpenStreams
-from raftkv.server.runtime.tally import Tally
-from raftkv.server.state.auth.store import MEMBER, NOBODY, Asker
+from raftkv.server.runtime.tally import Metrics
+from raftkv.server.state.auth.store import ANONYMOUS, MEMBER, Principal
 from raftkv.server.state.commands import decode_command, is_command
 from raftkv.server.state.machine import Applied
 from raftkv.server.state.membership import MemberChange, MemberInfo, encode_change
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS, Sliced
-from raftkv.server.state.watch.watchers import STEP, Watches
+from raftkv.server.state.watch.watchers import WATCH_STEP_SIZE, Watches
 from raftkv.server.storage.disk import File
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.wal import Wal
@@ -145,15 +145,15 @@ class Node:
         self.machine = restored.machine
         self.watches = Watches(restored.machine)
         self.streams = OpenStreams(config.election_timeout / 1000, config.max_streams)
-        self.wal, self.slices = wal, Slices(loop)
-        self.steps = Steps(loop.time, emit)
+        self.wal, self.scheduler = wal, Scheduler(loop)
+        self.latency = LoopLatency(loop.time, emit)
         self._emit = emit
         self._core = core
         self.tokens = self._make_tokens()
         self._transport = transport
         self._notices = Notices(loop, transport.send)
-        self.tally = Tally(stopwatch or loop.time)
-        self._writer = Writer(wal, transport.send, self._persisted, self.tally)
+        self.metrics = Metrics(stopwatch or loop.time)
+        self._writer = Writer(wal, transport.send, self._persisted, self.metrics)
         self._waiters = self._make_waiters(identity)
         self._proposals = self._make_proposals()
         self._own_commands = OwnCommands(core, wal, self._waiters, self._wake.ring)
@@ -171,7 +171,7 @@ class Node:
         self._inbox: list[Message] = []
         self._committed: deque[Entry] = deque()  # not applied yet
         self._peer_events: list[tuple[int, PeerEvent]] = []
-        self._removal = Removal(self.machine, self.steps)
+        self._removal = Removal(self.machine, self.latency)
         self._watching = asyncio.Event()
         self._applied = restored.snapshot or Snapshot(0, 0, Configuration(()))
         self._arrived: Arrived | None = None
@@ -214,7 +214,7 @@ class Node:
             self._core,
             self.wal,
             self._waiters,
-            self.tally,
+            self.metrics,
             most=self.config.max_pending_writes,
             most_bytes=self.config.max_uncommitted_bytes,
             patience=LOST_AFTER * self.config.election_timeout / 1000,
@@ -243,7 +243,7 @@ class Node:
             applied=lambda: self._applied,
             installing=lambda: self._installer.is_following,
             wake=self._wake.ring,
-            steps=self.steps,
+            latency=self.latency,
             emit=self._emit,
         )
 
@@ -262,7 +262,7 @@ class Node:
             self.config,
             self._loop,
             self.machine,
-            self.steps,
+            self.latency,
             leads_in=self._own_commands.leads_in,
             confirmed=self.read_barrier,
             propose=self._own_commands.propose,
@@ -293,7 +293,7 @@ class Node:
             self.member_id,
             self.machine,
             self._transport,
-            self.steps,
+            self.latency,
             peers=lambda: [member for member in self._peers if member != self.member_id],
             leads=lambda: self._core.status().role is Role.LEADER,
             propose=self._propose_own,
@@ -306,7 +306,7 @@ class Node:
             status=self._core.status,
             arrived=self._take_arrived,
             discard=self._removal.discard,
-            steps=self.steps,
+            latency=self.latency,
             emit=self._emit,
         )
 
@@ -349,8 +349,10 @@ class Node:
             "snapshot_index": status.snapshot.index if status.snapshot is not None else 0,
             "log_bytes": self.wal.log_bytes,
             "waiting": self.waiting,
-            "steps": dict(zip([*map(str, BUCKETS), "more"], self.steps.histogram, strict=True)),
-            "longest_step": {"name": self.steps.longest_name, "seconds": self.steps.longest},
+            "steps": dict(
+                zip([*map(str, LATENCY_BUCKETS_SECONDS), "more"], self.latency.histogram, strict=True)
+            ),
+            "longest_step": {"name": self.latency.longest_name, "seconds": self.latency.longest},
         }
 
     @property
@@ -363,8 +365,8 @@ class Node:
         """How many proposals of this member's clients are under way."""
         return len(self._waiters)
 
-    async def propose(self, request: Any, asker: Asker = NOBODY) -> Any:
-        """Replicate a request and return the state machine's response to it; ``asker`` is who wants it.
+    async def propose(self, request: Any, principal: Principal = ANONYMOUS) -> Any:
+        """Replicate a request and return the state machine's response to it; ``principal`` is who wants it.
 
         Waits for a leader up to the request time-out. Raises RequestError (refused by the state
         machine), RequestTimedOut (outcome unknown), TooManyRequests, NoSpace and NotCapable (certainly not
@@ -376,27 +378,27 @@ class Node:
         self._level.check(request)
         if self.machine.auth.enabled:
             is_large = self.machine.is_large(request, SLICE_KEYS)
-            await (self._check_large_request if is_large else self._check_asker)(request, asker)
-        return await self._proposals.propose(request, asker)
+            await (self._check_large_request if is_large else self._check_asker)(request, principal)
+        return await self._proposals.propose(request, principal)
 
-    async def _check_asker(self, request: Any, asker: Asker) -> None:
+    async def _check_asker(self, request: Any, principal: Principal) -> None:
         """Refuse here what would be refused when it is applied: strangers must not fill the log.
 
         This member may be behind, so its no counts after a barrier only.
         """
         try:
-            self.machine.check_asker(request, asker)
+            self.machine.authorize(request, principal)
         except RequestError:
             await self.read_barrier()
-            self.machine.check_asker(request, asker)
+            self.machine.authorize(request, principal)
 
-    async def _check_large_request(self, request: Any, caller: Asker) -> None:
+    async def _check_large_request(self, request: Any, caller: Principal) -> None:
         """Do the same in slices: the request may need permission for all keys of a large lease."""
         try:
-            await self.slices.run(self.machine.authorize_in_slices(request, caller, SLICE_KEYS))
+            await self.scheduler.run(self.machine.authorize_in_slices(request, caller, SLICE_KEYS))
         except RequestError:
             await self.read_barrier()
-            await self.slices.run(self.machine.authorize_in_slices(request, caller, SLICE_KEYS))
+            await self.scheduler.run(self.machine.authorize_in_slices(request, caller, SLICE_KEYS))
         if self._stopping:
             raise NodeStopped("the member is stopping")
 
@@ -423,7 +425,7 @@ class Node:
                 await self.ask_leader(ChangeMembers(kind, member.id, context))
             waiter.proposed = True
             members: list[MemberInfo] = await waiter.future
-            self.tally.promoted_learners += kind is ChangeKind.PROMOTE
+            self.metrics.promoted_learners += kind is ChangeKind.PROMOTE
             return members
         finally:
             self._changes.waiting -= 1
@@ -471,7 +473,7 @@ class Node:
                 self._wake.ring()
             case KeepAlive(lease):
                 seconds = await self._expiry.keep_alive(lease)
-                self.tally.renewed_leases += seconds > 0
+                self.metrics.renewed_leases += seconds > 0
                 return seconds
             case TimeToLive(lease):
                 return await self._expiry.time_to_live(lease)
@@ -643,7 +645,7 @@ class Node:
                     begin = heard = self._loop.time()
                     self._take_in()  # with much to apply, a member still leads, votes and acknowledges
             self._notice_leader()
-            self.steps.took("pump", self._loop.time() - begin)
+            self.latency.took("pump", self._loop.time() - begin)
 
     def _next_ready(self) -> Ready | None:
         """Ask the core; a leader that may read by its clock is told the time first (§6.4.1).
@@ -736,7 +738,7 @@ class Node:
 
     def _apply_some(self) -> None:
         """Apply what is committed, in order, until a slice of time is over."""
-        begin, began = self._loop.time(), self.tally.now()
+        begin, began = self._loop.time(), self.metrics.now()
         applied: list[Entry] = []
         is_over = False
         while self._committed and not is_over:
@@ -749,11 +751,11 @@ class Node:
             self._snapshotter.applied(applied)
         elif not is_over:
             return
-        took = self.tally.now() - began
-        self.tally.applies.observe(took)
+        took = self.metrics.now() - began
+        self.metrics.applies.observe(took)
         if is_over:
-            self.steps.took("apply", took)
-            self.tally.slow_applies += took > SLOW_APPLY_SECONDS
+            self.latency.took("apply", took)
+            self.metrics.slow_applies += took > SLOW_APPLY_SECONDS
 
     def _apply(self, entry: Entry) -> None:
         """Apply an entry, or the next slice of it: ``_applying`` is set while slices are left."""
@@ -839,7 +841,7 @@ class Node:
         assert write.snapshot == snapshot == arrived.ref.snapshot, f"{arrived.ref} for {write.snapshot}"
         self._committed.clear()  # the snapshot has it
         self._applying = None  # its changes stay hidden in the content that is replaced
-        self.machine.adopt(arrived.loader)
+        self.machine.restore(arrived.loader)
         self._removal.discard(arrived.loader)
         self._applied = snapshot
         self._snapshotter.replaced(arrived.ref)
@@ -888,7 +890,7 @@ class Node:
         if (core.leader, core.current_term) == self._led_by:
             return
         led_by = self._leadership()
-        self.tally.leader_changes += led_by[0] not in (NO_NODE, self._led_by[0])
+        self.metrics.leader_changes += led_by[0] not in (NO_NODE, self._led_by[0])
         self._led_by = led_by
         self._hand_over.leader_changed()
         self._leader_calls.leader_changed()
@@ -912,8 +914,8 @@ class Node:
         while True:
             await asyncio.sleep(max(0.0, due - self._loop.time()))
             late = self._loop.time() - due
-            self.steps.took("loop", late)
-            self.tally.late_heartbeats += late > interval and self._led_by[0] == self.member_id
+            self.latency.took("loop", late)
+            self.metrics.late_heartbeats += late > interval and self._led_by[0] == self.member_id
             due = self._loop.time() + interval - min(late, interval)
             self._tick()
             self._standings.tick()
@@ -948,10 +950,10 @@ class Node:
             self._watching.clear()
             more = True
             while more:
-                with self.steps.timed("watch"):
+                with self.latency.timed("watch"):
                     more = self.watches.step()
-                if more and self.watches.live > STEP:
-                    await self.slices.next()
+                if more and self.watches.synced > WATCH_STEP_SIZE:
+                    await self.scheduler.next()
                 else:
                     await asyncio.sleep(0)
 

@@ -7,8 +7,8 @@ from typing import Any
 from raftkv.errors import LeaderMoving, NoLeader, NoSpace, RequestTimedOut, TooManyRequests, TooManyWrites
 from raftkv.raft import Consensus
 from raftkv.server.node.waiters import Waiter, Waiters
-from raftkv.server.runtime.tally import Tally
-from raftkv.server.state.auth.store import Asker
+from raftkv.server.runtime.tally import Metrics
+from raftkv.server.state.auth.store import Principal
 from raftkv.server.state.commands import Command, encode_command
 from raftkv.server.storage.wal import Wal
 
@@ -29,7 +29,7 @@ class Proposals:
         core: Consensus,
         wal: Wal,
         waiters: Waiters,
-        tally: Tally,
+        metrics: Metrics,
         *,
         most: int,
         most_bytes: int,
@@ -40,7 +40,7 @@ class Proposals:
         self._core = core
         self._wal = wal
         self._waiters = waiters
-        self._tally = tally
+        self._metrics = metrics
         self._most = most
         self._most_bytes = most_bytes
         self._patience = patience
@@ -57,14 +57,14 @@ class Proposals:
         if not self._wal.has_room:
             raise NoSpace("no room for more log on this member's disk; nothing was written")
 
-    async def propose(self, request: Any, asker: Asker) -> Any:
+    async def propose(self, request: Any, principal: Principal) -> Any:
         """Replicate a request and return the state machine's response; raises what ``Node.propose`` does.
 
         An ``OpenTxn`` is the caller's to close.
         """
         request_id = self._waiters.next_id()
-        data = encode_command(request_id, request, asker)
-        waiter = self._waiters.open(request_id, data, Command(request_id, asker, request))
+        data = encode_command(request_id, request, principal)
+        waiter = self._waiters.open(request_id, data, Command(request_id, principal, request))
         try:
             self.give(waiter)
             return await waiter.future
@@ -72,7 +72,7 @@ class Proposals:
             waiter.give_up()
             raise
         except RequestTimedOut:
-            self._tally.failed_proposals += 1
+            self._metrics.failed_proposals += 1
             raise
         finally:
             self._waiters.close(waiter)

@@ -18,7 +18,7 @@ from raftkv.errors import NoSpace
 from raftkv.raft import Message, Write
 from raftkv.raft.messages import AppendEntriesReply
 from raftkv.server.node.bell import Bell
-from raftkv.server.runtime.tally import Tally
+from raftkv.server.runtime.tally import Metrics
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.wal import Wal
 
@@ -50,11 +50,11 @@ class Writer:
         wal: Wal,
         send: Callable[[Sequence[Message]], None],
         persisted: Callable[[int], None],
-        tally: Tally | None = None,
+        metrics: Metrics | None = None,
     ) -> None:
-        """Begin; ``tally`` counts each write to the log with its sync."""
+        """Begin; ``metrics`` counts each write to the log with its sync."""
         self._wal = wal
-        self._tally = tally
+        self._metrics = metrics
         self._send = send
         self._persisted = persisted
         self._queue: list[_Save | _Mark] = []
@@ -123,13 +123,13 @@ class Writer:
         self._persisted(batch[-1].write.number)
 
     async def _save(self, writes: Sequence[Write], refs: Sequence[SnapshotRef]) -> None:
-        if self._tally is None:
+        if self._metrics is None:
             await self._wal.save(writes, refs)
             return
-        begin, batches = self._tally.now(), self._wal.counters.batches
+        begin, batches = self._metrics.now(), self._wal.counters.batches
         await self._wal.save(writes, refs)
         if self._wal.counters.batches != batches:
-            self._tally.saves.observe(self._tally.now() - begin)
+            self._metrics.saves.observe(self._metrics.now() - begin)
 
     async def _mark(self, mark: _Mark) -> None:
         await self._wal.mark(mark.kept)

@@ -17,7 +17,7 @@ from raftkv.errors import ConfigError, DataDirMismatch
 from raftkv.server.config import Config
 from raftkv.server.peer.context import calling
 from raftkv.server.peer.handshake import printable
-from raftkv.server.state.cluster_version import FIRST, LEVEL
+from raftkv.server.state.cluster_version import FIRST_LEVEL, SUPPORTED_LEVEL
 from raftkv.tls.config import Both
 from raftkv.tls.trust import not_let_in
 
@@ -52,7 +52,7 @@ class Answer(NamedTuple):
 
     cluster_id: int
     members: list[Any]
-    level: int = FIRST
+    level: int = FIRST_LEVEL
     no_tls: str = ""
 
 
@@ -92,9 +92,9 @@ async def find_place(config: Config, tls: Tls = None) -> Place:
             f"Start this member while the cluster runs; a new cluster's members are started with new"
         )
     level = max(answer.level for answer in answers)
-    if level > LEVEL:
+    if level > SUPPORTED_LEVEL:
         raise ConfigError(
-            f"the cluster is at level {level}, and this version of raftkv understands levels up to {LEVEL}: "
+            f"the cluster is at level {level}, and this version of raftkv understands levels up to {SUPPORTED_LEVEL}: "
             f"start this member with the version of the others"
         )
     places = [_place_in(answer, config) for answer in answers]
@@ -147,7 +147,7 @@ async def _members(session: aiohttp.ClientSession, url: str) -> Answer:
         async with session.get(f"{url}/members", allow_redirects=False) as answer:
             members = await answer.json(content_type=None) if answer.status == 200 else []
             cluster = int(answer.headers.get(ETCD_CLUSTER_HEADER, "0"), 16)
-            level = int(answer.headers.get(CLUSTER_LEVEL_HEADER, FIRST))
+            level = int(answer.headers.get(CLUSTER_LEVEL_HEADER, FIRST_LEVEL))
     except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
         # who does not allow the name in a certificate just hangs up: TLS has no word for that
         hung_up = url.startswith("https:") and isinstance(error, aiohttp.ServerDisconnectedError)

@@ -12,7 +12,7 @@ from raftkv import __version__
 from raftkv.errors import ConfigError
 from raftkv.server.config import check_url
 from raftkv.server.node.transport import Introduction
-from raftkv.server.state.cluster_version import FIRST, LEVEL
+from raftkv.server.state.cluster_version import FIRST_LEVEL, SUPPORTED_LEVEL
 
 STREAM_PATH: Final = "/raftkv/peer/stream/v1"
 PROTOCOL: Final = 1
@@ -81,7 +81,7 @@ class Hello(NamedTuple):
     protocol: int = PROTOCOL
     version: str = __version__
     urls: tuple[str, ...] = ()
-    level: int = LEVEL
+    level: int = SUPPORTED_LEVEL
     introduction: Introduction = Introduction()
     target_storage_id: int = 0
 
@@ -111,7 +111,7 @@ def read_hello(headers: Mapping[str, str]) -> Hello:
         target=_number(headers, TARGET_HEADER, base=16),
         protocol=_number(headers, PROTOCOL_HEADER, base=10),
         version=printable(headers.get(VERSION_HEADER, "unknown")),
-        level=_number(headers, LEVEL_HEADER, base=10) if LEVEL_HEADER in headers else FIRST,
+        level=_number(headers, LEVEL_HEADER, base=10) if LEVEL_HEADER in headers else FIRST_LEVEL,
         urls=_urls(headers.get(URLS_HEADER, "")),
         introduction=Introduction(*introduction),
         target_storage_id=target_storage_id,

@@ -12,63 +12,63 @@ from typing import NamedTuple
 from raftkv.trace import Emit, Event
 
 
-class Heard(NamedTuple):
+class TimedEvent(NamedTuple):
     """An event and its time."""
 
     at: datetime
     event: Event
 
 
-class Listener:
+class Subscription:
     """One subscriber's buffer. ``wake`` is called for each new event."""
 
     def __init__(self, capacity: int, wake: Callable[[], None]) -> None:
-        self._heard: deque[Heard] = deque(maxlen=capacity)
+        self._events: deque[TimedEvent] = deque(maxlen=capacity)
         self._lost = 0
         self._wake = wake
 
-    def put(self, heard: Heard) -> None:
+    def put(self, timed: TimedEvent) -> None:
         """Buffer an event, dropping the oldest one if the buffer is full."""
-        if len(self._heard) == self._heard.maxlen:
+        if len(self._events) == self._events.maxlen:
             self._lost += 1
-        self._heard.append(heard)
+        self._events.append(timed)
         self._wake()
 
-    def take(self) -> tuple[int, list[Heard]]:
+    def take(self) -> tuple[int, list[TimedEvent]]:
         """Return the number of events dropped since the last call, and the buffered events."""
-        taken = self._lost, list(self._heard)
-        self._heard.clear()
+        taken = self._lost, list(self._events)
+        self._events.clear()
         self._lost = 0
         return taken
 
 
-class Listeners:
+class EventBus:
     """Passes each event to ``first`` (the log) and then to all subscribers."""
 
     def __init__(self, first: Emit, now: Callable[[], datetime]) -> None:
         self._first = first
         self._now = now
-        self._others: list[Listener] = []
+        self._subscriptions: list[Subscription] = []
 
     @property
     def count(self) -> int:
         """The number of subscribers, not counting ``first``."""
-        return len(self._others)
+        return len(self._subscriptions)
 
     def emit(self, event: Event) -> None:
         """Publish an event."""
         self._first(event)
-        if self._others:
-            heard = Heard(self._now(), event)
-            for listener in self._others:
-                listener.put(heard)
+        if self._subscriptions:
+            timed = TimedEvent(self._now(), event)
+            for subscription in self._subscriptions:
+                subscription.put(timed)
 
     @contextmanager
-    def listening(self, capacity: int, wake: Callable[[], None]) -> Iterator[Listener]:
+    def subscribe(self, capacity: int, wake: Callable[[], None]) -> Iterator[Subscription]:
         """Subscribe for the duration of the block, buffering at most ``capacity`` events."""
-        listener = Listener(capacity, wake)
-        self._others.append(listener)
+        subscription = Subscription(capacity, wake)
+        self._subscriptions.append(subscription)
         try:
-            yield listener
+            yield subscription
         finally:
-            self._others.remove(listener)
+            self._subscriptions.remove(subscription)

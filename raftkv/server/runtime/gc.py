@@ -19,7 +19,7 @@ FREEZE_SLICES: Final = 200
 
 
 @contextmanager
-def set_aside() -> Iterator[None]:
+def gc_suspended() -> Iterator[None]:
     """Disable collection during the block, then exempt all surviving objects from later collections.
 
     Reference counting still frees them. If the collector is already disabled, this does nothing.
@@ -52,7 +52,7 @@ def freezing(work: Sliced[T]) -> Sliced[T]:
         yield
 
 
-def look_at_young() -> None:
+def collect_young() -> None:
     """Collect the young generations, unless the collector is disabled. Call it periodically while freeing.
 
     The collector is triggered by allocations minus deallocations. While the two balance it does not run, and

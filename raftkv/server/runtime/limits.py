@@ -37,5 +37,5 @@ LIMITS: Final = (
     Limit("max-waiting-logins", (errors.TooManyLogins,)),
 )
 
-NAME_OF: Final = {error: limit.name for limit in LIMITS for error in limit.refusals}
+LIMIT_OF_ERROR: Final = {error: limit.name for limit in LIMITS for error in limit.refusals}
 """Maps each error to the name of the limit that it reports."""

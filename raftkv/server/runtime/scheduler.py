@@ -2,7 +2,7 @@
 
 Work that is cut into slices lets others run between two of them. But each turn of the loop then runs a slice
 of *every* long piece of work, and whoever begins enough of them leaves nothing for the small calls of others.
-So here, while others ask for little, one slice runs at a time, and they have the loop for ``REST`` times as
+So here, while others ask for little, one slice runs at a time, and they have the loop for ``BACKOFF_FACTOR`` times as
 long as it took. A slice is what its task does until it waits for anything. uvloop's clock shows whole
 milliseconds only; what one slice is given too much another is given too little.
 """
@@ -15,7 +15,7 @@ from raftkv.server.state.mvcc.slicing import Sliced
 
 T = TypeVar("T")
 
-REST = 3.0
+BACKOFF_FACTOR = 3.0
 """Of what it takes, how often others have that: they keep three quarters of the loop."""
 
 LEAST_REST = 0.002
@@ -36,7 +36,7 @@ async def give_way() -> None:
     await asyncio.sleep(0)
 
 
-class Slices:
+class Scheduler:
     """The long work of one member, in turns."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -110,7 +110,7 @@ class Slices:
         is_alone = now >= self._others_until
         is_short = took < (ALONE_SECONDS if is_alone else SHORT_SECONDS)
         self._together = min(2 * self._together, MOST_TOGETHER) if is_short else 1
-        self._due = 0.0 if is_alone else max(0.0, self._due + REST * took - others)
+        self._due = 0.0 if is_alone else max(0.0, self._due + BACKOFF_FACTOR * took - others)
         if self._due > LEAST_REST:
             self._loop.call_later(self._due, self._give)
             self._due = 0.0

@@ -9,17 +9,17 @@ from contextlib import contextmanager
 
 from raftkv.trace import Emit, SlowStep
 
-BUCKETS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0)
+LATENCY_BUCKETS_SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0)
 """Upper bounds of the latency histogram; one more bucket counts longer steps."""
 
 WARN_SECONDS = 0.1
 """A step that takes this long is logged. Twenty in a row would cost a leader its leadership."""
 
-QUIET_SECONDS = 1.0
+WARN_INTERVAL_SECONDS = 1.0
 """Minimum time between two such warnings."""
 
 
-class Steps:
+class LoopLatency:
     """Measures how long named steps block the event loop. The design target is at most 10 ms each.
 
     Time that no named step accounts for shows up as lag of the clock task.
@@ -29,7 +29,7 @@ class Steps:
         self._now = now
         self._emit = emit
         self._warned_at = float("-inf")
-        self.histogram = [0] * (len(BUCKETS) + 1)
+        self.histogram = [0] * (len(LATENCY_BUCKETS_SECONDS) + 1)
         self.total = 0.0
         self.longest = 0.0
         self.longest_name = ""
@@ -45,10 +45,10 @@ class Steps:
 
     def took(self, name: str, seconds: float) -> None:
         """Record that a step blocked the event loop for ``seconds``."""
-        self.histogram[bisect_left(BUCKETS, seconds)] += 1
+        self.histogram[bisect_left(LATENCY_BUCKETS_SECONDS, seconds)] += 1
         self.total += seconds
         if seconds > self.longest:
             self.longest, self.longest_name = seconds, name
-        if seconds >= WARN_SECONDS and (now := self._now()) - self._warned_at >= QUIET_SECONDS:
+        if seconds >= WARN_SECONDS and (now := self._now()) - self._warned_at >= WARN_INTERVAL_SECONDS:
             self._warned_at = now
             self._emit(SlowStep(name, seconds * 1000))

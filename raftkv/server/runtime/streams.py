@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from raftkv.errors import NodeStopped, NoLeader, RaftKvError, TooManyStreams
 
-LEADERLESS_ELECTIONS = 3
+LEADERLESS_TIMEOUTS = 3
 """Election timeouts without a leader after which a stream that requires one ends, as in etcd."""
 
 End = Callable[[RaftKvError], None]
@@ -25,11 +25,11 @@ class OpenStreams:
     than half loses its newest stream to a newcomer.
     """
 
-    def __init__(self, election_seconds: float, most: int) -> None:
-        self._most = most
-        self._patience = LEADERLESS_ELECTIONS * election_seconds
+    def __init__(self, election_seconds: float, max_streams: int) -> None:
+        self._max_streams = max_streams
+        self._leaderless_seconds = LEADERLESS_TIMEOUTS * election_seconds
         self._streams: dict[End, _Stream] = {}
-        self._of: dict[str, dict[End, None]] = {}  # the same streams by address, oldest first
+        self._by_address: dict[str, dict[End, None]] = {}  # the same streams by address, oldest first
         self._largest = ""  # the last address to hold more than half; only one can at a time
         self._leaderless_since: float | None = None
         self._leader_known = asyncio.Event()
@@ -45,34 +45,34 @@ class OpenStreams:
         Raises NodeStopped, TooManyStreams.
         """
         self._check_running()
-        if len(self._streams) >= self._most:
-            self._make_room(address)
+        if len(self._streams) >= self._max_streams:
+            self._evict_for(address)
         self._streams[end] = _Stream(needs_leader, address)
-        own = self._of.setdefault(address, {})
+        own = self._by_address.setdefault(address, {})
         own[end] = None
         if self._is_more_than_half(len(own)):
             self._largest = address
 
-    def _make_room(self, address: str) -> None:
+    def _evict_for(self, address: str) -> None:
         """End a stream of another address that holds more than half, or raise TooManyStreams."""
-        theirs = self._of.get(self._largest, {})
+        theirs = self._by_address.get(self._largest, {})
         if address == self._largest or not self._is_more_than_half(len(theirs)):
             raise TooManyStreams
         self._end([next(reversed(theirs))], TooManyStreams())
 
     def _is_more_than_half(self, streams: int) -> bool:
         """Return whether an address with ``streams`` streams would still hold half after losing one."""
-        return 2 * (streams - 1) >= self._most
+        return 2 * (streams - 1) >= self._max_streams
 
     def remove(self, end: End) -> None:
         """Unregister a stream. Does nothing if it has already ended."""
         stream = self._streams.pop(end, None)
         if stream is None:
             return
-        own = self._of[stream.address]
+        own = self._by_address[stream.address]
         del own[end]
         if not own:
-            del self._of[stream.address]
+            del self._by_address[stream.address]
 
     async def wait_for_leader(self, has_leader: Callable[[], bool]) -> None:
         """Let a new stream wait for a leader for as long as an open one would. Raises NoLeader.
@@ -83,7 +83,7 @@ class OpenStreams:
         since = self._leaderless_since
         start = asyncio.get_running_loop().time() if since is None else since
         try:
-            async with asyncio.timeout_at(start + self._patience):
+            async with asyncio.timeout_at(start + self._leaderless_seconds):
                 while not has_leader():
                     self._leader_known.clear()
                     await self._leader_known.wait()
@@ -119,7 +119,7 @@ class OpenStreams:
             self._leader_known.set()
         elif self._leaderless_since is None:
             self._leaderless_since = now
-        elif now - self._leaderless_since >= self._patience:
+        elif now - self._leaderless_since >= self._leaderless_seconds:
             self._end([end for end, stream in self._streams.items() if stream.needs_leader], NoLeader())
 
     def stop(self) -> None:

@@ -52,7 +52,7 @@ class WatchCounts(Protocol):
         """The number of replies waiting to be sent."""
 
 
-class Tally:
+class Metrics:
     """One member's counters and histograms. Histograms are in seconds and use etcd's bounds.
 
     ``now`` is the clock for measuring durations. Timeouts use a different one.

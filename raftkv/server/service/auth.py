@@ -23,18 +23,18 @@ from raftkv.errors import (
 )
 from raftkv.schema import auth as schema
 from raftkv.schema.kv import ResponseHeader
-from raftkv.server.auth.login_queue import Turns
+from raftkv.server.auth.login_queue import LoginQueue
 from raftkv.server.node.node import Node
-from raftkv.server.service.header import complete
-from raftkv.server.service.principal import address, asker
-from raftkv.server.state.auth.store import Asker, AuthStore
+from raftkv.server.service.header import fill_header
+from raftkv.server.service.principal import address, current_principal
+from raftkv.server.state.auth.store import AuthStore, Principal
 from raftkv.server.state.commands import GrantToken
 from raftkv.server.state.mvcc.bounds import bounds
 
 T = TypeVar("T")
 
-TOKEN_LETTERS: Final = 16
-HASHED_BYTES: Final = 72
+TOKEN_CHARS: Final = 16
+MAX_PASSWORD_BYTES: Final = 72
 """bcrypt ignores the bytes of a password beyond this length."""
 
 
@@ -49,8 +49,8 @@ class AuthService:
         self._node = node
         self._cost = node.config.bcrypt_cost
         # Hash one password at a time: each takes 50 ms of CPU, and password guessing must not use every core.
-        self._hashing = Turns(node.config.max_waiting_logins)
-        self._nobodys = ""  # checked for unknown users, so that timing does not reveal them
+        self._hashing = LoginQueue(node.config.max_waiting_logins)
+        self._dummy_hash = ""  # checked for unknown users, so that timing does not reveal them
 
     @property
     def _auth(self) -> AuthStore:
@@ -82,9 +82,9 @@ class AuthService:
                 token = await self._node.tokens.make(request.name, revision, self._grant)
                 return schema.AuthenticateResponse(self._header(), token)
 
-    async def _grant(self, user: Asker) -> str:
+    async def _grant(self, user: Principal) -> str:
         """Create a simple token and replicate it to all members."""
-        text = "".join(secrets.choice(string.ascii_letters) for _ in range(TOKEN_LETTERS))
+        text = "".join(secrets.choice(string.ascii_letters) for _ in range(TOKEN_CHARS))
         response: schema.AuthenticateResponse = await self._node.propose(GrantToken(user.user, text), user)
         return response.token
 
@@ -94,11 +94,11 @@ class AuthService:
         user = self._auth.users.get(name)
         if user is not None and user.no_password:
             raise PasswordNotWanted
-        self._nobodys = self._nobodys or await self._hash("")
-        hashed = self._nobodys if user is None else user.hashed
+        self._dummy_hash = self._dummy_hash or await self._hash("")
+        hashed = self._dummy_hash if user is None else user.hashed
         async with self._hashing.turn(address(), "" if user is None else name):
-            fits = await _beside(_fits, _cut(password), hashed.encode())
-        if user is None or not fits:
+            matches = await _in_thread(_verify, _truncate(password), hashed.encode())
+        if user is None or not matches:
             raise AuthFailed
 
     async def user_add(self, request: schema.AuthUserAddRequest) -> schema.AuthUserAddResponse:
@@ -113,9 +113,9 @@ class AuthService:
         """Return a user's roles. Allowed for root and for that user."""
         await self._node.read_barrier()
         try:
-            self._auth.check_root(asker())
+            self._auth.check_root(current_principal())
         except PermissionDenied:
-            if request.name != asker().user:
+            if request.name != current_principal().user:
                 raise
         user = self._auth.users.get(request.name)
         if user is None:
@@ -160,9 +160,9 @@ class AuthService:
         """Return a role's permissions. Allowed for root and for users with that role."""
         await self._node.read_barrier()
         try:
-            self._auth.check_root(asker())
+            self._auth.check_root(current_principal())
         except PermissionDenied:
-            if request.role not in self._auth.users[asker().user].roles:
+            if request.role not in self._auth.users[current_principal().user].roles:
                 raise
         if request.role not in self._auth.roles:
             raise RoleNotFound
@@ -196,23 +196,23 @@ class AuthService:
         return schema.AuthRoleRevokePermissionResponse(await self._change(request))
 
     async def _change(self, request: Any) -> ResponseHeader:
-        header: ResponseHeader = await self._node.propose(request, asker())
-        complete(header, self._node)
+        header: ResponseHeader = await self._node.propose(request, current_principal())
+        fill_header(header, self._node)
         return header
 
     async def _check_root(self) -> None:
         """Require the root role. Called before any expensive work."""
         await self._node.read_barrier()
-        self._auth.check_root(asker())
+        self._auth.check_root(current_principal())
 
     async def _hash(self, password: str) -> str:
         """Hash a password in a thread, because bcrypt is slow by design."""
         async with self._hashing.turn(address(), ""):
-            return await _beside(_hashed, _cut(password), self._cost)
+            return await _in_thread(_bcrypt, _truncate(password), self._cost)
 
     def _header(self) -> ResponseHeader:
         header = ResponseHeader(revision=self._node.machine.store.revision)
-        complete(header, self._node)
+        fill_header(header, self._node)
         return header
 
 
@@ -221,22 +221,22 @@ def _is_valid_range(permission: schema.Permission) -> bool:
     return bool(start) and (end is None or start < end)
 
 
-def _fits(password: bytes, hashed: bytes) -> bool:
+def _verify(password: bytes, hashed: bytes) -> bool:
     import bcrypt  # imported late: the simulator runs without third-party packages
 
     return bcrypt.checkpw(password, hashed)
 
 
-def _hashed(password: bytes, cost: int) -> str:
+def _bcrypt(password: bytes, cost: int) -> str:
     import bcrypt
 
     return bcrypt.hashpw(password, bcrypt.gensalt(cost)).decode("ascii")
 
 
-async def _beside(call: Callable[..., T], *arguments: Any) -> T:
+async def _in_thread(call: Callable[..., T], *arguments: Any) -> T:
     """Run a slow function in a thread, so that it does not block the event loop."""
     return await asyncio.to_thread(call, *arguments)  # noqa: TID251 - it touches no node state
 
 
-def _cut(password: str) -> bytes:
-    return password.encode()[:HASHED_BYTES]
+def _truncate(password: str) -> bytes:
+    return password.encode()[:MAX_PASSWORD_BYTES]

@@ -28,11 +28,11 @@ from raftkv.schema.cluster import (
 from raftkv.schema.kv import ResponseHeader
 from raftkv.server.config import check_url, member_id
 from raftkv.server.node.node import Node
-from raftkv.server.service.header import complete
+from raftkv.server.service.header import fill_header
 from raftkv.server.service.reconfiguration import check_addition, check_promotion, check_removal
 from raftkv.server.state.membership import MemberInfo
 
-AGAIN_SECONDS = 0.05
+RETRY_SECONDS = 0.05
 """Delay before retrying a change that was refused because another one is in flight."""
 
 
@@ -58,27 +58,27 @@ class ClusterService:
             members = self._node.machine.membership.members()
         else:
             members = self._node.members()
-        return MemberListResponse(self._header(), [_shown(member) for member in members])
+        return MemberListResponse(self._header(), [_to_api_member(member) for member in members])
 
     async def member_add(self, request: MemberAddRequest) -> MemberAddResponse:
         """Add a member; the operator starts it after this call returns.
 
         The id is derived from the peer URLs and the time, so a removed member can rejoin under a new id.
         """
-        urls = usable_peer_urls(request.peerURLs)
+        urls = parse_peer_urls(request.peerURLs)
         if self._node.config.strict_reconfig_check:
             check_addition(self._node, is_learner=request.isLearner)
         new_id = member_id(urls, str(int(self._clock())))
         added = MemberInfo(new_id, "", urls, (), request.isLearner)
         kind = ChangeKind.ADD_LEARNER if request.isLearner else ChangeKind.ADD_VOTER
         members = await self._change(kind, added)
-        return MemberAddResponse(self._header(), _shown(added), members)
+        return MemberAddResponse(self._header(), _to_api_member(added), members)
 
     async def member_remove(self, request: MemberRemoveRequest) -> MemberRemoveResponse:
         """Remove a member permanently. It shuts down when it learns of its removal."""
         if self._node.config.strict_reconfig_check:
             check_removal(self._node, request.ID)
-        members = await self._change(ChangeKind.REMOVE, _known_by_id(request.ID))
+        members = await self._change(ChangeKind.REMOVE, _member_with_id(request.ID))
         return MemberRemoveResponse(self._header(), members)
 
     async def member_update(self, request: MemberUpdateRequest) -> MemberUpdateResponse:
@@ -86,45 +86,45 @@ class ClusterService:
 
         etcd accepts invalid ones and then cannot start; they are rejected here.
         """
-        urls = usable_peer_urls(request.peerURLs)
-        told = _known_by_id(request.ID)._replace(peer_urls=urls)
-        members = await self._change(ChangeKind.UPDATE, told)
+        urls = parse_peer_urls(request.peerURLs)
+        updated = _member_with_id(request.ID)._replace(peer_urls=urls)
+        members = await self._change(ChangeKind.UPDATE, updated)
         return MemberUpdateResponse(self._header(), members)
 
     async def member_promote(self, request: MemberPromoteRequest) -> MemberPromoteResponse:
         """Promote a learner to a voter. It must have at least 90 % of the leader's log."""
         if self._node.config.strict_reconfig_check:
             check_promotion(self._node)
-        members = await self._change(ChangeKind.PROMOTE, _known_by_id(request.ID))
+        members = await self._change(ChangeKind.PROMOTE, _member_with_id(request.ID))
         return MemberPromoteResponse(self._header(), members)
 
     async def _change(self, kind: ChangeKind, member: MemberInfo) -> list[Member]:
         """Apply a membership change, waiting for changes in flight, and return all members."""
         loop = asyncio.get_running_loop()
-        until = loop.time() + self._node.config.request_timeout
+        deadline = loop.time() + self._node.config.request_timeout
         while True:
             try:
                 members = await self._node.change_members(kind, member)
             except LearnerNotReady:
                 raise
             except ChangeRefused as refused:
-                if loop.time() >= until:
+                if loop.time() >= deadline:
                     raise RequestTimedOut(str(refused)) from refused
-                await asyncio.sleep(AGAIN_SECONDS)
+                await asyncio.sleep(RETRY_SECONDS)
             except NoLeader as error:
                 if kind is ChangeKind.PROMOTE:
                     raise
                 raise RequestTimedOut(str(error)) from error  # as in etcd, where proposals wait
             else:
-                return [_shown(one) for one in members]
+                return [_to_api_member(one) for one in members]
 
     def _header(self) -> ResponseHeader:
         header = ResponseHeader()
-        complete(header, self._node)
+        fill_header(header, self._node)
         return header
 
 
-def usable_peer_urls(given: Iterable[str]) -> tuple[str, ...]:
+def parse_peer_urls(given: Iterable[str]) -> tuple[str, ...]:
     """Validate peer URLs and return them stripped and sorted. Raises MemberBadURLs."""
     urls = sorted(url.strip() for url in given)
     if not urls:
@@ -137,11 +137,11 @@ def usable_peer_urls(given: Iterable[str]) -> tuple[str, ...]:
     return tuple(urls)
 
 
-def _known_by_id(member_id: int) -> MemberInfo:
+def _member_with_id(member_id: int) -> MemberInfo:
     return MemberInfo(member_id, "", (), (), is_learner=False)
 
 
-def _shown(member: MemberInfo) -> Member:
+def _to_api_member(member: MemberInfo) -> Member:
     return Member(
         ID=member.id,
         name=member.name,

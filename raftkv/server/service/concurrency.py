@@ -32,16 +32,16 @@ from raftkv.schema.watch import Event, EventType, WatchCreateRequest, WatchReque
 from raftkv.server.node.node import Node
 from raftkv.server.service.kv import KvService
 from raftkv.server.service.lease import LeaseService
-from raftkv.server.service.principal import asking
+from raftkv.server.service.principal import acting_as
 from raftkv.server.service.watch import DENIED, WatchService
 from raftkv.server.state.auth.store import MEMBER
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS
 
-SESSION_TTL = 60
+SESSION_TTL_SECONDS = 60
 """TTL of the lease granted to a request that names none. Nothing renews that lease."""
 
 
-class Place(NamedTuple):
+class Ticket(NamedTuple):
     """A contender's place in a queue: its key, the key's create revision, and the header of the enqueuing txn.
 
     ``found`` is the existing key-value pair if the contender was already queued.
@@ -53,15 +53,15 @@ class Place(NamedTuple):
     found: KeyValue | None
 
 
-class Seen(NamedTuple):
+class QueueView(NamedTuple):
     """One read of a queue: the newest key that is older than a ticket, and whether the ticket still exists."""
 
     header: ResponseHeader
     older: KeyValue | None
-    stands: bool
+    is_queued: bool
 
 
-class Front(NamedTuple):
+class WaitResult(NamedTuple):
     """The result of a wait: no older key is left.
 
     ``header`` belongs to the read that found this, not to the enqueuing txn: the predecessor may have left
@@ -69,7 +69,7 @@ class Front(NamedTuple):
     """
 
     header: ResponseHeader
-    stands: bool
+    is_queued: bool
 
 
 class Events:
@@ -96,14 +96,14 @@ class Events:
                     for count, event in enumerate(reply.events(lambda: self._node.machine.store), 1):
                         yield header, event
                         if count % SLICE_KEYS == 0:  # one revision may have a million events
-                            await self._node.slices.next()
+                            await self._node.scheduler.next()
 
 
 async def _only(request: WatchRequest) -> AsyncIterator[WatchRequest]:
     yield request
 
 
-class Queue:
+class WaitQueue:
     """The keys under ``NAME/``, ordered by create revision."""
 
     def __init__(self, name: bytes, kv: KvService, events: Events) -> None:
@@ -112,7 +112,7 @@ class Queue:
         self.prefix = name + b"/"
         self.end = name + bytes([ord("/") + 1])
 
-    async def enter(self, lease: int, value: bytes) -> Place:
+    async def enter(self, lease: int, value: bytes) -> Ticket:
         """Put the key for a lease, unless it already exists."""
         key = self.prefix + b"%x" % lease
         response = await self._kv.txn(
@@ -124,30 +124,30 @@ class Queue:
         )
         header = header_of(response)
         if response.succeeded:
-            return Place(key, header.revision, header, None)
-        there = response.responses[0].response_range
-        assert there is not None, "a range operation has a range response"
-        return Place(key, there.kvs[0].create_revision, header, there.kvs[0])
+            return Ticket(key, header.revision, header, None)
+        existing = response.responses[0].response_range
+        assert existing is not None, "a range operation has a range response"
+        return Ticket(key, existing.kvs[0].create_revision, header, existing.kvs[0])
 
-    async def wait_for_front(self, place: Place) -> Front:
+    async def wait_for_front(self, ticket: Ticket) -> WaitResult:
         """Wait until no older key is left, and report whether the ticket still exists.
 
         If the wait is cancelled or fails, the ticket's key is deleted. A key that was created again under the
         same lease is left alone, because it may own the lock by now.
         """
         try:
-            seen = await self._look(place)
-            while seen.older is not None:
-                await self._wait_deleted(seen.older.key, seen.header.revision + 1)
-                seen = await self._look(place)
+            view = await self._read(ticket)
+            while view.older is not None:
+                await self._wait_deleted(view.older.key, view.header.revision + 1)
+                view = await self._read(ticket)
         except (asyncio.CancelledError, RaftKvError):
             # Act as the member itself: the caller's token or permissions may be gone by now.
-            with suppress(RaftKvError), asking(lambda: MEMBER):
-                await self.take_back(place.key, place.revision)
+            with suppress(RaftKvError), acting_as(lambda: MEMBER):
+                await self.withdraw(ticket.key, ticket.revision)
             raise
-        return Front(seen.header, seen.stands)
+        return WaitResult(view.header, view.is_queued)
 
-    async def take_back(self, key: bytes, revision: int) -> TxnResponse:
+    async def withdraw(self, key: bytes, revision: int) -> TxnResponse:
         """Delete ``key`` if it was created at ``revision``."""
         delete = RequestOp(request_delete_range=DeleteRangeRequest(key))
         return await self._kv.txn(TxnRequest([created_at(key, revision)], [delete]))
@@ -156,15 +156,15 @@ class Queue:
         """Read the oldest key in the queue, if any."""
         return await self._kv.range(self._by_age(SortOrder.ASCEND))
 
-    async def _look(self, place: Place) -> Seen:
+    async def _read(self, ticket: Ticket) -> QueueView:
         """Read a ticket's predecessor and the ticket's own key at the same revision."""
         before = self._by_age(SortOrder.DESCEND)
-        before.max_create_revision = place.revision - 1
-        reads = [RequestOp(request_range=before), RequestOp(request_range=RangeRequest(place.key))]
+        before.max_create_revision = ticket.revision - 1
+        reads = [RequestOp(request_range=before), RequestOp(request_range=RangeRequest(ticket.key))]
         response = await self._kv.txn(TxnRequest(success=reads))
         older, own = (op.response_range.kvs if op.response_range else [] for op in response.responses)
-        stands = bool(own) and own[0].create_revision == place.revision
-        return Seen(header_of(response), older[0] if older else None, stands)
+        is_queued = bool(own) and own[0].create_revision == ticket.revision
+        return QueueView(header_of(response), older[0] if older else None, is_queued)
 
     def _by_age(self, order: SortOrder) -> RangeRequest:
         return RangeRequest(self.prefix, self.end, limit=1, sort_order=order, sort_target=SortTarget.CREATE)
@@ -179,7 +179,7 @@ class Queue:
 
 async def lease_or_new(lease: int, leases: LeaseService) -> int:
     """Return ``lease``, or grant a new one if it is 0."""
-    return lease or (await leases.grant(LeaseGrantRequest(TTL=SESSION_TTL))).ID
+    return lease or (await leases.grant(LeaseGrantRequest(TTL=SESSION_TTL_SECONDS))).ID
 
 
 def created_at(key: bytes, revision: int) -> Compare:

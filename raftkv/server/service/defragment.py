@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from raftkv.server.node.node import Node
 
-POLL_SECONDS = 0.01
+COMPACTION_POLL_SECONDS = 0.01
 """Interval at which ``defragment`` checks whether physical compaction has finished."""
 
 REPACK_BLOCKS = 16
@@ -20,12 +20,12 @@ async def defragment(node: Node) -> None:
     Raises NoSpace (the snapshot does not fit), StorageError, NodeStopped.
     """
     await _removed(node, node.machine.store.compact_revision)
-    place: bytes | None = b""
-    while place is not None:
-        place = node.machine.store.repack_step(place, REPACK_BLOCKS)
+    next_key: bytes | None = b""
+    while next_key is not None:
+        next_key = node.machine.store.repack_step(next_key, REPACK_BLOCKS)
         await asyncio.sleep(0)
     await node.snapshot_now()
-    with node.steps.timed("free memory"):
+    with node.latency.timed("free memory"):
         _free_memory()
 
 
@@ -33,7 +33,7 @@ async def _removed(node: Node, revision: int) -> None:
     while True:
         if node.machine.store.compacted_physically() >= revision:
             return
-        await asyncio.sleep(POLL_SECONDS)
+        await asyncio.sleep(COMPACTION_POLL_SECONDS)
 
 
 def _free_memory() -> None:

@@ -18,13 +18,13 @@ from raftkv.schema.maintenance import DowngradeAction, DowngradeRequest
 CLUSTER_VERSION = "3.5.0"
 """The lowest API version among the members, in the form that etcd reports it."""
 
-TARGET = (3, 4)
+DOWNGRADE_TARGET = (3, 4)
 """The previous minor version: the only one to which etcd would allow a downgrade."""
 
 _NUMBER = r"([0-9]{1,19})"
-_WORDS = r"(?:[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?"
-_SEMANTIC = re.compile(rf"{_NUMBER}\.{_NUMBER}(?:\.{_NUMBER}(?:-{_WORDS})?(?:\+{_WORDS})?)?")
-_LARGEST = 2**63 - 1
+_IDENTIFIERS = r"(?:[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?"
+_SEMVER = re.compile(rf"{_NUMBER}\.{_NUMBER}(?:\.{_NUMBER}(?:-{_IDENTIFIERS})?(?:\+{_IDENTIFIERS})?)?")
+_MAX_INT64 = 2**63 - 1
 
 
 async def check_downgrade(request: DowngradeRequest, barrier: Callable[[], Awaitable[None]]) -> None:
@@ -36,9 +36,9 @@ async def check_downgrade(request: DowngradeRequest, barrier: Callable[[], Await
     """
     match request.action:
         case DowngradeAction.VALIDATE | DowngradeAction.ENABLE:
-            target = _parse(request.version)
+            target = _parse_version(request.version)
             await barrier()
-            if target != TARGET:
+            if target != DOWNGRADE_TARGET:
                 raise InvalidDowngradeTarget
             if request.action == DowngradeAction.ENABLE:
                 raise DowngradeImpossible
@@ -49,8 +49,8 @@ async def check_downgrade(request: DowngradeRequest, barrier: Callable[[], Await
             raise UnknownAction
 
 
-def _parse(text: str) -> tuple[int, int]:
-    match = _SEMANTIC.fullmatch(text)
-    if match is None or any(int(number) > _LARGEST for number in match.groups(default="0")):
+def _parse_version(text: str) -> tuple[int, int]:
+    match = _SEMVER.fullmatch(text)
+    if match is None or any(int(number) > _MAX_INT64 for number in match.groups(default="0")):
         raise WrongVersionFormat
     return int(match[1]), int(match[2])

@@ -25,7 +25,7 @@ from raftkv.schema.kv import (
     TxnResponse,
 )
 from raftkv.schema.watch import EventType
-from raftkv.server.service.concurrency import Events, Queue, created_at, header_of, lease_or_new
+from raftkv.server.service.concurrency import Events, WaitQueue, created_at, header_of, lease_or_new
 from raftkv.server.service.kv import KvService
 from raftkv.server.service.lease import LeaseService
 
@@ -46,16 +46,16 @@ class ElectionService:
         """
         lease = await lease_or_new(request.lease, self._leases)
         queue = self._queue(request.name)
-        place = await queue.enter(lease, request.value)
-        leader = LeaderKey(request.name, place.key, place.revision, lease)
-        if place.found is not None and place.found.value != request.value:
+        ticket = await queue.enter(lease, request.value)
+        leader = LeaderKey(request.name, ticket.key, ticket.revision, lease)
+        if ticket.found is not None and ticket.found.value != request.value:
             try:
                 await self._replace(leader, lease, request.value)
             except RaftKvError:
-                await self._give_up(leader)
+                await self._resign(leader)
                 raise
-        await queue.wait_for_front(place)
-        return CampaignResponse(place.header, leader)
+        await queue.wait_for_front(ticket)
+        return CampaignResponse(ticket.header, leader)
 
     async def proclaim(self, request: ProclaimRequest) -> ProclaimResponse:
         """Update the leader's value. Raises LeaderKeyMissing, ElectionNotLeader."""
@@ -90,9 +90,9 @@ class ElectionService:
         """Give up leadership; does nothing if it is already lost. Raises LeaderKeyMissing."""
         if request.leader is None:
             raise LeaderKeyMissing
-        return ResignResponse(header_of(await self._give_up(request.leader)))
+        return ResignResponse(header_of(await self._resign(request.leader)))
 
-    async def _next_leader(self, queue: Queue) -> tuple[ResponseHeader, KeyValue]:
+    async def _next_leader(self, queue: WaitQueue) -> tuple[ResponseHeader, KeyValue]:
         first = await queue.first()
         if first.kvs:
             return header_of(first), first.kvs[0]
@@ -111,8 +111,8 @@ class ElectionService:
             raise ElectionNotLeader
         return header_of(response)
 
-    async def _give_up(self, leader: LeaderKey) -> TxnResponse:
-        return await self._queue(leader.name).take_back(leader.key, leader.rev)
+    async def _resign(self, leader: LeaderKey) -> TxnResponse:
+        return await self._queue(leader.name).withdraw(leader.key, leader.rev)
 
-    def _queue(self, name: bytes) -> Queue:
-        return Queue(name, self._kv, self._events)
+    def _queue(self, name: bytes) -> WaitQueue:
+        return WaitQueue(name, self._kv, self._events)

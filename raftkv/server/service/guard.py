@@ -34,12 +34,12 @@ from raftkv.schema.maintenance import (
     StatusRequest,
 )
 from raftkv.server.node.node import Node
-from raftkv.server.service.principal import asker
+from raftkv.server.service.principal import current_principal
 
-FOR_ALL: Final = (AuthenticateRequest, HealthCheckRequest)
+NEEDS_NO_TOKEN: Final = (AuthenticateRequest, HealthCheckRequest)
 """Requests whose token is ignored, so that a client with an expired token can log in again."""
 
-FOR_ROOT: Final = (
+NEEDS_ROOT: Final = (
     MemberAddRequest,
     MemberRemoveRequest,
     MemberUpdateRequest,
@@ -52,7 +52,7 @@ FOR_ROOT: Final = (
     DowngradeRequest,
     CompactionRequest,
 )
-FOR_USERS: Final = (
+NEEDS_USER: Final = (
     MemberListRequest,
     LeaseGrantRequest,
     LeaseKeepAliveRequest,
@@ -63,7 +63,7 @@ FOR_USERS: Final = (
 )
 
 
-def check_asker(node: Node, request: Any) -> None:
+def authorize(node: Node, request: Any) -> None:
     """Check that the caller has the valid token or the root role that this kind of request requires.
 
     Permissions on keys are checked later: by the service for reads, by the state machine for writes. Calls
@@ -74,7 +74,7 @@ def check_asker(node: Node, request: Any) -> None:
     if not auth.enabled:
         return
     changes_alarms = isinstance(request, AlarmRequest) and request.action != AlarmAction.GET
-    if isinstance(request, FOR_ROOT) or changes_alarms:
-        auth.check_root(asker())
-    elif isinstance(request, FOR_USERS):
-        auth.check_user(asker())
+    if isinstance(request, NEEDS_ROOT) or changes_alarms:
+        auth.check_root(current_principal())
+    elif isinstance(request, NEEDS_USER):
+        auth.check_user(current_principal())

@@ -4,7 +4,7 @@ from raftkv.schema.kv import ResponseHeader
 from raftkv.server.node.node import Node
 
 
-def complete(header: ResponseHeader | None, node: Node) -> None:
+def fill_header(header: ResponseHeader | None, node: Node) -> None:
     """Add the cluster id, member id and term to a header that already holds its revision."""
     assert header is not None, "every response of the state machine has a header"
     header.cluster_id = node.cluster_id

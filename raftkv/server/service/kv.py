@@ -24,18 +24,18 @@ from raftkv.schema.kv import (
     TxnResponse,
 )
 from raftkv.server.node.node import Node
-from raftkv.server.service.header import complete
+from raftkv.server.service.header import fill_header
 from raftkv.server.service.limits import check_message, check_proposal
-from raftkv.server.service.principal import asker
+from raftkv.server.service.principal import current_principal
 from raftkv.server.service.txn_admission import (
-    MOST_LISTS,
+    NESTED_OPS_FACTOR,
     SMALL,
     WAITING_A_WRITE,
     Cost,
     LargeTxns,
-    keys_of,
-    most_keys,
-    operations_of,
+    count_keys,
+    count_operations,
+    key_limit,
 )
 from raftkv.server.state.auth.permissions import check_request
 from raftkv.server.state.mvcc import validate
@@ -75,7 +75,7 @@ class KvService:
 
     async def range(self, request: RangeRequest) -> RangeResponse:
         """Read one key or a range of keys."""
-        self._large.notice()
+        self._large.record_small_request()
         check_message(request, self._max_request_bytes)
         validate.check_range(request)
         if not request.serializable:
@@ -86,19 +86,19 @@ class KvService:
                 response = await self._finish(scan)
         else:
             response = self._store.range(request)
-        complete(response.header, self._node)
+        fill_header(response.header, self._node)
         return response
 
     async def put(self, request: PutRequest) -> PutResponse:
         """Write one key."""
-        self._large.notice()
+        self._large.record_small_request()
         size = check_message(request, self._max_request_bytes)
         if not self._node.quota.admits(request):
             await self._node.quota.refuse()
         validate.check_put(request)
         check_proposal(size, self._max_request_bytes)
-        response: PutResponse = await self._node.propose(request, asker())
-        complete(response.header, self._node)
+        response: PutResponse = await self._node.propose(request, current_principal())
+        fill_header(response.header, self._node)
         return response
 
     async def delete_range(self, request: DeleteRangeRequest) -> DeleteRangeResponse:
@@ -106,8 +106,8 @@ class KvService:
         size = check_message(request, self._max_request_bytes)
         validate.check_delete_range(request)
         check_proposal(size, self._max_request_bytes)
-        response: DeleteRangeResponse = await self._node.propose(request, asker())
-        complete(response.header, self._node)
+        response: DeleteRangeResponse = await self._node.propose(request, current_principal())
+        fill_header(response.header, self._node)
         return response
 
     async def txn(self, request: TxnRequest) -> TxnResponse:
@@ -116,20 +116,20 @@ class KvService:
         if not self._node.quota.admits(request):
             await self._node.quota.refuse()
         validate.check_txn(request, self._max_txn_ops)
-        operations = operations_of(request)
-        if operations > MOST_LISTS * self._max_txn_ops:
+        operations = count_operations(request)
+        if operations > NESTED_OPS_FACTOR * self._max_txn_ops:
             raise TooManyOps
-        cost = Cost(operations, keys_of(request, self._store.table))
-        if cost.whole <= SMALL:
-            self._large.notice()
+        cost = Cost(operations, count_keys(request, self._store.table))
+        if cost.total <= SMALL:
+            self._large.record_small_request()
             return await self._run(request, size, cost)
         # Who needs no leader does not wait for those who wait for one.
         is_local = is_read_only(request) and is_serializable(request)
-        async with (self._large_local if is_local else self._large).turn(cost.whole):
+        async with (self._large_local if is_local else self._large).turn(cost.total):
             return await self._run(request, size, cost)
 
     async def _run(self, request: TxnRequest, size: int, cost: Cost) -> TxnResponse:
-        if cost.keys and cost.keys > most_keys(self._store.table):
+        if cost.keys and cost.keys > key_limit(self._store.table):
             raise TooManyOps
         if is_read_only(request):
             if not is_serializable(request):
@@ -139,34 +139,34 @@ class KvService:
         else:
             check_proposal(size, self._max_request_bytes)
             response = await self._propose_txn(request)
-        complete(response.header, self._node)
+        fill_header(response.header, self._node)
         return response
 
     async def _propose_txn(self, request: TxnRequest) -> TxnResponse:
         """Run a txn that writes; what it reads is read here, once it is applied, as it was then."""
-        answer: TxnResponse | OpenTxn = await self._node.propose(request, asker())
+        answer: TxnResponse | OpenTxn = await self._node.propose(request, current_principal())
         if isinstance(answer, TxnResponse):
             return answer
         with answer as txn:
             while True:
                 if txn.step(RANGE_SLICE_KEYS):
                     return txn.response
-                await self._node.slices.next()
+                await self._node.scheduler.next()
 
     async def compact(self, request: CompactionRequest) -> CompactionResponse:
         """Let history below a revision go; ``physical`` waits until it is gone on this member."""
         check_message(request, self._max_request_bytes)
         validate.check_compaction(request)
-        response: CompactionResponse = await self._node.propose(request, asker())
+        response: CompactionResponse = await self._node.propose(request, current_principal())
         if request.physical:
             await self._removed(request.revision)
-        complete(response.header, self._node)
+        fill_header(response.header, self._node)
         return response
 
     def _check_read(self, request: RangeRequest | TxnRequest) -> None:
         """Refuse to read what the asker may not; what is written the state machine checks."""
         auth = self._node.machine.auth
-        if auth.enabled and (ranges := auth.ranges_of(asker())) is not None:
+        if auth.enabled and (ranges := auth.ranges_of(current_principal())) is not None:
             check_request(ranges, request, self._store)
 
     async def _read_txn(self, request: TxnRequest) -> TxnResponse:
@@ -176,7 +176,7 @@ class KvService:
             pinned.callback(store.pin(revision))
             planning = plan_txn(store.table, request, revision, RANGE_SLICE_KEYS)
             is_large = self._node.machine.is_large(request, RANGE_SLICE_KEYS)
-            plan = await self._node.slices.run(planning) if is_large else finish(planning)
+            plan = await self._node.scheduler.run(planning) if is_large else finish(planning)
             response = TxnResponse(ResponseHeader(revision=revision), plan.succeeded)
             # all opened before any is read: one that can't be read fails the txn, and all see one state
             reads = [op.request_range for op in plan.operations if op.request_range is not None]
@@ -194,5 +194,5 @@ class KvService:
     async def _finish(self, scan: RangeScan) -> RangeResponse:
         """Read in slices; others have the event loop between two of them."""
         while not scan.step(RANGE_SLICE_KEYS):
-            await self._node.slices.next()
+            await self._node.scheduler.next()
         return scan.response()

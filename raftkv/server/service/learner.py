@@ -7,7 +7,7 @@ from raftkv.schema.kv import RangeRequest
 from raftkv.schema.maintenance import SnapshotRequest, StatusRequest
 from raftkv.server.node.node import Node
 
-ANSWERED = (StatusRequest, SnapshotRequest)
+SERVED_BY_LEARNERS = (StatusRequest, SnapshotRequest)
 """Requests that a learner serves like any other member."""
 
 
@@ -16,7 +16,7 @@ def check_learner(node: Node, request: Any) -> None:
 
     As in etcd, a member counts as a learner once it has applied its own addition.
     """
-    if not node.is_learner or isinstance(request, ANSWERED):
+    if not node.is_learner or isinstance(request, SERVED_BY_LEARNERS):
         return
     if not (isinstance(request, RangeRequest) and request.serializable):
         raise NotSupportedForLearner(f"{type(request).__name__} on a learner")

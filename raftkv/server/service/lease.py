@@ -24,19 +24,19 @@ from raftkv.schema.lease import (
 )
 from raftkv.server.node.node import Node
 from raftkv.server.node.questions import KeepAlive, TimeToLive
-from raftkv.server.service.guard import check_asker
-from raftkv.server.service.header import complete
+from raftkv.server.service.guard import authorize
+from raftkv.server.service.header import fill_header
 from raftkv.server.service.learner import check_learner
 from raftkv.server.service.lease_permissions import RenewalCheck
-from raftkv.server.service.principal import asker
+from raftkv.server.service.principal import current_principal
 from raftkv.server.state.auth.permissions import check_read
 from raftkv.server.state.mvcc import validate
 from raftkv.server.state.mvcc.bounds import bounds
 
-LISTED_AT_ONCE = 2000
+LIST_SLICE_LEASES = 2000
 """Leases listed per slice, about 1 ms."""
 
-CHECKED_AT_ONCE = 500
+CHECK_SLICE_KEYS = 500
 """Keys checked for read permission per slice, about 1 ms."""
 
 
@@ -62,14 +62,16 @@ class LeaseService:
             raise TooManyLeases
         seconds = max(request.TTL, self._node.config.min_lease_ttl)
         lease = request.ID or self._node.new_lease_id()
-        response: LeaseGrantResponse = await self._node.propose(LeaseGrantRequest(seconds, lease), asker())
-        complete(response.header, self._node)
+        response: LeaseGrantResponse = await self._node.propose(
+            LeaseGrantRequest(seconds, lease), current_principal()
+        )
+        fill_header(response.header, self._node)
         return response
 
     async def revoke(self, request: LeaseRevokeRequest) -> LeaseRevokeResponse:
         """Revoke a lease and delete its keys."""
-        response: LeaseRevokeResponse = await self._node.propose(request, asker())
-        complete(response.header, self._node)
+        response: LeaseRevokeResponse = await self._node.propose(request, current_principal())
+        fill_header(response.header, self._node)
         return response
 
     async def keep_alive(
@@ -82,7 +84,7 @@ class LeaseService:
         """
         async for request in requests:
             check_learner(self._node, request)
-            check_asker(self._node, request)
+            authorize(self._node, request)
             yield await self.keep_alive_once(request)
 
     async def keep_alive_once(self, request: LeaseKeepAliveRequest) -> LeaseKeepAliveResponse:
@@ -107,24 +109,24 @@ class LeaseService:
         """List the leases that this member knows. The leader sorts them by expiry time."""
         leases = await self._node.leases_in_order()
         listed: list[LeaseStatus] = []
-        for start in range(0, len(leases), LISTED_AT_ONCE):
-            for lease in leases[start : start + LISTED_AT_ONCE] if self._node.machine.auth.enabled else ():
+        for start in range(0, len(leases), LIST_SLICE_LEASES):
+            for lease in leases[start : start + LIST_SLICE_LEASES] if self._node.machine.auth.enabled else ():
                 await self._check_keys(self._node.machine.store.table.attachments.unsorted_keys_of(lease))
-            listed += [LeaseStatus(lease) for lease in leases[start : start + LISTED_AT_ONCE]]
+            listed += [LeaseStatus(lease) for lease in leases[start : start + LIST_SLICE_LEASES]]
             await asyncio.sleep(0)
         return LeaseLeasesResponse(self._header(), listed)
 
     async def _check_keys(self, keys: Sequence[bytes]) -> None:
         """Raise PermissionDenied unless the caller may read all of ``keys``. Runs in slices."""
-        for start in range(0, len(keys), CHECKED_AT_ONCE):
-            ranges = self._node.machine.auth.ranges_of(asker())
+        for start in range(0, len(keys), CHECK_SLICE_KEYS):
+            ranges = self._node.machine.auth.ranges_of(current_principal())
             if ranges is None:
                 return
-            for key in keys[start : start + CHECKED_AT_ONCE]:
+            for key in keys[start : start + CHECK_SLICE_KEYS]:
                 check_read(ranges, bounds(key, b""))
             await asyncio.sleep(0)
 
     def _header(self) -> ResponseHeader:
         header = ResponseHeader(revision=self._node.machine.store.revision)
-        complete(header, self._node)
+        fill_header(header, self._node)
         return header

@@ -6,7 +6,7 @@ from itertools import islice
 from raftkv.errors import PermissionDenied
 from raftkv.schema.lease import LeaseRevokeRequest
 from raftkv.server.node.node import Node
-from raftkv.server.service.principal import asker
+from raftkv.server.service.principal import current_principal
 from raftkv.server.state.auth.permissions import Ranges, check_request
 from raftkv.server.state.mvcc.versions import LEASE
 
@@ -61,14 +61,14 @@ class RenewalCheck:
             barrier.cancel()
 
     def _ranges(self) -> Ranges | None:
-        return self._node.machine.auth.ranges_of(asker())
+        return self._node.machine.auth.ranges_of(current_principal())
 
     def _check_quickly(self, lease: int) -> bool:
         """Return True if the renewal is allowed, False if only a scan can tell. Raises PermissionDenied."""
         ranges, store = self._ranges(), self._node.machine.store
         if ranges is None:
             return True
-        denied = self._denials.get((asker().user, lease))
+        denied = self._denials.get((current_principal().user, lease))
         if denied is not None and denied not in ranges.write:
             version = store.table.live(denied)
             if version is not None and version[LEASE] == lease:
@@ -81,7 +81,7 @@ class RenewalCheck:
 
     async def _scan(self, lease: int) -> None:
         """Check the keys that the lease has now against the permissions that the caller has now."""
-        ranges, store, user = self._ranges(), self._node.machine.store, asker().user
+        ranges, store, user = self._ranges(), self._node.machine.store, current_principal().user
         assert ranges is not None, "root needs no scan"
         revision, keys = store.revision, store.table.attachments.unsorted_keys_of(lease)
         for start in range(0, len(keys), KEYS_PER_SLICE):

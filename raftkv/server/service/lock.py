@@ -3,7 +3,7 @@
 from raftkv.errors import SessionExpired
 from raftkv.schema.kv import DeleteRangeRequest
 from raftkv.schema.lock import LockRequest, LockResponse, UnlockRequest, UnlockResponse
-from raftkv.server.service.concurrency import Events, Queue, lease_or_new
+from raftkv.server.service.concurrency import Events, WaitQueue, lease_or_new
 from raftkv.server.service.kv import KvService
 from raftkv.server.service.lease import LeaseService
 
@@ -22,12 +22,12 @@ class LockService:
         Raises SessionExpired (the lease ended during the wait) and the errors of the KV and Lease services.
         """
         lease = await lease_or_new(request.lease, self._leases)
-        queue = Queue(request.name, self._kv, self._events)
-        place = await queue.enter(lease, b"")
-        front = await queue.wait_for_front(place)
-        if not front.stands:
+        queue = WaitQueue(request.name, self._kv, self._events)
+        ticket = await queue.enter(lease, b"")
+        front = await queue.wait_for_front(ticket)
+        if not front.is_queued:
             raise SessionExpired
-        return LockResponse(front.header, place.key)
+        return LockResponse(front.header, ticket.key)
 
     async def unlock(self, request: UnlockRequest) -> UnlockResponse:
         """Release a lock by deleting its key. A missing key is not an error."""

@@ -32,8 +32,8 @@ from raftkv.schema.maintenance import (
 from raftkv.server.node.node import Node
 from raftkv.server.service.defragment import defragment
 from raftkv.server.service.downgrade import CLUSTER_VERSION, check_downgrade
-from raftkv.server.service.header import complete
-from raftkv.server.service.principal import asker
+from raftkv.server.service.header import fill_header
+from raftkv.server.service.principal import current_principal
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.parts import Block
 
@@ -85,7 +85,7 @@ class MaintenanceService:
             isLearner=self._node.member_id in raft.configuration.learners,
         )
         response.errors += [describe_alarm(alarm) for alarm in self._machine.alarms.raised()]
-        complete(response.header, self._node)
+        fill_header(response.header, self._node)
         return response
 
     async def alarm(self, request: AlarmRequest) -> AlarmResponse:
@@ -102,22 +102,22 @@ class MaintenanceService:
             case AlarmAction.ACTIVATE | AlarmAction.DEACTIVATE:
                 if request.action == AlarmAction.ACTIVATE and request.alarm not in list(AlarmType):
                     raise InvalidRequest(f"unknown alarm {request.alarm}")
-                response = await self._node.propose(request, asker())
+                response = await self._node.propose(request, current_principal())
             case _:
                 raise InvalidRequest(f"unknown alarm action {request.action}")
-        complete(response.header, self._node)
+        fill_header(response.header, self._node)
         return response
 
     async def defragment(self, request: DefragmentRequest) -> DefragmentResponse:
         """Release the space that this member's data does not need. See the function ``defragment``."""
-        tally = self._node.tally
-        tally.defragmenting += 1
-        begin = tally.now()
+        metrics = self._node.metrics
+        metrics.defragmenting += 1
+        begin = metrics.now()
         try:
             await defragment(self._node)
         finally:
-            tally.defragmenting -= 1
-        tally.defragmentations.observe(tally.now() - begin)
+            metrics.defragmenting -= 1
+        metrics.defragmentations.observe(metrics.now() - begin)
         return DefragmentResponse()
 
     async def snapshot(self, request: SnapshotRequest) -> AsyncGenerator[SnapshotResponse, None]:
@@ -129,7 +129,7 @@ class MaintenanceService:
         if self._backups >= self._node.config.max_backups:
             raise TooManyBackups(f"{self._backups} backups are being sent")
         self._backups += 1
-        begin = self._node.tally.now()
+        begin = self._node.metrics.now()
         try:
             async with self._node.backup() as backup:
                 hashed, sent = sha256(), 0
@@ -144,7 +144,7 @@ class MaintenanceService:
                         sent += len(blob)
                         yield SnapshotResponse(remaining_bytes=size - sent, blob=blob)
                 yield SnapshotResponse(blob=hashed.digest())
-            self._node.tally.backups.observe(self._node.tally.now() - begin)
+            self._node.metrics.backups.observe(self._node.metrics.now() - begin)
         finally:
             self._backups -= 1
 
@@ -154,22 +154,22 @@ class MaintenanceService:
         It is not comparable between members: compacted versions count until they are physically removed,
         which each member does at its own pace.
         """
-        begin = self._node.tally.now()
+        begin = self._node.metrics.now()
         response = HashResponse(ResponseHeader(revision=self._machine.store.revision))
-        cut = self._machine.cut()
+        view = self._machine.view()
         try:
-            blocks = cut.blocks()
+            blocks = view.blocks()
             while (block := self._next_block(blocks)) is not None:
                 response.hash = crc32(block.data, response.hash)
                 await asyncio.sleep(0)
         finally:
-            cut.close()
-        self._node.tally.hashes.observe(self._node.tally.now() - begin)
-        complete(response.header, self._node)
+            view.close()
+        self._node.metrics.hashes.observe(self._node.metrics.now() - begin)
+        fill_header(response.header, self._node)
         return response
 
     def _next_block(self, blocks: Iterator[Block]) -> Block | None:
-        with self._node.steps.timed("hash"):
+        with self._node.latency.timed("hash"):
             return next(blocks, None)
 
     async def hash_kv(self, request: HashKVRequest) -> HashKVResponse:
@@ -177,15 +177,15 @@ class MaintenanceService:
 
         Raises FutureRevision, Compacted.
         """
-        begin, more = self._node.tally.now(), True
+        begin, more = self._node.metrics.now(), True
         with self._machine.store.open_hash(request.revision) as hashing:
             while more:
-                with self._node.steps.timed("hash"):
+                with self._node.latency.timed("hash"):
                     more = hashing.step()
                 await asyncio.sleep(0)
-        self._node.tally.revision_hashes.observe(self._node.tally.now() - begin)
+        self._node.metrics.revision_hashes.observe(self._node.metrics.now() - begin)
         header = ResponseHeader(revision=hashing.current)
-        complete(header, self._node)
+        fill_header(header, self._node)
         return HashKVResponse(header, hashing.value, hashing.compact_revision)
 
     async def move_leader(self, request: MoveLeaderRequest) -> MoveLeaderResponse:
@@ -207,7 +207,7 @@ class MaintenanceService:
         """Validate a downgrade request. See ``check_downgrade``."""
         await check_downgrade(request, self._node.read_barrier)
         header = ResponseHeader(revision=self._machine.store.revision)
-        complete(header, self._node)
+        fill_header(header, self._node)
         return DowngradeResponse(header, CLUSTER_VERSION)
 
 

@@ -8,16 +8,16 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-from raftkv.server.state.auth.store import NOBODY, Asker
+from raftkv.server.state.auth.store import ANONYMOUS, Principal
 
-Caller = Callable[[], Asker]
+Caller = Callable[[], Principal]
 """Returns a request's current principal. It is a function because streams and lock waits outlive tokens."""
 
 _address: ContextVar[str] = ContextVar("address", default="")
-_caller: ContextVar[Caller] = ContextVar("caller", default=lambda: NOBODY)
+_caller: ContextVar[Caller] = ContextVar("caller", default=lambda: ANONYMOUS)
 
 
-def asker() -> Asker:
+def current_principal() -> Principal:
     """Return the principal of the current request. Raises InvalidAuthToken if its token has expired."""
     return _caller.get()()
 
@@ -28,7 +28,7 @@ def address() -> str:
 
 
 @contextmanager
-def coming_from(address: str) -> Iterator[None]:
+def with_client_address(address: str) -> Iterator[None]:
     """Set the client address for the duration of the block."""
     before = _address.set(address)
     try:
@@ -38,7 +38,7 @@ def coming_from(address: str) -> Iterator[None]:
 
 
 @contextmanager
-def asking(who: Caller) -> Iterator[None]:
+def acting_as(who: Caller) -> Iterator[None]:
     """Run the block, and the tasks that it starts, as the principal that ``caller`` returns."""
     before = _caller.set(who)
     try:

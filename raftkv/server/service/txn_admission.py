@@ -20,7 +20,7 @@ from raftkv.server.state.mvcc.version_table import VersionTable
 SMALL: Final = 16
 """What a txn costs that need not wait, in operations."""
 
-MOST_LISTS: Final = 8
+NESTED_OPS_FACTOR: Final = 8
 """Times ``--max-txn-ops`` that a txn may have of operations and compares, with all txns inside it."""
 
 AT_ONCE: Final = 512
@@ -29,10 +29,10 @@ AT_ONCE: Final = 512
 WAITING_A_WRITE: Final = 10
 """What those that wait cost together, for each write that may be under way: a hundred thousand take 50 MB."""
 
-KEYS_AN_OPERATION: Final = 30
+KEYS_PER_OPERATION: Final = 30
 """Keys of a range that are looked at in the time that an operation on one key takes."""
 
-LEAST_KEYS: Final = 100_000
+MIN_KEY_LIMIT: Final = 100_000
 """Keys that the ranges of a txn may have together, however few there are."""
 
 
@@ -47,20 +47,20 @@ class Cost(NamedTuple):
     keys: int
 
     @property
-    def whole(self) -> int:
+    def total(self) -> int:
         """The total cost, in operations."""
-        return self.operations + self.keys // KEYS_AN_OPERATION
+        return self.operations + self.keys // KEYS_PER_OPERATION
 
 
-def operations_of(request: TxnRequest) -> int:
+def count_operations(request: TxnRequest) -> int:
     """Count the operations and compares of a txn, including those of nested txns."""
     count = len(request.compare)
     for op in (*request.success, *request.failure):
-        count += 1 if op.request_txn is None else operations_of(op.request_txn)
+        count += 1 if op.request_txn is None else count_operations(op.request_txn)
     return count
 
 
-def keys_of(request: TxnRequest, table: VersionTable) -> int:
+def count_keys(request: TxnRequest, table: VersionTable) -> int:
     """Estimate how many keys the ranges of a txn cover now. Only the branch with more keys counts."""
     keys = 0
     for compare in request.compare:
@@ -78,7 +78,7 @@ def _keys_of_branch(branch: list[RequestOp], table: VersionTable) -> int:
 
 def _keys_of_operation(op: RequestOp, table: VersionTable) -> int:
     if op.request_txn is not None:
-        return keys_of(op.request_txn, table)
+        return count_keys(op.request_txn, table)
     if op.request_range is not None and op.request_range.range_end:
         return _keys_read(op.request_range, table)
     if op.request_delete_range is not None and op.request_delete_range.range_end:
@@ -95,9 +95,9 @@ def _keys_read(request: RangeRequest, table: VersionTable) -> int:
     return min(request.limit, keys) if stops_at_limit(request) else keys
 
 
-def most_keys(table: VersionTable) -> int:
+def key_limit(table: VersionTable) -> int:
     """Return the limit on the total keys in a txn's ranges: enough to scan the whole store twice."""
-    return max(LEAST_KEYS, 2 * len(table.entries))
+    return max(MIN_KEY_LIMIT, 2 * len(table.entries))
 
 
 class LargeTxns:
@@ -127,7 +127,7 @@ class LargeTxns:
         self._rests_until = 0.0
         self._timer: asyncio.TimerHandle | None = None
 
-    def notice(self) -> None:
+    def record_small_request(self) -> None:
         """Take note of a small call."""
         self._others += 1
 

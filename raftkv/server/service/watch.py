@@ -21,34 +21,34 @@ from raftkv.schema.watch import (
     WatchResponse,
 )
 from raftkv.server.node.node import Node
-from raftkv.server.service.header import complete
-from raftkv.server.service.principal import asker
+from raftkv.server.service.header import fill_header
+from raftkv.server.service.principal import current_principal
 from raftkv.server.service.watch_replies import WatchReply
-from raftkv.server.state.auth.store import Asker, AuthStore
+from raftkv.server.state.auth.store import AuthStore, Principal
 from raftkv.server.state.mvcc.bounds import FROM_KEY, Bounds, bounds
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.versions import KEY, VALUE
-from raftkv.server.state.watch.watchers import Changes, Watcher
+from raftkv.server.state.watch.watchers import EventBatch, Watcher
 
-QUEUED_REPLIES = 128
+MAX_QUEUED_REPLIES = 128
 """Replies queued per stream, as in etcd. Beyond this, watches become unsynced and requests wait."""
 
-COUNTED = 1000
+MAX_MEASURED_EVENTS = 1000
 """A reply with more events than this is treated as oversized without being measured."""
 
-LARGE = 1 << 40
+OVERSIZED_BYTES = 1 << 40
 """A size that exceeds any queue limit."""
 
-PAST_WATCHES = 16
+CATCH_UP_WATCHES = 16
 """Unsynced watches of one stream that catch up in one slice."""
 
-PAST_CHANGES = 250
+CATCH_UP_CHANGES = 250
 """Changes that each unsynced watch scans per slice, about 2 ms for all of them together.
 
 A slice also ends once it has found this many events, because encoding them takes about as long.
 """
 
-CLOSED_AT_ONCE = 1000
+CLOSE_SLICE_WATCHES = 1000
 """Watches removed per slice when a stream closes, about 3 ms."""
 
 NO_WATCH = -1
@@ -68,7 +68,7 @@ GOLDEN_RATIO = 0.6180339887498949
 class Watch(Watcher):
     """One watch on a stream. ``quiet`` is true if it has had no event since the last progress tick."""
 
-    __slots__ = ("fragment", "id", "is_over", "notified", "prev_kv", "quiet", "stream")
+    __slots__ = ("fragment", "id", "is_compacted", "notified", "prev_kv", "quiet", "stream")
 
     def __init__(
         self, stream: "WatchStream", watch_id: int, request: WatchCreateRequest, start_revision: int
@@ -85,9 +85,9 @@ class Watch(Watcher):
         self.fragment = request.fragment
         self.notified = request.progress_notify
         self.quiet = True
-        self.is_over = False
+        self.is_compacted = False
 
-    def take(self, changes: Changes) -> bool:
+    def take(self, changes: EventBatch) -> bool:
         """See ``Watcher``."""
         return self.stream.take(self, changes)
 
@@ -96,7 +96,7 @@ class Watch(Watcher):
         self.stream.fall_behind(self)
 
 
-Queued: TypeAlias = tuple[Watch, Changes] | WatchResponse
+Queued: TypeAlias = tuple[Watch, EventBatch] | WatchResponse
 
 
 class WatchService:
@@ -115,14 +115,14 @@ class WatchService:
         if self._node.member_id in self._node.status().configuration.learners:
             raise NotSupportedForLearner
         stream = WatchStream(self._node, self.next_interval())
-        self._node.tally.watch_streams[stream] = None
+        self._node.metrics.watch_streams[stream] = None
         reader = asyncio.create_task(stream.read(requests), name="watch-requests")
         reader.add_done_callback(stream.requests_ended)
         try:
             while True:
                 yield await stream.replies()
         finally:
-            del self._node.tally.watch_streams[stream]
+            del self._node.metrics.watch_streams[stream]
             try:
                 reader.cancel()
                 await asyncio.wait({reader})
@@ -142,18 +142,18 @@ class WatchStream:
         self._node = node
         self._loop = asyncio.get_running_loop()
         self._interval = progress_interval
-        self._most_bytes = node.config.max_watch_queue_bytes
+        self._max_bytes = node.config.max_watch_queue_bytes
         self._watches: dict[int, Watch] = {}
         self._next_id = 0
         self._queue: list[Queued] = []  # an empty deque takes ten times the memory
         self._queued_bytes = 0
-        self._behind: dict[Watch, None] = {}
+        self._unsynced: dict[Watch, None] = {}
         self._waiting: asyncio.Future[None] | None = None
-        self._room: asyncio.Future[None] | None = None
+        self._has_space: asyncio.Future[None] | None = None
         self._ticking: asyncio.TimerHandle | None = None
         self._error: BaseException | None = None
         self._user = ""
-        self._rights_of = self._auth_state()
+        self._checked_auth = self._auth_state()
 
     @property
     def _store(self) -> Store:
@@ -168,10 +168,10 @@ class WatchStream:
     async def read(self, requests: AsyncIterator[WatchRequest]) -> None:
         """Handle requests in order, pausing while the reply queue is full."""
         async for request in requests:
-            while len(self._queue) >= QUEUED_REPLIES:
-                self._room = self._loop.create_future()
-                await self._room
-            await self._carry_out(request)
+            while len(self._queue) >= MAX_QUEUED_REPLIES:
+                self._has_space = self._loop.create_future()
+                await self._has_space
+            await self._handle(request)
             await asyncio.sleep(0)  # a body full of requests would never yield otherwise
 
     def requests_ended(self, reader: "asyncio.Task[None]") -> None:
@@ -180,7 +180,7 @@ class WatchStream:
             self._error = error
             self._wake()
 
-    async def _carry_out(self, request: WatchRequest) -> None:
+    async def _handle(self, request: WatchRequest) -> None:
         if request.create_request is not None:
             self._create(request.create_request)
         elif request.cancel_request is not None:
@@ -193,14 +193,14 @@ class WatchStream:
         revision = self._store.revision
         reason = self._refusal(request)
         if reason:
-            self._answer(
+            self._respond(
                 revision, WatchResponse(watch_id=NO_WATCH, created=True, canceled=True, cancel_reason=reason)
             )
             return
         start = request.start_revision if request.start_revision > 0 else revision + 1
         watch = Watch(self, request.watch_id or self._free_id(), request, start)
         self._watches[watch.id] = watch
-        self._answer(revision, WatchResponse(watch_id=watch.id, created=True))
+        self._respond(revision, WatchResponse(watch_id=watch.id, created=True))
         self._node.watches.add(watch)
         if watch.notified and self._ticking is None:
             self._ticking = self._loop.call_later(self._interval, self._tick)
@@ -210,12 +210,12 @@ class WatchStream:
         auth = self._node.machine.auth
         if auth.enabled:
             try:
-                who = asker()
+                principal = current_principal()
             except InvalidAuthToken:
                 return DENIED
-            if not _may_read(auth, who, (start, end)):
+            if not _may_read(auth, principal, (start, end)):
                 return DENIED
-            self._user = who.user
+            self._user = principal.user
         if end is not None and end <= start:
             return EMPTY_RANGE
         return DUPLICATE_ID if request.watch_id and request.watch_id in self._watches else ""
@@ -231,8 +231,8 @@ class WatchStream:
         if watch is None:
             return
         self._node.watches.remove(watch)
-        self._behind.pop(watch, None)
-        self._answer(self._store.revision, WatchResponse(watch_id=watch.id, canceled=True))
+        self._unsynced.pop(watch, None)
+        self._respond(self._store.revision, WatchResponse(watch_id=watch.id, canceled=True))
 
     async def _report_progress(self) -> None:
         """Send a progress notification for the whole stream, unless one of its watches is not up to date."""
@@ -240,32 +240,32 @@ class WatchStream:
         while watches.delivered < revision:
             watches.step()
             await asyncio.sleep(0)
-        going_on = [watch for watch in self._watches.values() if not watch.is_over]
-        if going_on and all(map(self._is_at_present, going_on)):
-            self._answer(watches.delivered, WatchResponse(watch_id=NO_WATCH))
+        active = [watch for watch in self._watches.values() if not watch.is_compacted]
+        if active and all(map(self._is_up_to_date, active)):
+            self._respond(watches.delivered, WatchResponse(watch_id=NO_WATCH))
 
-    def _is_at_present(self, watch: Watch) -> bool:
-        return watch.live and watch.start_revision <= self._node.watches.delivered + 1
+    def _is_up_to_date(self, watch: Watch) -> bool:
+        return watch.synced and watch.start_revision <= self._node.watches.delivered + 1
 
     def _tick(self) -> None:
         """Send a progress notification to each watch that requested them and was quiet since the last tick."""
         notified = [watch for watch in self._watches.values() if watch.notified]
         self._ticking = self._loop.call_later(self._interval, self._tick) if notified else None
         for watch in notified:
-            if watch.quiet and self._is_at_present(watch) and len(self._queue) < QUEUED_REPLIES:
-                self._answer(self._node.watches.delivered, WatchResponse(watch_id=watch.id))
+            if watch.quiet and self._is_up_to_date(watch) and len(self._queue) < MAX_QUEUED_REPLIES:
+                self._respond(self._node.watches.delivered, WatchResponse(watch_id=watch.id))
                 # Move it to the back, so that the others go first next time if the queue fills up.
                 self._watches[watch.id] = self._watches.pop(watch.id)
             watch.quiet = True
 
-    def _answer(self, revision: int, response: WatchResponse) -> None:
+    def _respond(self, revision: int, response: WatchResponse) -> None:
         response.header = self._header(revision)
         self._queue.append(response)
         self._wake()
 
     def _header(self, revision: int) -> ResponseHeader:
         header = ResponseHeader(revision=revision)
-        complete(header, self._node)
+        fill_header(header, self._node)
         return header
 
     @property
@@ -276,7 +276,7 @@ class WatchStream:
     @property
     def behind(self) -> int:
         """See ``WatchCounts``."""
-        return len(self._behind)
+        return len(self._unsynced)
 
     @property
     def queued(self) -> int:
@@ -285,15 +285,15 @@ class WatchStream:
 
     # ---------------------------------------------------------------- called by the watches
 
-    def take(self, watch: Watch, changes: Changes) -> bool:
+    def take(self, watch: Watch, changes: EventBatch) -> bool:
         """Queue a reply for a synced watch. Return False if the queue is full.
 
         An empty queue accepts a reply of any size.
         """
         size = size_of(changes)
-        full = len(self._queue) >= QUEUED_REPLIES or self._queued_bytes + size > self._most_bytes
+        full = len(self._queue) >= MAX_QUEUED_REPLIES or self._queued_bytes + size > self._max_bytes
         if full and self._queue:
-            self._node.tally.refuse("max-watch-queue-bytes")
+            self._node.metrics.refuse("max-watch-queue-bytes")
             return False
         self._queue.append((watch, changes))
         self._queued_bytes += size
@@ -303,7 +303,7 @@ class WatchStream:
 
     def fall_behind(self, watch: Watch) -> None:
         """Schedule a watch to catch up from history."""
-        self._behind[watch] = None
+        self._unsynced[watch] = None
         self._wake()
 
     # ---------------------------------------------------------------- replies
@@ -316,15 +316,15 @@ class WatchStream:
         while True:
             if self._error is not None:
                 raise self._error
-            if self._behind:
-                await self._node.slices.next()
-            self._end_denied()
+            if self._unsynced:
+                await self._node.scheduler.next()
+            self._cancel_denied()
             found = self._take_queued()
-            if self._behind:
-                found += self._read_past()
+            if self._unsynced:
+                found += self._catch_up()
             if found:
                 return found
-            if not self._behind:
+            if not self._unsynced:
                 self._waiting = self._loop.create_future()
                 await self._waiting
 
@@ -334,71 +334,71 @@ class WatchStream:
             self._ticking.cancel()
         try:
             while self._watches:
-                self._remove(CLOSED_AT_ONCE)
+                self._remove(CLOSE_SLICE_WATCHES)
                 await asyncio.sleep(0)
         finally:
             self._remove(len(self._watches))
-            self._behind.clear()
+            self._unsynced.clear()
             self._queue.clear()
 
     def _remove(self, count: int) -> None:
         for number in list(islice(reversed(self._watches), count)):
             self._node.watches.remove(self._watches.pop(number))
 
-    def _end_denied(self) -> None:
+    def _cancel_denied(self) -> None:
         """After an auth change, cancel the watches that the user may no longer read. etcd keeps them running.
 
         An expired token does not matter here: the token is checked only when a watch is created.
         """
-        if self._rights_of == (state := self._auth_state()):
+        if self._checked_auth == (state := self._auth_state()):
             return
-        self._rights_of = state
+        self._checked_auth = state
         auth = self._node.machine.auth
-        who = Asker(self._user, auth.revision)
-        denied = {watch for watch in self._watches.values() if not _may_read(auth, who, watch.bounds)}
+        principal = Principal(self._user, auth.revision)
+        denied = {watch for watch in self._watches.values() if not _may_read(auth, principal, watch.bounds)}
         for watch in denied:
             self._node.watches.remove(self._watches.pop(watch.id))
-            self._behind.pop(watch, None)
+            self._unsynced.pop(watch, None)
         queue = self._queue
         self._queue = [item for item in queue if isinstance(item, WatchResponse) or item[0] not in denied]
         for watch in denied:
             response = WatchResponse(watch_id=watch.id, canceled=True, cancel_reason=DENIED)
-            self._answer(self._store.revision, response)
+            self._respond(self._store.revision, response)
 
     def _take_queued(self) -> list[WatchReply]:
         queue, self._queue = self._queue, []
         self._queued_bytes = 0
-        if self._room is not None and not self._room.done():
-            self._room.set_result(None)
+        if self._has_space is not None and not self._has_space.done():
+            self._has_space.set_result(None)
         return [
             WatchReply(item) if isinstance(item, WatchResponse) else self._with_events(*item)
             for item in queue
         ]
 
-    def _with_events(self, watch: Watch, changes: Changes) -> WatchReply:
-        self._node.tally.events += len(changes.versions)
+    def _with_events(self, watch: Watch, changes: EventBatch) -> WatchReply:
+        self._node.metrics.events += len(changes.versions)
         response = WatchResponse(self._header(changes.revision), watch.id)
         return WatchReply(response, changes, watch.prev_kv, watch.fragment)
 
-    def _read_past(self) -> list[WatchReply]:
+    def _catch_up(self) -> list[WatchReply]:
         """Let some of the unsynced watches catch up, round-robin."""
-        found, told = [], 0
-        for watch in list(islice(self._behind, PAST_WATCHES)):
-            if told >= PAST_CHANGES:
+        found, events = [], 0
+        for watch in list(islice(self._unsynced, CATCH_UP_WATCHES)):
+            if events >= CATCH_UP_CHANGES:
                 break
-            del self._behind[watch]
+            del self._unsynced[watch]
             try:
-                changes = self._node.watches.catch_up(watch, PAST_CHANGES)
+                changes = self._node.watches.catch_up(watch, CATCH_UP_CHANGES)
             except Compacted:
-                watch.is_over = True
+                watch.is_compacted = True
                 found.append(WatchReply(self._compacted(watch)))
                 continue
-            if not watch.live:
-                self._behind[watch] = None
+            if not watch.synced:
+                self._unsynced[watch] = None
             if changes is not None:
                 watch.quiet = False
                 found.append(self._with_events(watch, changes))
-                told += len(changes.versions)
+                events += len(changes.versions)
         return found
 
     def _compacted(self, watch: Watch) -> WatchResponse:
@@ -411,17 +411,17 @@ class WatchStream:
             self._waiting.set_result(None)
 
 
-def _may_read(auth: AuthStore, who: Asker, keys: Bounds) -> bool:
+def _may_read(auth: AuthStore, principal: Principal, keys: Bounds) -> bool:
     try:
-        ranges = auth.ranges_of(who)
+        ranges = auth.ranges_of(principal)
     except RequestError:
         return False
     return ranges is None or ranges.read.covers(*keys)
 
 
-def size_of(changes: Changes) -> int:
+def size_of(changes: EventBatch) -> int:
     """Estimate the bytes of keys and values that a queued reply holds."""
     versions = changes.versions
-    if len(versions) > COUNTED:
-        return LARGE
+    if len(versions) > MAX_MEASURED_EVENTS:
+        return OVERSIZED_BYTES
     return sum([len(version[KEY]) + len(version[VALUE]) for version in versions])

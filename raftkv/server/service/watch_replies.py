@@ -12,10 +12,10 @@ from raftkv.schema.size import encoded_size, varint_size
 from raftkv.schema.watch import Event, EventType, WatchResponse
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.versions import KEY, MOD, VERSION, Version, to_key_value
-from raftkv.server.state.watch.watchers import Changes
+from raftkv.server.state.watch.watchers import EventBatch
 
 _TAG_BYTES = 1
-_WATCHED_ALONE = 1
+_MIN_FRAGMENT_EVENTS = 1
 """A fragment has at least this many events, however large they are."""
 
 
@@ -28,7 +28,7 @@ class WatchReply:
     """
 
     response: WatchResponse
-    changes: Changes | None = None
+    changes: EventBatch | None = None
     prev_kv: bool = False
     fragment: bool = False
 
@@ -68,7 +68,7 @@ class FragmentSizes:
         """Add an event. Return False if it starts a new fragment."""
         size = encoded_size(event)
         size += _TAG_BYTES + varint_size(size)
-        if self._events >= _WATCHED_ALONE and self._size + size >= self._limit:
+        if self._events >= _MIN_FRAGMENT_EVENTS and self._size + size >= self._limit:
             self._size, self._events = self._base + size, 1
             return False
         self._size += size

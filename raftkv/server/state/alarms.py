@@ -13,9 +13,9 @@ from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmMember, AlarmRequest, AlarmType
 from raftkv.server.state.commands import CommandRequest, ExpireLease
 from raftkv.server.state.leases import LEASE_BYTES
-from raftkv.server.state.parts import CopiedDump, nonsense, pack_block, unpack_block
+from raftkv.server.state.parts import CopiedDump, invalid_snapshot, pack_block, unpack_block
 
-PUT_OVERHEAD = 256
+PUT_OVERHEAD_BYTES = 256
 """Bytes that etcd's quota charges for a put in addition to its key and value."""
 
 _WRITES = (
@@ -37,7 +37,7 @@ def growth_of(request: object) -> int:
     """
     match request:
         case PutRequest():
-            return PUT_OVERHEAD + len(request.key) + len(request.value)
+            return PUT_OVERHEAD_BYTES + len(request.key) + len(request.value)
         case TxnRequest():
             return max(_growth_of_branch(request.success), _growth_of_branch(request.failure))
         case LeaseGrantRequest():
@@ -80,12 +80,12 @@ class Alarms:
         Meaningless requests (alarm NONE, an unknown action) are ignored. etcd 3.5 panics on some of them, and
         again at every restart.
         """
-        place = (request.alarm, request.memberID)
+        key = (request.alarm, request.memberID)
         match request.action:
             case AlarmAction.ACTIVATE if request.alarm in (AlarmType.NOSPACE, AlarmType.CORRUPT):
-                self._raised[place] = None
-            case AlarmAction.DEACTIVATE if place in self._raised:
-                del self._raised[place]
+                self._raised[key] = None
+            case AlarmAction.DEACTIVATE if key in self._raised:
+                del self._raised[key]
             case _:
                 return []
         return [AlarmMember(request.memberID, request.alarm)]
@@ -105,22 +105,22 @@ class Alarms:
             raise errors.QuotaExceeded
 
     def content(self) -> list[tuple[int, int]]:
-        """See ``Part``: (kind, member) of every alarm, in order."""
+        """See ``Section``: (kind, member) of every alarm, in order."""
         return sorted(self._raised)
 
     def dump(self) -> CopiedDump:
-        """See ``Part``: one block."""
+        """See ``Section``: one block."""
         return CopiedDump([pack_block(*self.content())])
 
     def load(self, data: bytes) -> None:
-        """See ``Part``."""
+        """See ``Section``."""
         for alarm in unpack_block(data):
             match alarm:
                 case (int(kind), int()) if kind in (AlarmType.NOSPACE, AlarmType.CORRUPT):
                     self._raised[alarm] = None
                 case _:
-                    raise nonsense("an alarm")
+                    raise invalid_snapshot("an alarm")
 
     def finish_load(self) -> bool:
-        """See ``Part``: nothing is left to do."""
+        """See ``Section``: nothing is left to do."""
         return False

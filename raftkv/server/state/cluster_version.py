@@ -10,9 +10,9 @@ from collections.abc import Iterable
 from typing import ClassVar
 
 from raftkv.errors import FormatTooNew
-from raftkv.server.state.parts import CopiedDump, nonsense, pack_block, unpack_block
+from raftkv.server.state.parts import CopiedDump, invalid_snapshot, pack_block, unpack_block
 
-FIRST = 1
+FIRST_LEVEL = 1
 """The level of the first log format. Assumed for a member or a log that states no level."""
 
 WITH_LEASES, WITH_AUTH = 2, 3
@@ -21,7 +21,7 @@ WITH_LEASES, WITH_AUTH = 2, 3
 WITH_STORAGE_IDS = 4
 """The level from which the members' storage ids are recorded."""
 
-LEVEL = WITH_STORAGE_IDS
+SUPPORTED_LEVEL = WITH_STORAGE_IDS
 """The highest level that this version supports."""
 
 BOOTSTRAP_LEVEL = WITH_AUTH
@@ -29,44 +29,44 @@ BOOTSTRAP_LEVEL = WITH_AUTH
 entry."""
 
 
-def check_known(level: int) -> None:
+def check_supported(level: int) -> None:
     """Raise FormatTooNew for a level that this version does not support."""
-    if level > LEVEL:
+    if level > SUPPORTED_LEVEL:
         raise FormatTooNew(
-            f"the cluster is at level {level}, from a later version; this version supports up to {LEVEL}"
+            f"the cluster is at level {level}, from a later version; this version supports up to {SUPPORTED_LEVEL}"
         )
 
 
-class Level:
+class FeatureLevel:
     """The cluster's current feature level."""
 
     name: ClassVar[str] = "level"
     version: ClassVar[int] = 1
 
     def __init__(self) -> None:
-        self.number = FIRST
+        self.number = FIRST_LEVEL
 
     def raise_to(self, number: int) -> None:
         """Raise the level to at least ``number``. Raises FormatTooNew if this version does not support it."""
-        check_known(number)
+        check_supported(number)
         self.number = max(self.number, number)
 
     def content(self) -> Iterable[int]:
-        """See ``Part``."""
+        """See ``Section``."""
         return (self.number,)
 
     def dump(self) -> CopiedDump:
         """See ``Section``: one block, which is empty at the first level."""
-        return CopiedDump([pack_block(self.number) if self.number > FIRST else pack_block()])
+        return CopiedDump([pack_block(self.number) if self.number > FIRST_LEVEL else pack_block()])
 
     def load(self, data: bytes) -> None:
-        """See ``Part``. Raises FormatTooNew too."""
+        """See ``Section``. Raises FormatTooNew too."""
         match unpack_block(data):
-            case (int(number),) if number > FIRST:
+            case (int(number),) if number > FIRST_LEVEL:
                 self.raise_to(number)
             case _:
-                raise nonsense("no level")
+                raise invalid_snapshot("no level")
 
     def finish_load(self) -> bool:
-        """See ``Part``: nothing is left to do."""
+        """See ``Section``: nothing is left to do."""
         return False

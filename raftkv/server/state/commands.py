@@ -21,8 +21,14 @@ from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, 
 from raftkv.schema.lease import LeaseCheckpoint, LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.schema.maintenance import AlarmRequest
 from raftkv.schema.packed import pack, unpack
-from raftkv.server.state.auth.store import NOBODY, Asker
-from raftkv.server.state.cluster_version import FIRST, WITH_AUTH, WITH_LEASES, WITH_STORAGE_IDS, check_known
+from raftkv.server.state.auth.store import ANONYMOUS, Principal
+from raftkv.server.state.cluster_version import (
+    FIRST_LEVEL,
+    WITH_AUTH,
+    WITH_LEASES,
+    WITH_STORAGE_IDS,
+    check_supported,
+)
 from raftkv.server.state.mvcc.validate import check_write
 
 FORMAT_VERSION = 1
@@ -184,14 +190,14 @@ _FIRST_KINDS = frozenset(
         CommandKind.PUBLISH_MEMBER,
     }
 )
-"""The kinds that every version knows; ``level_of`` has the levels of the others."""
+"""The kinds that every version knows; ``required_level`` has the levels of the others."""
 
 _KINDS = {cls: int(kind) for kind, cls in _CLASSES.items()}
 
 _ENVELOPE: list[type] = [int, int, int, int, int, str, int]
 _pack = msgpack.Packer().pack
 
-_STORAGE_RECORD_TAG = b"".join(map(_pack, (int(CommandKind.RECORD_STORAGE), *NOBODY)))
+_STORAGE_RECORD_TAG = b"".join(map(_pack, (int(CommandKind.RECORD_STORAGE), *ANONYMOUS)))
 _MAX_STORAGE_RECORD_BYTES = 64
 
 
@@ -200,11 +206,11 @@ class Command:
     """A decoded command. The principal's permissions are checked when it is applied."""
 
     request_id: RequestId
-    asker: Asker
+    principal: Principal
     request: CommandRequest
 
 
-def level_of(request: CommandRequest) -> int:
+def required_level(request: CommandRequest) -> int:
     """Return the feature level that the cluster needs before ``request`` may be proposed.
 
     The kind decides, because no field is newer than its kind so far. A put with a lease needs no higher
@@ -212,21 +218,21 @@ def level_of(request: CommandRequest) -> int:
     """
     kind = _KINDS[type(request)]
     if kind in _FIRST_KINDS:
-        return FIRST
+        return FIRST_LEVEL
     if kind == CommandKind.RECORD_STORAGE:
         return WITH_STORAGE_IDS
     return WITH_AUTH if kind >= CommandKind.AUTH_ENABLE else WITH_LEASES
 
 
-def encode_command(request_id: RequestId, request: CommandRequest, asker: Asker = NOBODY) -> bytes:
+def encode_command(request_id: RequestId, request: CommandRequest, principal: Principal = ANONYMOUS) -> bytes:
     """Encode a command. Its kind follows from the class of ``request``."""
     kind = _KINDS[type(request)]
-    fields = _own_fields(request) if type(request) in _OWN_READERS else pack(request)
-    packed: bytes = _pack((FORMAT_VERSION, *request_id, kind, *asker, fields))
+    fields = _internal_fields(request) if type(request) in _INTERNAL_DECODERS else pack(request)
+    packed: bytes = _pack((FORMAT_VERSION, *request_id, kind, *principal, fields))
     return packed
 
 
-def _own_fields(request: CommandRequest) -> list[Any]:
+def _internal_fields(request: CommandRequest) -> list[Any]:
     match request:
         case PublishMember():
             return [request.id, request.name, request.client_urls]
@@ -263,11 +269,11 @@ def decode_command(data: bytes) -> Command:
     if cls is None:
         raise FormatTooNew(f"the log has a command of kind {kind}, which this version does not support")
     try:
-        request = _OWN_READERS[cls](fields) if cls in _OWN_READERS else unpack(cls, fields)
+        request = _INTERNAL_DECODERS[cls](fields) if cls in _INTERNAL_DECODERS else unpack(cls, fields)
     except ValueError as error:
         raise PeerProtocolError(f"a command of kind {kind} can't be decoded: {error}") from error
-    asker = Asker(user, auth_revision) if user or auth_revision else NOBODY
-    return Command(RequestId(member, boot, sequence), asker, request)
+    principal = Principal(user, auth_revision) if user or auth_revision else ANONYMOUS
+    return Command(RequestId(member, boot, sequence), principal, request)
 
 
 def is_command(data: bytes) -> bool:
@@ -319,7 +325,7 @@ def _expire_lease(fields: Any) -> ExpireLease:
 def _raise_level(fields: Any) -> RaiseLevel:
     match fields:
         case [int(term), int(level)]:
-            check_known(level)
+            check_supported(level)
             return RaiseLevel(term, level)
     raise ValueError("not a term and a level")
 
@@ -345,7 +351,7 @@ def _checkpoint_leases(fields: Any) -> CheckpointLeases:
     raise ValueError("not a term, checkpoints and an index")
 
 
-_OWN_READERS: dict[type, Callable[[Any], CommandRequest]] = {
+_INTERNAL_DECODERS: dict[type, Callable[[Any], CommandRequest]] = {
     PublishMember: _publish_member,
     ExpireLease: _expire_lease,
     RaiseLevel: _raise_level,

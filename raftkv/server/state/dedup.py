@@ -14,12 +14,12 @@ from functools import lru_cache
 from typing import Any, ClassVar
 
 from raftkv.server.state.commands import RequestId
-from raftkv.server.state.parts import CopiedDump, nonsense, pack_block, unpack_block
+from raftkv.server.state.parts import CopiedDump, invalid_snapshot, pack_block, unpack_block
 
 WINDOW = 65_536
 """Sequence numbers tracked per boot, one byte each. Older ones count as duplicates."""
 
-BOOTS = 4
+MAX_BOOTS = 4
 """Boots tracked per member. Requests from older boots count as duplicates."""
 
 
@@ -83,7 +83,7 @@ class Sessions:
         boots = self._members.get(member, {})
         if boot in boots:
             return boots[boot].has_seen(sequence)
-        return len(boots) >= BOOTS and boot < min(boots)
+        return len(boots) >= MAX_BOOTS and boot < min(boots)
 
     def admit(self, request_id: RequestId) -> bool:
         """Record a request as applied; return False if it is a duplicate and must have no effect."""
@@ -93,7 +93,7 @@ class Sessions:
             boots = self._members[member] = {}
         session = boots.get(boot)
         if session is None:
-            if not self._make_room(boots, boot):
+            if not self._evict_for(boots, boot):
                 return False
             session = boots[boot] = _Boot()
         return session.admit(sequence)
@@ -104,8 +104,8 @@ class Sessions:
         return max(((boot, session.highest) for boot, session in boots.items()), default=(0, 0))
 
     @staticmethod
-    def _make_room(boots: dict[int, _Boot], boot: int) -> bool:
-        if len(boots) < BOOTS:
+    def _evict_for(boots: dict[int, _Boot], boot: int) -> bool:
+        if len(boots) < MAX_BOOTS:
             return True
         oldest = min(boots)
         if boot < oldest:
@@ -127,20 +127,20 @@ class Sessions:
         return CopiedDump(_encode(session) for session in [(), *copied])
 
     def load(self, data: bytes) -> None:
-        """See ``Part``."""
+        """See ``Section``."""
         match unpack_block(data):
             case ():
                 return
             case (int(member), int(boot), int(highest), bytes(packed)) if highest >= 0:
                 boots = self._members.setdefault(member, {})
-                if boot in boots or len(boots) == BOOTS:
-                    raise nonsense("too many sessions of a member")
+                if boot in boots or len(boots) == MAX_BOOTS:
+                    raise invalid_snapshot("too many sessions of a member")
                 boots[boot] = _Boot(highest, _decode_ring(packed))
             case _:
-                raise nonsense("not a session")
+                raise invalid_snapshot("not a session")
 
     def finish_load(self) -> bool:
-        """See ``Part``: nothing is left to do."""
+        """See ``Section``: nothing is left to do."""
         return False
 
 
@@ -163,7 +163,7 @@ def _decode_ring(packed: bytes) -> bytes:
     try:
         ring = inflater.decompress(packed, WINDOW + 1)
     except zlib.error as error:
-        raise nonsense(f"a session: {error}") from error
+        raise invalid_snapshot(f"a session: {error}") from error
     if len(ring) != WINDOW or not inflater.eof or ring.translate(None, b"\0\1"):
-        raise nonsense("a session has an invalid window")
+        raise invalid_snapshot("a session has an invalid window")
     return ring

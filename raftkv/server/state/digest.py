@@ -5,14 +5,14 @@ from hashlib import sha256
 
 import msgpack
 
-from raftkv.server.state.parts import Part
+from raftkv.server.state.parts import Section
 
 
-def digest_of(parts: Iterable[Part]) -> bytes:
+def digest_of(sections: Iterable[Section]) -> bytes:
     """Return a SHA-256 over the content of all sections, for comparing members."""
     hashed = sha256()
-    for part in parts:
-        hashed.update(msgpack.packb((part.name, part.version)))
-        for value in part.content():
+    for section in sections:
+        hashed.update(msgpack.packb((section.name, section.version)))
+        for value in section.content():
             hashed.update(msgpack.packb(value))
     return hashed.digest()

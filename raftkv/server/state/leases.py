@@ -10,12 +10,12 @@ from typing import Any, ClassVar
 
 from raftkv import errors
 from raftkv.schema.lease import LeaseCheckpoint
-from raftkv.server.state.parts import nonsense, pack_block, unpack_block
+from raftkv.server.state.parts import invalid_snapshot, pack_block, unpack_block
 
 LEASE_BYTES = 64
 """Bytes that a lease adds to the size of the data, as in etcd."""
 
-_AT_ONCE = 5000
+_LEASES_PER_BLOCK = 5000
 """Leases per snapshot block."""
 
 
@@ -112,7 +112,7 @@ class Leases:
         return changed
 
     def content(self) -> Iterator[Any]:
-        """See ``Part``: (id, granted seconds, seconds of the checkpoint or 0, index of the grant), by id."""
+        """See ``Section``: (id, granted seconds, seconds of the checkpoint or 0, index of the grant), by id."""
         for lease in sorted(self._granted):
             yield lease, self._granted[lease], self._remaining.get(lease, 0), self._granted_at[lease]
 
@@ -125,7 +125,7 @@ class Leases:
         return LeasesDump(self._granted.copy(), self._granted_at.copy(), self._remaining.copy())
 
     def load(self, data: bytes) -> None:
-        """See ``Part``."""
+        """See ``Section``."""
         for lease in unpack_block(data):
             match lease:
                 case (int(number), int(seconds), int(remaining), int(index)) if (
@@ -136,10 +136,10 @@ class Leases:
                     if remaining:
                         self._remaining[number] = remaining
                 case _:
-                    raise nonsense("a lease")
+                    raise invalid_snapshot("a lease")
 
     def finish_load(self) -> bool:
-        """See ``Part``: nothing is left to do."""
+        """See ``Section``: nothing is left to do."""
         return False
 
 
@@ -165,7 +165,7 @@ class LeasesDump:
         return pack_block(
             *[
                 (lease, seconds, remaining.get(lease, 0), granted_at[lease])
-                for lease, seconds in islice(leases, _AT_ONCE)
+                for lease, seconds in islice(leases, _LEASES_PER_BLOCK)
             ]
         )
 

@@ -26,8 +26,8 @@ from raftkv.schema.lease import (
 )
 from raftkv.schema.maintenance import AlarmRequest, AlarmResponse
 from raftkv.server.state.auth.permissions import check_large_leases, check_request
-from raftkv.server.state.auth.store import Asker, AuthChange
-from raftkv.server.state.cluster_version import check_known
+from raftkv.server.state.auth.store import AuthChange, Principal
+from raftkv.server.state.cluster_version import check_supported
 from raftkv.server.state.command_size import keys_touched
 from raftkv.server.state.commands import (
     CheckpointLeases,
@@ -41,13 +41,13 @@ from raftkv.server.state.commands import (
     RequestId,
     decode_command,
 )
-from raftkv.server.state.cut import MachineCut
+from raftkv.server.state.cut import SnapshotView
 from raftkv.server.state.digest import digest_of
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.membership import MemberInfo, level_in
 from raftkv.server.state.mvcc.open_txn import OpenTxn
 from raftkv.server.state.mvcc.slicing import Sliced
-from raftkv.server.state.state import Content
+from raftkv.server.state.state import State
 
 CommandResponse: TypeAlias = (
     PutResponse
@@ -86,7 +86,7 @@ class Applied:
     duplicate: bool = False
 
 
-class Machine(Content):
+class Machine(State):
     """The replicated content, and what an entry does to it."""
 
     def apply_command(
@@ -114,7 +114,7 @@ class Machine(Content):
         try:
             self.alarms.check(command.request)
             if self.auth.enabled:
-                self.check_asker(command.request, command.asker)
+                self.authorize(command.request, command.principal)
             response = self._run(command, term, is_awaited)
         except RequestError as error:
             return Applied(command.request_id, None, error)
@@ -137,7 +137,7 @@ class Machine(Content):
                 alarms = self.alarms.apply(request)
                 return AlarmResponse(self._header(), alarms)
             case PublishMember() | RaiseLevel() | RecordStorage():
-                self._run_own(request, term)
+                self._run_internal(request, term)
                 return None
         return (
             self._run_lease(request, term) if isinstance(request, LeaseRequest) else self._run_auth(request)
@@ -155,7 +155,7 @@ class Machine(Content):
         """Do what ``apply_command`` does, with a pause after every ``slice_keys`` keys.
 
         Until the last slice, readers and snapshots see the state before the entry, and no other entry may be
-        applied. It may be abandoned if the content is then replaced (``adopt``) or dropped.
+        applied. It may be abandoned if the content is then replaced (``restore``) or dropped.
         """
         assert index > self.applied_index, f"entry {index} applied after {self.applied_index}"
         if self.sessions.is_duplicate(command.request_id):
@@ -164,7 +164,7 @@ class Machine(Content):
         try:
             self.alarms.check(command.request)
             if self.auth.enabled:
-                yield from self.authorize_in_slices(command.request, command.asker, slice_keys)
+                yield from self.authorize_in_slices(command.request, command.principal, slice_keys)
             work = self._run_in_slices(command, term, is_awaited, slice_keys)
             applied.response = yield from self.store.atomically(work)
         except RequestError as error:
@@ -191,7 +191,7 @@ class Machine(Content):
         # The rest is short: a put, or the end of a lease that has no keys left.
         return self._run(command, term, is_awaited)
 
-    def _run_own(self, request: PublishMember | RaiseLevel | RecordStorage, term: int) -> None:
+    def _run_internal(self, request: PublishMember | RaiseLevel | RecordStorage, term: int) -> None:
         if isinstance(request, PublishMember):
             self.membership.publish(request)
         elif isinstance(request, RecordStorage):
@@ -207,30 +207,32 @@ class Machine(Content):
         self.auth.change(request)
         return self._header()
 
-    def check_asker(self, request: CommandRequest, asker: Asker) -> None:
+    def authorize(self, request: CommandRequest, principal: Principal) -> None:
         """Refuse what the one who asked may not do now, whatever was so when it was proposed.
 
         Raises UserEmpty, AuthOldRevision, PermissionDenied.
         """
         match request:
             case PutRequest() | DeleteRangeRequest() | TxnRequest() | LeaseRevokeRequest():
-                ranges = self.auth.ranges_of(asker)
+                ranges = self.auth.ranges_of(principal)
                 if ranges is not None:
                     check_request(ranges, request, self.store)
             case LeaseGrantRequest() | GrantToken():
-                self.auth.check_user(asker)
+                self.auth.check_user(principal)
             case ExpireLease() | CheckpointLeases() | PublishMember() | RaiseLevel() | RecordStorage():
                 pass  # a member's own
             case _:
-                self.auth.check_root(asker)
+                self.auth.check_root(principal)
 
-    def authorize_in_slices(self, request: CommandRequest, caller: Asker, slice_keys: int) -> Sliced[None]:
-        """Do what ``check_asker`` does, with pauses while it checks the keys of a large lease."""
+    def authorize_in_slices(
+        self, request: CommandRequest, caller: Principal, slice_keys: int
+    ) -> Sliced[None]:
+        """Do what ``authorize`` does, with pauses while it checks the keys of a large lease."""
         if isinstance(request, PutRequest | TxnRequest | LeaseRevokeRequest):
             ranges = self.auth.ranges_of(caller)
             if ranges is not None:
                 yield from check_large_leases(ranges, request, self.store, slice_keys)
-        self.check_asker(request, caller)
+        self.authorize(request, caller)
 
     def _run_lease(self, request: LeaseRequest, term: int) -> CommandResponse | None:
         match request:
@@ -267,7 +269,7 @@ class Machine(Content):
         """
         assert index > self.applied_index, f"entry {index} applied after {self.applied_index}"
         level = level_in(data)
-        check_known(level)
+        check_supported(level)
         request_id = self.membership.apply(data)
         self.storage_ids.retain([member.id for member in self.membership.members()])
         self.level.raise_to(level)
@@ -281,18 +283,18 @@ class Machine(Content):
 
         Walks every version at once (seconds for a million keys): for tests and checks only.
         """
-        return digest_of(self.parts())
+        return digest_of(self.sections())
 
-    def cut(self) -> MachineCut:
+    def view(self) -> SnapshotView:
         """Hold on to the content as it is now, to be written out in slices; the caller closes it.
 
         One step of well under a millisecond, whatever the store holds.
         """
-        return MachineCut(self)
+        return SnapshotView(self)
 
-    def adopt(self, loader: MachineLoader) -> None:
+    def restore(self, loader: SnapshotLoader) -> None:
         """Go on with what was loaded, in one short step; the loader has the old content then.
 
-        What read that goes on reading it. ``MachineLoader.discard_step`` frees it.
+        What read that goes on reading it. ``SnapshotLoader.discard_step`` frees it.
         """
-        self.exchange(loader.take_loaded())
+        self.swap(loader.take_loaded())

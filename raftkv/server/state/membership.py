@@ -15,7 +15,7 @@ from raftkv.errors import (
     PeerURLExist,
     TooManyLearners,
 )
-from raftkv.server.state.cluster_version import BOOTSTRAP_LEVEL, FIRST
+from raftkv.server.state.cluster_version import BOOTSTRAP_LEVEL, FIRST_LEVEL
 from raftkv.server.state.commands import PublishMember, RequestId
 from raftkv.server.state.parts import CopiedDump
 
@@ -32,7 +32,7 @@ class MemberInfo(NamedTuple):
     is_learner: bool
 
 
-class ChangeOf(StrEnum):
+class MemberChangeKind(StrEnum):
     """The kind of a membership change. The values are stored in logs and never change their meaning."""
 
     ADD = "add"
@@ -45,7 +45,7 @@ class MemberChange(NamedTuple):
     """A change to one member, and the id of the request that proposed it."""
 
     request_id: RequestId
-    kind: ChangeOf
+    kind: MemberChangeKind
     member: MemberInfo
 
 
@@ -72,7 +72,7 @@ def level_in(data: bytes) -> int:
     match _unpacked(data):
         case (_, tuple(), int(level)):
             return level
-    return FIRST
+    return FIRST_LEVEL
 
 
 def decode_members(data: bytes) -> list[MemberInfo]:
@@ -98,11 +98,11 @@ def decode_context(data: bytes) -> list[MemberInfo] | MemberChange:
         ):
             return [_member(fields) for fields in members]
         case (int(version), (int(), int(), int()) as request_id, str(kind), fields) if (
-            version == FORMAT_VERSION and kind in list(ChangeOf)
+            version == FORMAT_VERSION and kind in list(MemberChangeKind)
         ):
             # A client may name member 0, which is then not found. An added member has a non-zero id.
-            least = 1 if kind == ChangeOf.ADD else 0
-            return MemberChange(RequestId(*request_id), ChangeOf(kind), _member(fields, least))
+            min_id = 1 if kind == MemberChangeKind.ADD else 0
+            return MemberChange(RequestId(*request_id), MemberChangeKind(kind), _member(fields, min_id))
     raise PeerProtocolError(f"not a list of members: {data[:40]!r}")
 
 
@@ -113,37 +113,39 @@ def _unpacked(data: bytes) -> Any:
         raise PeerProtocolError(f"not a list of members: {data[:40]!r}") from error
 
 
-def _member(fields: Any, least: int = 1) -> MemberInfo:
+def _member(fields: Any, min_id: int = 1) -> MemberInfo:
     match fields:
-        case (int(number), str(), (*peer_urls,), (*client_urls,), bool()) if number >= least and all(
+        case (int(number), str(), (*peer_urls,), (*client_urls,), bool()) if number >= min_id and all(
             isinstance(url, str) for url in (*peer_urls, *client_urls)
         ):
             return MemberInfo(*fields)
     raise PeerProtocolError(f"not a member: {fields!r:.80}")
 
 
-def check_change(members: Iterable[MemberInfo], kind: ChangeOf, told: MemberInfo, max_learners: int) -> None:
+def check_change(
+    members: Iterable[MemberInfo], kind: MemberChangeKind, target: MemberInfo, max_learners: int
+) -> None:
     """Reject a change that is invalid for the current members, with etcd's errors in etcd's order."""
     by_id = {member.id: member for member in members}
-    known = by_id.get(told.id)
-    if kind is ChangeOf.ADD:
+    known = by_id.get(target.id)
+    if kind is MemberChangeKind.ADD:
         if known is not None:
-            raise MemberExist(f"member {told.id:x} is in the cluster already")
+            raise MemberExist(f"member {target.id:x} is in the cluster already")
     elif known is None:
-        raise MemberNotFound(f"member {told.id:x} is not in the cluster")
-    elif kind is ChangeOf.PROMOTE and not known.is_learner:
-        raise MemberNotLearner(f"member {told.id:x} is a voter already")
-    if kind in (ChangeOf.ADD, ChangeOf.UPDATE):
-        _check_urls(by_id.values(), told)
+        raise MemberNotFound(f"member {target.id:x} is not in the cluster")
+    elif kind is MemberChangeKind.PROMOTE and not known.is_learner:
+        raise MemberNotLearner(f"member {target.id:x} is a voter already")
+    if kind in (MemberChangeKind.ADD, MemberChangeKind.UPDATE):
+        _check_urls(by_id.values(), target)
     learners = sum(member.is_learner for member in by_id.values())
-    if kind is ChangeOf.ADD and told.is_learner and learners >= max_learners:
+    if kind is MemberChangeKind.ADD and target.is_learner and learners >= max_learners:
         raise TooManyLearners(f"{learners} learners are in the cluster already")
 
 
-def _check_urls(members: Iterable[MemberInfo], told: MemberInfo) -> None:
+def _check_urls(members: Iterable[MemberInfo], target: MemberInfo) -> None:
     for member in members:
         for url in member.peer_urls:
-            if member.id != told.id and url in told.peer_urls:
+            if member.id != target.id and url in target.peer_urls:
                 raise PeerURLExist(f"{url} belongs to member {member.id:x}")
 
 
@@ -187,17 +189,17 @@ class Membership:
         self._change(decoded.kind, decoded.member)
         return decoded.request_id
 
-    def _change(self, kind: ChangeOf, told: MemberInfo) -> None:
-        known = self._members.get(told.id, told)
+    def _change(self, kind: MemberChangeKind, target: MemberInfo) -> None:
+        known = self._members.get(target.id, target)
         match kind:
-            case ChangeOf.ADD:
-                self._members[told.id] = told
-            case ChangeOf.PROMOTE:
-                self._members[told.id] = known._replace(is_learner=False)
-            case ChangeOf.REMOVE:
-                self._members.pop(told.id, None)
-            case ChangeOf.UPDATE:
-                self._members[told.id] = known._replace(peer_urls=told.peer_urls)
+            case MemberChangeKind.ADD:
+                self._members[target.id] = target
+            case MemberChangeKind.PROMOTE:
+                self._members[target.id] = known._replace(is_learner=False)
+            case MemberChangeKind.REMOVE:
+                self._members.pop(target.id, None)
+            case MemberChangeKind.UPDATE:
+                self._members[target.id] = known._replace(peer_urls=target.peer_urls)
 
     def publish(self, request: PublishMember) -> None:
         """Record a started member's name and client URLs. An unknown member is ignored."""
@@ -207,17 +209,17 @@ class Membership:
             self._members[request.id] = member._replace(name=request.name, client_urls=urls)
 
     def content(self) -> list[MemberInfo]:
-        """See ``Part``."""
+        """See ``Section``."""
         return self.members()
 
     def dump(self) -> CopiedDump:
-        """See ``Part``: one block, as in a bootstrap entry."""
+        """See ``Section``: one block, as in a bootstrap entry."""
         return CopiedDump([encode_members(self.members())])
 
     def load(self, data: bytes) -> None:
-        """See ``Part``."""
+        """See ``Section``."""
         self.apply_bootstrap(data)
 
     def finish_load(self) -> bool:
-        """See ``Part``: nothing is left to do."""
+        """See ``Section``: nothing is left to do."""
         return False

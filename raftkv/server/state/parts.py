@@ -30,7 +30,7 @@ class Dump(Protocol):
         """Release what the dump holds. May be called more than once."""
 
 
-class Part(Protocol):
+class Section(Protocol):
     """A part of the replicated state that has its own section in a snapshot.
 
     ``name`` and ``version`` are stored in snapshot files. Loading a dump into an empty instance must
@@ -85,12 +85,12 @@ def unpack_block(data: bytes) -> tuple[Any, ...]:
     try:
         values = msgpack.unpackb(data, use_list=False)
     except (ValueError, msgpack.UnpackException) as error:
-        raise nonsense(str(error)) from error
+        raise invalid_snapshot(str(error)) from error
     if not isinstance(values, tuple):
-        raise nonsense("a block is not an array")
+        raise invalid_snapshot("a block is not an array")
     return values
 
 
-def nonsense(reason: str) -> PeerProtocolError:
+def invalid_snapshot(reason: str) -> PeerProtocolError:
     """Return the error for a malformed snapshot."""
     return PeerProtocolError(f"not a dump of the state machine: {reason}")

@@ -2,15 +2,15 @@
 
 from raftkv.server.state.alarms import Alarms
 from raftkv.server.state.auth.store import AuthStore
-from raftkv.server.state.cluster_version import Level
+from raftkv.server.state.cluster_version import FeatureLevel
 from raftkv.server.state.dedup import Sessions
 from raftkv.server.state.leases import Leases
 from raftkv.server.state.membership import Membership
 from raftkv.server.state.mvcc.store import Store
-from raftkv.server.state.parts import Part
+from raftkv.server.state.parts import Section
 from raftkv.server.state.storage_ids import StorageIds
 
-ADDED_LATER = frozenset({"auth", "leases", "level", "storage"})
+OPTIONAL_SECTIONS = frozenset({"auth", "leases", "level", "storage"})
 """Sections that the first format of 0.1 did not have.
 
 A snapshot omits such a section while it is empty, so that older members can read the snapshot, and a missing
@@ -18,7 +18,7 @@ one is loaded as empty. This allows rolling upgrades.
 """
 
 
-class Content:
+class State:
     """All replicated state, and the index of the last applied entry.
 
     The sections are independent, except that the store checks whether a lease exists. To add one, implement
@@ -27,7 +27,7 @@ class Content:
 
     def __init__(self) -> None:
         leases = Leases()
-        self.level = Level()
+        self.level = FeatureLevel()
         self.store = Store(leases)
         self.membership = Membership()
         self.sessions = Sessions()
@@ -42,7 +42,7 @@ class Content:
         """Estimated size of the data in bytes. The quota applies to this figure."""
         return self.store.size_bytes + self.leases.size_bytes
 
-    def parts(self) -> tuple[Part, ...]:
+    def sections(self) -> tuple[Section, ...]:
         """Return all sections in snapshot order."""
         return (
             self.level,
@@ -55,7 +55,7 @@ class Content:
             self.storage_ids,
         )
 
-    def exchange(self, other: "Content") -> None:
+    def swap(self, other: "State") -> None:
         """Swap all state with ``other``, in constant time."""
         mine, its = dict(vars(self)), dict(vars(other))  # all attributes, so none can be missed
         vars(self).update(its)

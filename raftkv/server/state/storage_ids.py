@@ -7,7 +7,7 @@ directory has forgotten both, and its new storage id gives that away (``raftkv.s
 from collections.abc import Collection
 from typing import ClassVar
 
-from raftkv.server.state.parts import CopiedDump, nonsense, pack_block, unpack_block
+from raftkv.server.state.parts import CopiedDump, invalid_snapshot, pack_block, unpack_block
 
 
 class StorageIds:
@@ -32,22 +32,22 @@ class StorageIds:
         self._ids = {member: storage_id for member, storage_id in self._ids.items() if member in members}
 
     def content(self) -> list[tuple[int, int]]:
-        """See ``Part``: (member, storage id), ordered by member."""
+        """See ``Section``: (member, storage id), ordered by member."""
         return sorted(self._ids.items())
 
     def dump(self) -> CopiedDump:
-        """See ``Part``: one block."""
+        """See ``Section``: one block."""
         return CopiedDump([pack_block(*self.content())])
 
     def load(self, data: bytes) -> None:
-        """See ``Part``."""
+        """See ``Section``."""
         for row in unpack_block(data):
             match row:
                 case (int(member), int(storage_id)):
                     self.record(member, storage_id)
                 case _:
-                    raise nonsense("not a member and its storage id")
+                    raise invalid_snapshot("not a member and its storage id")
 
     def finish_load(self) -> bool:
-        """See ``Part``: nothing is left to do."""
+        """See ``Section``: nothing is left to do."""
         return False

@@ -186,8 +186,8 @@ async def _judge_one(disk: SimDisk, sound: Content, random: Random) -> str:
 
 
 async def test_a_damaged_disk_is_refused_or_everything_is_still_there() -> None:
-    tally = Counter([outcome async for outcome in judged(range(8), 40)])
-    assert tally["wrong"] == 0 and tally["refused"] > 500 and tally["right"] > 100
+    metrics = Counter([outcome async for outcome in judged(range(8), 40)])
+    assert metrics["wrong"] == 0 and metrics["refused"] > 500 and metrics["right"] > 100
 
 
 @pytest.mark.parametrize("blind", ["_proves_durable", "_check_size"])

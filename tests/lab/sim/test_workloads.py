@@ -16,7 +16,7 @@ from raftkv.lab.workloads import NAMES
 from raftkv.schema.kv import TxnRequest
 from raftkv.server.node.tasks.expiry import Expiry
 from raftkv.server.service import KvService
-from raftkv.server.service.concurrency import Queue
+from raftkv.server.service.concurrency import WaitQueue
 from raftkv.server.service.watch import WatchStream
 from raftkv.server.state.mvcc.dump import CHANGES, VERSIONS
 from raftkv.server.state.mvcc.store import Store
@@ -137,10 +137,10 @@ def test_guards_that_are_ignored_are_seen(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 def test_a_lock_for_everybody_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def first_of_all(self: Queue, place: Any) -> Any:
+    async def first_of_all(self: WaitQueue, place: Any) -> Any:
         return (await self._look(place))._replace(older=None)
 
-    monkeypatch.setattr(Queue, "wait_for_front", first_of_all)
+    monkeypatch.setattr(WaitQueue, "wait_for_front", first_of_all)
     assert is_seen("lock", "exclusion", "fencing")
     assert is_seen("election")
 

@@ -33,7 +33,7 @@ from raftkv.server.api.ops.health import Query
 from raftkv.server.auth.jwt_options import JwtOptions
 from raftkv.server.auth.jwt_tokens import JwtTokens
 from raftkv.server.config import Config
-from raftkv.server.runtime.event_bus import Listeners
+from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.tally import Traffic
 from raftkv.server.state.auth.store import MEMBER
 from raftkv.trace import discard
@@ -70,7 +70,7 @@ class Frames:
 class Member:
     """A member with users, of which one may write what begins with a."""
 
-    def __init__(self, node: FakeNode, gateway: api.Gateway, port: int, events: Listeners) -> None:
+    def __init__(self, node: FakeNode, gateway: api.Gateway, port: int, events: EventBus) -> None:
         self.node = node
         self.events = events
         self.port = port
@@ -126,7 +126,7 @@ def signed_tokens() -> JwtTokens:
         return JwtTokens(JwtOptions(METHOD, "", file.name, 60.0), lambda: NOW)
 
 
-def gateway_of(node: FakeNode, events: Listeners) -> api.Gateway:
+def gateway_of(node: FakeNode, events: EventBus) -> api.Gateway:
     """Return what a member serves that was started with ``--chaos``."""
     asked = SimpleNamespace(machine=node.machine, snapshot_now=node.snapshot_now, snapshots=list)
     token = Token(FAULTS.removeprefix("Bearer "), "the tests")
@@ -163,7 +163,7 @@ async def member(tokens: str = SIMPLE) -> AsyncIterator[Member]:
     node = FakeNode(Config(bcrypt_cost=4))
     if tokens == SIGNED:
         node.tokens = signed_tokens()  # type: ignore[assignment]
-    events = Listeners(discard, lambda: datetime.now(UTC))
+    events = EventBus(discard, lambda: datetime.now(UTC))
     gateway = gateway_of(node, events)
     clients = api.ClientPort(gateway.handle, calls=gateway.grpc.begin)
     await clients.start(["http://127.0.0.1:0"])

@@ -34,11 +34,11 @@ from raftkv.server.api.call_options import CallOptions, address_of
 from raftkv.server.api.ops.health import Query
 from raftkv.server.api.routes import Route, Routes
 from raftkv.server.config import Config
-from raftkv.server.runtime.event_bus import Listeners
+from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.tally import Traffic
 from raftkv.server.service import LeaseService
-from raftkv.server.service.principal import address, asking
-from raftkv.server.state.auth.store import MEMBER, Asker
+from raftkv.server.service.principal import acting_as, address
+from raftkv.server.state.auth.store import MEMBER, Principal
 from raftkv.server.state.commands import GrantToken
 from raftkv.trace import discard
 from tests.server.api.grpc.client import connected, streamed
@@ -141,7 +141,7 @@ async def waiting_for_a_lock(port: int, node: FakeNode, token: str) -> "asyncio.
     await said(port, "lease/grant", {"ID": 8, "TTL": 60}, token)
     await said(port, "lock/lock", {"name": "bA==", "lease": 7}, token)
     waiting = asyncio.create_task(said(port, "lock/lock", {"name": "bA==", "lease": 8}, token))
-    while not node.tally.watch_streams:
+    while not node.metrics.watch_streams:
         await asyncio.sleep(0)
     return waiting
 
@@ -191,11 +191,11 @@ async def test_who_logs_in_while_its_password_is_changed_gets_no_token_for_the_o
 ) -> None:
     propose = node.propose
 
-    async def changed_just_before(request: Any, asker: Asker) -> Any:
+    async def changed_just_before(request: Any, principal: Principal) -> Any:
         monkeypatch.setattr(node, "propose", propose)
         hashed = node.machine.auth.users["root"].hashed
         await propose(AuthUserChangePasswordRequest("stranger", "", hashed), MEMBER)
-        return await propose(request, asker)
+        return await propose(request, principal)
 
     monkeypatch.setattr(node, "propose", changed_just_before)
     answer = await said(port, "auth/authenticate", {"name": "stranger", "password": "s"})
@@ -239,7 +239,7 @@ async def test_the_pages_of_faults_look_at_their_own_token_only(port: int, node:
         return web.Response(text=request.headers["Authorization"])
 
     more = {"/raftkv/v1/chaos": page}
-    clients, _ = api.build_both(node, lambda: 1e9, Listeners(discard, lambda: 0.0), Traffic(), more)  # type: ignore[arg-type]
+    clients, _ = api.build_both(node, lambda: 1e9, EventBus(discard, lambda: 0.0), Traffic(), more)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
     other = clients.addresses[0][1]
     reply = await call(other, "/raftkv/v1/chaos", method="GET", headers="Authorization: Bearer chaos\r\n")
@@ -284,7 +284,7 @@ async def test_the_client_of_the_command_line_logs_in_for_pages_too(port: int) -
 async def test_others_run_while_the_keys_of_a_lease_are_checked(
     port: int, node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("raftkv.server.service.lease.CHECKED_AT_ONCE", 10, raising=False)
+    monkeypatch.setattr("raftkv.server.service.lease.CHECK_SLICE_KEYS", 10, raising=False)
     for request in (
         AuthRoleAddRequest("r"),
         AuthRoleGrantPermissionRequest("r", Permission(PermissionType.READ, b"a", b"c")),
@@ -292,9 +292,9 @@ async def test_others_run_while_the_keys_of_a_lease_are_checked(
         *(PutRequest(b"a%d" % number, b"", 7) for number in range(100)),
     ):
         await node.propose(request, MEMBER)
-    who = Asker("stranger", node.machine.auth.revision)
+    who = Principal("stranger", node.machine.auth.revision)
     turns = 0
-    with asking(lambda: who):
+    with acting_as(lambda: who):
         listing = asyncio.ensure_future(LeaseService(node).leases(LeaseLeasesRequest()))  # type: ignore[arg-type]
         while not listing.done():
             turns += 1
@@ -324,7 +324,7 @@ async def test_wrong_passwords_make_no_login_from_elsewhere_wait(
 
     logins: list[asyncio.Task[dict[str, Any]]] = []
     await said(port, "auth/authenticate", {"name": "root", "password": "r"})  # the first one takes longer
-    monkeypatch.setattr("raftkv.server.service.auth._beside", look)
+    monkeypatch.setattr("raftkv.server.service.auth._in_thread", look)
     for _ in range(20):
         await log_in("10.0.0.1", "x")
     await log_in("10.0.0.2", "r")
@@ -345,7 +345,7 @@ async def test_more_logins_than_may_wait_are_refused_and_counted(
         return call(*arguments)
 
     await said(port, "auth/authenticate", {"name": "root", "password": "r"})  # the first one takes longer
-    monkeypatch.setattr("raftkv.server.service.auth._beside", look)
+    monkeypatch.setattr("raftkv.server.service.auth._in_thread", look)
     most = node.config.max_waiting_logins
     logins = [
         asyncio.create_task(said(port, "auth/authenticate", {"name": "root", "password": "r"}))
@@ -355,7 +355,7 @@ async def test_more_logins_than_may_wait_are_refused_and_counted(
     assert [login.result()["error"] for login in done] == [
         "raftkv: too many logins of this user are waiting, try again later"
     ]
-    assert node.tally.refused["max-waiting-logins"] == 1
+    assert node.metrics.refused["max-waiting-logins"] == 1
     go_on.set()
     assert all("token" in answer for answer in await asyncio.gather(*waiting))
 
@@ -405,7 +405,7 @@ async def test_a_token_is_good_at_a_member_that_has_not_heard_of_it(tmp_path: Pa
         await cluster.converged()
         cluster.network.isolate(behind)
         token = (
-            await node.propose(GrantToken("root", "abc"), Asker("root", node.machine.auth.revision))
+            await node.propose(GrantToken("root", "abc"), Principal("root", node.machine.auth.revision))
         ).token
         routes = Routes(cluster.node(behind), lambda: 0.0)
         read = routes.by_path["/v3/kv/range"]
@@ -441,7 +441,7 @@ async def test_a_page_waits_for_a_token_that_its_member_has_not_heard_of(port: i
     async with asyncio.timeout(SECONDS):
         await node.started.wait()
     node.hold.set()  # which wakes the page when the member has heard of the token
-    granted = await node.propose(GrantToken("root", "abc"), Asker("root", node.machine.auth.revision))
+    granted = await node.propose(GrantToken("root", "abc"), Principal("root", node.machine.auth.revision))
     assert granted.token == token
     assert (await asked).status == "HTTP/1.1 404 Not Found"  # and not 400
     node.fail_barrier = NoLeader()

@@ -191,7 +191,7 @@ async def test_a_body_that_does_not_end_times_out(client, node):
     stream = client.open("/v3/kv/put")
     await client.send(stream, b"{")
     assert (await client.reply(stream)).status == "408"
-    assert node.tally.refused["max-message-seconds"] == 1
+    assert node.metrics.refused["max-message-seconds"] == 1
 
 
 @pytest.mark.parametrize("config", [Config(max_write_seconds=0.05)])
@@ -203,7 +203,7 @@ async def test_a_client_that_does_not_read_loses_only_that_stream(client, node, 
     stream = client.open("/v3/kv/range")
     await client.send(stream, b'{"key":"AA==","range_end":"AA=="}', end=True)
     assert await client.reset_code(stream) == ErrorCode.CANCEL
-    assert node.tally.refused["max-write-seconds"] == 1
+    assert node.metrics.refused["max-write-seconds"] == 1
     client.h2.increment_flow_control_window(65_535)
     assert (await client.call("/v3/kv/range", KEY)).status == "200"
 
@@ -212,7 +212,7 @@ async def test_a_client_that_does_not_read_loses_only_that_stream(client, node, 
 async def test_requests_count_as_calls(client, node):
     streams = [client.open("/v3/kv/put") for _ in range(9)]
     assert await client.reset_code(streams[-1]) == ErrorCode.REFUSED_STREAM
-    assert node.tally.refused["max-calls"] == 1
+    assert node.metrics.refused["max-calls"] == 1
 
 
 async def test_a_body_that_nobody_reads_counts_against_the_budget_of_streams(client, node, gateway):

@@ -94,7 +94,7 @@ async def test_more_streams_than_allowed_are_refused_whatever_they_come_over() -
         reply = await call(port, "/v3/watch", b'{"create_request":{"key":"YQ=="}}')
         assert "429" in reply.status
         await first.cancel()
-    assert node.tally.refused["max-streams"] == 2
+    assert node.metrics.refused["max-streams"] == 2
     await clients.stop()
 
 
@@ -118,7 +118,7 @@ async def test_who_has_more_than_half_of_all_streams_makes_room_for_others() -> 
         with pytest.raises(TooManyStreams):
             node.streams.add(lambda _: None, address="192.0.2.1")
         assert len(node.streams) == 4
-    assert node.tally.refused["max-streams"] == 2
+    assert node.metrics.refused["max-streams"] == 2
     await clients.stop()
 
 
@@ -173,7 +173,7 @@ async def test_what_many_want_at_once_is_refused_by_the_name_of_its_limit(node: 
         assert status_of(error()).text.encode() in reply.body
     await clients.stop()
     names = "max-uncommitted-bytes", "max-pending-writes", "max-backups", "max-waiting-logins"
-    assert {name: count for name, count in node.tally.refused.items() if count} == dict.fromkeys(names, 1)
+    assert {name: count for name, count in node.metrics.refused.items() if count} == dict.fromkeys(names, 1)
 
 
 async def test_what_is_too_large_or_too_much_is_counted(node: FakeNode) -> None:
@@ -188,5 +188,5 @@ async def test_what_is_too_large_or_too_much_is_counted(node: FakeNode) -> None:
         with pytest.raises(GRPCError):
             await client.call(channel, "etcdserverpb.KV/Put", PutRequest(b"a", b"v" * 1_600_000))
     await clients.stop()
-    refused = {name: count for name, count in node.tally.refused.items() if count}
+    refused = {name: count for name, count in node.metrics.refused.items() if count}
     assert refused == {"max-request-bytes": 2, "max-txn-ops": 1}

@@ -16,7 +16,7 @@ from raftkv.server import api
 from raftkv.server.api.call_metrics import CODES, METHODS, PATHS
 from raftkv.server.api.ops.exposition import counters, gauge, histogram, render
 from raftkv.server.config import Config
-from raftkv.server.runtime.event_bus import Listeners
+from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.tally import Histogram, Traffic, exponential
 from raftkv.trace import discard
 from tests.server.api.http import CORS, call, encode, exchange
@@ -76,7 +76,7 @@ class Scrape:
 @asynccontextmanager
 async def scraped(node: FakeNode, traffic: Traffic) -> AsyncIterator[tuple[int, int]]:
     """Serve a node; yield the ports of clients and of who watches."""
-    events = Listeners(discard, lambda: pytest.fail("no event is told"))
+    events = EventBus(discard, lambda: pytest.fail("no event is told"))
     both = api.build_both(node, lambda: 1e9, events, traffic)  # type: ignore[arg-type]
     for port in both:
         await port.start(["http://127.0.0.1:0"])
@@ -296,7 +296,7 @@ async def test_the_state_of_a_member_is_told(port: int, node: FakeNode) -> None:
     assert page("etcd_mvcc_hash_rev_duration_seconds_count") == 1
     assert page("etcd_disk_backend_defrag_duration_seconds_count") == 1
     assert page("etcd_disk_defrag_inflight") == 0
-    assert page("raftkv_step_duration_seconds_count") == sum(node.steps.histogram) - 1
+    assert page("raftkv_step_duration_seconds_count") == sum(node.latency.histogram) - 1
     node.leader, node.learners = NO_NODE, (MEMBER,)
     page = await scrape(port)
     assert (page("etcd_server_has_leader"), page("etcd_server_is_leader")) == (0, 0)

@@ -18,9 +18,9 @@ from raftkv.server.api.debug import endpoints as own_pages
 from raftkv.server.api.debug import trace as trace_page
 from raftkv.server.api.debug.own_json import bytes_json, entry_json, message_json
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.event_bus import Listeners
+from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.state.commands import GrantToken, RequestId
-from raftkv.server.state.membership import ChangeOf, MemberChange, encode_change
+from raftkv.server.state.membership import MemberChange, MemberChangeKind, encode_change
 from raftkv.server.storage.snapshot_format import SnapshotDecoder
 from raftkv.trace import LeaderChanged, PeerUp, RoleChanged, discard
 from tests.server.api.http import call, encode
@@ -30,8 +30,8 @@ NOW = datetime(2026, 1, 2, 3, 4, 5, 678_000, tzinfo=UTC)
 
 
 @asynccontextmanager
-async def serving(node: Node, events: Listeners | None = None) -> AsyncIterator[int]:
-    clients = api.build(node, lambda: 1e9, events or Listeners(discard, lambda: NOW))
+async def serving(node: Node, events: EventBus | None = None) -> AsyncIterator[int]:
+    clients = api.build(node, lambda: 1e9, events or EventBus(discard, lambda: NOW))
     await clients.start(["http://127.0.0.1:0"])
     try:
         yield clients.addresses[0][1]
@@ -217,7 +217,7 @@ def test_a_message_is_shown_as_etcd_names_it_and_without_zeros() -> None:
 
 def test_changes_of_the_members_are_shown() -> None:
     member = info(0xAB, is_learner=True)
-    context = encode_change(MemberChange(RequestId(1, 1, 1), ChangeOf.ADD, member))
+    context = encode_change(MemberChange(RequestId(1, 1, 1), MemberChangeKind.ADD, member))
     data = encode_configuration(Configuration((1,), (0xAB,), (9,)), context)
     shown = entry_json(Entry(3, 7, EntryKind.CONFIGURATION, data))
     assert shown["configuration"] == {"voters": ["1"], "learners": ["ab"], "removed": ["9"]}
@@ -337,7 +337,7 @@ async def test_events_are_told_as_they_happen(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         await cluster.node(1).read_barrier()
         first: list[object] = []
-        events = Listeners(first.append, lambda: NOW)
+        events = EventBus(first.append, lambda: NOW)
         async with serving(cluster.node(1), events) as port:
             client = await Reader.open(port)
             head = await client.head()
@@ -368,7 +368,7 @@ async def test_a_client_that_does_not_read_loses_the_oldest_and_is_told(
 ) -> None:
     monkeypatch.setattr(trace_page, "CAPACITY", 3)
     async with LoopbackCluster(tmp_path, size=1) as cluster:
-        events = Listeners(discard, lambda: NOW)
+        events = EventBus(discard, lambda: NOW)
         async with serving(cluster.node(1), events) as port:
             client = await Reader.open(port)
             assert await client.block() == ": events of n1\n"

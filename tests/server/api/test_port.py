@@ -17,7 +17,7 @@ from raftkv.server.api.limits import ConnectionLimits
 from raftkv.server.api.listener import ClientPort, HttpConnection
 from raftkv.server.config import Config
 from raftkv.server.main import loop_factory
-from raftkv.server.runtime.event_bus import Listeners
+from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.tally import Traffic
 from raftkv.trace import discard
 from tests.server.api.http import call, encode, exchange
@@ -101,7 +101,7 @@ async def test_all_headers_of_a_request_count_together(port: int, node: FakeNode
         assert await reader.readline() == b"HTTP/1.%d %s\r\n" % (status < b"4", status)
         if lines == 20:
             await reader.readuntil(b"}")
-    assert node.tally.refused["max-header-bytes"] == 1
+    assert node.metrics.refused["max-header-bytes"] == 1
     await close(writer)
 
 
@@ -130,7 +130,7 @@ async def test_more_connections_than_allowed_are_closed_at_once(
 async def test_who_watches_can_t_take_all_files(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its port had as many connections for itself as that of clients; both together left none for the log."""
     monkeypatch.setattr(api, "WATCHERS", 1)
-    events = Listeners(discard, lambda: 0.0)
+    events = EventBus(discard, lambda: 0.0)
     _, watched = api.build_both(node, lambda: 1e9, events, Traffic())  # type: ignore[arg-type]
     await watched.start(["http://127.0.0.1:0"])
     port = watched.addresses[0][1]
@@ -154,7 +154,7 @@ async def impatient(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> AsyncIte
 async def test_a_head_that_does_not_end_closes_its_connection(impatient: int, node: FakeNode) -> None:
     async with asyncio.timeout(5):
         assert await exchange(impatient, b"POST /v3/kv/put HTT") == b""
-    assert node.tally.refused["max-header-seconds"] == 1
+    assert node.metrics.refused["max-header-seconds"] == 1
 
 
 @pytest.mark.parametrize("begun", [b"", b"PRI * HTT"])
@@ -163,7 +163,7 @@ async def test_who_does_not_say_which_protocol_it_speaks_is_counted(
 ) -> None:
     async with asyncio.timeout(5):
         assert await exchange(impatient, begun) == b""
-    assert node.tally.refused["max-header-seconds"] == 1
+    assert node.metrics.refused["max-header-seconds"] == 1
 
 
 async def test_an_idle_connection_and_a_long_call_are_left_alone(impatient: int, node: FakeNode) -> None:
@@ -190,7 +190,7 @@ async def test_a_body_that_nobody_wants_is_no_head(impatient: int, node: FakeNod
     await asyncio.sleep(0.6)
     writer.write(b"0\r\n\r\n" + PUT)
     assert b'"revision":"2"' in await read_reply(reader)
-    assert node.tally.refused["max-header-seconds"] == 0
+    assert node.metrics.refused["max-header-seconds"] == 0
     await close(writer)
 
 

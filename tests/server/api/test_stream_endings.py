@@ -86,7 +86,7 @@ async def test_a_stream_ends_when_the_member_stops(client, clients, node, method
 @pytest.mark.parametrize("method", WAITS)
 async def test_a_wait_ends_when_the_member_stops_and_leaves_no_key(client, clients, node, method):
     stream = await call(client, *method)
-    await until(lambda: node.tally.watch_streams)
+    await until(lambda: node.metrics.watch_streams)
     await clients.stop(60.0)
     assert await status_of(client, stream) == STOPPED
     assert node.machine.store.table.attachments.keys_of(8) == []
@@ -144,7 +144,7 @@ async def test_a_stream_that_is_not_read_is_unavailable(client, node):
     await node.propose(PutRequest(b"a/7", b"v" * 100_000, 7))
     client.reads = False
     assert (await status_of(client, await call(client, *OBSERVE)))[0] == "14"
-    assert node.tally.refused["max-write-seconds"] == 1
+    assert node.metrics.refused["max-write-seconds"] == 1
 
 
 async def test_too_many_backups_stay_resource_exhausted(client, node):

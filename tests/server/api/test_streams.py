@@ -134,7 +134,7 @@ async def test_a_client_that_does_not_read_holds_no_memory_and_is_dropped(port: 
     assert node.backup_file.reads * 8 < 2000, "most of it was never read"
     async with asyncio.timeout(5):
         assert not (await rest_of(reader)).endswith(b"0\r\n\r\n"), "it must not look complete"
-    assert node.tally.refused["max-write-seconds"] == 1
+    assert node.metrics.refused["max-write-seconds"] == 1
     writer.transport.abort()
 
 

@@ -14,7 +14,7 @@ from raftkv.schema import protobuf
 from raftkv.schema.kv import PutRequest, RequestOp, TxnRequest
 from raftkv.server import api
 from raftkv.server.api.http.body import SHORT_BYTES, SHORT_PARTS, WAITING_COST, BodyBudget, Decoding
-from raftkv.server.runtime.scheduler import Slices
+from raftkv.server.runtime.scheduler import Scheduler
 from tests.server.api.grpc import raw
 from tests.server.api.http import call
 from tests.server.service.fake_node import FakeNode
@@ -24,7 +24,7 @@ PUT = b'{"key": "YQ=="}'
 LONG = json.dumps({"success": [{"requestPut": {"key": f"YQ{number:02d}"}} for number in range(60)]}).encode()
 
 
-class Held(Slices):
+class Held(Scheduler):
     """Turns that come when the test says so."""
 
     def __init__(self) -> None:
@@ -32,7 +32,7 @@ class Held(Slices):
         self.waiting: list[asyncio.Future[None]] = []
         self.small = 0
 
-    def notice(self) -> None:
+    def record_small_request(self) -> None:
         self.small += 1
 
     def turn(self) -> asyncio.Future[None]:
@@ -57,7 +57,7 @@ async def held() -> Held:
 @pytest.fixture
 async def port(held: Held) -> AsyncIterator[int]:
     node = FakeNode()
-    node.slices = held
+    node.scheduler = held
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
     yield clients.addresses[0][1]

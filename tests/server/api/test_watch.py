@@ -221,7 +221,7 @@ async def test_a_value_that_was_begun_must_come_in_time(port: int, node: FakeNod
     await asyncio.sleep(0.1)
     stream.send(b'{"create_')
     assert (await stream.head()).startswith("HTTP/1.1 408 ")
-    assert node.tally.refused["max-message-seconds"] == 1
+    assert node.metrics.refused["max-message-seconds"] == 1
     await stream.close()
 
 
@@ -229,7 +229,7 @@ async def test_a_value_that_was_begun_must_come_in_time(port: int, node: FakeNod
 async def test_a_later_value_that_does_not_come_in_time_is_counted_too(port: int, node: FakeNode) -> None:
     stream = await Stream.open(port)
     stream.send(NOW + b'{"create_')
-    await until(lambda: node.tally.refused["max-message-seconds"] == 1)
+    await until(lambda: node.metrics.refused["max-message-seconds"] == 1)
     await stream.close()
 
 
@@ -482,7 +482,7 @@ async def test_what_is_unfinished_over_websockets_is_bounded_too(port: int, node
     assert await slow.text() == created(1)[:-1]
     with pytest.raises(asyncio.IncompleteReadError):
         await slow.receive()
-    assert node.tally.refused["max-message-seconds"] == 1
+    assert node.metrics.refused["max-message-seconds"] == 1
     slow.abort()
 
 
@@ -561,7 +561,7 @@ async def test_a_stream_that_is_over_does_not_wait_for_ever_for_who_does_not_rea
     await until(lambda: node.watches._live == 0)
     node.streams.stop()
     await until(lambda: clients.connections == 0)
-    assert node.tally.refused["max-write-seconds"] == 1
+    assert node.metrics.refused["max-write-seconds"] == 1
     client.abort()
     await clients.stop()
 

@@ -15,10 +15,10 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from raftkv.errors import ConfigError, InvalidAuthToken, TokensNotMadeHere
-from raftkv.server.auth.jwt_options import options_of
+from raftkv.server.auth.jwt_options import parse_token_options
 from raftkv.server.auth.jwt_tokens import JwtTokens
 from raftkv.server.config import Config
-from raftkv.server.state.auth.store import Asker
+from raftkv.server.state.auth.store import Principal
 
 NOW = 1_000_000.0
 MAKERS: dict[str, Callable[[], Any]] = {
@@ -43,12 +43,12 @@ def keys(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 
 def tokens(flag: str, now: Callable[[], float] = lambda: NOW) -> JwtTokens:
-    options = options_of(flag)
+    options = parse_token_options(flag)
     assert options is not None
     return JwtTokens(options, now)
 
 
-async def nobody(asker: Asker) -> str:
+async def nobody(principal: Principal) -> str:
     raise AssertionError("signed tokens are in no log")
 
 
@@ -65,13 +65,13 @@ async def test_a_token_is_taken_by_all_who_have_the_key_until_it_ends(
     token = await tokens(flag).make("ann", 7, nobody)
     looks = f"jwt,sign-method={method},pub-key={keys / name}.pub" if name else flag
     other = tokens(looks, lambda: time[0])
-    assert other.asker_of(token, 9) == Asker("ann", 7)
+    assert other.principal_of(token, 9) == Principal("ann", 7)
     time[0] += 59
-    assert other.asker_of(token, 9) == Asker("ann", 7)
+    assert other.principal_of(token, 9) == Principal("ann", 7)
     time[0] += 1
     for _ in range(2):
         with pytest.raises(InvalidAuthToken):
-            other.asker_of(token, 9)
+            other.principal_of(token, 9)
     if name:
         with pytest.raises(TokensNotMadeHere):
             await other.make("ann", 7, nobody)
@@ -96,9 +96,9 @@ GOOD = {"username": "root", "revision": 7, "exp": NOW + 1}
 def test_claims_that_do_not_hold_are_refused(keys: Path, claims: dict[str, Any]) -> None:
     secret = (keys / "secret").read_bytes()
     here = tokens(f"jwt,sign-method=HS256,priv-key={keys / 'secret'}")
-    assert here.asker_of(jwt.encode(GOOD, secret, "HS256"), 7) == Asker("root", 7)
+    assert here.principal_of(jwt.encode(GOOD, secret, "HS256"), 7) == Principal("root", 7)
     with pytest.raises(InvalidAuthToken):
-        here.asker_of(jwt.encode(claims, secret, "HS256"), 7)
+        here.principal_of(jwt.encode(claims, secret, "HS256"), 7)
 
 
 def test_long_tokens_are_taken_and_not_kept(keys: Path) -> None:
@@ -106,7 +106,7 @@ def test_long_tokens_are_taken_and_not_kept(keys: Path) -> None:
     here = tokens(f"jwt,sign-method=HS256,priv-key={keys / 'secret'}")
     secret = (keys / "secret").read_bytes()
     for claims in (GOOD, GOOD | {"more": "x" * 40_000}):
-        assert here.asker_of(jwt.encode(claims, secret, "HS256"), 7) == Asker("root", 7)
+        assert here.principal_of(jwt.encode(claims, secret, "HS256"), 7) == Principal("root", 7)
     assert len(here._known) == 1
 
 
@@ -125,7 +125,7 @@ def test_no_other_method_and_no_other_key_signs(keys: Path) -> None:
         "é.é.é",
     ):
         with pytest.raises(InvalidAuthToken):
-            here.asker_of(token, 7)
+            here.principal_of(token, 7)
 
 
 @pytest.mark.parametrize(

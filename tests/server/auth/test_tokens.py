@@ -8,7 +8,7 @@ from raftkv.errors import InvalidAuthToken, PermissionDenied, UserEmpty
 from raftkv.schema.auth import AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest
 from raftkv.schema.kv import PutRequest
 from raftkv.server.node.node import Node
-from raftkv.server.state.auth.store import MEMBER, NOBODY, Asker
+from raftkv.server.state.auth.store import ANONYMOUS, MEMBER, Principal
 from raftkv.server.state.commands import GrantToken
 from tests.server.node.loopback import LoopbackCluster
 
@@ -30,18 +30,18 @@ async def with_auth(cluster: LoopbackCluster) -> Node:
 async def test_a_token_that_was_over_stays_so_when_a_member_starts_again(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = await with_auth(cluster)
-        root = Asker("root", node.machine.auth.revision)
+        root = Principal("root", node.machine.auth.revision)
         old = (await node.propose(GrantToken("root", "abc"), root)).token
-        assert node.tokens.asker_of(old, root.revision) == root
+        assert node.tokens.principal_of(old, root.revision) == root
         await cluster.stop(1)
         node = await cluster.start(1)
         await node.read_barrier()
         for _ in range(2):
             with pytest.raises(InvalidAuthToken):
-                node.tokens.asker_of(old, root.revision)
+                node.tokens.principal_of(old, root.revision)
             node.tokens.tick()
         new = (await node.propose(GrantToken("root", "abc"), root)).token
-        assert node.tokens.asker_of(new, root.revision) == root
+        assert node.tokens.principal_of(new, root.revision) == root
         assert list(node.machine.auth.tokens) == [new]
 
 
@@ -50,7 +50,7 @@ async def test_who_may_not_write_makes_no_entries_either(tmp_path: Path) -> None
         node = await with_auth(cluster)
         last = node.status().log.last_index
         with pytest.raises(UserEmpty):
-            await node.propose(PutRequest(b"a", b"much"), NOBODY)
+            await node.propose(PutRequest(b"a", b"much"), ANONYMOUS)
         with pytest.raises(PermissionDenied):
-            await node.propose(PutRequest(b"a", b"much"), Asker("ann", node.machine.auth.revision))
+            await node.propose(PutRequest(b"a", b"much"), Principal("ann", node.machine.auth.revision))
         assert node.status().log.last_index == last

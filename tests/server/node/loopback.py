@@ -19,7 +19,7 @@ from raftkv.server.node.node import Identity, Node
 from raftkv.server.node.snapshots.restore import restore
 from raftkv.server.node.transport import Connection, Receiver, SnapshotChunk
 from raftkv.server.peer.codec import decode_message, encode_message
-from raftkv.server.state.cluster_version import LEVEL
+from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 from raftkv.server.state.membership import MemberInfo, encode_bootstrap
 from raftkv.server.storage.disk import Disk, FileDisk
 from raftkv.server.storage.records import Metadata
@@ -126,7 +126,7 @@ class LoopbackTransport:
 
     def connection(self, peer: int) -> Connection | None:
         whole = peer in self._network.receivers and self._network.is_whole((self._member, peer))
-        return Connection(since=0.0, level=self._network.levels.get(peer, LEVEL)) if whole else None
+        return Connection(since=0.0, level=self._network.levels.get(peer, SUPPORTED_LEVEL)) if whole else None
 
     async def ask(self, peer: int, question: bytes, seconds: float) -> bytes:
         return await self._network.ask((self._member, peer), question)
@@ -168,7 +168,7 @@ class LoopbackCluster:
     """Members 1..n over one ``Network``, each with a log of its own under ``root``."""
 
     segment_bytes = 1 << 20
-    level = LEVEL
+    level = SUPPORTED_LEVEL
 
     def __init__(self, root: Path, size: int = 3, **settings: Any) -> None:
         self.root = root

@@ -7,7 +7,7 @@ import pytest
 
 from raftkv.schema.kv import PutRequest
 from raftkv.server.node.snapshots.snapshotter import Backup
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.storage.snapshot_format import SnapshotDecoder
 from tests.server.node.loopback import LoopbackCluster
@@ -15,14 +15,14 @@ from tests.server.node.test_snapshots import names, put_many
 
 
 async def digest_of(backup: Backup) -> bytes:
-    decoder, loader = SnapshotDecoder(), MachineLoader()
+    decoder, loader = SnapshotDecoder(), SnapshotLoader()
     for block in decoder.feed(await backup.file.read(0, backup.size)):
         loader.add(*block)
     decoder.finish()
     while loader.finish_step():
         pass
     machine = Machine()
-    machine.adopt(loader)
+    machine.restore(loader)
     return machine.digest()
 
 

@@ -12,7 +12,7 @@ from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.server.runtime.gc import FREEZE_SLICES, freezing
 from raftkv.server.service import KvService
 from raftkv.server.service.kv import RANGE_SLICE_KEYS
-from raftkv.server.state.auth.store import Asker
+from raftkv.server.state.auth.store import Principal
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS, finish
 from tests.server.node.simulated import SimulatedCluster, on_virtual_time
 from tests.server.node.test_install import cut_log, installed
@@ -156,7 +156,7 @@ async def test_permission_for_a_large_lease_is_checked_before_it_is_proposed():
             auth.AuthEnableRequest(),
         ):
             await node.propose(request)
-        root, user = (Asker(name, node.machine.auth.revision) for name in ("root", "user"))
+        root, user = (Principal(name, node.machine.auth.revision) for name in ("root", "user"))
         last_index = node.status().log.last_index
         with pytest.raises(PermissionDenied):
             await node.propose(LeaseRevokeRequest(LEASE), user)

@@ -22,7 +22,7 @@ from raftkv.schema.kv import PutRequest
 from raftkv.server.node.node import Node
 from raftkv.server.node.tasks.publisher import is_published
 from raftkv.server.state.commands import RequestId
-from raftkv.server.state.membership import ChangeOf, MemberChange, MemberInfo, encode_change
+from raftkv.server.state.membership import MemberChange, MemberChangeKind, MemberInfo, encode_change
 from tests.server.node.loopback import LoopbackCluster, LoopbackTransport, info
 
 
@@ -201,7 +201,7 @@ async def test_urls_of_a_change_that_is_rolled_back_are_forgotten(tmp_path: Path
         cluster.network.isolate(old.member_id)
         log_end = old.status().log.last_index
         changed = MemberChange(
-            RequestId(9, 9, 9), ChangeOf.UPDATE, info(other)._replace(peer_urls=("http://x:1",))
+            RequestId(9, 9, 9), MemberChangeKind.UPDATE, info(other)._replace(peer_urls=("http://x:1",))
         )
         old._core.propose_change(Change(ChangeKind.UPDATE, other), encode_change(changed))
         old._wake.ring()

@@ -73,7 +73,7 @@ async def test_time_outs_are_unknown_not_failed(tmp_path: Path) -> None:
         node._waiters._timeout = 0.05
         with pytest.raises(RequestTimedOut):
             await node.propose(PutRequest(key=b"k", value=b"v"))
-        assert node.tally.failed_proposals >= 1  # the publication of its name may be another
+        assert node.metrics.failed_proposals >= 1  # the publication of its name may be another
         cluster.network.heal()
         await cluster.leader()
 

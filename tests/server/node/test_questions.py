@@ -24,7 +24,7 @@ from raftkv.server.node.questions import (
     encode_refusal,
 )
 from raftkv.server.state.commands import RequestId
-from raftkv.server.state.membership import ChangeOf, MemberChange, encode_change
+from raftkv.server.state.membership import MemberChange, MemberChangeKind, encode_change
 from tests.server.node.loopback import LoopbackCluster, info
 from tests.server.node.test_members import ready_leader
 
@@ -208,7 +208,7 @@ async def test_a_change_that_contradicts_itself_never_reaches_the_log(tmp_path: 
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await ready_leader(cluster)
         last = leader.status().log.last_index
-        change = encode_change(MemberChange(RequestId(9, 9, 9), ChangeOf.ADD, info(4)))
+        change = encode_change(MemberChange(RequestId(9, 9, 9), MemberChangeKind.ADD, info(4)))
         for question in (
             ChangeMembers(ChangeKind.ADD_VOTER, 4, b"nonsense"),
             ChangeMembers(ChangeKind.ADD_VOTER, 5, change),

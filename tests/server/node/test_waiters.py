@@ -4,7 +4,7 @@ import asyncio
 
 from raftkv.schema.kv import PutRequest
 from raftkv.server.node.waiters import Waiters
-from raftkv.server.state.auth.store import NOBODY
+from raftkv.server.state.auth.store import ANONYMOUS
 from raftkv.server.state.commands import Command, decode_command, encode_command
 
 
@@ -15,7 +15,7 @@ async def test_the_command_of_own_bytes_is_known_while_somebody_waits() -> None:
     for request in requests:
         request_id = waiters.next_id()
         data = encode_command(request_id, request)
-        opened.append(waiters.open(request_id, data, Command(request_id, NOBODY, request)))
+        opened.append(waiters.open(request_id, data, Command(request_id, ANONYMOUS, request)))
     for waiter, request in zip(opened, requests, strict=True):
         command = waiters.command_of(waiter.data)
         assert command is not None

@@ -11,7 +11,7 @@ from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest
 from raftkv.server.node.node import Node
 from raftkv.server.node.snapshots import installer
 from raftkv.server.service import WatchService
-from raftkv.server.service.watch import QUEUED_REPLIES
+from raftkv.server.service.watch import MAX_QUEUED_REPLIES
 from raftkv.server.state.mvcc.versions import MOD
 from tests.server.node.loopback import LoopbackCluster
 from tests.server.node.test_install import cut_log, installed
@@ -62,7 +62,7 @@ async def test_a_thousand_watchers_are_told_the_true_events_when_a_leader_is_kil
         await asyncio.gather(*writing)
         await cluster.converged()
         changes = changes_of(node)
-        assert len({version[MOD] for version in changes}) > QUEUED_REPLIES * 2
+        assert len({version[MOD] for version in changes}) > MAX_QUEUED_REPLIES * 2
         slow = [watcher for watcher in watchers if watcher.slow]
         assert not any(len(watcher.told) > 100 for watcher in slow)
         await asyncio.gather(*(watcher.until_told(changes) for watcher in watchers))

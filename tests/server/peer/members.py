@@ -12,7 +12,7 @@ from raftkv.raft.types import Entry, PeerEvent
 from raftkv.server.node.transport import Introduction, SnapshotChunk, Standing
 from raftkv.server.peer.context import Timing
 from raftkv.server.peer.transport import PeerTransport
-from raftkv.server.state.cluster_version import LEVEL
+from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 from raftkv.server.state.membership import MemberInfo
 from raftkv.trace import Event
 
@@ -79,7 +79,7 @@ class Member:
             voters=lambda: (1, 2, 3),
             version=lambda: {"etcdserver": "3.5.1", "etcdcluster": "3.5.0"},
             urls=lambda: self.urls,
-            cluster_level=lambda: LEVEL,
+            cluster_level=lambda: SUPPORTED_LEVEL,
             timing=timing,
             **options,
         )

@@ -10,7 +10,7 @@ from aiohttp import web
 from raftkv.errors import ConfigError, DataDirMismatch
 from raftkv.server.config import Config
 from raftkv.server.peer.bootstrap import Place, find_place, started_before
-from raftkv.server.state.cluster_version import LEVEL
+from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 
 CLUSTER = 0xABC
 OWN = "http://127.0.0.1:22380"
@@ -25,7 +25,7 @@ class Peer:
         self.url = ""
         self.cluster = f"{CLUSTER:x}"
         self.members: Any = []
-        self.level = LEVEL
+        self.level = SUPPORTED_LEVEL
 
     async def answer(self, request: web.BaseRequest) -> web.Response:
         assert (request.method, request.path) == ("GET", "/members")
@@ -108,8 +108,8 @@ async def test_who_has_been_started_before_does_not_start_with_nothing(peers: tu
 
 
 async def test_a_cluster_that_is_too_new_is_not_joined(peers: tuple[Peer, Peer]) -> None:
-    peers[1].level = LEVEL + 1
-    with pytest.raises(ConfigError, match=f"the cluster is at level {LEVEL + 1}"):
+    peers[1].level = SUPPORTED_LEVEL + 1
+    with pytest.raises(ConfigError, match=f"the cluster is at level {SUPPORTED_LEVEL + 1}"):
         await find_place(config(*peers))
 
 

@@ -17,7 +17,7 @@ from raftkv.server.peer.frames import MAX_FRAME_BYTES, frame_header
 from raftkv.server.peer.handshake import OTHER_ORIGIN, STREAM_PATH, UPGRADE, Hello
 from raftkv.server.peer.listener import MAX_CONNECTIONS
 from raftkv.server.peer.receiver import MAX_STREAMS
-from raftkv.server.state.cluster_version import LEVEL
+from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 from raftkv.trace import PeerRefused
 from tests.server.peer.members import CLUSTER, GIVE_UP_S, QUICK, Member, heartbeat, running
 
@@ -130,7 +130,7 @@ async def test_version_and_members_are_answered_as_etcd_does() -> None:
         assert version.endswith(b'\r\n\r\n{"etcdserver":"3.5.1","etcdcluster":"3.5.0"}\n')
         members = await exchange(one, b"GET /members HTTP/1.0\r\n\r\n")
         assert f"X-Etcd-Cluster-Id: {CLUSTER:x}".encode() in members
-        assert f"Raftkv-Cluster-Level: {LEVEL}".encode() in members
+        assert f"Raftkv-Cluster-Level: {SUPPORTED_LEVEL}".encode() in members
         assert members.endswith(
             b'\r\n\r\n[{"id":1,"peerURLs":["http://127.0.0.1:2380"],"name":"n1",'
             b'"clientURLs":["http://127.0.0.1:2379"]},'

@@ -2,30 +2,30 @@
 
 from datetime import UTC, datetime, timedelta
 
-from raftkv.server.runtime.event_bus import Heard, Listeners
+from raftkv.server.runtime.event_bus import EventBus, TimedEvent
 from raftkv.trace import Event, PeerUp
 
 BEGIN = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-def made() -> tuple[Listeners, list[Event]]:
+def made() -> tuple[EventBus, list[Event]]:
     first: list[Event] = []
     moments = (BEGIN + timedelta(seconds=number) for number in range(1000))
-    return Listeners(first.append, lambda: next(moments)), first
+    return EventBus(first.append, lambda: next(moments)), first
 
 
-def heard(*numbers: int, begin: int = 1) -> list[Heard]:
+def heard(*numbers: int, begin: int = 1) -> list[TimedEvent]:
     times = (BEGIN + timedelta(seconds=number - begin) for number in numbers)
-    return [Heard(at, PeerUp(number)) for at, number in zip(times, numbers, strict=True)]
+    return [TimedEvent(at, PeerUp(number)) for at, number in zip(times, numbers, strict=True)]
 
 
 def test_everybody_hears_what_happens_while_they_listen() -> None:
     events, first = made()
     woken: list[int] = []
     events.emit(PeerUp(0))
-    with events.listening(10, lambda: woken.append(1)) as one:
+    with events.subscribe(10, lambda: woken.append(1)) as one:
         events.emit(PeerUp(1))
-        with events.listening(10, lambda: woken.append(2)) as other:
+        with events.subscribe(10, lambda: woken.append(2)) as other:
             events.emit(PeerUp(2))
             assert other.take() == (0, heard(2))
             assert other.take() == (0, [])
@@ -41,7 +41,7 @@ def test_everybody_hears_what_happens_while_they_listen() -> None:
 
 def test_who_is_slow_loses_the_oldest_and_is_told_how_many() -> None:
     events, _ = made()
-    with events.listening(3, lambda: None) as listener:
+    with events.subscribe(3, lambda: None) as listener:
         for number in range(1, 8):
             events.emit(PeerUp(number))
         assert listener.take() == (4, heard(5, 6, 7))

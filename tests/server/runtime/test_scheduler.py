@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from raftkv.server.runtime.scheduler import REST, Slices
+from raftkv.server.runtime.scheduler import BACKOFF_FACTOR, Scheduler
 from tests.moved_clock import Clock
 
 SLICE = 0.002
@@ -22,19 +22,19 @@ def run(main: Callable[[Clock], Coroutine[Any, Any, None]]) -> None:
         loop.close()
 
 
-async def work(loop: Clock, slices: Slices, done: list[int], number: int) -> None:
+async def work(loop: Clock, scheduler: Scheduler, done: list[int], number: int) -> None:
     while True:
-        await slices.next()
+        await scheduler.next()
         loop.now += SLICE
         done.append(number)
 
 
 def test_one_slice_runs_in_a_turn_of_the_loop_however_many_wait() -> None:
     async def main(loop: Clock) -> None:
-        slices, done = Slices(loop), list[int]()
-        tasks = [loop.create_task(work(loop, slices, done, number)) for number in range(50)]
+        scheduler, done = Scheduler(loop), list[int]()
+        tasks = [loop.create_task(work(loop, scheduler, done, number)) for number in range(50)]
         for _ in range(1000):
-            slices.notice()
+            scheduler.record_small_request()
             loop.now += SMALL
             before = len(done)
             await asyncio.sleep(0)
@@ -48,15 +48,15 @@ def test_one_slice_runs_in_a_turn_of_the_loop_however_many_wait() -> None:
 
 def test_who_has_little_to_do_has_the_loop_three_times_as_long_as_long_work() -> None:
     async def main(loop: Clock) -> None:
-        slices, done, small = Slices(loop), list[int](), 0
-        tasks = [loop.create_task(work(loop, slices, done, number)) for number in range(50)]
+        scheduler, done, small = Scheduler(loop), list[int](), 0
+        tasks = [loop.create_task(work(loop, scheduler, done, number)) for number in range(50)]
         while loop.now < 1:
-            slices.notice()
+            scheduler.record_small_request()
             loop.now += SMALL
             small += 1
             await asyncio.sleep(0)
         assert done
-        assert small * SMALL >= 0.95 * REST * len(done) * SLICE
+        assert small * SMALL >= 0.95 * BACKOFF_FACTOR * len(done) * SLICE
         for task in tasks:
             task.cancel()
 
@@ -65,8 +65,8 @@ def test_who_has_little_to_do_has_the_loop_three_times_as_long_as_long_work() ->
 
 def test_long_work_rests_for_small_calls_only() -> None:
     async def main(loop: Clock) -> None:
-        slices, done, turns = Slices(loop), list[int](), 0
-        task = loop.create_task(work(loop, slices, done, 0))
+        scheduler, done, turns = Scheduler(loop), list[int](), 0
+        task = loop.create_task(work(loop, scheduler, done, 0))
         while len(done) < 100:
             loop.now += SMALL  # its own replication, for example
             turns += 1
@@ -79,20 +79,20 @@ def test_long_work_rests_for_small_calls_only() -> None:
 
 def test_a_turn_of_a_call_that_was_ended_is_the_next_ones() -> None:
     async def main(loop: Clock) -> None:
-        slices = Slices(loop)
-        first, second = slices.turn(), slices.turn()
+        scheduler = Scheduler(loop)
+        first, second = scheduler.turn(), scheduler.turn()
         first.cancel()
         await second
-        await slices.next()
+        await scheduler.next()
 
     run(main)
 
 
 def test_short_ones_have_their_turns_together_until_one_takes_long() -> None:
     async def main(loop: Clock) -> None:
-        slices = Slices(loop)
-        slices.notice()
-        turns = [slices.turn() for _ in range(20)]
+        scheduler = Scheduler(loop)
+        scheduler.record_small_request()
+        turns = [scheduler.turn() for _ in range(20)]
         turns[6].add_done_callback(lambda _: setattr(loop, "now", loop.now + SLICE))
         assert await given(loop, turns) == [1, 3, 7, 8, 10, 14, 20]
 
@@ -101,8 +101,8 @@ def test_short_ones_have_their_turns_together_until_one_takes_long() -> None:
 
 def test_without_small_calls_turns_are_given_together_for_some_milliseconds() -> None:
     async def main(loop: Clock) -> None:
-        slices = Slices(loop)
-        turns = [slices.turn() for _ in range(40)]
+        scheduler = Scheduler(loop)
+        turns = [scheduler.turn() for _ in range(40)]
         for turn in turns:
             turn.add_done_callback(lambda _: setattr(loop, "now", loop.now + SLICE))
         assert await given(loop, turns) == [1, 3, 7, 15, 16, 18, 22, 30, 31, 33, 37, 40]

@@ -15,11 +15,11 @@ from raftkv.server.node.questions import KeepAlive, Question, TimeToLive
 from raftkv.server.node.snapshots.snapshotter import Backup
 from raftkv.server.node.tasks.expiry import Expiry
 from raftkv.server.node.tasks.quota import Quota
-from raftkv.server.runtime.scheduler import Slices
-from raftkv.server.runtime.steps import Steps
+from raftkv.server.runtime.scheduler import Scheduler
+from raftkv.server.runtime.steps import LoopLatency
 from raftkv.server.runtime.streams import OpenStreams
-from raftkv.server.runtime.tally import Tally
-from raftkv.server.state.auth.store import NOBODY, Asker
+from raftkv.server.runtime.tally import Metrics
+from raftkv.server.state.auth.store import ANONYMOUS, Principal
 from raftkv.server.state.commands import PublishMember, RequestId, encode_command
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.membership import (
@@ -80,13 +80,13 @@ class FakeNode:
         self.hold.set()
         self.cancelled = asyncio.Event()
         self.started = asyncio.Event()
-        self.tally = Tally(asyncio.get_running_loop().time)
-        self.slices = Slices(asyncio.get_running_loop())
+        self.metrics = Metrics(asyncio.get_running_loop().time)
+        self.scheduler = Scheduler(asyncio.get_running_loop())
         self.wal = SimpleNamespace(counters=WalCounters(), has_room=True)
         self.is_disk_stalled = False
         self.waiting = 0
         self.reads_slow_and_failed = (0, 0)
-        self.steps = Steps(asyncio.get_running_loop().time, discard)
+        self.latency = LoopLatency(asyncio.get_running_loop().time, discard)
         self.expiry = self._make_expiry()
         self.fail_question: RaftKvError | None = None
         self.backup_file = FakeFile(b"")
@@ -101,7 +101,7 @@ class FakeNode:
             self.config,
             asyncio.get_running_loop(),
             self.machine,
-            self.steps,
+            self.latency,
             leads_in=lambda: self.term,
             confirmed=self.read_barrier,
             propose=self.proposed.append,
@@ -154,7 +154,7 @@ class FakeNode:
             peers={},
         )
 
-    async def propose(self, request: Any, asker: Asker = NOBODY) -> Any:
+    async def propose(self, request: Any, principal: Principal = ANONYMOUS) -> Any:
         self.started.set()
         if self.fail_propose is not None:
             raise self.fail_propose
@@ -166,7 +166,7 @@ class FakeNode:
         self.proposed.append(request)
         index = self.applied_index + 1
         applied = self.machine.apply_command(
-            index, encode_command(RequestId(self.member_id, 1, index), request, asker), 0, lambda _: True
+            index, encode_command(RequestId(self.member_id, 1, index), request, principal), 0, lambda _: True
         )
         self.expiry.applied(self.term)
         if applied.error is not None:

@@ -18,8 +18,8 @@ from raftkv.server.service.txn_admission import (
     SECONDS_AN_OPERATION,
     Cost,
     LargeTxns,
-    keys_of,
-    operations_of,
+    count_keys,
+    count_operations,
 )
 from raftkv.server.state.mvcc.store import Store
 from tests.moved_clock import Clock
@@ -83,7 +83,7 @@ def test_whoever_asked_meanwhile_has_the_member_as_long_again(others: int, took:
         first, second = Txn(txns, AT_ONCE), Txn(txns, AT_ONCE)
         assert await begun([first, second]) == [True, False]
         for _ in range(others):
-            txns.notice()
+            txns.record_small_request()
         loop.now += took
         await first.end()
         ended = loop.now
@@ -140,7 +140,7 @@ def keys(count: int) -> Store:
 )
 def test_what_a_txn_costs(operations: list[RequestOp], cost: Cost) -> None:
     def cost_of(request: TxnRequest) -> Cost:
-        return Cost(operations_of(request), keys_of(request, keys(9).table))
+        return Cost(count_operations(request), count_keys(request, keys(9).table))
 
     assert cost_of(TxnRequest(success=operations)) == cost
     compare = Compare(key=b"3", range_end=b"6")
@@ -151,7 +151,7 @@ def test_what_a_txn_costs(operations: list[RequestOp], cost: Cost) -> None:
 
 
 async def test_a_txn_whose_ranges_have_each_key_thrice_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(large_txns, "LEAST_KEYS", 10)
+    monkeypatch.setattr(large_txns, "MIN_KEY_LIMIT", 10)
     node = FakeNode()
     for number in range(20):
         node.machine.store.put(put(b"%d" % number).request_put)  # type: ignore[arg-type]

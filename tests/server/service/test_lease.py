@@ -169,7 +169,7 @@ async def test_a_learner_keeps_nothing_alive(lease: LeaseService, node: FakeNode
 async def test_many_leases_are_listed_in_slices(
     lease: LeaseService, node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(lease_module, "LISTED_AT_ONCE", 2)
+    monkeypatch.setattr(lease_module, "LIST_SLICE_LEASES", 2)
     for number in range(1, 8):
         await lease.grant(LeaseGrantRequest(60, number))
     node.expiry.lead(0)  # then they are not sorted, which takes turns of its own

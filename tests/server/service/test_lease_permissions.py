@@ -9,8 +9,8 @@ from raftkv.schema.auth import AuthRoleGrantPermissionRequest, Permission, Permi
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest
 from raftkv.server.service import LeaseService, lease_permissions
-from raftkv.server.service.principal import asking
-from raftkv.server.state.auth.store import MEMBER, Asker
+from raftkv.server.service.principal import acting_as
+from raftkv.server.state.auth.store import MEMBER, Principal
 from raftkv.server.state.mvcc.bounds import BoundsSet
 from tests.server.api.auth_member import users
 from tests.server.service.fake_node import FakeNode
@@ -32,7 +32,7 @@ def renew(node):
     service = LeaseService(node)
 
     async def renew(user="ann", lease=7):
-        with asking(lambda: Asker(user, node.machine.auth.revision)):
+        with acting_as(lambda: Principal(user, node.machine.auth.revision)):
             return (await service.keep_alive_once(LeaseKeepAliveRequest(lease))).TTL
 
     return renew

@@ -27,12 +27,12 @@ from raftkv.schema.watch import (
 from raftkv.server.config import Config
 from raftkv.server.runtime.streams import OpenStreams
 from raftkv.server.service import WatchService
-from raftkv.server.service.watch import CLOSED_AT_ONCE, DUPLICATE_ID, EMPTY_RANGE, QUEUED_REPLIES
+from raftkv.server.service.watch import CLOSE_SLICE_WATCHES, DUPLICATE_ID, EMPTY_RANGE, MAX_QUEUED_REPLIES
 from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.versions import MOD
-from raftkv.server.state.watch.watchers import Changes
+from raftkv.server.state.watch.watchers import EventBatch
 from tests.server.service.fake_node import MEMBER, FakeNode
 from tests.server.service.test_services import header
 from tests.server.state.requests import EVERYTHING, put
@@ -194,7 +194,7 @@ async def test_a_stream_goes_on_without_requests_and_ends_with_what_they_fail_wi
     assert await failing.reply() == created(2)
     with pytest.raises(errors.MessageTooLarge):
         await failing.reply()
-    assert node.watches._live == 0
+    assert node.watches._synced == 0
 
 
 async def test_a_learner_serves_no_watch(client: Client, node: FakeNode) -> None:
@@ -344,15 +344,15 @@ async def test_a_quiet_watch_that_asked_for_it_is_told_now_and_then() -> None:
 async def test_of_very_many_watches_each_is_notified_in_turn() -> None:
     node = FakeNode()
     client = Client(node)
-    count = 2 * QUEUED_REPLIES + 1
+    count = 2 * MAX_QUEUED_REPLIES + 1
     for _ in range(count):
         client.send(create(progress_notify=True))
         assert (await client.reply()).created
-    (stream,) = node.tally.watch_streams
+    (stream,) = node.metrics.watch_streams
     notified: list[int] = []
     while len(notified) < count:
         stream._tick()  # type: ignore[attr-defined]  # by hand: by the clock one may come before all are there
-        room = min(QUEUED_REPLIES, count - len(notified))
+        room = min(MAX_QUEUED_REPLIES, count - len(notified))
         notified += [(await client.reply()).watch_id for _ in range(room)]
     assert sorted(notified) == list(range(count))
     await client.close()
@@ -376,18 +376,18 @@ async def test_a_slow_client_costs_a_bounded_queue_and_loses_nothing(node: FakeN
     for _ in range(1000):
         await write(node)
         assert len((await quick.reply()).events) == 1
-    assert node.watches._live == 1, "the slow one fell back to history"
+    assert node.watches._synced == 1, "the slow one fell back to history"
     replies = []
     while sum(len(reply.events) for reply in replies) < 1000:
         replies.append(await slow.reply())
     revisions = [event.kv.mod_revision for reply in replies for event in reply.events if event.kv]
     assert revisions == list(range(2, 1002))
-    assert [len(reply.events) for reply in replies] == [1] * QUEUED_REPLIES + [1000 - QUEUED_REPLIES]
+    assert [len(reply.events) for reply in replies] == [1] * MAX_QUEUED_REPLIES + [1000 - MAX_QUEUED_REPLIES]
     await write(node)
     assert (await slow.reply()).header == header(1002)
     for client in (slow, quick):
         await client.close()
-    assert node.watches._live == 0
+    assert node.watches._synced == 0
 
 
 async def test_the_queue_is_bounded_in_bytes_too_but_takes_one_large_reply(
@@ -398,11 +398,11 @@ async def test_the_queue_is_bounded_in_bytes_too_but_takes_one_large_reply(
     node.machine.store.put(PutRequest(b"k", bytes(node.config.max_watch_queue_bytes + 1)))
     while node.watches.step():
         pass
-    assert node.watches._live == 1
+    assert node.watches._synced == 1
     node.machine.store.put(PutRequest(b"k"))
     while node.watches.step():
         pass
-    assert node.watches._live == 0
+    assert node.watches._synced == 0
     assert [len(reply.events) for reply in await client.replies(2)] == [1, 1]
 
 
@@ -411,7 +411,7 @@ async def test_who_takes_no_answers_is_asked_no_more(client: Client, node: FakeN
     await client.reply()
     for _ in range(100):
         await asyncio.sleep(0)
-    assert client._requests.qsize() >= 1000 - 3 * QUEUED_REPLIES
+    assert client._requests.qsize() >= 1000 - 3 * MAX_QUEUED_REPLIES
     assert len(await client.replies(1000)) == 1000
 
 
@@ -420,11 +420,11 @@ async def test_a_watch_lost_to_a_compaction_does_not_take_the_others_along(
 ) -> None:
     client.send(create(), create(b"x"))
     await client.replies(2)
-    for _ in range(QUEUED_REPLIES + 2):
+    for _ in range(MAX_QUEUED_REPLIES + 2):
         await write(node)
-    await compact(node, QUEUED_REPLIES + 3)
-    replies = await client.replies(QUEUED_REPLIES + 1)
-    assert replies[-1].compact_revision == QUEUED_REPLIES + 3
+    await compact(node, MAX_QUEUED_REPLIES + 3)
+    replies = await client.replies(MAX_QUEUED_REPLIES + 1)
+    assert replies[-1].compact_revision == MAX_QUEUED_REPLIES + 3
     await write(node, b"x")
     assert (await client.reply()).watch_id == 1
     client.send(PROGRESS)
@@ -451,17 +451,17 @@ def test_a_snapshot_amid_a_large_reply_takes_no_pair_before_from_it() -> None:
         machine.store.put(PutRequest(b"%d" % number))
     machine.store.delete_range(DeleteRangeRequest(**EVERYTHING))
     versions = machine.store.table.changes.read((1002, 0), 1002, 1000)
-    reply = WatchReply(WatchResponse(), Changes(1002, versions), prev_kv=True)
+    reply = WatchReply(WatchResponse(), EventBatch(1002, versions), prev_kv=True)
     events = reply.events(lambda: machine.store)
     found = [next(events)]
-    loader = MachineLoader()
+    loader = SnapshotLoader()
     cut = machine.cut()
     for block in cut.blocks():
         loader.add(block.part, block.version, block.data)
     cut.close()
     while loader.finish_step():
         pass
-    machine.adopt(loader)
+    machine.restore(loader)
     while loader.discard_step():
         pass
     found += events
@@ -472,17 +472,17 @@ def test_a_snapshot_amid_a_large_reply_takes_no_pair_before_from_it() -> None:
 async def test_very_many_watches_end_in_slices_and_all_at_once_when_it_must_be(node: FakeNode) -> None:
     for impatient in (False, True):
         client = Client(node)
-        for number in range(3 * CLOSED_AT_ONCE):
+        for number in range(3 * CLOSE_SLICE_WATCHES):
             client.send(create(b"%d" % number))
             await client.reply()
         closing = asyncio.create_task(client.close())
-        while node.watches._live == 3 * CLOSED_AT_ONCE:
+        while node.watches._synced == 3 * CLOSE_SLICE_WATCHES:
             await asyncio.sleep(0)
-        assert node.watches._live == 2 * CLOSED_AT_ONCE
+        assert node.watches._synced == 2 * CLOSE_SLICE_WATCHES
         if impatient:
             closing.cancel()
         await asyncio.wait({closing})
-        assert (node.watches._live, len(node.tally.watch_streams)) == (0, 0)
+        assert (node.watches._synced, len(node.metrics.watch_streams)) == (0, 0)
 
 
 # ---------------------------------------------------------------- what ends a stream

@@ -15,7 +15,7 @@ from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, 
 from raftkv.schema.watch import EventType, FilterType, WatchResponse
 from raftkv.server.config import Config
 from raftkv.server.service import watch as watch_module
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.mvcc.versions import KEY, MOD, VERSION
@@ -102,13 +102,13 @@ class Story:
         if self.applied == len(self.log):
             return
         self.leader.applied_index = len(self.log) + 1
-        loader, cut = MachineLoader(), self.leader.cut()
+        loader, cut = SnapshotLoader(), self.leader.cut()
         for block in cut.blocks():
             loader.add(block.part, block.version, block.data)
         cut.close()
         while loader.finish_step():
             pass
-        self.node.machine.adopt(loader)
+        self.node.machine.restore(loader)
         self.applied = len(self.log)
 
     def watch(self) -> None:
@@ -193,7 +193,7 @@ async def test_every_watch_is_told_everything_once_whatever_happens(
         story.follow()
     for _ in range(300):
         story.tell()
-        await story.node.slices.next()  # who reads the past has a turn as well
+        await story.node.scheduler.next()  # who reads the past has a turn as well
     assert not taking.done() or taking.result()
     for seen in story.watches.values():
         assert seen.is_created
@@ -201,4 +201,4 @@ async def test_every_watch_is_told_everything_once_whatever_happens(
     taking.cancel()
     await asyncio.wait({taking})
     await story.client.close()
-    assert story.node.watches._live == 0
+    assert story.node.watches._synced == 0

@@ -203,13 +203,13 @@ class Attempt:
         return PutResponse(header, before if request.prev_kv else None)
 
     def delete_range(self, request: DeleteRangeRequest) -> DeleteRangeResponse:
-        doomed = select(self.state, request.key, request.range_end)
-        self.delete(doomed)
+        victims = select(self.state, request.key, request.range_end)
+        self.delete(victims)
         header = ResponseHeader(revision=self.revision)
-        return DeleteRangeResponse(header, len(doomed), doomed if request.prev_kv else [])
+        return DeleteRangeResponse(header, len(victims), victims if request.prev_kv else [])
 
-    def delete(self, doomed: list[KeyValue]) -> None:
-        for kv in doomed:
+    def delete(self, victims: list[KeyValue]) -> None:
+        for kv in victims:
             del self.state[kv.key]
             self.changes.append(Change(self.next, kv.key, deleted=True))
 

@@ -14,8 +14,8 @@ from raftkv.server.state.commands import (
     RequestId,
     encode_command,
 )
-from raftkv.server.state.cut import MachineCut
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.cut import SnapshotView
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.membership import MemberInfo, encode_bootstrap
 from raftkv.server.state.mvcc import dump
@@ -32,12 +32,12 @@ MEMBERS = encode_bootstrap([MemberInfo(5, "", ("http://a",), (), is_learner=Fals
 @contextmanager
 def small_slices(versions: int, block_bytes: int = 64) -> Iterator[None]:
     """Make every slice of a dump so small that much can happen between two."""
-    before = dump._AT_ONCE, dump._BLOCK_BYTES
-    dump._AT_ONCE, dump._BLOCK_BYTES = versions, block_bytes  # type: ignore[misc]
+    before = dump._BLOCK_VERSIONS, dump._BLOCK_BYTES
+    dump._BLOCK_VERSIONS, dump._BLOCK_BYTES = versions, block_bytes  # type: ignore[misc]
     try:
         yield
     finally:
-        dump._AT_ONCE, dump._BLOCK_BYTES = before  # type: ignore[misc]
+        dump._BLOCK_VERSIONS, dump._BLOCK_BYTES = before  # type: ignore[misc]
 
 
 class Recorded:
@@ -71,21 +71,21 @@ class Recorded:
 
 def written(machine: Machine) -> list[Block]:
     """Return a dump of a machine."""
-    cut = machine.cut()
-    blocks = list(cut.blocks())
-    cut.close()
+    view = machine.view()
+    blocks = list(view.blocks())
+    view.close()
     return blocks
 
 
 def load(blocks: Iterable[Block]) -> Machine:
     """Return a new machine with what was loaded."""
-    loader = MachineLoader()
+    loader = SnapshotLoader()
     for part, version, data in blocks:
         loader.add(part, version, data)
     while loader.finish_step():
         pass
     machine = Machine()
-    machine.adopt(loader)
+    machine.restore(loader)
     return machine
 
 
@@ -117,11 +117,14 @@ def check_equal(loaded: Machine, replayed: Machine) -> None:
     assert loaded.store.range(count) == replayed.store.range(count)
 
 
-def check_loaded(cut: MachineCut, blocks: list[Block], run: Recorded) -> None:
+def check_loaded(view: SnapshotView, blocks: list[Block], run: Recorded) -> None:
     """Compare what was loaded with a replay: at the cut, and after both went on to the present."""
-    replayed, loaded = run.replayed(cut.index), load(blocks)
-    assert (cut.revision, cut.compact_revision) == (replayed.store.revision, replayed.store.compact_revision)
-    assert cut.keys == replayed.store.live_keys == loaded.store.live_keys
+    replayed, loaded = run.replayed(view.index), load(blocks)
+    assert (view.revision, view.compact_revision) == (
+        replayed.store.revision,
+        replayed.store.compact_revision,
+    )
+    assert view.keys == replayed.store.live_keys == loaded.store.live_keys
     check_equal(loaded, replayed)
     for machine in (loaded, replayed):
         run.catch_up(machine, run.machine.applied_index)
@@ -177,13 +180,13 @@ def check_random_run(seed: int) -> int:
         run.apply(DeleteRangeRequest(**EVERYTHING))
         run.apply(CompactionRequest(run.machine.store.revision))
     with small_slices(random.choice([1, 2, 500])):
-        cut = run.machine.cut()
+        view = run.machine.view()
         blocks = []
-        for block in cut.blocks():
+        for block in view.blocks():
             blocks.append(block)
             for _ in range(random.randrange(3)):
                 run.apply(some_request(random, run.machine))
             run.machine.store.compact_step(random.randrange(1, 4))
-        cut.close()
-    check_loaded(cut, blocks, run)
+        view.close()
+    check_loaded(view, blocks, run)
     return len(blocks)

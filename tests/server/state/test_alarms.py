@@ -9,7 +9,7 @@ from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType
 from raftkv.server.state.alarms import Alarms, growth_of
 from raftkv.server.state.commands import CommandRequest, ExpireLease
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.parts import pack_block
 from tests.server.state.requests import delete, nested, put, read
@@ -32,15 +32,15 @@ def outcome(feeder: Feeder, request: CommandRequest) -> type[RequestError] | Non
 
 def reloaded(machine: Machine) -> Machine:
     """The machine's content as a snapshot brings it to another member."""
-    loader = MachineLoader()
-    cut = machine.cut()
-    for block in cut.blocks():
+    loader = SnapshotLoader()
+    view = machine.view()
+    for block in view.blocks():
         loader.add(*block)
-    cut.close()
+    view.close()
     while loader.finish_step():
         pass
     other = Machine()
-    other.adopt(loader)
+    other.restore(loader)
     return other
 
 

@@ -7,7 +7,7 @@ from raftkv.errors import FormatTooNew, PeerProtocolError
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.schema.maintenance import AlarmRequest
-from raftkv.server.state.cluster_version import FIRST, LEVEL
+from raftkv.server.state.cluster_version import FIRST_LEVEL, SUPPORTED_LEVEL
 from raftkv.server.state.commands import (
     CheckpointLeases,
     CommandKind,
@@ -16,7 +16,7 @@ from raftkv.server.state.commands import (
     RaiseLevel,
     RequestId,
     encode_command,
-    level_of,
+    required_level,
 )
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.membership import MemberInfo, decode_members, encode_bootstrap, encode_members
@@ -37,10 +37,10 @@ def old_machine() -> Machine:
     return machine
 
 
-def parts(machine: Machine) -> list[str]:
-    cut = machine.cut()
-    found = list(dict.fromkeys(block.part for block in cut.blocks()))
-    cut.close()
+def sections(machine: Machine) -> list[str]:
+    view = machine.view()
+    found = list(dict.fromkeys(block.part for block in view.blocks()))
+    view.close()
     return found
 
 
@@ -49,56 +49,56 @@ def test_a_new_cluster_begins_at_the_same_level_in_every_release() -> None:
     machine.apply_configuration(1, encode_bootstrap([ONE]))
     assert machine.level.number == 3
     assert machine.membership.members() == decode_members(encode_bootstrap([ONE])) == [ONE]
-    assert old_machine().level.number == FIRST
+    assert old_machine().level.number == FIRST_LEVEL
 
 
 def test_the_leader_raises_the_level_in_its_own_term_and_it_never_goes_down() -> None:
     machine = old_machine()
-    assert machine.apply_command(2, raising(LEVEL), TERM + 1).error is None
-    assert machine.level.number == FIRST
-    machine.apply_command(3, raising(LEVEL, sequence=2), TERM)
-    machine.apply_command(4, raising(FIRST, sequence=3), TERM)
+    assert machine.apply_command(2, raising(SUPPORTED_LEVEL), TERM + 1).error is None
+    assert machine.level.number == FIRST_LEVEL
+    machine.apply_command(3, raising(SUPPORTED_LEVEL, sequence=2), TERM)
+    machine.apply_command(4, raising(FIRST_LEVEL, sequence=3), TERM)
     machine.apply_configuration(5, encode_members([ONE]))
-    assert machine.level.number == LEVEL
+    assert machine.level.number == SUPPORTED_LEVEL
 
 
 def test_a_level_that_is_not_known_here_changes_nothing_and_stops() -> None:
     machine = old_machine()
     before = machine.digest()
-    with pytest.raises(FormatTooNew, match=f"at level {LEVEL + 1}"):
-        machine.apply_command(2, raising(LEVEL + 1), TERM)
-    with pytest.raises(FormatTooNew, match=f"at level {LEVEL + 1}"):
-        machine.apply_configuration(2, encode_bootstrap([ONE], LEVEL + 1))
+    with pytest.raises(FormatTooNew, match=f"at level {SUPPORTED_LEVEL + 1}"):
+        machine.apply_command(2, raising(SUPPORTED_LEVEL + 1), TERM)
+    with pytest.raises(FormatTooNew, match=f"at level {SUPPORTED_LEVEL + 1}"):
+        machine.apply_configuration(2, encode_bootstrap([ONE], SUPPORTED_LEVEL + 1))
     assert (machine.digest(), machine.applied_index) == (before, 1)
 
 
 def test_a_snapshot_of_an_old_cluster_is_one_that_old_members_read() -> None:
     machine = old_machine()
     assert parts(machine) == ["machine", "store", "members", "sessions", "alarms"]
-    machine.apply_command(2, raising(LEVEL), TERM)
+    machine.apply_command(2, raising(SUPPORTED_LEVEL), TERM)
     assert "level" in parts(machine)
 
 
 def test_the_level_outlives_a_snapshot() -> None:
     machine = old_machine()
-    machine.apply_command(2, raising(LEVEL), TERM)
+    machine.apply_command(2, raising(SUPPORTED_LEVEL), TERM)
     machine.apply_command(3, encode_command(RequestId(5, 1, 2), LeaseGrantRequest(60, 7)), TERM)
-    cut = machine.cut()
-    copy = load(cut.blocks())
-    cut.close()
+    view = machine.view()
+    copy = load(view.blocks())
+    view.close()
     assert copy.digest() == machine.digest()
-    assert (copy.level.number, copy.leases.granted(7)) == (LEVEL, 60)
+    assert (copy.level.number, copy.leases.granted(7)) == (SUPPORTED_LEVEL, 60)
 
 
 @pytest.mark.parametrize(
     ("request_", "level"),
     [
-        (PutRequest(b"k"), FIRST),
-        (DeleteRangeRequest(b"k"), FIRST),
-        (TxnRequest(), FIRST),
-        (CompactionRequest(2), FIRST),
-        (AlarmRequest(), FIRST),
-        (PublishMember(1, "n", []), FIRST),
+        (PutRequest(b"k"), FIRST_LEVEL),
+        (DeleteRangeRequest(b"k"), FIRST_LEVEL),
+        (TxnRequest(), FIRST_LEVEL),
+        (CompactionRequest(2), FIRST_LEVEL),
+        (AlarmRequest(), FIRST_LEVEL),
+        (PublishMember(1, "n", []), FIRST_LEVEL),
         (LeaseGrantRequest(60, 7), 2),
         (LeaseRevokeRequest(7), 2),
         (ExpireLease(TERM, 7, 5), 2),
@@ -107,7 +107,7 @@ def test_the_level_outlives_a_snapshot() -> None:
     ],
 )
 def test_what_came_later_needs_a_higher_level(request_: object, level: int) -> None:
-    assert level_of(request_) == level  # type: ignore[arg-type]
+    assert required_level(request_) == level  # type: ignore[arg-type]
 
 
 def test_the_first_version_knew_these_numbers_and_no_others() -> None:

@@ -7,7 +7,7 @@ from raftkv.errors import FormatTooNew, PeerProtocolError
 from raftkv.schema.auth import AuthRoleGrantPermissionRequest, AuthUserAddRequest, Permission, UserAddOptions
 from raftkv.schema.kv import CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from raftkv.schema.lease import LeaseCheckpoint, LeaseGrantRequest, LeaseRevokeRequest
-from raftkv.server.state.auth.store import Asker
+from raftkv.server.state.auth.store import Principal
 from raftkv.server.state.commands import (
     CheckpointLeases,
     Command,
@@ -23,8 +23,8 @@ from raftkv.server.state.commands import (
 )
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.membership import (
-    ChangeOf,
     MemberChange,
+    MemberChangeKind,
     MemberInfo,
     Membership,
     decode_context,
@@ -65,8 +65,8 @@ REQUESTS: list[tuple[CommandKind, CommandRequest]] = [
 
 @pytest.mark.parametrize(("kind", "request_"), REQUESTS)
 def test_a_command_survives_its_bytes(kind: CommandKind, request_: CommandRequest) -> None:
-    data = encode_command(ID, request_, Asker("alice", 9))
-    assert decode_command(data) == Command(ID, Asker("alice", 9), request_)
+    data = encode_command(ID, request_, Principal("alice", 9))
+    assert decode_command(data) == Command(ID, Principal("alice", 9), request_)
     assert msgpack.unpackb(data)[4] == kind
 
 
@@ -199,9 +199,9 @@ def test_a_change_may_name_nobody_but_not_add_it() -> None:
     nobody = MemberInfo(0, "", (), (), is_learner=False)
     remove, add = (
         encode_change(MemberChange(RequestId(1, 1, 1), kind, nobody))
-        for kind in (ChangeOf.REMOVE, ChangeOf.ADD)
+        for kind in (MemberChangeKind.REMOVE, MemberChangeKind.ADD)
     )
-    assert decode_context(remove) == MemberChange(RequestId(1, 1, 1), ChangeOf.REMOVE, nobody)
+    assert decode_context(remove) == MemberChange(RequestId(1, 1, 1), MemberChangeKind.REMOVE, nobody)
     with pytest.raises(PeerProtocolError, match="not a member"):
         decode_context(add)
 

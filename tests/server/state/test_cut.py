@@ -8,13 +8,13 @@ from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, initial
 from raftkv import errors
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from raftkv.server.state.commands import CommandRequest, PublishMember, RequestId, encode_command
-from raftkv.server.state.cut import MachineCut
+from raftkv.server.state.cut import SnapshotView
 from raftkv.server.state.dedup import WINDOW
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.versions import KEY, MOD
 from raftkv.server.state.parts import Block
-from raftkv.server.state.state import Content
+from raftkv.server.state.state import State
 from tests.server.state.requests import EVERYTHING, delete, put
 from tests.server.state.snapshots import (
     KEYS,
@@ -47,7 +47,7 @@ REQUESTS = st.one_of(
 class CutsOfALiveMachine(RuleBasedStateMachine):
     """Cuts are taken, written out and loaded while entries are applied and versions removed."""
 
-    cuts: Bundle[tuple[MachineCut, object, list[Block]]] = Bundle("cuts")
+    cuts: Bundle[tuple[SnapshotView, object, list[Block]]] = Bundle("cuts")
 
     def __init__(self) -> None:
         super().__init__()
@@ -77,34 +77,34 @@ class CutsOfALiveMachine(RuleBasedStateMachine):
         self.run_.machine.store.compact_step(budget)
 
     @rule(target=cuts)
-    def cut(self) -> tuple[MachineCut, object, list[Block]]:
-        cut = self.run_.machine.cut()
-        return cut, cut.blocks(), []
+    def view(self) -> tuple[SnapshotView, object, list[Block]]:
+        view = self.run_.machine.view()
+        return view, view.blocks(), []
 
     @rule(opened=cuts, slices=st.integers(1, 3))
-    def write_out(self, opened: tuple[MachineCut, object, list[Block]], slices: int) -> None:
+    def write_out(self, opened: tuple[SnapshotView, object, list[Block]], slices: int) -> None:
         _, iterator, blocks = opened
         for _ in range(slices):
             if (block := next(iterator, None)) is not None:  # type: ignore[call-overload]
                 blocks.append(block)
 
     @rule(opened=consumes(cuts))
-    def finish(self, opened: tuple[MachineCut, object, list[Block]]) -> None:
-        cut, iterator, blocks = opened
+    def finish(self, opened: tuple[SnapshotView, object, list[Block]]) -> None:
+        view, iterator, blocks = opened
         blocks += iterator  # type: ignore[arg-type]
-        cut.close()
-        check_loaded(cut, blocks, self.run_)
+        view.close()
+        check_loaded(view, blocks, self.run_)
 
     @rule(opened=consumes(cuts))
-    def give_up(self, opened: tuple[MachineCut, object, list[Block]]) -> None:
+    def give_up(self, opened: tuple[SnapshotView, object, list[Block]]) -> None:
         opened[0].close()
 
     @rule(opened=consumes(cuts))
-    def install_here(self, opened: tuple[MachineCut, object, list[Block]]) -> None:
+    def install_here(self, opened: tuple[SnapshotView, object, list[Block]]) -> None:
         """The machine goes back to the cut, as a member that got it from another one begins there."""
-        cut, iterator, blocks = opened
+        view, iterator, blocks = opened
         blocks += iterator  # type: ignore[arg-type]
-        cut.close()
+        view.close()
         loaded = load(blocks)
         self.run_.catch_up(loaded, self.run_.machine.applied_index)
         self.run_.machine = loaded
@@ -131,8 +131,8 @@ def test_random_runs_load_as_a_replay_makes_them(first: int) -> None:
 
 def test_an_empty_machine_is_dumped_and_loaded() -> None:
     run = Recorded()
-    cut = run.machine.cut()
-    check_loaded(cut, list(cut.blocks()), run)
+    view = run.machine.view()
+    check_loaded(view, list(view.blocks()), run)
 
 
 def test_blocks_come_by_part_and_each_part_has_one() -> None:
@@ -193,24 +193,24 @@ def test_compaction_waits_for_an_open_cut_and_goes_on_after_it() -> None:
     run = Recorded()
     for _ in range(3):
         run.apply(PutRequest(b"a", b"1"))
-    cut = run.machine.cut()
+    view = run.machine.view()
     run.apply(CompactionRequest(4))
     for _ in range(3):
         assert run.machine.store.compact_step(100)
     assert run.machine.store.compacted_physically() == -1
-    cut.close()
-    cut.close()
+    view.close()
+    view.close()
     remove_all(run.machine.store)
     assert run.machine.store.compacted_physically() == 4
 
 
 def test_a_closed_cut_can_not_be_read_on() -> None:
     """What it needs may be gone."""
-    cut = Recorded().machine.cut()
-    blocks = cut.blocks()
+    view = Recorded().machine.view()
+    blocks = view.blocks()
     while next(blocks).part != "store":
         pass
-    cut.close()
+    view.close()
     with pytest.raises(AssertionError, match="closed"):
         next(blocks)
 
@@ -224,9 +224,9 @@ def test_a_slice_is_bounded_in_keys_versions_and_bytes() -> None:
         run.apply(PutRequest(b"large %d" % number, bytes(200_000)))
     run.apply(DeleteRangeRequest(b"key", b"kez"))
     run.apply(CompactionRequest(run.machine.store.revision))
-    cut = run.machine.cut()
-    blocks = list(cut.blocks())
-    check_loaded(cut, blocks, run)
+    view = run.machine.view()
+    blocks = list(view.blocks())
+    check_loaded(view, blocks, run)
     assert max(len(block.data) for block in blocks) < 2 * 200_000 + 60_000
     assert len([block for block in blocks if block.part == "store"]) >= 1 + 1206 // 500 + 1200 // 500 + 3
 
@@ -251,48 +251,48 @@ def test_a_long_history_of_one_key_is_cut_into_blocks_and_joined_again() -> None
     for number in range(1300):
         run.apply(PutRequest(b"hot", b"%d" % number))
     run.apply(PutRequest(b"next", b"1"))
-    cut = run.machine.cut()
-    blocks = list(cut.blocks())
+    view = run.machine.view()
+    blocks = list(view.blocks())
     assert len([block for block in blocks if block.part == "store"]) >= 4
-    check_loaded(cut, blocks, run)
+    check_loaded(view, blocks, run)
     history = run.machine.store.table.entries.get(b"hot")
     assert isinstance(history, list)
-    assert len(run.machine.store.dump()._left_of(history)) <= 500
+    assert len(run.machine.store.dump()._unwritten(history)) <= 500
 
 
 def test_adopting_swaps_everything_a_machine_has() -> None:
     run = Recorded()
     run.apply(PutRequest(b"a", b"1"))
-    loader = MachineLoader()
+    loader = SnapshotLoader()
     for block in written(run.machine):
         loader.add(*block)
     while loader.finish_step():
         pass
-    machine, loaded = Machine(), dict(vars(loader.content))
+    machine, loaded = Machine(), dict(vars(loader.state))
     before = dict(vars(machine))
-    machine.adopt(loader)
+    machine.restore(loader)
     assert vars(machine) == loaded
-    assert vars(loader.content) == before
+    assert vars(loader.state) == before
 
 
 def test_every_attribute_of_the_content_but_the_index_is_a_part() -> None:
     """So nothing is replicated that a snapshot leaves out."""
-    content = Content()
+    content = State()
     attributes = {name: value for name, value in vars(content).items() if name != "applied_index"}
-    assert list(attributes.values()) == list(content.parts())
+    assert list(attributes.values()) == list(content.sections())
 
 
 def test_half_a_snapshot_can_not_be_adopted_and_none_twice() -> None:
-    loader = MachineLoader()
+    loader = SnapshotLoader()
     for block in written(Recorded().machine):
         loader.add(*block)
     with pytest.raises(AssertionError, match="half"):
-        Machine().adopt(loader)
+        Machine().restore(loader)
     while loader.finish_step():
         pass
-    Machine().adopt(loader)
+    Machine().restore(loader)
     with pytest.raises(AssertionError, match="twice"):
-        Machine().adopt(loader)
+        Machine().restore(loader)
 
 
 def test_replaced_content_is_freed_in_steps_once_nothing_reads_it() -> None:
@@ -302,13 +302,13 @@ def test_replaced_content_is_freed_in_steps_once_nothing_reads_it() -> None:
     run.apply(DeleteRangeRequest(b"key 1", b"key 2"))
     everything = RangeRequest(**EVERYTHING)
     expected = run.machine.store.range(everything)
-    old, loader = run.machine.store, MachineLoader()
+    old, loader = run.machine.store, SnapshotLoader()
     for block in written(run.machine):
         loader.add(*block)
     while loader.finish_step():
         pass
     scan = old.open_range(everything)
-    run.machine.adopt(loader)
+    run.machine.restore(loader)
     assert loader.discard_step()
     assert scan.run() == expected
     scan.close()

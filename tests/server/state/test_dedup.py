@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from raftkv.server.state import dedup as sessions
 from raftkv.server.state.commands import RequestId
-from raftkv.server.state.dedup import BOOTS, WINDOW, Sessions
+from raftkv.server.state.dedup import MAX_BOOTS, WINDOW, Sessions
 from raftkv.server.state.parts import unpack_block
 
 
@@ -47,12 +47,12 @@ def test_a_jump_beyond_the_window_forgets_nothing_it_should_know() -> None:
 
 def test_the_newest_boots_are_kept_and_older_ones_are_duplicates() -> None:
     table = Sessions()
-    for boot in range(1, BOOTS + 2):
+    for boot in range(1, MAX_BOOTS + 2):
         assert admit(table, 1, boot=boot) == [True]
     assert admit(table, 2, boot=1) == [False]
     assert admit(table, 2, boot=0) == [False]
     assert admit(table, 1, 2, boot=2) == [False, True]
-    assert len(table.content()) == BOOTS
+    assert len(table.content()) == MAX_BOOTS
 
 
 def test_an_older_boot_is_taken_while_there_is_room() -> None:
@@ -87,7 +87,7 @@ def test_any_arrival_order_follows_the_rule(arrivals: list[tuple[int, int]], sta
     """The rule said again with plain sets, for windows of 8 numbers and 2 boots."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(sessions, "WINDOW", 8)
-        patch.setattr(sessions, "BOOTS", 2)
+        patch.setattr(sessions, "MAX_BOOTS", 2)
         table = Sessions()
         boots: dict[int, set[int]] = {}
         newest = start

@@ -209,7 +209,7 @@ def test_a_loaded_machine_knows_the_keys_of_its_leases() -> None:
 
 
 def test_a_dump_of_many_leases_is_of_one_moment(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(leases_module, "_AT_ONCE", 3)
+    monkeypatch.setattr(leases_module, "_LEASES_PER_BLOCK", 3)
     leases = Leases()
     for number in range(1, 8):
         leases.grant(number, 60, 5)
@@ -235,7 +235,7 @@ def test_leases_count_in_the_size_of_the_data() -> None:
 
 
 def test_attachments_are_freed_bit_by_bit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftkv.server.state.mvcc.attachments._FREED_AT_ONCE", 4)
+    monkeypatch.setattr("raftkv.server.state.mvcc.attachments._FREE_SLICE_KEYS", 4)
     attachments = Attachments()
     for number in range(9):
         attachments.move(b"%d" % number, 0, 7 + number % 2)

@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 
 from raftkv.errors import FormatTooNew, PeerProtocolError
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest
-from raftkv.server.state.cluster_version import FIRST, LEVEL
+from raftkv.server.state.cluster_version import FIRST_LEVEL, SUPPORTED_LEVEL
 from raftkv.server.state.dedup import WINDOW
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.membership import MemberInfo, encode_members
 from raftkv.server.state.mvcc.dump import CHANGES, HEADER, VERSIONS
 from raftkv.server.state.parts import Block, pack_block
@@ -76,9 +76,9 @@ def test_a_part_that_is_missing_is_noticed(part: str) -> None:
 
 
 def test_a_level_that_is_not_known_here_is_refused() -> None:
-    assert load(block for block in blocks() if block.part != "level").level.number == FIRST
-    with pytest.raises(FormatTooNew, match=f"level {LEVEL + 1}"):
-        load(blocks(level=pack_block(LEVEL + 1)))
+    assert load(block for block in blocks() if block.part != "level").level.number == FIRST_LEVEL
+    with pytest.raises(FormatTooNew, match=f"level {SUPPORTED_LEVEL + 1}"):
+        load(blocks(level=pack_block(SUPPORTED_LEVEL + 1)))
     for wrong in (pack_block(), pack_block(1), pack_block("2"), pack_block(2, 2)):
         with pytest.raises(PeerProtocolError):
             load(blocks(level=wrong))
@@ -92,11 +92,13 @@ def test_a_dump_of_before_there_were_leases_has_none() -> None:
 
 def test_leases_are_left_out_of_a_dump_until_there_is_one() -> None:
     machine = load(block for block in blocks() if block.part != "leases")
-    with closing(machine.cut()) as cut:
-        assert "leases" not in {block.part for block in cut.blocks()}
+    with closing(machine.view()) as view:
+        assert "leases" not in {block.part for block in view.blocks()}
     machine.leases.grant(7, 60, 9)
-    with closing(machine.cut()) as cut:
-        assert [block.data for block in cut.blocks() if block.part == "leases"] == [pack_block((7, 60, 0, 9))]
+    with closing(machine.view()) as view:
+        assert [block.data for block in view.blocks() if block.part == "leases"] == [
+            pack_block((7, 60, 0, 9))
+        ]
 
 
 @pytest.mark.parametrize(
@@ -201,7 +203,7 @@ def dumped() -> list[Block]:
     run.apply(DeleteRangeRequest(b"k1"))
     run.apply(CompactionRequest(8))
     run.apply(DeleteRangeRequest(b"k2"))
-    return list(run.machine.cut().blocks())
+    return list(run.machine.view().blocks())
 
 
 DUMPED = dumped()
@@ -229,7 +231,7 @@ def test_any_bytes_in_the_place_of_a_block_are_loaded_or_refused(data: st.DataOb
     )
     changed = [*DUMPED]
     changed[place] = DUMPED[place]._replace(data=content)
-    loader = MachineLoader()
+    loader = SnapshotLoader()
     try:
         for block in changed:
             loader.add(*block)
@@ -237,8 +239,8 @@ def test_any_bytes_in_the_place_of_a_block_are_loaded_or_refused(data: st.DataOb
             pass
     except (PeerProtocolError, FormatTooNew):
         return
-    loader.content.store.table.count_live(b"", None)
-    assert loader.content.applied_index > 0
+    loader.state.store.table.count_live(b"", None)
+    assert loader.state.applied_index > 0
 
 
 def bent(content: bytes) -> st.SearchStrategy[bytes]:

@@ -15,10 +15,10 @@ from raftkv.schema.kv import (
     TxnRequest,
 )
 from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
-from raftkv.server.state.auth.store import NOBODY
+from raftkv.server.state.auth.store import ANONYMOUS
 from raftkv.server.state.commands import Command, ExpireLease, RequestId
-from raftkv.server.state.dedup import BOOTS, WINDOW, Sessions
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.dedup import MAX_BOOTS, WINDOW, Sessions
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc import load as store_loading
 from raftkv.server.state.mvcc import staging, validate
@@ -27,7 +27,7 @@ from raftkv.server.state.mvcc.open_txn import OpenTxn
 from raftkv.server.state.mvcc.slicing import finish
 from raftkv.server.state.mvcc.versions import ChangeLog
 from raftkv.server.state.watch.watchers import Watches
-from tests.server.state.auth.test_store import told  # noqa: F401 - a fixture
+from tests.server.state.auth.test_store import target  # noqa: F401 - a fixture
 from tests.server.state.requests import EVERYTHING, delete, nested, put, read
 from tests.server.state.snapshots import check_equal, load, remove_all, written
 from tests.server.state.test_store_model import DELETES, LEASES, PUTS, TXNS
@@ -59,7 +59,7 @@ def awaited(_):
     return True
 
 
-def next_command(machine, request, caller=NOBODY):
+def next_command(machine, request, caller=ANONYMOUS):
     index = machine.applied_index + 1
     return index, Command(RequestId(1, 1, index), caller, request)
 
@@ -68,7 +68,7 @@ def apply(machine, request):
     return machine.apply_command(*next_command(machine, request), TERM, awaited)
 
 
-def in_slices(machine, request, slice_keys, caller=NOBODY):
+def in_slices(machine, request, slice_keys, caller=ANONYMOUS):
     return machine.apply_in_slices(*next_command(machine, request, caller), TERM, awaited, slice_keys)
 
 
@@ -112,7 +112,7 @@ def observed(machine):
     return {
         "reads": [store.range(request) for request in reads],
         "live": [store.table.live(key) for key in KEYS],
-        "events": [watcher.told for watcher in watchers],
+        "events": [watcher.target for watcher in watchers],
         "leases": [
             (attachments.keys_of(lease), attachments.count(lease), {*store.table.attached_since(lease, 0)})
             for lease in (7, 8)
@@ -199,7 +199,7 @@ def test_a_repeated_large_command_is_applied_once():
     assert (machine.applied_index, machine.store.live_keys) == (index + 2, 1)
 
 
-@given(st.lists(st.tuples(st.integers(0, BOOTS + 1), st.sampled_from([0, 1, 2, WINDOW, WINDOW + 1]))))
+@given(st.lists(st.tuples(st.integers(0, MAX_BOOTS + 1), st.sampled_from([0, 1, 2, WINDOW, WINDOW + 1]))))
 def test_is_duplicate_predicts_admit(requests):
     sessions = Sessions()
     for boot, sequence in requests:
@@ -228,12 +228,12 @@ def test_an_abandoned_command_stays_hidden():
 
 @pytest.mark.parametrize("request_", [LeaseRevokeRequest(8), PutRequest(b"c", lease=8)])
 @pytest.mark.parametrize(("last_key", "error"), [(b"d", type(None)), (b"z", errors.PermissionDenied)])
-def test_permission_for_the_keys_of_a_lease_is_checked_in_slices(told, request_, last_key, error):  # noqa: F811
+def test_permission_for_the_keys_of_a_lease_is_checked_in_slices(target, request_, last_key, error):  # noqa: F811
     for step in (LeaseGrantRequest(60, 8), *(PutRequest(key, lease=8) for key in (*MANY, last_key))):
-        assert told(step, told.as_("root")) is None
-    machine = told.machine
+        assert target(step, target.as_("root")) is None
+    machine = target.machine
     assert machine.is_large(request_, 10)
-    work = in_slices(machine, request_, 10, told.as_("ann"))
+    work = in_slices(machine, request_, 10, target.as_("ann"))
     for _ in range(len(MANY) // 10):
         next(work)
     assert isinstance(finish(work).error, error)
@@ -241,11 +241,11 @@ def test_permission_for_the_keys_of_a_lease_is_checked_in_slices(told, request_,
 
 
 def test_a_snapshot_with_a_huge_revision_is_sorted_in_bounded_steps(monkeypatch):
-    monkeypatch.setattr(store_loading, "_SORTED_AT_ONCE", 8)
-    monkeypatch.setattr(store_loading, "_LARGEST_BUCKET", 8)
+    monkeypatch.setattr(store_loading, "_SORT_SLICE_CHANGES", 8)
+    monkeypatch.setattr(store_loading, "_MAX_BUCKET_CHANGES", 8)
     backwards = TxnRequest(success=[put(key) for key in reversed(MANY)])
     machine = machine_with(MANY, [backwards, DeleteRangeRequest(**EVERYTHING), PutRequest(b"a")])
-    loader, sizes, extend = MachineLoader(), [], ChangeLog.extend
+    loader, sizes, extend = SnapshotLoader(), [], ChangeLog.extend
     for block in written(machine):
         loader.add(*block)
     monkeypatch.setattr(ChangeLog, "extend", lambda log, more: sizes.append(len(more)) or extend(log, more))
@@ -253,7 +253,7 @@ def test_a_snapshot_with_a_huge_revision_is_sorted_in_bounded_steps(monkeypatch)
         pass
     assert max(sizes) == 8
     loaded = Machine()
-    loaded.adopt(loader)
+    loaded.restore(loader)
     check_equal(loaded, machine)
 
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from raftkv.errors import PeerProtocolError
-from raftkv.server.state.cut import MACHINE, MachineCut
+from raftkv.server.state.cut import INDEX_SECTION, SnapshotView
 from raftkv.server.state.dedup import Sessions, _encode
 from raftkv.server.state.leases import Leases, LeasesDump
 from raftkv.server.state.membership import Membership
@@ -15,7 +15,7 @@ from raftkv.server.state.mvcc.compaction import Compactor
 from raftkv.server.state.mvcc.dump import StoreDump
 from raftkv.server.state.mvcc.load import StoreLoader
 from raftkv.server.state.mvcc.store import FIRST_REVISION, Store
-from raftkv.server.state.mvcc.version_table import Entry, VersionTable
+from raftkv.server.state.mvcc.version_table import IndexEntry, VersionTable
 from raftkv.server.state.mvcc.versions import ChangeLog, Version
 from raftkv.server.state.parts import Block, CopiedDump, pack_block
 from tests.server.state.snapshots import check_random_run
@@ -95,7 +95,7 @@ def s7_revision_of_the_newest_version(patch: Patch) -> None:
     patch.setattr(Store, "finish_load", derive)
 
 
-def as_list(entry: Entry) -> list[Version]:
+def as_list(entry: IndexEntry) -> list[Version]:
     return entry if isinstance(entry, list) else [entry]
 
 
@@ -131,9 +131,9 @@ def s9_place_kept_by_number(patch: Patch) -> None:
 
     def by_number(self: StoreDump) -> list[Version] | None:
         done = getattr(self, "_done", 0)
-        entries = self._table.entries.slice(b"", None, 1_000_000)[done : done + store_dump._AT_ONCE]
+        entries = self._table.entries.slice(b"", None, 1_000_000)[done : done + store_dump._BLOCK_VERSIONS]
         self._done = done + len(entries)  # type: ignore[attr-defined]
-        return [version for entry in entries for version in self._left_of(entry)] if entries else None
+        return [version for entry in entries for version in self._unwritten(entry)] if entries else None
 
     patch.setattr(StoreDump, "_read_versions", by_number)
 
@@ -141,30 +141,30 @@ def s9_place_kept_by_number(patch: Patch) -> None:
 def a1_index_of_a_later_moment(patch: Patch) -> None:
     """A1: the applied index is read when the dump is done, not with the data: entries are skipped."""
     taken: dict[int, Any] = {}
-    init = MachineCut.__init__
+    init = SnapshotView.__init__
 
-    def remember(self: MachineCut, content: Any) -> None:
+    def remember(self: SnapshotView, content: Any) -> None:
         init(self, content)
         taken[id(self)] = content
 
-    def last(self: MachineCut) -> Iterator[Block]:
+    def last(self: SnapshotView) -> Iterator[Block]:
         blocks = [Block(name, version, data) for name, version, dump in self._dumps for data in dump.blocks()]
         yield from blocks
-        yield Block(MACHINE, 1, pack_block(taken[id(self)].applied_index + 1))
+        yield Block(INDEX_SECTION, 1, pack_block(taken[id(self)].applied_index + 1))
 
-    patch.setattr(MachineCut, "__init__", remember)
-    patch.setattr(MachineCut, "blocks", last)
+    patch.setattr(SnapshotView, "__init__", remember)
+    patch.setattr(SnapshotView, "blocks", last)
 
 
 def a1_index_left_behind(patch: Patch) -> None:
     """A1: the index is older than the data, so entries are applied twice."""
-    init = MachineCut.__init__
+    init = SnapshotView.__init__
 
-    def early(self: MachineCut, content: Any) -> None:
+    def early(self: SnapshotView, content: Any) -> None:
         init(self, content)
         self.index = max(1, self.index - 1)
 
-    patch.setattr(MachineCut, "__init__", early)
+    patch.setattr(SnapshotView, "__init__", early)
 
 
 def change_log_left_unsorted(patch: Patch) -> None:
@@ -193,7 +193,7 @@ def deleted_keys_not_noted(patch: Patch) -> None:
 
 def sizes_not_counted(patch: Patch) -> None:
     """The loaded store takes itself for empty."""
-    patch.setattr(StoreLoader, "_take_versions", forget_sizes(StoreLoader._take_versions))
+    patch.setattr(StoreLoader, "_load_versions", forget_sizes(StoreLoader._load_versions))
 
 
 def forget_sizes(take: Callable[[StoreLoader, list[Version]], None]) -> Callable[..., None]:

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftkv.schema.kv import CompactionRequest
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.mvcc.versions import KEY, MOD, VERSION, Version
@@ -47,7 +47,7 @@ class World:
         self.watches = Watches(self.member)
         self.changes: list[Version] = []
         self.watchers: list[Watching] = []
-        self.replaced: list[MachineLoader] = []
+        self.replaced: list[SnapshotLoader] = []
         self.steps = {
             self.write: 12, self.apply: 6, self.compact: 1, self.remove_compacted: 6, self.install: 2,
             self.watch: 4, self.step: 8, self.read: 12, self.remove: 1,
@@ -80,15 +80,15 @@ class World:
     def install(self) -> None:
         if self.member.applied_index == self.leader.machine.applied_index:
             return
-        loader = MachineLoader()
+        loader = SnapshotLoader()
         with small_slices(self.random.randint(1, 4)):
-            cut = self.leader.machine.cut()
-            for block in cut.blocks():
+            view = self.leader.machine.view()
+            for block in view.blocks():
                 loader.add(block.part, block.version, block.data)
-            cut.close()
+            view.close()
         while loader.finish_step():
             pass
-        self.member.adopt(loader)
+        self.member.restore(loader)
         self.replaced.append(loader)
 
     def watch(self) -> None:
@@ -128,18 +128,20 @@ class World:
         assert delivered <= self.member.store.revision
         for watcher in self.watchers:
             expected = [version for version in self.changes if watcher.wants(version)]
-            told = watcher.told + [v for changes in watcher.waiting for v in changes.versions]
-            assert told == expected[: len(told)]
-            assert len(told) in (0, len(expected)) or expected[len(told)][MOD] > told[-1][MOD], "cut in two"
+            target = watcher.target + [v for changes in watcher.waiting for v in changes.versions]
+            assert target == expected[: len(target)]
+            assert len(target) in (0, len(expected)) or expected[len(target)][MOD] > target[-1][MOD], (
+                "cut in two"
+            )
             for changes in watcher.waiting:
                 assert {version[MOD] for version in changes.versions} == {changes.revision}
             for changes in watcher.replies:
                 assert len({version[MOD] for version in changes.versions}) <= unsynced.MAX_REVISIONS
                 assert changes.versions[-1][MOD] <= changes.revision
-            if told:
-                watcher.needs = max(watcher.needs, told[-1][MOD] + 1)
-            if watcher.live:
-                assert len(told) >= sum(version[MOD] <= delivered for version in expected)
+            if target:
+                watcher.needs = max(watcher.needs, target[-1][MOD] + 1)
+            if watcher.synced:
+                assert len(target) >= sum(version[MOD] <= delivered for version in expected)
                 watcher.needs = max(watcher.needs, delivered + 1)
 
     def end(self) -> None:
@@ -149,9 +151,9 @@ class World:
         self.check()
         for watcher in self.watchers:
             expected = [version for version in self.changes if watcher.wants(version)]
-            assert watcher.compacted or watcher.told == expected, "something was lost"
+            assert watcher.compacted or watcher.target == expected, "something was lost"
             self.watches.remove(watcher)
-        stores = [self.member.store, *(loader.content.store for loader in self.replaced)]
+        stores = [self.member.store, *(loader.state.store for loader in self.replaced)]
         assert not any(store._compactor.pinned for store in stores)
 
 

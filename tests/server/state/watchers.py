@@ -3,22 +3,22 @@
 from raftkv import errors
 from raftkv.server.state.mvcc.bounds import Bounds
 from raftkv.server.state.mvcc.versions import MOD, Version
-from raftkv.server.state.watch.watchers import Changes, Watcher, Watches
+from raftkv.server.state.watch.watchers import EventBatch, Watcher, Watches
 
 
 class Recorder(Watcher):
-    """Has room for ``room`` live replies until ``drain`` is called; ``told`` is what it was told in order."""
+    """Has room for ``room`` live replies until ``drain`` is called; ``target`` is what it was told in order."""
 
     def __init__(self, bounds: Bounds, start: int, *, room: int = 1000, **hides: bool) -> None:
         super().__init__(bounds, start, **hides)
         self.room = room
-        self.waiting: list[Changes] = []
-        self.replies: list[Changes] = []
+        self.waiting: list[EventBatch] = []
+        self.replies: list[EventBatch] = []
         self.live_revisions: list[int] = []
         self.is_behind = False
         self.compacted = False
 
-    def take(self, changes: Changes) -> bool:
+    def take(self, changes: EventBatch) -> bool:
         assert not self.is_behind, "told while it reads the past"
         if len(self.waiting) >= self.room:
             return False
@@ -27,7 +27,7 @@ class Recorder(Watcher):
         return True
 
     def fall_behind(self) -> None:
-        assert not self.live
+        assert not self.synced
         self.is_behind = True
 
     def drain(self) -> None:
@@ -46,16 +46,16 @@ class Recorder(Watcher):
             return
         if changes is not None:
             self.replies.append(changes)
-        if self.live:
+        if self.synced:
             self.is_behind = False
 
     @property
-    def told(self) -> list[Version]:
+    def target(self) -> list[Version]:
         return [version for changes in self.replies for version in changes.versions]
 
     @property
     def revisions(self) -> list[int]:
-        return [version[MOD] for version in self.told]
+        return [version[MOD] for version in self.target]
 
 
 def settle(watches: Watches, *watchers: Recorder, budget: int = 1000) -> None:

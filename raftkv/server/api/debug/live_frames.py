@@ -34,7 +34,7 @@ from raftkv.server.api.debug.wording import (
     state_of,
 )
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.event_bus import Heard, Listeners
+from raftkv.server.runtime.event_bus import EventBus, TimedEvent
 from raftkv.trace import FaultSet, describe
 
 MOST_EVENTS = 200
@@ -59,7 +59,7 @@ class LiveFrames:
     def __init__(
         self,
         node: Node,
-        events: Listeners,
+        events: EventBus,
         transport: ShownTransport,
         now: Callable[[], float],
         wall: Callable[[], float],
@@ -80,7 +80,7 @@ class LiveFrames:
 
     def start(self) -> None:
         """Begin to hear of messages and events."""
-        self._listener = self._stack.enter_context(self._events.listening(MOST_EVENTS, lambda: None))
+        self._listener = self._stack.enter_context(self._events.subscribe(MOST_EVENTS, lambda: None))
         self._stack.enter_context(self._transport.shown_to(self._see))
         self._told, self._state = self.about(), self._state_now()
         self._newest, self._told_at = self._end_of_log(), self._now()
@@ -177,7 +177,7 @@ class LiveFrames:
         ahead = self._wall() - now
         return [self._event(one, min(now, one.at.timestamp() - ahead)) for one in heard]
 
-    def _event(self, heard: Heard, at: float) -> dict[str, Any]:
+    def _event(self, heard: TimedEvent, at: float) -> dict[str, Any]:
         event = heard.event
         found = {"t": round(at, 6), "text": describe(event, self._name), "weight": event_weight(event)}
         found |= {"set": event_state(event, self._node.config.name, self._name), "rule": event_rule(event)}

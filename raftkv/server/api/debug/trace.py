@@ -11,7 +11,7 @@ from raftkv.server.api.http import replies, streams
 from raftkv.server.api.http.cors import may_look
 from raftkv.server.api.ops.health import Query
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.event_bus import Heard, Listener, Listeners
+from raftkv.server.runtime.event_bus import EventBus, Subscription, TimedEvent
 from raftkv.trace import describe
 
 CAPACITY = 1000
@@ -29,7 +29,7 @@ IDS = frozenset({"candidate", "cluster_id", "leader", "member_id", "peer", "sour
 class TracePage:
     """Sends the events of one member to everybody who asks."""
 
-    def __init__(self, node: Node, events: Listeners) -> None:
+    def __init__(self, node: Node, events: EventBus) -> None:
         self._node = node
         self._events = events
 
@@ -41,7 +41,7 @@ class TracePage:
         if self._events.count >= MAX_CLIENTS:
             return refused(429, f"{MAX_CLIENTS} clients are being told of events")
         woken = asyncio.Event()
-        with self._events.listening(CAPACITY, woken.set) as listener:
+        with self._events.subscribe(CAPACITY, woken.set) as listener:
             reply = replies.event_stream()
             await reply.prepare(request)
             try:
@@ -54,7 +54,7 @@ class TracePage:
                 streams.drop(request)
             return reply
 
-    async def _next(self, listener: Listener, woken: asyncio.Event) -> bytes:
+    async def _next(self, listener: Subscription, woken: asyncio.Event) -> bytes:
         """Return what there is to be sent, after a wait at most ``QUIET_SECONDS`` long."""
         try:
             async with asyncio.timeout(QUIET_SECONDS):
@@ -68,7 +68,7 @@ class TracePage:
         return b"".join([*told, *(_event(*_json_of(one, names)) for one in heard)])
 
 
-def _json_of(heard: Heard, names: dict[int, str]) -> tuple[str, dict[str, Any]]:
+def _json_of(heard: TimedEvent, names: dict[int, str]) -> tuple[str, dict[str, Any]]:
     """Return an event's kind, and its fields with when it was and a line of text for people."""
     fields = {name: f"{value:x}" if name in IDS else value for name, value in heard.event._asdict().items()}
     text = describe(heard.event, lambda member: names.get(member) or f"{member:x}")

@@ -37,11 +37,11 @@ from raftkv.server.api.status import (
     unavailable,
 )
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.scheduler import Slices
+from raftkv.server.runtime.scheduler import Scheduler
 from raftkv.server.service import health
-from raftkv.server.service.guard import FOR_ALL
+from raftkv.server.service.guard import NEEDS_NO_TOKEN
 from raftkv.server.service.limits import MESSAGE_OVERHEAD_BYTES
-from raftkv.server.service.principal import asking
+from raftkv.server.service.principal import acting_as
 
 RECIPES: Final = {
     "/v3/lock/lock": ("v3lockpb.Lock", "Lock"),
@@ -79,7 +79,7 @@ class GrpcCalls:
         self._limit = node.config.max_request_bytes + MESSAGE_OVERHEAD_BYTES
         self._patience = node.config.max_write_seconds
         self._max_parts = max(protobuf.MAX_PARTS, PARTS_PER_OPERATION * node.config.max_txn_ops)
-        self._decoding = Decoding(node.slices, budgets.calls, self._max_parts)
+        self._decoding = Decoding(node.scheduler, budgets.calls, self._max_parts)
         self._watch = WatchMessages(lambda: node.machine.store, self._limit)
         paths = {**PATHS, **RECIPES}
         self.methods: dict[str, AnyRoute] = {
@@ -150,17 +150,17 @@ class GrpcCalls:
                 return
             if pairs_in(response) <= SMALL_RANGE:
                 if is_short:
-                    self._node.slices.notice()
+                    self._node.scheduler.record_small_request()
                 message = protobuf.encode(response)
                 call.answer(len(message))
                 if stream.answer(replies.HEAD, prefix(len(message)) + message, replies.OK):
                     return
                 size, pieces = len(message), iter((message,))
             else:
-                size, pieces = await _in_pieces(response, self._node.slices)
+                size, pieces = await _in_pieces(response, self._node.scheduler)
                 call.answer(size)
             stream.begin(replies.HEAD)
-            await stream.send(chain((prefix(size),), pieces), self._patience, self._node.slices.next)
+            await stream.send(chain((prefix(size),), pieces), self._patience, self._node.scheduler.next)
             stream.end(replies.OK)
 
     async def _decode(self, route: AnyRoute, data: bytes | RaftKvError, stream: Stream) -> Any:
@@ -188,13 +188,13 @@ class GrpcCalls:
             try:
                 check_begins(options.seconds)
                 caller, options = await self._routes.caller_of(
-                    options._replace(token="") if route.request in FOR_ALL else options
+                    options._replace(token="") if route.request in NEEDS_NO_TOKEN else options
                 )
                 limit = streams.limited(
                     self._node, options.seconds, stream.transport, needs_leader=options.needs_leader
                 )
                 responses = self._responses(route, requests)
-                with asking(caller):
+                with acting_as(caller):
                     async with aclosing(requests), limit, aclosing(responses):
                         async for response in responses:
                             await sender.send(self._messages(response))
@@ -245,7 +245,7 @@ class GrpcCalls:
         return ([protobuf.encode(response)],)
 
 
-async def _in_pieces(response: Any, slices: Slices) -> tuple[int, Iterator[bytes]]:
+async def _in_pieces(response: Any, scheduler: Scheduler) -> tuple[int, Iterator[bytes]]:
     """Return the size of a long response, and what encodes it while it is sent."""
     sizes: dict[int, int] = {}
     steps = protobuf.size_in_steps(response, sizes)
@@ -254,7 +254,7 @@ async def _in_pieces(response: Any, slices: Slices) -> tuple[int, Iterator[bytes
             next(steps)
         except StopIteration as end:
             return end.value, protobuf.pieces_of(response, sizes)
-        await slices.next()
+        await scheduler.next()
 
 
 def _refusing(status: Status) -> Begin:

@@ -11,7 +11,7 @@ from multidict import CIMultiDict
 
 from raftkv.errors import InvalidRequest, MessageTooLarge, TooManyCallBytes, TooManyOps, TooManyRequests
 from raftkv.server.api.http.json_stream import JsonValues
-from raftkv.server.runtime.scheduler import Slices
+from raftkv.server.runtime.scheduler import Scheduler
 
 M = TypeVar("M")
 HoldingBack = Callable[[], AbstractContextManager[None]]
@@ -65,8 +65,8 @@ class Decoding:
     While one waits, its client is in the block of ``holding_back``, so that it can't send more and more.
     """
 
-    def __init__(self, slices: Slices, budget: BodyBudget, max_parts: int) -> None:
-        self._slices = slices
+    def __init__(self, scheduler: Scheduler, budget: BodyBudget, max_parts: int) -> None:
+        self._scheduler = scheduler
         self._budget = budget
         self._max_parts = max_parts
         self.was_short = False
@@ -97,7 +97,7 @@ class Decoding:
         self._budget.take(size)
         try:
             with holding_back():
-                await self._slices.next()
+                await self._scheduler.next()
         finally:
             self._budget.held -= size
             self.was_short = False

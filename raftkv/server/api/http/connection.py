@@ -126,12 +126,12 @@ class HttpConnection(web.RequestHandler):
         self._given += len(data)
         begin = self.now()
         super().data_received(data)
-        slices = self.limits.slices
-        if self._given > READ_AT_ONCE and len(data) >= LONG_PIECE and slices is not None:
+        scheduler = self.limits.scheduler
+        if self._given > READ_AT_ONCE and len(data) >= LONG_PIECE and scheduler is not None:
             self._is_ahead = True
             self._pause()
-            slices.owe(self.now() - begin)
-            slices.turn().add_done_callback(self._read_on)
+            scheduler.charge(self.now() - begin)
+            scheduler.turn().add_done_callback(self._read_on)
 
     def _is_head_too_long(self, data: bytes) -> bool:
         """Whether too much has come of a head: aiohttp's server looks at each of its lines alone."""

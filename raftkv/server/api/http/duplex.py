@@ -23,7 +23,7 @@ from raftkv.server.api.http.json_stream import JsonValues
 from raftkv.server.api.routes import DuplexRoute
 from raftkv.server.api.status import CANCELED, UNKNOWN_CODE, Status
 from raftkv.server.node.node import Node
-from raftkv.server.service.principal import Caller, asking
+from raftkv.server.service.principal import Caller, acting_as
 
 BEARER = "Bearer"
 """The sub-protocol that a WebSocket client names to send its token as the next one."""
@@ -96,7 +96,7 @@ class DuplexCalls:
         limit = streams.limited(
             self._node, options.seconds, request.transport, needs_leader=options.needs_leader
         )
-        with self._calls.begin(route.counts, request.headers, stream=True) as call, asking(caller):
+        with self._calls.begin(route.counts, request.headers, stream=True) as call, acting_as(caller):
             if upgrade:
                 return await self._serve_socket(request, route, limit, call)
             return await self._serve_body(request, route, limit, call)

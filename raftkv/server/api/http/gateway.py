@@ -28,9 +28,9 @@ from raftkv.server.api.http.watch_json import WatchText
 from raftkv.server.api.routes import SMALL_RANGE, AnyRoute, DuplexRoute, Route, Routes, StreamRoute, pairs_in
 from raftkv.server.api.status import DEADLINE_EXCEEDED, UNKNOWN_CODE, Status
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.scheduler import Slices, give_way
+from raftkv.server.runtime.scheduler import Scheduler, give_way
 from raftkv.server.service.limits import MESSAGE_OVERHEAD_BYTES
-from raftkv.server.service.principal import asking
+from raftkv.server.service.principal import acting_as
 from raftkv.tls.x509 import common_name
 
 OFTEN_CALLED = frozenset(
@@ -83,7 +83,7 @@ class JsonGateway:
         # base64 makes four bytes of three; the rest is room for names, escapes and white space
         self._body_limit = 2 * self._message_limit
         max_parts = max(MAX_PARTS, PARTS_PER_OPERATION * node.config.max_txn_ops)
-        self._decoding = Decoding(node.slices, budgets.calls, max_parts)
+        self._decoding = Decoding(node.scheduler, budgets.calls, max_parts)
         watch_text = WatchText(lambda: node.machine.store, self._message_limit)
         self._duplex = DuplexCalls(
             node,
@@ -117,7 +117,7 @@ class JsonGateway:
         except BodyTooSlow:
             self._calls.refuse(MessageTooSlow())
             return replies.bare_error(408, "Request Timeout")
-        with self._calls.begin(route.counts, request.headers, stream=True) as call, asking(caller):
+        with self._calls.begin(route.counts, request.headers, stream=True) as call, acting_as(caller):
             call.receive(len(body))
             return await self._stream(request, route, message, options, call)
 
@@ -191,7 +191,7 @@ class JsonGateway:
                 response = await self._routes.answer(route, message, options)
             except (RaftKvError, TimeoutError) as error:
                 return _failed(call.refuse(error))
-            return _encode(response, call, self._node.slices, is_short=is_short)
+            return _encode(response, call, self._node.scheduler, is_short=is_short)
 
     async def _answer_once(self, route: DuplexRoute, options: CallOptions, body: bytes) -> Answer:
         """Answer a stream of one request, which is here, as ``DuplexCalls`` does."""
@@ -201,7 +201,7 @@ class JsonGateway:
             caller, options = await self._routes.caller_of(options)
         except (RaftKvError, TimeoutError) as error:
             return _failed(self._calls.refuse(error))
-        with self._calls.begin(route.counts, options.headers, stream=True) as call, asking(caller):
+        with self._calls.begin(route.counts, options.headers, stream=True) as call, acting_as(caller):
             try:
                 message: Any = json_codec.decode(route.request, body)
             except InvalidRequest as error:
@@ -236,11 +236,11 @@ def _failed(status: Status) -> Answer:
     return Answer(status.http, replies.error_body(status))
 
 
-def _encode(response: Any, call: Call, slices: Slices, *, is_short: bool) -> Answer:
+def _encode(response: Any, call: Call, scheduler: Scheduler, *, is_short: bool) -> Answer:
     """Return the answer to a request; where both are short, this was a small call."""
     if pairs_in(response) <= SMALL_RANGE:
         if is_short:
-            slices.notice()
+            scheduler.record_small_request()
         body = json_codec.encode(response)
         call.answer(len(body))
         return Answer(200, body)
@@ -249,7 +249,7 @@ def _encode(response: Any, call: Call, slices: Slices, *, is_short: bool) -> Ans
     call.answer(len(first))
     second = next(chunks, None)
     return Answer(
-        200, first, None if second is None else _counted(chain((second,), chunks), call), slices.next
+        200, first, None if second is None else _counted(chain((second,), chunks), call), scheduler.next
     )
 
 

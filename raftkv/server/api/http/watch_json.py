@@ -7,7 +7,7 @@ from raftkv.schema import json_codec
 from raftkv.schema.watch import Event, WatchResponse
 from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
 from raftkv.server.state.mvcc.store import Store
-from raftkv.server.state.watch.watchers import Changes
+from raftkv.server.state.watch.watchers import EventBatch
 
 KEPT_BYTES = 16 * 1024
 """The text of a reply of at most so many bytes is kept for the next watcher who is told the same."""
@@ -41,7 +41,7 @@ class WatchText:
             else:
                 yield from self._whole(reply, reply.changes)
 
-    def _whole(self, reply: WatchReply, changes: Changes) -> Iterator[bytes]:
+    def _whole(self, reply: WatchReply, changes: EventBatch) -> Iterator[bytes]:
         parts = event_parts(reply.events(self._store))
         text = _encode(next(parts))
         part = next(parts, None)

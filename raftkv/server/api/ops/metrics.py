@@ -29,7 +29,7 @@ from raftkv.server.api.ops.exposition import (
 )
 from raftkv.server.api.ops.health import HealthPages, Query
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.steps import BUCKETS
+from raftkv.server.runtime.steps import LATENCY_BUCKETS_SECONDS
 from raftkv.server.runtime.tally import Histogram, Traffic, exponential
 from raftkv.server.service.downgrade import CLUSTER_VERSION
 from raftkv.server.service.maintenance import EMPTY_BYTES, ETCD_VERSION
@@ -49,7 +49,7 @@ class MetricsPage:
 
     async def __call__(self, request: web.BaseRequest, query: Query) -> web.Response:
         """Answer with all metrics; whatever the method, as etcd."""
-        with self._node.steps.timed("metrics"):
+        with self._node.latency.timed("metrics"):
             body = render(self._all())
         response = replies.text(body)
         response.headers["Content-Type"] = CONTENT_TYPE
@@ -71,7 +71,7 @@ class MetricsPage:
 
 def server_metrics(node: Node) -> Iterator[Metric]:
     """Yield what concerns this member's part in Raft."""
-    status, tally = node.status(), node.tally
+    status, metrics = node.status(), node.metrics
     slow_reads, failed_reads = node.reads_slow_and_failed
     name = "etcd_server_"
     yield gauge(f"{name}id", "1, with this member's id.", 1, server_id=f"{node.member_id:x}")
@@ -81,41 +81,41 @@ def server_metrics(node: Node) -> Iterator[Metric]:
     yield gauge(f"{name}has_leader", "Whether a leader is known.", int(status.leader != NO_NODE))
     yield gauge(f"{name}is_leader", "Whether this member leads.", int(status.role is Role.LEADER))
     yield gauge(f"{name}is_learner", "Whether this member is a learner.", int(node.is_learner))
-    yield counter(f"{name}leader_changes_seen_total", "Leaders that came.", tally.leader_changes)
+    yield counter(f"{name}leader_changes_seen_total", "Leaders that came.", metrics.leader_changes)
     yield gauge(f"{name}proposals_committed_total", "The commit index.", status.commit_index)
     yield gauge(f"{name}proposals_applied_total", "The applied index.", node.applied_index)
     yield gauge(f"{name}proposals_pending", "Proposals of clients under way.", node.waiting)
-    yield counter(f"{name}proposals_failed_total", "Proposals that timed out.", tally.failed_proposals)
+    yield counter(f"{name}proposals_failed_total", "Proposals that timed out.", metrics.failed_proposals)
     late = "Heartbeats of this leader that were late by an interval."
-    yield counter(f"{name}heartbeat_send_failures_total", late, tally.late_heartbeats)
-    yield counter(f"{name}slow_apply_total", "Slices of entries above 100 ms.", tally.slow_applies)
+    yield counter(f"{name}heartbeat_send_failures_total", late, metrics.late_heartbeats)
+    yield counter(f"{name}slow_apply_total", "Slices of entries above 100 ms.", metrics.slow_applies)
     yield counter(f"{name}slow_read_indexes_total", "Rounds for reads that had to be repeated.", slow_reads)
     yield counter(f"{name}read_indexes_failed_total", "Reads that timed out.", failed_reads)
-    yield counter(f"{name}learner_promote_successes", "Learners promoted.", tally.promoted_learners)
+    yield counter(f"{name}learner_promote_successes", "Learners promoted.", metrics.promoted_learners)
     yield gauge(f"{name}quota_backend_bytes", "The quota in force; negative: none.", node.config.quota_bytes)
-    dropped = tally.dropped_log_lines()
+    dropped = metrics.dropped_log_lines()
     yield counter("raftkv_log_lines_dropped_total", "Log lines that could not be written.", dropped)
 
 
 def storage_metrics(node: Node) -> Iterator[Metric]:
     """Yield what concerns the log, snapshots, and how long steps take."""
-    tally, wal, steps = node.tally, node.wal.counters, node.steps
+    metrics, wal, latency = node.metrics, node.wal.counters, node.latency
     disk = "etcd_disk_"
-    yield histogram(f"{disk}wal_fsync_duration_seconds", "Writes to the log with their sync.", tally.saves)
+    yield histogram(f"{disk}wal_fsync_duration_seconds", "Writes to the log with their sync.", metrics.saves)
     yield gauge(f"{disk}wal_write_bytes_total", "Bytes written to the log.", wal.bytes)
     applied = "Batches of entries that took effect in the data."
-    yield histogram(f"{disk}backend_commit_duration_seconds", applied, tally.applies)
-    yield histogram(f"{disk}backend_snapshot_duration_seconds", "Backups sent.", tally.backups)
-    yield histogram(f"{disk}backend_defrag_duration_seconds", "Defragmentations.", tally.defragmentations)
-    yield gauge(f"{disk}defrag_inflight", "Whether one is under way.", int(tally.defragmenting > 0))
-    held = Histogram(BUCKETS)
-    held.buckets, held.sum = list(steps.histogram), steps.total
+    yield histogram(f"{disk}backend_commit_duration_seconds", applied, metrics.applies)
+    yield histogram(f"{disk}backend_snapshot_duration_seconds", "Backups sent.", metrics.backups)
+    yield histogram(f"{disk}backend_defrag_duration_seconds", "Defragmentations.", metrics.defragmentations)
+    yield gauge(f"{disk}defrag_inflight", "Whether one is under way.", int(metrics.defragmenting > 0))
+    held = Histogram(LATENCY_BUCKETS_SECONDS)
+    held.buckets, held.sum = list(latency.histogram), latency.total
     yield histogram("raftkv_step_duration_seconds", "How long steps held the event loop.", held)
 
 
 def store_metrics(node: Node) -> Iterator[Metric]:
     """Yield what concerns the data."""
-    store, tally = node.machine.store, node.tally
+    store, metrics = node.machine.store, node.metrics
     counts = store.counts
     name, debugging = "etcd_mvcc_", "etcd_debugging_mvcc_"
     in_use = EMPTY_BYTES + store.size_in_use_bytes
@@ -127,8 +127,8 @@ def store_metrics(node: Node) -> Iterator[Metric]:
     yield counter(f"{name}range_total", "Ranges.", counts.ranges)
     yield counter(f"{debugging}range_total", "Ranges.", counts.ranges)
     yield counter(f"{name}txn_total", "Txns of several operations.", counts.txns)
-    yield histogram(f"{name}hash_duration_seconds", "Hashes of everything.", tally.hashes)
-    yield histogram(f"{name}hash_rev_duration_seconds", "Hashes up to a revision.", tally.revision_hashes)
+    yield histogram(f"{name}hash_duration_seconds", "Hashes of everything.", metrics.hashes)
+    yield histogram(f"{name}hash_rev_duration_seconds", "Hashes up to a revision.", metrics.revision_hashes)
     yield gauge(f"{debugging}total_put_size_in_bytes", "Keys and values put.", counts.put_bytes)
     yield gauge(f"{debugging}keys_total", "Keys that exist.", store.live_keys)
     yield gauge(f"{debugging}current_revision", "The revision.", store.revision)
@@ -138,15 +138,17 @@ def store_metrics(node: Node) -> Iterator[Metric]:
 
 def lease_and_watch_metrics(node: Node) -> Iterator[Metric]:
     """Yield what concerns leases and watches."""
-    leases, tally, debugging = node.machine.leases, node.tally, "etcd_debugging_"
-    streams = list(tally.watch_streams)
+    leases, metrics, debugging = node.machine.leases, node.metrics, "etcd_debugging_"
+    streams = list(metrics.watch_streams)
     yield counter(f"{debugging}lease_granted_total", "Leases granted.", leases.grants)
     lengths = Histogram(exponential(1, 2, len(leases.lengths) - 1))
     lengths.buckets, lengths.sum = leases.lengths, leases.granted_seconds
     yield histogram(f"{debugging}lease_ttl_total", "For how many seconds leases were granted.", lengths)
     yield counter(f"{debugging}lease_revoked_total", "Leases revoked, or over.", leases.revocations)
     yield counter(f"{debugging}server_lease_expired_total", "Leases over.", leases.expiries)
-    yield counter(f"{debugging}lease_renewed_total", "Keep-alives that a leader took.", tally.renewed_leases)
+    yield counter(
+        f"{debugging}lease_renewed_total", "Keep-alives that a leader took.", metrics.renewed_leases
+    )
     yield gauge(f"{debugging}mvcc_watch_stream_total", "Streams of watches.", len(streams))
     watching = sum(stream.watching for stream in streams)
     yield gauge(f"{debugging}mvcc_watcher_total", "Watches.", watching)
@@ -154,12 +156,12 @@ def lease_and_watch_metrics(node: Node) -> Iterator[Metric]:
     yield gauge(f"{debugging}mvcc_slow_watcher_total", "Watches that read the past.", behind)
     queued = sum(stream.queued for stream in streams)
     yield gauge(f"{debugging}mvcc_pending_events_total", "Replies that wait to be sent.", queued)
-    yield counter(f"{debugging}mvcc_events_total", "Events sent.", tally.events)
+    yield counter(f"{debugging}mvcc_events_total", "Events sent.", metrics.events)
 
 
 def limit_metrics(node: Node) -> Iterator[Metric]:
     """Yield how often clients wanted more than each limit allows, and what there is of streams."""
-    refused = [({"limit": name}, count) for name, count in sorted(node.tally.refused.items())]
+    refused = [({"limit": name}, count) for name, count in sorted(node.metrics.refused.items())]
     yield counters("raftkv_refused_total", "What ended since it was more than a limit allows.", refused)
     yield gauge("raftkv_open_streams", "Streams that clients hold open.", len(node.streams))
 

@@ -24,8 +24,8 @@ from raftkv.raft.messages import InstallSnapshot
 from raftkv.server.node.snapshots.snapshot_store import SnapshotStore
 from raftkv.server.node.transport import SnapshotChunk, Transport
 from raftkv.server.runtime import gc
-from raftkv.server.runtime.steps import Steps
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.runtime.steps import LoopLatency
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.snapshots import IncomingSnapshot
 from raftkv.trace import Emit, SnapshotFailed, SnapshotOffered
@@ -48,7 +48,7 @@ class Arrived(NamedTuple):
 
     message: InstallSnapshot
     ref: SnapshotRef
-    loader: MachineLoader
+    loader: SnapshotLoader
 
 
 class _Superseded(RaftKvError):
@@ -65,8 +65,8 @@ class Installer:
         transport: Transport,
         status: Callable[[], Status],
         arrived: Callable[[Arrived], None],
-        discard: Callable[[MachineLoader], None],
-        steps: Steps,
+        discard: Callable[[SnapshotLoader], None],
+        latency: LoopLatency,
         emit: Emit,
     ) -> None:
         """Begin without an offer; ``status()`` is the core's, ``discard`` frees what a loader holds."""
@@ -75,7 +75,7 @@ class Installer:
         self._status = status
         self._arrived = arrived
         self._discard = discard
-        self._steps = steps
+        self._latency = latency
         self._emit = emit
         self._offer: InstallSnapshot | None = None
         self._from: tuple[int, SnapshotRef] | None = None  # who has which file of the offer
@@ -153,7 +153,7 @@ class Installer:
     async def _bring(self, offer: InstallSnapshot) -> Arrived:
         """Fetch, check and load; raises _Superseded as soon as that is of no use."""
         incoming = await self._fetch(offer)
-        loader = MachineLoader()
+        loader = SnapshotLoader()
         try:
             await self._load(loader, offer, incoming)
             await incoming.finish()
@@ -190,16 +190,16 @@ class Installer:
         snapshot = offer.snapshot
         return await self._transport.fetch_snapshot(offer.source, snapshot.index, snapshot.term, offset)
 
-    async def _load(self, loader: MachineLoader, offer: InstallSnapshot, incoming: IncomingSnapshot) -> None:
+    async def _load(self, loader: SnapshotLoader, offer: InstallSnapshot, incoming: IncomingSnapshot) -> None:
         """Load a file that is complete, checking it on the way, in slices."""
-        with gc.set_aside():
+        with gc.gc_suspended():
             async with aclosing(incoming.blocks()) as blocks:
                 async for block in blocks:
                     await self._slice(lambda block=block: loader.add(*block))  # type: ignore[misc]
                     self._check(offer)
             while await self._slice(loader.finish_step):
                 self._check(offer)
-        if loader.content.applied_index > offer.snapshot.index:
+        if loader.state.applied_index > offer.snapshot.index:
             raise PeerProtocolError(f"a snapshot at {offer.snapshot.index} with later content")
 
     async def _slice(self, step: Callable[[], bool | None]) -> bool | None:
@@ -208,7 +208,7 @@ class Installer:
         begin = loop.time()
         more = step()
         took = loop.time() - begin
-        self._steps.took("snapshot load", took)
+        self._latency.took("snapshot load", took)
         await asyncio.sleep(PAUSE * took)
         return more
 

@@ -12,7 +12,7 @@ from raftkv.errors import PeerProtocolError, SnapshotDamaged
 from raftkv.raft import Entry, Snapshot
 from raftkv.server.node.snapshots.snapshot_store import SnapshotStore
 from raftkv.server.runtime import gc
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.snapshots import SnapshotFolder
@@ -69,8 +69,8 @@ async def load_newest(
 
 async def load(folder: SnapshotFolder, ref: SnapshotRef) -> Machine:
     """Return the content of a snapshot, all of it checked. Raises SnapshotDamaged, FormatTooNew."""
-    loader = MachineLoader()
-    with gc.set_aside():
+    loader = SnapshotLoader()
+    with gc.gc_suspended():
         try:
             async with aclosing(folder.read(ref)) as blocks:
                 async for block in blocks:
@@ -79,8 +79,8 @@ async def load(folder: SnapshotFolder, ref: SnapshotRef) -> Machine:
                 pass
         except PeerProtocolError as error:
             raise SnapshotDamaged(f"the snapshot at {ref.snapshot.index}", 0, str(error)) from error
-    if loader.content.applied_index > ref.snapshot.index:
+    if loader.state.applied_index > ref.snapshot.index:
         raise SnapshotDamaged(f"the snapshot at {ref.snapshot.index}", 0, "it holds later content")
     machine = Machine()
-    machine.adopt(loader)
+    machine.restore(loader)
     return machine

@@ -15,7 +15,7 @@ from raftkv.raft import Consensus, Entry, Part, Snapshot
 from raftkv.server.node.snapshots.retention import LogTail
 from raftkv.server.node.snapshots.snapshot_store import SnapshotStore
 from raftkv.server.node.writer import Writer
-from raftkv.server.runtime.steps import Steps
+from raftkv.server.runtime.steps import LoopLatency
 from raftkv.server.state import parts as mvcc
 from raftkv.server.state.machine import Machine
 from raftkv.server.storage.disk import File
@@ -86,7 +86,7 @@ class Snapshotter:
         applied: Callable[[], Snapshot],
         installing: Callable[[], bool],
         wake: Callable[[], None],
-        steps: Steps,
+        latency: LoopLatency,
         emit: Emit,
     ) -> None:
         """Begin; ``applied()`` is what a snapshot made now stands for, ``wake()`` makes the pump go on.
@@ -103,7 +103,7 @@ class Snapshotter:
         self._applied = applied
         self._installing = installing
         self._wake = wake
-        self._steps = steps
+        self._latency = latency
         self._emit = emit
         newest = store.newest
         self._tail = LogTail(limit, applied().index, newest.size if newest is not None else 0)
@@ -322,15 +322,15 @@ class Snapshotter:
 
     async def _dump(self) -> _Dump:
         """Write what is applied now into a draft, in slices. Raises NoSpace (nothing is left then)."""
-        with self._steps.timed("snapshot cut"):
+        with self._latency.timed("snapshot cut"):
             self._tail.set_mark()
             applied = self._applied()
-            cut = self._machine.cut()
+            view = self._machine.view()
         try:
-            meta = SnapshotMeta(self._cluster_id, applied, cut.revision, cut.compact_revision, cut.keys)
+            meta = SnapshotMeta(self._cluster_id, applied, view.revision, view.compact_revision, view.keys)
             draft = await self._store.create(meta)
             try:
-                await self._write(cut.blocks(), draft)
+                await self._write(view.blocks(), draft)
                 await draft.finish()
             except asyncio.CancelledError:
                 await self._store.discard(draft)
@@ -339,8 +339,8 @@ class Snapshotter:
             self.clean_up()  # the file may have been made when its maker was gone already
             raise
         finally:
-            cut.close()
-        return _Dump(draft, cut.keys)
+            view.close()
+        return _Dump(draft, view.keys)
 
     async def _write(self, blocks: Iterator[mvcc.Block], draft: SnapshotDraft) -> None:
         loop = asyncio.get_running_loop()
@@ -348,7 +348,7 @@ class Snapshotter:
             begin = loop.time()
             block = next(blocks, None)
             took = loop.time() - begin
-            self._steps.took("snapshot dump", took)
+            self._latency.took("snapshot dump", took)
             if block is None:
                 return
             await draft.write(Block(*block))

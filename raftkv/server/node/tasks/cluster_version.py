@@ -11,8 +11,8 @@ from contextlib import suppress
 from raftkv.errors import NoSpace, NotCapable, ProposalDropped
 from raftkv.raft import Role, Status
 from raftkv.server.node.transport import Transport
-from raftkv.server.state.cluster_version import LEVEL, WITH_STORAGE_IDS
-from raftkv.server.state.commands import CommandRequest, RaiseLevel, RecordStorage, level_of
+from raftkv.server.state.cluster_version import SUPPORTED_LEVEL, WITH_STORAGE_IDS
+from raftkv.server.state.commands import CommandRequest, RaiseLevel, RecordStorage, required_level
 from raftkv.server.state.machine import Machine
 
 NOT_CONNECTED = 0
@@ -45,7 +45,7 @@ class ClusterLevel:
 
     def check(self, request: CommandRequest) -> None:
         """Raise NotCapable for a request that some member may not understand."""
-        needed, level = level_of(request), self._machine.level.number
+        needed, level = required_level(request), self._machine.level.number
         if needed > level:
             raise NotCapable(f"{type(request).__name__} needs level {needed}, the cluster is at {level}")
 
@@ -63,13 +63,13 @@ class ClusterLevel:
     def _raise_level(self, status: Status) -> int:
         """Return the level that is in force for the entries appended from now on."""
         level = max(self._machine.level.number, self._proposed_level)
-        if level < LEVEL and (common := self._level_of_all(status)) > level:
+        if level < SUPPORTED_LEVEL and (common := self._level_of_all(status)) > level:
             self._propose(RaiseLevel(status.term, common))
             level = self._proposed_level = common
         return level
 
     def _level_of_all(self, status: Status) -> int:
-        levels = [LEVEL]
+        levels = [SUPPORTED_LEVEL]
         for member in status.configuration.members:
             if member != status.node_id:
                 connection = self._transport.connection(member)

@@ -13,7 +13,7 @@ from raftkv.errors import Compacted, DataDiffers, FutureRevision, RaftKvError
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server.node.questions import HashAt, decode_answer, encode_question
 from raftkv.server.node.transport import Transport
-from raftkv.server.runtime.steps import Steps
+from raftkv.server.runtime.steps import LoopLatency
 from raftkv.server.state.machine import Machine
 
 ANSWER_SECONDS: Final = 60.0
@@ -41,7 +41,7 @@ class CorruptionCheck:
         member_id: int,
         machine: Machine,
         transport: Transport,
-        steps: Steps,
+        latency: LoopLatency,
         *,
         peers: Callable[[], Iterable[int]],
         leads: Callable[[], bool],
@@ -50,7 +50,7 @@ class CorruptionCheck:
         self._member_id = member_id
         self._machine = machine
         self._transport = transport
-        self._steps = steps
+        self._latency = latency
         self._peers = peers
         self._leads = leads
         self._propose = propose
@@ -94,7 +94,7 @@ class CorruptionCheck:
             with self._machine.store.open_hash(revision) as hashing:
                 more = True
                 while more:
-                    with self._steps.timed("hash"):
+                    with self._latency.timed("hash"):
                         more = hashing.step()
                     await asyncio.sleep(0)
         except (FutureRevision, Compacted):

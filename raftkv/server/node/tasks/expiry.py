@@ -22,7 +22,7 @@ from raftkv.errors import ClusterCorrupt, NodeStopped, NotLeader, RaftKvError, R
 from raftkv.schema.lease import LeaseCheckpoint
 from raftkv.server.config import Config
 from raftkv.server.node.tasks.timer_wheel import Countdown
-from raftkv.server.runtime.steps import Steps
+from raftkv.server.runtime.steps import LoopLatency
 from raftkv.server.state.commands import CheckpointLeases, ExpireLease, RaiseLevel, RecordStorage
 from raftkv.server.state.leases import Leases
 from raftkv.server.state.machine import Machine
@@ -81,7 +81,7 @@ class Expiry:
         config: Config,
         loop: AbstractEventLoop,
         machine: Machine,
-        steps: Steps,
+        latency: LoopLatency,
         *,
         leads_in: Callable[[], int],
         confirmed: Callable[[], Awaitable[None]],
@@ -96,7 +96,7 @@ class Expiry:
         self._loop = loop
         self._clock = LeaseClock(loop.time, LOOK_SECONDS + config.heartbeat_interval / 1000)
         self._machine = machine
-        self._steps = steps
+        self._latency = latency
         self._leads_in = leads_in
         self._confirm = confirmed
         self._propose = propose
@@ -322,7 +322,7 @@ class Expiry:
     async def _free_retired(self) -> None:
         """Free the countdowns of earlier terms bit by bit: a million leases take 0.1 s at once."""
         while self._retired:
-            with self._steps.timed("leases"):
+            with self._latency.timed("leases"):
                 if not self._retired[0].discard_step():
                     del self._retired[0]
             await sleep(0)
@@ -337,7 +337,7 @@ class Expiry:
             return  # it would be refused when applied, again and again
         left = MOST_EXPIRED
         while self._term == term and left > 0:
-            with self._steps.timed("expiry"):
+            with self._latency.timed("expiry"):
                 due = self._countdown.due(self._clock.now(), min(left, EXPIRED_AT_ONCE))
                 went = all([self._expire(lease) for lease in due])
             if not due or not went:
@@ -345,13 +345,13 @@ class Expiry:
             left -= len(due)
             await sleep(0)
         if self._keeps_checkpoints and self._term == term:
-            with self._steps.timed("checkpoints"):
+            with self._latency.timed("checkpoints"):
                 self._log_checkpoints()
 
     async def _take_over(self, term: int) -> None:
         """Count the leases that an earlier leader counted before, some at a time."""
         while self._term == term and self._new:
-            with self._steps.timed("leases"):
+            with self._latency.timed("leases"):
                 some = self._new[-AT_ONCE:]
                 del self._new[-AT_ONCE:]
                 for lease in some:

@@ -4,8 +4,8 @@ import asyncio
 from typing import Final
 
 from raftkv.server.runtime import gc
-from raftkv.server.runtime.steps import Steps
-from raftkv.server.state.loading import MachineLoader
+from raftkv.server.runtime.steps import LoopLatency
+from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 
 COMPACT_SLICE: Final = 500
@@ -21,11 +21,11 @@ COLLECT_EVERY: Final = 50
 class Removal:
     """What one member has to free."""
 
-    def __init__(self, machine: Machine, steps: Steps) -> None:
+    def __init__(self, machine: Machine, latency: LoopLatency) -> None:
         self._machine = machine
-        self._steps = steps
+        self._latency = latency
         self._due = asyncio.Event()
-        self._discarded: list[MachineLoader] = []
+        self._discarded: list[SnapshotLoader] = []
 
     @property
     def discarding(self) -> bool:
@@ -37,7 +37,7 @@ class Removal:
         if self._machine.store.has_garbage:
             self._due.set()
 
-    def discard(self, loader: MachineLoader) -> None:
+    def discard(self, loader: SnapshotLoader) -> None:
         """Free what a loader holds, bit by bit: a million keys at once take half a second."""
         self._discarded.append(loader)
         self._due.set()
@@ -49,11 +49,11 @@ class Removal:
             self._due.clear()
             more, slices = True, 0
             while more:
-                with self._steps.timed("compaction"):
+                with self._latency.timed("compaction"):
                     more = self._remove_some()
                     slices += 1
                     if slices % COLLECT_EVERY == 0:
-                        gc.look_at_young()
+                        gc.collect_young()
                 await asyncio.sleep(COMPACT_PAUSE)
 
     def _remove_some(self) -> bool:

@@ -12,7 +12,7 @@ from raftkv.server.state.mvcc.bounds import Bounds, BoundsSet, bounds
 from raftkv.server.state.mvcc.slicing import Sliced, batches
 from raftkv.server.state.mvcc.store import Store
 
-MOST_LEASES = 10_000
+MAX_CACHED_LEASES = 10_000
 """Checked leases cached per user. Beyond this number the cache is cleared."""
 
 
@@ -108,7 +108,7 @@ def _check_lease(ranges: Ranges, lease: int, store: Store) -> None:
 
 
 def _remember(ranges: Ranges, lease: int, revision: int) -> None:
-    if len(ranges.leases) >= MOST_LEASES:
+    if len(ranges.leases) >= MAX_CACHED_LEASES:
         ranges.leases.clear()
     ranges.leases[lease] = revision
 

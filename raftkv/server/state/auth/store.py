@@ -24,7 +24,7 @@ from raftkv.schema.auth import (
     Permission,
 )
 from raftkv.server.state.auth.permissions import Ranges, ranges_of
-from raftkv.server.state.parts import CopiedDump, nonsense, pack_block, unpack_block
+from raftkv.server.state.parts import CopiedDump, invalid_snapshot, pack_block, unpack_block
 
 ROOT = "root"
 """The user that must exist before authentication can be enabled, and the role with all permissions."""
@@ -54,15 +54,15 @@ class User(NamedTuple):
     no_password: bool = False
 
 
-class Asker(NamedTuple):
+class Principal(NamedTuple):
     """The user who makes a request, and the auth revision at which that was verified (etcd's ``AuthInfo``)."""
 
     user: str = ""
     revision: int = 0
 
 
-NOBODY = Asker()
-MEMBER = Asker("\0member")
+ANONYMOUS = Principal()
+MEMBER = Principal("\0member")
 """The principal of a member's own requests. No user can have this name."""
 
 
@@ -99,42 +99,42 @@ class AuthStore:
 
     # ---------------------------------------------------------------- authorization
 
-    def check_user(self, asker: Asker) -> None:
+    def check_user(self, principal: Principal) -> None:
         """Require a valid user if authentication is enabled.
 
         Raises UserEmpty (no token), AuthOldRevision, PermissionDenied (the user was deleted).
         """
-        if not self.enabled or asker == MEMBER:
+        if not self.enabled or principal == MEMBER:
             return
-        if not asker.revision:
+        if not principal.revision:
             raise errors.UserEmpty
-        if asker.revision < self.revision:
+        if principal.revision < self.revision:
             raise errors.AuthOldRevision
-        if asker.user not in self.users:
+        if principal.user not in self.users:
             raise errors.PermissionDenied
 
-    def check_root(self, asker: Asker) -> None:
+    def check_root(self, principal: Principal) -> None:
         """Require the root role. Raises PermissionDenied and the errors of ``check_user``."""
-        self.check_user(asker)
-        if self.enabled and asker != MEMBER and not self.is_root(asker.user):
+        self.check_user(principal)
+        if self.enabled and principal != MEMBER and not self.is_root(principal.user):
             raise errors.PermissionDenied
 
     def is_root(self, user: str) -> bool:
         """Return whether a user has the root role."""
         return user in self.users and ROOT in self.users[user].roles
 
-    def ranges_of(self, asker: Asker) -> Ranges | None:
+    def ranges_of(self, principal: Principal) -> Ranges | None:
         """Return the ranges that a principal may read and write, or None for all.
 
         Raises as ``check_user``.
         """
-        self.check_user(asker)
-        if not self.enabled or asker == MEMBER or self.is_root(asker.user):
+        self.check_user(principal)
+        if not self.enabled or principal == MEMBER or self.is_root(principal.user):
             return None
-        if asker.user not in self._ranges:
-            granted = (self.roles.get(role, ()) for role in self.users[asker.user].roles)
-            self._ranges[asker.user] = ranges_of(perm for role in granted for perm in role)
-        return self._ranges[asker.user]
+        if principal.user not in self._ranges:
+            granted = (self.roles.get(role, ()) for role in self.users[principal.user].roles)
+            self._ranges[principal.user] = ranges_of(perm for role in granted for perm in role)
+        return self._ranges[principal.user]
 
     # ---------------------------------------------------------------- changes
 
@@ -151,8 +151,8 @@ class AuthStore:
         self.revision += 1
         self._ranges.clear()
 
-    def _end_tokens(self, user: str) -> None:
-        self.tokens = {token: whose for token, whose in self.tokens.items() if whose != user}
+    def _revoke_tokens(self, user: str) -> None:
+        self.tokens = {token: owner for token, owner in self.tokens.items() if owner != user}
 
     def _enable(self, request: AuthEnableRequest) -> None:
         if self.enabled:
@@ -183,14 +183,14 @@ class AuthStore:
             raise errors.InvalidAuthManagement
         self._user(request.name)
         del self.users[request.name]
-        self._end_tokens(request.name)
+        self._revoke_tokens(request.name)
         self._changed()
 
     def _change_password(self, request: AuthUserChangePasswordRequest) -> None:
         user = self._user(request.name)
         if not user.no_password:
             self.users[request.name] = user._replace(hashed=request.hashedPassword)
-        self._end_tokens(request.name)
+        self._revoke_tokens(request.name)
         self._changed()
 
     def _grant_role(self, request: AuthUserGrantRoleRequest) -> None:
@@ -207,10 +207,10 @@ class AuthStore:
         user = self._user(request.name)
         if request.role not in user.roles:
             raise errors.RoleNotGranted
-        self._take_role(request.name, request.role)
+        self._remove_role(request.name, request.role)
         self._changed()
 
-    def _take_role(self, name: str, role: str) -> None:
+    def _remove_role(self, name: str, role: str) -> None:
         user = self.users[name]
         self.users[name] = user._replace(roles=tuple(one for one in user.roles if one != role))
 
@@ -228,21 +228,21 @@ class AuthStore:
         self._role(request.role)
         del self.roles[request.role]
         for name in self.users:
-            self._take_role(name, request.role)
+            self._remove_role(name, request.role)
         self._changed()
 
     def _grant_permission(self, request: AuthRoleGrantPermissionRequest) -> None:
         if request.perm is None:
             raise errors.PermissionNotGiven
         granted = self._role(request.name)
-        place = request.perm.key, request.perm.range_end
-        others = [perm for perm in granted if (perm.key, perm.range_end) != place]
-        self.roles[request.name] = tuple(sorted((*others, request.perm), key=_place_of))
+        key_range = request.perm.key, request.perm.range_end
+        others = [perm for perm in granted if (perm.key, perm.range_end) != key_range]
+        self.roles[request.name] = tuple(sorted((*others, request.perm), key=_range_of))
         self._changed()
 
     def _revoke_permission(self, request: AuthRoleRevokePermissionRequest) -> None:
         granted = self._role(request.role)
-        left = tuple(perm for perm in granted if _place_of(perm) != (request.key, request.range_end))
+        left = tuple(perm for perm in granted if _range_of(perm) != (request.key, request.range_end))
         if len(left) == len(granted):
             raise errors.PermissionNotGranted
         self.roles[request.role] = left
@@ -261,60 +261,60 @@ class AuthStore:
     # ---------------------------------------------------------------- snapshot section
 
     def content(self) -> Iterable[Any]:
-        """See ``Part``."""
+        """See ``Section``."""
         yield [self.enabled, self.revision]
         yield from ([name, *user] for name, user in sorted(self.users.items()))
-        yield from ([name, _packed(perms)] for name, perms in sorted(self.roles.items()))
+        yield from ([name, _pack_permissions(perms)] for name, perms in sorted(self.roles.items()))
 
     def dump(self) -> CopiedDump:
         """See ``Section``: one block, which is empty if the auth store was never changed."""
         if self.revision == FIRST_REVISION:
             return CopiedDump([pack_block()])
         users = [[name, *user] for name, user in sorted(self.users.items())]
-        roles = [[name, _packed(perms)] for name, perms in sorted(self.roles.items())]
+        roles = [[name, _pack_permissions(perms)] for name, perms in sorted(self.roles.items())]
         return CopiedDump([pack_block(self.enabled, self.revision, users, roles)])
 
     def load(self, data: bytes) -> None:
-        """See ``Part``."""
+        """See ``Section``."""
         match unpack_block(data):
             case (bool(enabled), int(revision), (*users,), (*roles,)) if revision > FIRST_REVISION:
                 self.enabled, self.revision = enabled, revision
-                self.users = dict(map(_loaded_user, users))
-                self.roles = dict(map(_loaded_role, roles))
+                self.users = dict(map(_load_user, users))
+                self.roles = dict(map(_load_role, roles))
             case _:
-                raise nonsense("invalid users and roles")
+                raise invalid_snapshot("invalid users and roles")
 
     def finish_load(self) -> bool:
-        """See ``Part``: nothing is left to do."""
+        """See ``Section``: nothing is left to do."""
         return False
 
 
-def _place_of(perm: Permission) -> tuple[bytes, bytes]:
+def _range_of(perm: Permission) -> tuple[bytes, bytes]:
     return perm.key, perm.range_end
 
 
-def _packed(perms: Iterable[Permission]) -> list[list[Any]]:
+def _pack_permissions(perms: Iterable[Permission]) -> list[list[Any]]:
     return [[perm.permType, perm.key, perm.range_end] for perm in perms]
 
 
-def _loaded_user(fields: Any) -> tuple[str, User]:
+def _load_user(fields: Any) -> tuple[str, User]:
     match fields:
         case (str(name), str(hashed), (*roles,), bool(no_password)) if all(
             isinstance(role, str) for role in roles
         ):
             return name, User(hashed, tuple(roles), no_password)
-    raise nonsense("no user")
+    raise invalid_snapshot("no user")
 
 
-def _loaded_role(fields: Any) -> tuple[str, tuple[Permission, ...]]:
+def _load_role(fields: Any) -> tuple[str, tuple[Permission, ...]]:
     match fields:
         case (str(name), (*perms,)):
-            return name, tuple(map(_loaded_permission, perms))
-    raise nonsense("no role")
+            return name, tuple(map(_load_permission, perms))
+    raise invalid_snapshot("no role")
 
 
-def _loaded_permission(fields: Any) -> Permission:
+def _load_permission(fields: Any) -> Permission:
     match fields:
         case (int(kind), bytes(key), bytes(range_end)):
             return Permission(kind, key, range_end)
-    raise nonsense("no permission")
+    raise invalid_snapshot("no permission")

@@ -5,7 +5,7 @@ from itertools import islice
 
 from raftkv.server.state.mvcc.staging import StagedRevision
 
-_FREED_AT_ONCE = 10_000
+_FREE_SLICE_KEYS = 10_000
 
 
 class Attachments:
@@ -60,7 +60,7 @@ class Attachments:
 
     def discard_step(self) -> bool:
         """Free one slice of an index that is no longer used. Return True while more remains."""
-        for _ in range(_FREED_AT_ONCE):
+        for _ in range(_FREE_SLICE_KEYS):
             if not self._keys:
                 break
             lease, keys = self._keys.popitem()

@@ -12,11 +12,11 @@ from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, Version, position_o
 NEVER = -1
 """The compact revision of a store that was never compacted. It is -1 so that compacting to 0 works once."""
 
-_DROPPED_AT_ONCE = 32_768
+_MAX_DROPPED_VERSIONS = 32_768
 """Versions dropped per step across all keys, about 3 ms. The rest waits for the next step."""
 
-_REMEMBERED = 32_768
-_REMEMBERED_LENGTH = 512
+_MAX_CACHED_KEYS = 32_768
+_MAX_CACHED_KEY_BYTES = 512
 """Limits on the number and size of keys cached as already pruned; the cache is freed in one step."""
 
 
@@ -102,16 +102,16 @@ class Compactor:
         if target != self._pruned_to:
             self._pruned_to = target
             pruned.clear()
-        room = _DROPPED_AT_ONCE
+        remaining = _MAX_DROPPED_VERSIONS
         for version in batch:
             key = version[KEY]
             if key in pruned:
                 continue
-            room -= self._table.prune(key, target, room)
-            if room == 0:
+            remaining -= self._table.prune(key, target, remaining)
+            if remaining == 0:
                 self._next = position_of(version)
                 return False
-            if len(pruned) < _REMEMBERED and len(key) <= _REMEMBERED_LENGTH:
+            if len(pruned) < _MAX_CACHED_KEYS and len(key) <= _MAX_CACHED_KEY_BYTES:
                 pruned.add(key)
         if batch:
             self._next = (batch[-1][MOD], batch[-1][SUB] + 1)

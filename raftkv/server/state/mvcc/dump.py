@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from raftkv.server.state.mvcc.key_index import after
-from raftkv.server.state.mvcc.version_table import Entry, VersionTable, newest_of, seen_at, superseded
+from raftkv.server.state.mvcc.version_table import IndexEntry, VersionTable, newest_of, superseded, visible_at
 from raftkv.server.state.mvcc.versions import (
     KEY,
     MOD,
@@ -32,7 +32,7 @@ HEADER: Final = 0
 VERSIONS: Final = 1
 CHANGES: Final = 2
 
-_AT_ONCE = 500
+_BLOCK_VERSIONS = 500
 """Limit on the keys scanned and the versions written for one block."""
 
 _BLOCK_BYTES = 256 << 10
@@ -85,28 +85,28 @@ class StoreDump:
     def _read_versions(self) -> list[Version] | None:
         """Return the next batch of versions, which may be empty, or None at the end."""
         assert self._unpin is not _nothing, "a dump was closed while it was read"
-        entries = self._table.entries.slice(self._key, None, _AT_ONCE)
+        entries = self._table.entries.slice(self._key, None, _BLOCK_VERSIONS)
         if not entries:
             return None
         found: list[Version] = []
-        room = _BLOCK_BYTES
+        remaining = _BLOCK_BYTES
         for entry in entries:
-            left = self._left_of(entry)
+            left = self._unwritten(entry)
             size = content_bytes(left)
-            if size < room and len(found) + len(left) < _AT_ONCE:
+            if size < remaining and len(found) + len(left) < _BLOCK_VERSIONS:
                 found += left
-                room -= size
+                remaining -= size
                 continue
             for version in left:  # the block ends with one of these
                 found.append(version)
-                room -= len(version[KEY]) + len(version[VALUE])
-                if room <= 0 or len(found) == _AT_ONCE:
+                remaining -= len(version[KEY]) + len(version[VALUE])
+                if remaining <= 0 or len(found) == _BLOCK_VERSIONS:
                     self._key, self._written = version[KEY], position_of(version)
                     return found
         self._key, self._written = after(newest_of(entries[-1])[KEY]), _START
         return found
 
-    def _left_of(self, entry: Entry) -> list[Version]:
+    def _unwritten(self, entry: IndexEntry) -> list[Version]:
         """Return the next versions of a key that belong in the dump and are not written yet."""
         if not isinstance(entry, list) and entry[VERSION] and entry[KEY] != self._key:
             return [entry] if entry[MOD] <= self._revision else []  # the common case in a large store
@@ -115,18 +115,18 @@ class StoreDump:
         if versions[0][KEY] == self._key:
             first = max(first, bisect_right(versions, self._written, key=position_of))
         end = bisect_right(versions, self._revision, key=revision_of)
-        return versions[first : min(end, first + _AT_ONCE)]
+        return versions[first : min(end, first + _BLOCK_VERSIONS)]
 
     def _read_changes(self) -> list[Version] | None:
         """Return the next changes at the compact revision that no read can see, None at the end."""
         assert self._unpin is not _nothing, "a dump was closed while it was read"
-        changes = self._table.changes.read(self._next_change, self._compact_revision, _AT_ONCE)
+        changes = self._table.changes.read(self._next_change, self._compact_revision, _BLOCK_VERSIONS)
         if not changes:
             return None
         self._next_change = (changes[-1][MOD], changes[-1][SUB] + 1)
-        return [version for version in changes if not self._is_seen(version)]
+        return [version for version in changes if not self._is_visible(version)]
 
-    def _is_seen(self, version: Version) -> bool:
+    def _is_visible(self, version: Version) -> bool:
         entry = self._table.entries.get(version[KEY])
-        seen = None if entry is None else seen_at(entry, self._compact_revision)
+        seen = None if entry is None else visible_at(entry, self._compact_revision)
         return seen is not None and position_of(seen) == position_of(version)

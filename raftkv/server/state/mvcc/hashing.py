@@ -14,7 +14,7 @@ import msgpack
 
 from raftkv.server.state.mvcc.dump import StoreDump
 
-START = b"raftkv"
+HASH_PREFIX = b"raftkv"
 """Hashed first, so that an empty store has a non-zero checksum: JSON omits a zero."""
 
 
@@ -29,7 +29,7 @@ class RevisionHash:
     def __init__(self, dump: StoreDump, current: int, compact_revision: int) -> None:
         self.current = current
         self.compact_revision = compact_revision
-        self.value = crc32(START)
+        self.value = crc32(HASH_PREFIX)
         self._dump = dump
         self._versions = dump.versions()
         self._pack: Callable[[object], bytes] = msgpack.Packer().pack

@@ -15,7 +15,7 @@ from typing import Generic, TypeVar
 
 V = TypeVar("V")
 
-_BLOCK = 512
+_BLOCK_KEYS = 512
 """A block is split in two when it has grown to twice this many keys."""
 
 
@@ -60,12 +60,12 @@ class KeyIndex(Generic[V]):
         block.insert(offset, key)
         self._values[number].insert(offset, value)
         self._length += 1
-        if len(block) >= 2 * _BLOCK:
+        if len(block) >= 2 * _BLOCK_KEYS:
             self._split(number)
 
     def _append(self, key: bytes, value: V) -> None:
         # Keys often arrive in ascending order. Starting a new block keeps blocks full; a split halves them.
-        if self._keys and len(self._keys[-1]) < _BLOCK:
+        if self._keys and len(self._keys[-1]) < _BLOCK_KEYS:
             self._keys[-1].append(key)
             self._values[-1].append(value)
             self._last[-1] = key
@@ -80,11 +80,11 @@ class KeyIndex(Generic[V]):
         assert not keys or not self._last or self._last[-1] < keys[0], "keys were not added in order"
         start = 0
         while start < len(keys):
-            if not self._keys or len(self._keys[-1]) >= _BLOCK:
+            if not self._keys or len(self._keys[-1]) >= _BLOCK_KEYS:
                 self._keys.append([])
                 self._values.append([])
                 self._last.append(b"")
-            end = start + _BLOCK - len(self._keys[-1])
+            end = start + _BLOCK_KEYS - len(self._keys[-1])
             self._keys[-1] += keys[start:end]
             self._values[-1] += values[start:end]
             self._last[-1] = self._keys[-1][-1]
@@ -101,10 +101,10 @@ class KeyIndex(Generic[V]):
 
     def _split(self, number: int) -> None:
         keys, values = self._keys[number], self._values[number]
-        self._keys.insert(number + 1, keys[_BLOCK:])
-        self._values.insert(number + 1, values[_BLOCK:])
-        self._last.insert(number, keys[_BLOCK - 1])
-        del keys[_BLOCK:], values[_BLOCK:]
+        self._keys.insert(number + 1, keys[_BLOCK_KEYS:])
+        self._values.insert(number + 1, values[_BLOCK_KEYS:])
+        self._last.insert(number, keys[_BLOCK_KEYS - 1])
+        del keys[_BLOCK_KEYS:], values[_BLOCK_KEYS:]
 
     def remove(self, key: bytes) -> None:
         """Remove an existing key."""
@@ -129,9 +129,9 @@ class KeyIndex(Generic[V]):
         window = slice(first, first + blocks)
         keys = [key for block in self._keys[window] for key in block]
         values = [value for block in self._values[window] for value in block]
-        starts = range(0, len(keys), _BLOCK)
-        self._keys[window] = [keys[start : start + _BLOCK] for start in starts]
-        self._values[window] = [values[start : start + _BLOCK] for start in starts]
+        starts = range(0, len(keys), _BLOCK_KEYS)
+        self._keys[window] = [keys[start : start + _BLOCK_KEYS] for start in starts]
+        self._values[window] = [values[start : start + _BLOCK_KEYS] for start in starts]
         self._last[window] = [block[-1] for block in self._keys[first : first + len(starts)]]
         last = first + len(starts) - 1
         # The last block may be short; the next call starts with it and fills it.

@@ -13,19 +13,19 @@ from typing import Any
 
 from raftkv.server.state.mvcc.compaction import NEVER
 from raftkv.server.state.mvcc.dump import CHANGES, HEADER, VERSIONS
-from raftkv.server.state.mvcc.version_table import Entry, VersionTable
+from raftkv.server.state.mvcc.version_table import IndexEntry, VersionTable
 from raftkv.server.state.mvcc.versions import KEY, LEASE, MOD, SUB, VERSION, Version
-from raftkv.server.state.parts import nonsense, unpack_block
+from raftkv.server.state.parts import invalid_snapshot, unpack_block
 
 _COLUMN_TYPES = [{int}, {int}, {int}, {int}, {int}, {bytes}, {bytes}]
 
 _BUCKET_BITS = 6
 """Changes are sorted in buckets of 2**6 revisions, so that each sort is short."""
 
-_SORTED_AT_ONCE = 4096
+_SORT_SLICE_CHANGES = 4096
 """``finish_step`` returns after sorting this many changes."""
 
-_LARGEST_BUCKET = 32_768
+_MAX_BUCKET_CHANGES = 32_768
 """A bucket with more changes is split before sorting: one revision may have a million."""
 
 _NO_KEY = (b"", 0, 0)
@@ -53,32 +53,32 @@ class StoreLoader:
         """Load the next block. Raises PeerProtocolError."""
         match unpack_block(data):
             case (int(kind), int(revision), int(compact_revision), int(live_keys)) if kind == HEADER:
-                self._take_header(revision, compact_revision, live_keys)
+                self._load_header(revision, compact_revision, live_keys)
             case (int(kind), (*versions,)) if kind == VERSIONS and self.revision:
-                self._take_versions(versions)
+                self._load_versions(versions)
             case (int(kind), (*changes,)) if kind == CHANGES and self.revision:
-                self._take_changes(changes)
+                self._load_changes(changes)
             case _:
-                raise nonsense("a block of the store")
+                raise invalid_snapshot("a block of the store")
 
-    def _take_header(self, revision: int, compact_revision: int, live_keys: int) -> None:
+    def _load_header(self, revision: int, compact_revision: int, live_keys: int) -> None:
         if self.revision or not NEVER <= compact_revision <= revision or revision < 1:
-            raise nonsense(f"revision {revision}, compacted to {compact_revision}")
+            raise invalid_snapshot(f"revision {revision}, compacted to {compact_revision}")
         self.revision, self.compact_revision, self._live_keys = revision, compact_revision, live_keys
 
-    def _take_versions(self, versions: list[Version]) -> None:
+    def _load_versions(self, versions: list[Version]) -> None:
         if not versions:
             return
         mods, subs, _, numbers, leases, keys, values = self._columns(versions)
         is_one_each = _ascends(keys)
         is_in_order = is_one_each or _ascends(list(zip(keys, mods, subs, strict=True)))
         if not is_in_order or not self._last < (keys[0], mods[0], subs[0]):
-            raise nonsense("the versions are not in order")
+            raise invalid_snapshot("the versions are not in order")
         self._last = keys[-1], mods[-1], subs[-1]
         self._table.count_bytes(len(versions), sum(map(len, keys)) + sum(map(len, values)))
         if any(leases) or self._attached[1]:
             self._attach(versions)
-        self._note_changes(versions, max(mods))
+        self._collect_changes(versions, max(mods))
         self._add_entries(versions, keys, is_plain=is_one_each and all(numbers))
 
     def _attach(self, versions: list[Version]) -> None:
@@ -93,26 +93,26 @@ class StoreLoader:
                 held = lease
         self._attached = last, held
 
-    def _take_changes(self, changes: list[Version]) -> None:
+    def _load_changes(self, changes: list[Version]) -> None:
         if not changes:
             return
         mods = self._columns(changes)[0]
         if min(mods) < self.compact_revision or max(mods) > self.compact_revision:
-            raise nonsense("a change is not at the compact revision")
-        self._note_changes(changes, self.compact_revision)
+            raise invalid_snapshot("a change is not at the compact revision")
+        self._collect_changes(changes, self.compact_revision)
 
     def _columns(self, versions: list[Version]) -> list[tuple[Any, ...]]:
         """Transpose versions into their seven columns and check the types."""
         if set(map(type, versions)) != {tuple} or set(map(len, versions)) != {len(_COLUMN_TYPES)}:
-            raise nonsense("not a version")
+            raise invalid_snapshot("not a version")
         columns: list[tuple[Any, ...]] = list(zip(*versions, strict=True))
         if [set(map(type, column)) for column in columns] != _COLUMN_TYPES:
-            raise nonsense("not a version")
+            raise invalid_snapshot("not a version")
         if max(columns[MOD]) > self.revision or min(columns[MOD]) < 1:
-            raise nonsense("a version has a revision that is out of range")
+            raise invalid_snapshot("a version has a revision that is out of range")
         return columns
 
-    def _note_changes(self, versions: list[Version], newest: int) -> None:
+    def _collect_changes(self, versions: list[Version], newest: int) -> None:
         """Collect the versions that belong in the change log, in buckets by revision."""
         oldest = self.compact_revision
         if newest < oldest:
@@ -147,8 +147,8 @@ class StoreLoader:
         """Index keys, each given as the list of all its versions."""
         deleted = [run for run in runs if not run[-1][VERSION]]
         if any(len(run) == 1 for run in deleted):
-            raise nonsense("a key has only a deletion")
-        entries: list[Entry] = [run if len(run) > 1 else run[0] for run in runs]
+            raise invalid_snapshot("a key has only a deletion")
+        entries: list[IndexEntry] = [run if len(run) > 1 else run[0] for run in runs]
         self._table.load([run[0][KEY] for run in runs], entries, [run[0][KEY] for run in deleted])
 
     def finish_step(self) -> bool:
@@ -159,12 +159,12 @@ class StoreLoader:
         if self._sorted is None:
             self._close_run()
             if not self.revision or self._table.live_keys != self._live_keys:
-                raise nonsense(f"{self._table.live_keys} live keys instead of {self._live_keys}")
+                raise invalid_snapshot(f"{self._table.live_keys} live keys instead of {self._live_keys}")
             self._sorted = self._sort_changes()
-        room = _SORTED_AT_ONCE
+        remaining = _SORT_SLICE_CHANGES
         for count in self._sorted:
-            room -= count
-            if room <= 0:
+            remaining -= count
+            if remaining <= 0:
                 return True
         return False
 
@@ -172,7 +172,7 @@ class StoreLoader:
         """Move the buckets into the change log, yielding the number of changes handled by each step."""
         for number in sorted(self._changes):
             buckets = [self._changes.pop(number)]
-            if len(buckets[0]) > _LARGEST_BUCKET:
+            if len(buckets[0]) > _MAX_BUCKET_CHANGES:
                 buckets = yield from _split(buckets.pop())
             while buckets:
                 changes = buckets.pop()
@@ -186,9 +186,9 @@ class StoreLoader:
 def _split(changes: list[Version]) -> Generator[int, None, list[list[Version]]]:
     """Split a large bucket into small ones and return them, newest first. Yields like ``_sort_changes``."""
     buckets: defaultdict[tuple[int, int], list[Version]] = defaultdict(list)
-    while some := changes[-_SORTED_AT_ONCE:]:
-        del changes[-_SORTED_AT_ONCE:]
+    while some := changes[-_SORT_SLICE_CHANGES:]:
+        del changes[-_SORT_SLICE_CHANGES:]
         for version in some:
-            buckets[version[MOD], version[SUB] // _SORTED_AT_ONCE].append(version)
+            buckets[version[MOD], version[SUB] // _SORT_SLICE_CHANGES].append(version)
         yield len(some)
     return [buckets[place] for place in sorted(buckets, reverse=True)]

@@ -13,7 +13,7 @@ from typing import Self
 from raftkv.schema.kv import ResponseOp, TxnResponse
 from raftkv.server.state.mvcc.range import RangeScan
 
-LEAST_KEYS = 10
+READ_OVERHEAD_KEYS = 10
 """The fixed cost of one range read, in keys."""
 
 
@@ -39,11 +39,11 @@ class OpenTxn:
         """Scan about ``budget_keys`` keys. Return True when the response is complete."""
         while self._reads and budget_keys > 0:
             reply, scan = self._reads[0]
-            before = scan.looked_at
+            before = scan.keys_scanned
             if scan.step(budget_keys):
                 reply.response_range = scan.response()
                 self._reads.popleft()
-            budget_keys -= LEAST_KEYS + scan.looked_at - before
+            budget_keys -= READ_OVERHEAD_KEYS + scan.keys_scanned - before
         return not self._reads
 
     def close(self) -> None:

@@ -20,7 +20,13 @@ from typing import Self
 from raftkv.schema.kv import KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget
 from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.mvcc.key_index import after
-from raftkv.server.state.mvcc.version_table import Entry, VersionTable, newest_of, seen_at, seen_before
+from raftkv.server.state.mvcc.version_table import (
+    IndexEntry,
+    VersionTable,
+    newest_of,
+    visible_at,
+    visible_before,
+)
 from raftkv.server.state.mvcc.versions import (
     CREATE,
     KEY,
@@ -75,7 +81,7 @@ def look_up(table: VersionTable, request: RangeRequest, revision: int) -> RangeR
     """Read a single key at ``revision``. The request must satisfy ``is_lookup``."""
     response = RangeResponse(ResponseHeader(revision=revision))
     entry = table.entries.get(request.key)
-    if entry is not None and (version := seen_at(entry, revision)) is not None:
+    if entry is not None and (version := visible_at(entry, revision)) is not None:
         response.count = 1
         if not request.count_only:
             response.kvs.append(to_bare_key(version) if request.keys_only else to_key_value(version))
@@ -119,7 +125,7 @@ class RangeScan:
         self._seen = 0
         self._sorted: Iterator[Version] | None = None
         self._done = False
-        self.looked_at = 0
+        self.keys_scanned = 0
         self._plan()
 
     def _plan(self) -> None:
@@ -132,10 +138,10 @@ class RangeScan:
         )
         self._passes = self._filter() if filtered else None
         self._sort_field = None if in_key_order else _SORT_FIELD[SortTarget(request.sort_target)]
-        self._shown = to_bare_key if request.keys_only else to_key_value
-        self._most = request.limit + 1 if request.limit > 0 and not filtered else None
+        self._to_pair = to_bare_key if request.keys_only else to_key_value
+        self._max_kept = request.limit + 1 if request.limit > 0 and not filtered else None
         if ordered and not in_key_order:
-            self._most = None
+            self._max_kept = None
 
     def _filter(self) -> Callable[[Version], bool]:
         request = self._request
@@ -167,17 +173,17 @@ class RangeScan:
         return self._done
 
     def _keys_wanted(self, budget_keys: int) -> int:
-        if not self._counted or self._most is None:
+        if not self._counted or self._max_kept is None:
             return budget_keys
-        return min(budget_keys, self._most - self._kept_count + _SPARE_KEYS)
+        return min(budget_keys, self._max_kept - self._kept_count + _SPARE_KEYS)
 
     def _walk(self, wanted: int) -> None:
         if self._counted and self._request.count_only:
             self._finish_walk()
             return
         entries = self._table.entries.slice(self._next, self._end, wanted)
-        self.looked_at += len(entries)
-        found = self._seen_of(entries)
+        self.keys_scanned += len(entries)
+        found = self._visible_versions(entries)
         self._seen += len(found)
         if not self._counted:
             self._count = self._seen
@@ -188,33 +194,35 @@ class RangeScan:
         else:
             self._next = after(newest_of(entries[-1])[KEY])
 
-    def _seen_of(self, entries: list[Entry]) -> list[Version]:
+    def _visible_versions(self, entries: list[IndexEntry]) -> list[Version]:
         """Return the version of each key that is visible to this scan, omitting keys that have none."""
         if self._position is None:
             revision = self.revision
-            return [version for entry in entries if (version := seen_at(entry, revision)) is not None]
+            return [version for entry in entries if (version := visible_at(entry, revision)) is not None]
         position = self._position
-        return [version for entry in entries if (version := seen_before(entry, position)) is not None]
+        return [version for entry in entries if (version := visible_before(entry, position)) is not None]
 
     def _has_enough(self) -> bool:
         """Return whether the limit is reached or only deleted keys remain; there may be a million of those."""
-        return self._seen == self._count or (self._most is not None and self._kept_count >= self._most)
+        return self._seen == self._count or (
+            self._max_kept is not None and self._kept_count >= self._max_kept
+        )
 
     def _keep(self, found: list[Version]) -> None:
         if self._passes is not None:
             found = list(filter(self._passes, found))
-        if self._most is not None:
-            found = found[: self._most - self._kept_count]
+        if self._max_kept is not None:
+            found = found[: self._max_kept - self._kept_count]
         if not found:
             return
         self._kept_count += len(found)
         if self._sort_field is None:
-            self._kvs += map(self._shown, self._cut(found))
+            self._kvs += map(self._to_pair, self._truncate(found))
         else:
             found.sort(key=itemgetter(self._sort_field), reverse=self._descending)
             self._kept.append(found)
 
-    def _cut(self, found: list[Version]) -> list[Version]:
+    def _truncate(self, found: list[Version]) -> list[Version]:
         limit = self._request.limit
         return found if limit <= 0 else found[: max(limit - len(self._kvs), 0)]
 
@@ -233,9 +241,9 @@ class RangeScan:
 
     def _emit(self, budget_keys: int) -> None:
         assert self._sorted is not None, "nothing was sorted"
-        part = list(map(self._shown, islice(self._sorted, budget_keys)))
+        part = list(map(self._to_pair, islice(self._sorted, budget_keys)))
         self._kvs += part
-        self.looked_at += len(part)
+        self.keys_scanned += len(part)
         self._done = len(part) < budget_keys
 
     def run(self) -> RangeResponse:

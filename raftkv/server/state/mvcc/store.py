@@ -30,7 +30,7 @@ from raftkv.server.state.mvcc.txn import plan_txn
 from raftkv.server.state.mvcc.validate import check_range
 from raftkv.server.state.mvcc.version_table import OperationCounts, VersionTable, visible_from
 from raftkv.server.state.mvcc.versions import MOD, Version
-from raftkv.server.state.mvcc.write_txn import RevisionWriter
+from raftkv.server.state.mvcc.write_txn import WriteTxn
 
 T = TypeVar("T")
 
@@ -97,7 +97,7 @@ class Store:
 
     def put(self, request: PutRequest) -> PutResponse:
         """Write one key; raises LeaseNotFound, KeyNotFound."""
-        writer = RevisionWriter(self.table, self.revision, self._leases)
+        writer = WriteTxn(self.table, self.revision, self._leases)
         response = writer.put(request)
         self.writes += 1
         self.revision = writer.revision
@@ -160,10 +160,8 @@ class Store:
         oldest = min(base, *(scan.revision for _, scan in writer.reads))
         return OpenTxn(response, writer.reads, self._compactor.pin(oldest))
 
-    def _writer(self, slice_keys: int, *, is_awaited: bool) -> RevisionWriter:
-        return RevisionWriter(
-            self.table, self.revision, self._leases, is_awaited=is_awaited, slice_keys=slice_keys
-        )
+    def _writer(self, slice_keys: int, *, is_awaited: bool) -> WriteTxn:
+        return WriteTxn(self.table, self.revision, self._leases, is_awaited=is_awaited, slice_keys=slice_keys)
 
     def atomically(self, write: Sliced[T]) -> Sliced[T]:
         """Run a write and hide its changes until its last slice; no other write may run meanwhile.
@@ -270,10 +268,10 @@ class Store:
 
         Return the key to continue from, or None at the end, when ``size_bytes`` drops to the size in use.
         """
-        place = self.table.entries.repack(start, blocks)
-        if place is None:
-            self.table.forget_peak()
-        return place
+        next_key = self.table.entries.repack(start, blocks)
+        if next_key is None:
+            self.table.reset_peak()
+        return next_key
 
     def compacted_physically(self) -> int:
         """Return the revision up to which old versions have been removed on this member, or -1."""
@@ -309,7 +307,7 @@ class Store:
         return RevisionHash(dump, self.revision, self.compact_revision)
 
     def dump(self) -> StoreDump:
-        """See ``Part``: pins the compact revision until the dump is closed."""
+        """See ``Section``: pins the compact revision until the dump is closed."""
         return self._dump_at(self.revision)
 
     def _dump_at(self, revision: int) -> StoreDump:
@@ -317,13 +315,13 @@ class Store:
         return StoreDump(self.table, revision, self.compact_revision, unpin)
 
     def load(self, data: bytes) -> None:
-        """See ``Part``."""
+        """See ``Section``."""
         if self._loader is None:
             self._loader = StoreLoader(self.table)
         self._loader.add(data)
 
     def finish_load(self) -> bool:
-        """See ``Part``."""
+        """See ``Section``."""
         assert self._loader is not None, "nothing was loaded"
         if self._loader.finish_step():
             return True

@@ -30,9 +30,9 @@ from raftkv.schema.kv import (
 )
 from raftkv.server.state.mvcc.bounds import BoundsSet, bounds
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS, Sliced
-from raftkv.server.state.mvcc.version_table import VersionTable, seen_at
+from raftkv.server.state.mvcc.version_table import VersionTable, visible_at
 from raftkv.server.state.mvcc.versions import CREATE, LEASE, MOD, VALUE, VERSION, Version
-from raftkv.server.state.mvcc.write_txn import RevisionWriter, check_lease
+from raftkv.server.state.mvcc.write_txn import WriteTxn, check_lease
 
 _MISSING: Version = (0, 0, 0, 0, 0, b"", b"")
 
@@ -106,7 +106,7 @@ class TxnPlan:
             if op.request_range is not None and op.request_range.revision:
                 check_revision(op.request_range.revision)
 
-    def run(self, writer: RevisionWriter, *, outermost: bool = True) -> Sliced[TxnResponse]:
+    def run(self, writer: WriteTxn, *, outermost: bool = True) -> Sliced[TxnResponse]:
         """Run the path's operations; a nested txn's reply has an empty header."""
         nested = iter(self.nested)
         responses = []
@@ -158,14 +158,14 @@ def holds(table: VersionTable, compare: Compare, revision: int, slice_keys: int)
     if compare.range_end:
         exists = False
         for entries in table.batches(*bounds(compare.key, compare.range_end), slice_keys):
-            versions = [version for entry in entries if (version := seen_at(entry, revision)) is not None]
+            versions = [version for entry in entries if (version := visible_at(entry, revision)) is not None]
             yield
             if not all(holds_for(version, compare) for version in versions):
                 return False
             exists = exists or bool(versions)
         if exists:
             return True
-    elif (entry := table.entries.get(compare.key)) and (version := seen_at(entry, revision)):
+    elif (entry := table.entries.get(compare.key)) and (version := visible_at(entry, revision)):
         return holds_for(version, compare)
     # A compare cannot express "no value", so a value compare on a missing key never holds.
     return compare.target != CompareTarget.VALUE and holds_for(_MISSING, compare)
@@ -178,5 +178,5 @@ def holds_for(version: Version, compare: Compare) -> bool:
         return True  # in etcd an unknown operator always holds
     if target is None:
         return relation(0, 0)  # and an unknown target compares as equal
-    place, wanted = target
-    return relation(version[place], getattr(compare, wanted))
+    position, field = target
+    return relation(version[position], getattr(compare, field))

@@ -13,7 +13,7 @@ from raftkv.server.state.mvcc.versions import (
     MOD,
     VALUE,
     VERSION,
-    VERSION_OVERHEAD,
+    VERSION_OVERHEAD_BYTES,
     ChangeLog,
     Version,
     content_bytes,
@@ -22,47 +22,47 @@ from raftkv.server.state.mvcc.versions import (
     revision_of,
 )
 
-Entry: TypeAlias = Version | list[Version]
+IndexEntry: TypeAlias = Version | list[Version]
 """The versions of one key: a single version, or a list of several, oldest first.
 
 Most keys have one version. A list for each would take 10 % more memory and give the garbage collector a
 million more objects to track.
 """
 
-_READ_AT_ONCE = 1024
+_WALK_BATCH_KEYS = 1024
 
 LATEST = 2**63
 """A number greater than any revision."""
 
 
-def newest_of(entry: Entry) -> Version:
+def newest_of(entry: IndexEntry) -> Version:
     """Return the newest version of a key, which may be a deletion."""
     return entry[-1] if isinstance(entry, list) else entry
 
 
-def seen_at(entry: Entry, revision: int) -> Version | None:
+def visible_at(entry: IndexEntry, revision: int) -> Version | None:
     """Return the version visible at ``revision``, or None if the key did not exist then."""
     version = newest_of(entry)
     if version[MOD] > revision:
         if not isinstance(entry, list):
             return None
-        place = bisect_right(entry, revision, key=revision_of)
-        if place == 0:
+        index = bisect_right(entry, revision, key=revision_of)
+        if index == 0:
             return None
-        version = entry[place - 1]
+        version = entry[index - 1]
     return version if version[VERSION] else None
 
 
-def seen_before(entry: Entry, position: tuple[int, int]) -> Version | None:
+def visible_before(entry: IndexEntry, position: tuple[int, int]) -> Version | None:
     """Return the version visible just before ``position`` (revision, sub-revision), or None."""
     version = newest_of(entry)
     if version >= position:  # a version tuple starts with its position
         if not isinstance(entry, list):
             return None
-        place = bisect_left(entry, position)
-        if place == 0:
+        index = bisect_left(entry, position)
+        if index == 0:
             return None
-        version = entry[place - 1]
+        version = entry[index - 1]
     return version if version[VERSION] else None
 
 
@@ -89,7 +89,7 @@ class VersionTable:
     """
 
     def __init__(self) -> None:
-        self.entries: KeyIndex[Entry] = KeyIndex()
+        self.entries: KeyIndex[IndexEntry] = KeyIndex()
         self.deleted: KeyIndex[None] = KeyIndex()
         self.changes = ChangeLog()
         self.counts = OperationCounts()
@@ -119,14 +119,14 @@ class VersionTable:
         """The peak size in bytes since the start or the last ``reset_peak``."""
         return max(self._peak_bytes, self.size_in_use_bytes)
 
-    def forget_peak(self) -> None:
+    def reset_peak(self) -> None:
         """Reset the peak size to the size in use."""
         self._peak_bytes = 0
 
     def live(self, key: bytes) -> Version | None:
         """Return the current version of ``key``, or None if it does not exist."""
         entry = self.entries.get(key)
-        return None if entry is None else seen_at(entry, self._visible)
+        return None if entry is None else visible_at(entry, self._visible)
 
     def history(self, key: bytes, start: tuple[int, int], limit: int) -> list[Version]:
         """Return at most ``limit`` versions of ``key`` from ``start`` (revision, sub) on, oldest first.
@@ -137,13 +137,13 @@ class VersionTable:
         if entry is None:
             return []
         versions = entry if isinstance(entry, list) else [entry]
-        place = bisect_left(versions, start, key=position_of)
-        return versions[place : min(place + limit, bisect_right(versions, self._visible, key=revision_of))]
+        index = bisect_left(versions, start, key=position_of)
+        return versions[index : min(index + limit, bisect_right(versions, self._visible, key=revision_of))]
 
     def before(self, version: Version) -> Version | None:
         """Return the version that ``version`` replaced, if any."""
         entry = self.entries.get(version[KEY])
-        return None if entry is None else seen_at(entry, version[MOD] - 1)
+        return None if entry is None else visible_at(entry, version[MOD] - 1)
 
     def attached_since(self, lease: int, revision: int) -> Iterator[bytes]:
         """Yield the keys attached to a lease after ``revision``, and possibly some older ones.
@@ -160,12 +160,12 @@ class VersionTable:
                 return
             yield key
 
-    def walk(self, start: bytes, end: bytes | None) -> Iterator[Entry]:
+    def walk(self, start: bytes, end: bytes | None) -> Iterator[IndexEntry]:
         """Yield the entries of [start, end) in key order; the table must not change meanwhile."""
-        for entries in self.batches(start, end, _READ_AT_ONCE):
+        for entries in self.batches(start, end, _WALK_BATCH_KEYS):
             yield from entries
 
-    def batches(self, start: bytes, end: bytes | None, size: int) -> Iterator[list[Entry]]:
+    def batches(self, start: bytes, end: bytes | None, size: int) -> Iterator[list[IndexEntry]]:
         """Yield the entries of [start, end) in key order, ``size`` at a time.
 
         The table may change between two batches; a batch is valid only until it does.
@@ -195,7 +195,9 @@ class VersionTable:
             count += len(self._staged.deleted) - len(self._staged.created)
         return count
 
-    def load(self, keys: Sequence[bytes], entries: Sequence[Entry], deleted: Sequence[bytes] = ()) -> None:
+    def load(
+        self, keys: Sequence[bytes], entries: Sequence[IndexEntry], deleted: Sequence[bytes] = ()
+    ) -> None:
         """Append new keys in order, with their entries; ``deleted`` lists those that end in a deletion.
 
         This is the fast path for filling an empty table. The caller updates changes, sizes and attachments.
@@ -205,7 +207,7 @@ class VersionTable:
 
     def count_bytes(self, versions: int, content: int) -> None:
         """Add ``versions`` versions, with ``content`` bytes of keys and values in total, to the size."""
-        self.size_in_use_bytes += content + versions * VERSION_OVERHEAD
+        self.size_in_use_bytes += content + versions * VERSION_OVERHEAD_BYTES
 
     def discard_step(self) -> bool:
         """Free one slice of a table that is no longer used. Return True while more remains."""
@@ -214,7 +216,7 @@ class VersionTable:
         staged = self._staged is not None and self._staged.discard_step()
         return self.entries.drop_block() or self.deleted.drop_block() or changes or attached or staged
 
-    def append(self, entry: Entry | None, version: Version) -> None:
+    def append(self, entry: IndexEntry | None, version: Version) -> None:
         """Append a put, which must be newer than all previous changes.
 
         ``entry`` is the key's current entry, which the caller has already looked up, or None for a new key.
@@ -240,14 +242,14 @@ class VersionTable:
         if not previous[VERSION]:
             self.deleted.remove(key)
 
-    def append_deletions(self, doomed: list[Entry], revision: int, first_sub: int) -> None:
+    def append_deletions(self, victims: list[IndexEntry], revision: int, first_sub: int) -> None:
         """Record the deletion of live keys, given by their entries in key order, from ``first_sub`` on."""
-        replaced = list(map(newest_of, doomed))
+        replaced = list(map(newest_of, victims))
         keys = [version[KEY] for version in replaced]
         deletions = [deletion(revision, sub, key) for sub, key in enumerate(keys, first_sub)]
         self.changes.extend(deletions)
         self.deleted.add_all(keys, None)
-        for entry, version in zip(doomed, deletions, strict=True):
+        for entry, version in zip(victims, deletions, strict=True):
             if isinstance(entry, list):
                 entry.append(version)
             else:
@@ -260,7 +262,7 @@ class VersionTable:
         else:
             self._staged.record_deletions(replaced)
 
-    def prune(self, key: bytes, revision: int, most: int) -> int:
+    def prune(self, key: bytes, revision: int, limit: int) -> int:
         """Drop up to ``limit`` versions of ``key`` that no read at ``revision`` or later can see, oldest first.
 
         All versions above ``revision`` are kept, and so is the newest one at or below it unless it is a
@@ -270,7 +272,7 @@ class VersionTable:
         if entry is None:
             return 0
         versions = entry if isinstance(entry, list) else [entry]
-        count = min(superseded(versions, revision), most)
+        count = min(superseded(versions, revision), limit)
         if count == 0:
             return 0
         self._forget(versions[:count])
@@ -286,7 +288,7 @@ class VersionTable:
 
     def _forget(self, versions: list[Version]) -> None:
         self._peak_bytes = self.size_bytes
-        self.size_in_use_bytes -= content_bytes(versions) + len(versions) * VERSION_OVERHEAD
+        self.size_in_use_bytes -= content_bytes(versions) + len(versions) * VERSION_OVERHEAD_BYTES
 
 
 def superseded(versions: list[Version], revision: int) -> int:
@@ -296,7 +298,7 @@ def superseded(versions: list[Version], revision: int) -> int:
     return below - 1 if keeps_last else below
 
 
-def visible_from(entry: Entry, revision: int) -> list[Version]:
+def visible_from(entry: IndexEntry, revision: int) -> list[Version]:
     """Return the versions that reads at ``revision`` or later can see, oldest first.
 
     These are the versions that a compaction to ``revision`` keeps.

@@ -35,7 +35,7 @@ def position_of(version: Version) -> tuple[int, int]:
     return version[MOD], version[SUB]
 
 
-VERSION_OVERHEAD = 64
+VERSION_OVERHEAD_BYTES = 64
 """Bytes added to the key and value of each version in size estimates, roughly a B-tree page entry."""
 
 
@@ -66,7 +66,7 @@ def to_bare_key(version: Version) -> KeyValue:
     return KeyValue(key, create_revision, mod_revision, number, b"", lease)
 
 
-_BLOCK = 4096
+_BLOCK_CHANGES = 4096
 
 
 class ChangeLog:
@@ -85,7 +85,7 @@ class ChangeLog:
     def append(self, version: Version) -> None:
         """Append a change, which must be newer than all previous ones."""
         block = self._blocks[-1]
-        if len(block) >= _BLOCK:
+        if len(block) >= _BLOCK_CHANGES:
             block = []
             self._blocks.append(block)
         block.append(version)
@@ -94,9 +94,9 @@ class ChangeLog:
         """Append ordered changes, which must be newer than all previous ones."""
         start = 0
         while start < len(versions):
-            if len(self._blocks[-1]) >= _BLOCK:
+            if len(self._blocks[-1]) >= _BLOCK_CHANGES:
                 self._blocks.append([])
-            end = start + _BLOCK - len(self._blocks[-1])
+            end = start + _BLOCK_CHANGES - len(self._blocks[-1])
             self._blocks[-1] += versions[start:end]
             start = end
 

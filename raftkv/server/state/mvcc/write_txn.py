@@ -20,10 +20,10 @@ from raftkv.schema.kv import (
 from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.mvcc.range import RangeScan, is_lookup, look_up
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS, Sliced, batches, sort_in_slices
-from raftkv.server.state.mvcc.version_table import LATEST, Entry, VersionTable, newest_of, seen_at
+from raftkv.server.state.mvcc.version_table import LATEST, IndexEntry, VersionTable, newest_of, visible_at
 from raftkv.server.state.mvcc.versions import CREATE, KEY, LEASE, VALUE, VERSION, Version, to_key_value
 
-_UNHEARD = ResponseOp()
+_NOT_AWAITED = ResponseOp()
 """Stands for an answer on all members but the one that was asked, and when a log is applied after a start."""
 
 
@@ -33,7 +33,7 @@ def check_lease(lease: int, leases: Container[int]) -> None:
         raise errors.LeaseNotFound
 
 
-class RevisionWriter:
+class WriteTxn:
     """Runs operations on top of revision ``base``. ``leases``: those to which a key can be attached.
 
     ``reads``: the ranges that were opened, none if nobody waits for them. Deletions pause after every
@@ -73,7 +73,7 @@ class RevisionWriter:
         if self._is_awaited:
             return ResponseOp(response_put=self.put(request))
         self.write(request)
-        return _UNHEARD
+        return _NOT_AWAITED
 
     def write(self, request: PutRequest) -> Version | None:
         """Write one key; return the version that it had, if it was there.
@@ -83,7 +83,7 @@ class RevisionWriter:
         check_lease(request.lease, self._leases)
         key = request.key
         entry = self._table.entries.get(key)
-        before = None if entry is None else seen_at(entry, LATEST)
+        before = None if entry is None else visible_at(entry, LATEST)
         value, lease = request.value, request.lease
         if request.ignore_value or request.ignore_lease:
             if before is None:
@@ -109,10 +109,10 @@ class RevisionWriter:
         before = self._changes
         prev_kvs: list[KeyValue] = []
         for entries in self._table.batches(*bounds(request.key, request.range_end), self.slice_keys):
-            doomed = [entry for entry in entries if newest_of(entry)[VERSION]]
+            victims = [entry for entry in entries if newest_of(entry)[VERSION]]
             if request.prev_kv and self._is_awaited:
-                prev_kvs += [to_key_value(newest_of(entry)) for entry in doomed]
-            self._delete(doomed)
+                prev_kvs += [to_key_value(newest_of(entry)) for entry in victims]
+            self._delete(victims)
             yield
         return DeleteRangeResponse(ResponseHeader(revision=self.revision), self._changes - before, prev_kvs)
 
@@ -123,9 +123,9 @@ class RevisionWriter:
             self._delete([entry for entry in map(self._table.entries.get, keys) if entry is not None])
             yield
 
-    def _delete(self, doomed: list[Entry]) -> None:
-        self._table.append_deletions(doomed, self._base + 1, self._changes)
-        self._changes += len(doomed)
+    def _delete(self, victims: list[IndexEntry]) -> None:
+        self._table.append_deletions(victims, self._base + 1, self._changes)
+        self._changes += len(victims)
 
     def open_range(self, request: RangeRequest) -> ResponseOp:
         """Open a range as the operations so far left it, or at the older revision asked for.

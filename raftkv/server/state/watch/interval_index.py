@@ -15,14 +15,14 @@ V = TypeVar("V")
 Upper: TypeAlias = tuple[bool, bytes]
 """An exclusive upper bound in a sortable form; (True, b"") means no upper bound."""
 
-_BLOCK = 32
+_BLOCK_RANGES = 32
 """A block is split in two when it has grown to twice this many ranges."""
 
 _UPPER: Final = itemgetter(1)
 _TOP: Final = (True, b"")
 
 
-class WatchedRanges(Generic[V]):
+class IntervalIndex(Generic[V]):
     """A map from ranges to values that can return the values of all ranges containing a key."""
 
     def __init__(self) -> None:
@@ -54,13 +54,13 @@ class WatchedRanges(Generic[V]):
             self._reaches.append(upper)
         block = self._blocks[number]
         block.insert(bisect_left(block, (start, upper)), (start, upper, value))
-        if len(block) >= 2 * _BLOCK:
-            self._blocks.insert(number + 1, block[_BLOCK:])
-            del block[_BLOCK:]
+        if len(block) >= 2 * _BLOCK_RANGES:
+            self._blocks.insert(number + 1, block[_BLOCK_RANGES:])
+            del block[_BLOCK_RANGES:]
             self._firsts.insert(number + 1, (b"", _TOP))
             self._reaches.insert(number + 1, (False, b""))
-            self._look_at(number + 1)
-        self._look_at(number)
+            self._refresh(number + 1)
+        self._refresh(number)
 
     def remove(self, bounds: Bounds) -> None:
         """Remove an existing range."""
@@ -70,11 +70,11 @@ class WatchedRanges(Generic[V]):
         block = self._blocks[number]
         del block[bisect_left(block, (start, upper))]
         if block:
-            self._look_at(number)
+            self._refresh(number)
         else:
             del self._blocks[number], self._firsts[number], self._reaches[number]
 
-    def holding(self, key: bytes) -> list[V]:
+    def containing(self, key: bytes) -> list[V]:
         """Return the values of all ranges that contain ``key``."""
         point = (False, key)
         found: list[V] = []
@@ -91,7 +91,7 @@ class WatchedRanges(Generic[V]):
         """Return the last block whose first range is at or below this one, or the first block."""
         return max(bisect_right(self._firsts, (start, upper)) - 1, 0)
 
-    def _look_at(self, number: int) -> None:
+    def _refresh(self, number: int) -> None:
         """Recompute a block's first range and highest end."""
         block = self._blocks[number]
         self._firsts[number] = block[0][:2]

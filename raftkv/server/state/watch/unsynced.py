@@ -9,13 +9,13 @@ from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VALUE, Version
 MAX_REVISIONS = 1000
 """Revisions per reply, as in etcd. The rest goes into the next reply."""
 
-MAX_BYTES = 1 << 20
+MAX_REPLY_BYTES = 1 << 20
 """A reply that reaches this size ends with its current revision."""
 
-Shown = Callable[[list[Version]], list[Version]]
+Select = Callable[[list[Version]], list[Version]]
 
 
-class Past:
+class HistoryCursor:
     """A cursor over the changes of a range, from one revision to the present.
 
     It neither pins nor references the store. Between two slices the store may be compacted, or replaced by
@@ -41,7 +41,7 @@ class Past:
         """The next revision to read, which must not be compacted."""
         return self._position[0]
 
-    def read(self, store: Store, budget: int, shown: Shown) -> None:
+    def read(self, store: Store, budget: int, select: Select) -> None:
         """Scan up to ``budget`` more changes, and keep those that pass ``select``."""
         start, end = self._bounds
         last = store.revision
@@ -58,7 +58,7 @@ class Past:
             after = max(self._position, (last + 1, 0))  # the watch may start in the future
         inside = [v for v in batch if start <= v[KEY] and (end is None or v[KEY] < end)]
         self._position = after
-        self._keep(shown(inside))
+        self._keep(select(inside))
         if after[0] > store.revision:
             self._ended = True
 
@@ -66,7 +66,7 @@ class Past:
         """Collect changes until a reply is full. The remaining ones are read again later."""
         for version in versions:
             if version[MOD] != self._last:
-                if self._revisions == MAX_REVISIONS or self._bytes >= MAX_BYTES:
+                if self._revisions == MAX_REVISIONS or self._bytes >= MAX_REPLY_BYTES:
                     self._position = (version[MOD], 0)
                     self._ended = True
                     return

@@ -19,15 +19,15 @@ from typing import Final
 from raftkv import errors
 from raftkv.server.state.mvcc.bounds import Bounds
 from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VERSION, Version
-from raftkv.server.state.state import Content
-from raftkv.server.state.watch.interval_index import WatchedRanges
-from raftkv.server.state.watch.unsynced import Past
+from raftkv.server.state.state import State
+from raftkv.server.state.watch.interval_index import IntervalIndex
+from raftkv.server.state.watch.unsynced import HistoryCursor
 
-STEP = 1000
+WATCH_STEP_SIZE = 1000
 """Changes scanned, and replies delivered, per step: 1 to 2 ms."""
 
 
-class Changes:
+class EventBatch:
     """The events of one watch reply: whole revisions, with their changes in order.
 
     ``revision`` goes into the reply's header: the revision of the changes for a synced watcher, the store's
@@ -35,29 +35,37 @@ class Changes:
     encodings in ``texts`` (JSON) and ``messages`` (protobuf).
     """
 
-    __slots__ = ("_shown", "messages", "revision", "texts", "versions")
+    __slots__ = ("_filtered", "messages", "revision", "texts", "versions")
 
     def __init__(self, revision: int, versions: list[Version]) -> None:
         self.revision = revision
         self.versions = versions
         self.texts: dict[bool, bytes] = {}
         self.messages: dict[bool, bytes] = {}
-        self._shown: dict[tuple[bool, bool], Changes] = {}
+        self._filtered: dict[tuple[bool, bool], EventBatch] = {}
 
-    def shown_to(self, watcher: "Watcher") -> "Changes":
+    def filtered_for(self, watcher: "Watcher") -> "EventBatch":
         """Apply a watcher's filters. Watchers with the same filters share the result."""
         wanted = watcher.hides_puts, watcher.hides_deletes
         if not any(wanted):
             return self
-        if wanted not in self._shown:
-            self._shown[wanted] = Changes(self.revision, watcher.shown(self.versions))
-        return self._shown[wanted]
+        if wanted not in self._filtered:
+            self._filtered[wanted] = EventBatch(self.revision, watcher.select(self.versions))
+        return self._filtered[wanted]
 
 
 class Watcher(ABC):
     """A watcher of one range. While it is unsynced, ``next_revision`` is the first revision it lacks."""
 
-    __slots__ = ("bounds", "hides_deletes", "hides_puts", "live", "next_revision", "past", "start_revision")
+    __slots__ = (
+        "bounds",
+        "hides_deletes",
+        "hides_puts",
+        "synced",
+        "next_revision",
+        "cursor",
+        "start_revision",
+    )
 
     def __init__(
         self, bounds: Bounds, start_revision: int, *, hides_puts: bool = False, hides_deletes: bool = False
@@ -67,18 +75,18 @@ class Watcher(ABC):
         self.next_revision = start_revision
         self.hides_puts = hides_puts
         self.hides_deletes = hides_deletes
-        self.live = False
-        self.past: Past | None = None
+        self.synced = False
+        self.cursor: HistoryCursor | None = None
 
     @abstractmethod
-    def take(self, changes: Changes) -> bool:
+    def take(self, changes: EventBatch) -> bool:
         """Accept a revision while synced, or return False if the receiver is full."""
 
     @abstractmethod
     def fall_behind(self) -> None:
         """Handle becoming unsynced: the owner must call ``Watches.catch_up`` from now on."""
 
-    def shown(self, versions: list[Version]) -> list[Version]:
+    def select(self, versions: list[Version]) -> list[Version]:
         """Return the versions that pass this watcher's filters."""
         if self.hides_puts:
             versions = [version for version in versions if not version[VERSION]]
@@ -116,43 +124,43 @@ class Watches:
     compaction cannot remove changes that they have not received.
     """
 
-    def __init__(self, content: Content) -> None:
-        self._content = content
-        self._store = content.store
-        self._live = 0
+    def __init__(self, state: State) -> None:
+        self._state = state
+        self._store = state.store
+        self._synced = 0
         self._keys: dict[bytes, _Group] = {}
-        self._ranges: WatchedRanges[_Group] = WatchedRanges()
+        self._ranges: IntervalIndex[_Group] = IntervalIndex()
         self._seen = self._store.revision
         self._position = (self._seen + 1, 0)
         self._touched: list[_Group] = []
-        self._pending: deque[tuple[Changes, Iterator[Watcher]]] = deque()
+        self._pending: deque[tuple[EventBatch, Iterator[Watcher]]] = deque()
         self._unpin: Callable[[], None] = _nothing
 
     @property
-    def live(self) -> int:
+    def synced(self) -> int:
         """The number of synced watchers."""
-        return self._live
+        return self._synced
 
     @property
     def delivered(self) -> int:
         """The revision up to which every synced watcher has received all its events."""
-        if not self._live:
-            return self._content.store.revision
+        if not self._synced:
+            return self._state.store.revision
         return self._pending[0][0].revision - 1 if self._pending else self._position[0] - 1
 
     @property
     def behind(self) -> bool:
         """Whether ``step`` has work to do."""
-        if not self._live:
-            return self._store is not self._content.store
-        return self.delivered < self._content.store.revision or self._store is not self._content.store
+        if not self._synced:
+            return self._store is not self._state.store
+        return self.delivered < self._state.store.revision or self._store is not self._state.store
 
     # ---------------------------------------------------------------- adding and removing watchers
 
     def add(self, watcher: Watcher) -> None:
         """Register a watcher. It becomes synced, or gets ``fall_behind`` if it starts in the past."""
         self._follow()
-        if not self._live:
+        if not self._synced:
             self._begin_at(self._store.revision)
         # Compacted changes may still be pinned for synced watchers; a new watcher must not receive them.
         if watcher.next_revision > max(self._seen, self._store.compact_revision - 1):
@@ -162,37 +170,37 @@ class Watches:
 
     def remove(self, watcher: Watcher) -> None:
         """Unregister a watcher."""
-        watcher.past = None
-        if watcher.live:
+        watcher.cursor = None
+        if watcher.synced:
             self._leave(watcher)
 
-    def catch_up(self, watcher: Watcher, budget: int) -> Changes | None:
+    def catch_up(self, watcher: Watcher, budget: int) -> EventBatch | None:
         """Scan ``budget`` changes for an unsynced watcher, and make it synced when it reaches the present.
 
         Return its next events, or None if there are none yet. Raises Compacted if the revision that it needs
         is gone, which ends the watch.
         """
-        assert not watcher.live, "a synced watcher was asked to catch up"
+        assert not watcher.synced, "a synced watcher was asked to catch up"
         self._follow()
         store = self._store
-        past = watcher.past or Past(watcher.bounds, watcher.next_revision)
-        watcher.past = past
-        if past.revision < store.compact_revision:
-            watcher.past = None
+        cursor = watcher.cursor or HistoryCursor(watcher.bounds, watcher.next_revision)
+        watcher.cursor = cursor
+        if cursor.revision < store.compact_revision:
+            watcher.cursor = None
             raise errors.Compacted
-        past.read(store, budget, watcher.shown)
-        versions = past.take()
-        watcher.next_revision = past.revision
+        cursor.read(store, budget, watcher.select)
+        versions = cursor.take()
+        watcher.next_revision = cursor.revision
         if watcher.next_revision > store.revision:
-            watcher.past = None
+            watcher.cursor = None
             self.add(watcher)
-        return Changes(store.revision, versions) if versions else None
+        return EventBatch(store.revision, versions) if versions else None
 
     def _join(self, watcher: Watcher) -> None:
-        watcher.live = True
-        self._live += 1
+        watcher.synced = True
+        self._synced += 1
         self._group(watcher.bounds).watchers[watcher] = None
-        if self._live == 1:
+        if self._synced == 1:
             self._pin()
 
     def _group(self, bounds: Bounds) -> _Group:
@@ -205,8 +213,8 @@ class Watches:
         return group
 
     def _leave(self, watcher: Watcher) -> None:
-        watcher.live = False
-        self._live -= 1
+        watcher.synced = False
+        self._synced -= 1
         group = self._group(watcher.bounds)
         del group.watchers[watcher]
         if group.watchers:
@@ -215,7 +223,7 @@ class Watches:
             del self._keys[watcher.bounds[0]]
         else:
             self._ranges.remove(watcher.bounds)
-        if not self._live:
+        if not self._synced:
             self._begin_at(self._seen)
             self._unpin()
             self._unpin = _nothing
@@ -229,27 +237,27 @@ class Watches:
 
     # ---------------------------------------------------------------- synced watchers
 
-    def step(self, budget: int = STEP) -> bool:
+    def step(self, budget: int = WATCH_STEP_SIZE) -> bool:
         """Deliver one slice of new changes to the synced watchers. Return True while more remains.
 
         A slice scans about ``budget`` changes or delivers that many replies.
         """
         self._follow()
-        budget = self._hand_out(budget)
-        if budget > 0 and self._live:
-            self._look(budget)
-            self._hand_out(budget)
+        budget = self._deliver_pending(budget)
+        if budget > 0 and self._synced:
+            self._scan(budget)
+            self._deliver_pending(budget)
         return self.behind
 
-    def _look(self, budget: int) -> None:
+    def _scan(self, budget: int) -> None:
         """Scan new changes until ``budget`` replies are pending."""
         store = self._store
         batch = store.table.changes.read(self._position, store.revision, budget)
-        room = budget
+        remaining = budget
         for version in batch:
             if version[MOD] != self._seen:
-                room -= self._close_revision()
-                if room <= 0:
+                remaining -= self._close_revision()
+                if remaining <= 0:
                     self._position = (version[MOD], 0)
                     break
                 self._seen = version[MOD]
@@ -268,7 +276,7 @@ class Watches:
         self._pin()
 
     def _groups_at(self, key: bytes) -> list[_Group]:
-        groups = self._ranges.holding(key) if self._ranges else _NO_GROUPS
+        groups = self._ranges.containing(key) if self._ranges else _NO_GROUPS
         group = self._keys.get(key)
         return groups if group is None else [*groups, group]
 
@@ -276,30 +284,32 @@ class Watches:
         """Queue the changes gathered for this revision, and return the number of watchers that will get them."""
         replies = 0
         for group in self._touched:
-            changes = Changes(self._seen, group.gathered)
+            changes = EventBatch(self._seen, group.gathered)
             group.gathered = []
             replies += len(group.watchers)
             self._pending.append((changes, iter(list(group.watchers))))
         self._touched.clear()
         return replies
 
-    def _hand_out(self, budget: int) -> int:
+    def _deliver_pending(self, budget: int) -> int:
         """Deliver up to ``budget`` pending replies, and return the unused budget."""
         while self._pending and budget > 0:
             changes, watchers = self._pending[0]
             some = list(islice(watchers, budget))
             for watcher in some:
-                self._tell(watcher, changes)
+                self._deliver(watcher, changes)
             if len(some) < budget and self._pending:
                 self._pending.popleft()
-            budget -= len(some) + len(changes.versions) // STEP  # a huge revision is slow to filter
+            budget -= (
+                len(some) + len(changes.versions) // WATCH_STEP_SIZE
+            )  # a huge revision is slow to filter
         return budget
 
-    def _tell(self, watcher: Watcher, changes: Changes) -> None:
+    def _deliver(self, watcher: Watcher, changes: EventBatch) -> None:
         # A watcher that joined or rejoined later has caught up on this revision or does not want it.
-        if not watcher.live or changes.revision < watcher.next_revision:
+        if not watcher.synced or changes.revision < watcher.next_revision:
             return
-        changes = changes.shown_to(watcher)
+        changes = changes.filtered_for(watcher)
         if changes.versions and not watcher.take(changes):
             watcher.next_revision = changes.revision
             self._leave(watcher)
@@ -318,7 +328,7 @@ class Watches:
 
     def _follow(self) -> None:
         """Switch to the new store if a snapshot has replaced the old one."""
-        if self._store is self._content.store:
+        if self._store is self._state.store:
             return
         # Pending batches hold whole revisions and stay valid. A half-scanned revision is scanned again.
         self._forget_gathered()
@@ -326,15 +336,15 @@ class Watches:
         self._position = (self._seen + 1, 0)
         self._unpin()
         self._unpin = _nothing
-        self._store = self._content.store
-        if not self._live:
+        self._store = self._state.store
+        if not self._synced:
             return
         if self._position[0] < self._store.compact_revision:
-            self._send_back()
+            self._unsync_all()
         else:
             self._pin()
 
-    def _send_back(self) -> None:
+    def _unsync_all(self) -> None:
         """Make all watchers unsynced.
 
         They get Compacted when they catch up, unless they start in the future.

@@ -145,7 +145,7 @@ async def test_who_takes_no_bytes_is_given_up(port: int, node: FakeNode) -> None
         assert reset.error_code == ErrorCode.CANCEL
         connection.h2.increment_flow_control_window(65_535)  # what was sent before counts for all streams
         assert (await put(connection, 3, PutRequest(b"b"))).header is not None, "others go on"
-    assert node.tally.refused["max-write-seconds"] == 1
+    assert node.metrics.refused["max-write-seconds"] == 1
 
 
 class FakeTransport(asyncio.Transport):
@@ -488,7 +488,7 @@ async def test_more_calls_than_allowed_are_refused_and_may_be_repeated() -> None
         assert isinstance(reset, StreamReset)
         assert (reset.stream_id, reset.error_code) == (5, ErrorCode.REFUSED_STREAM)
         node.hold.set()
-    assert node.tally.refused["max-concurrent-streams"] == 1
+    assert node.metrics.refused["max-concurrent-streams"] == 1
     await clients.stop()
 
 
@@ -512,7 +512,7 @@ async def test_calls_that_say_nothing_are_bounded_on_all_connections_together() 
             reset = await connection.until(StreamReset)
             assert isinstance(reset, StreamReset)
             assert reset.error_code == ErrorCode.REFUSED_STREAM
-            assert node.tally.refused["max-calls"] == all_refused
+            assert node.metrics.refused["max-calls"] == all_refused
         await honest.begin()
         assert (await put(honest, 1, PutRequest(b"a"))).header.revision == 2
     async with connected(port) as later:
@@ -521,7 +521,7 @@ async def test_calls_that_say_nothing_are_bounded_on_all_connections_together() 
         await begin_calls(later, 20)
         later.h2.reset_stream(1)
         assert (await put(later, 41, PutRequest(b"a"))).header.revision == 3
-    assert node.tally.refused["max-calls"] == 50, "calls that are over count no more"
+    assert node.metrics.refused["max-calls"] == 50, "calls that are over count no more"
     await clients.stop()
 
 

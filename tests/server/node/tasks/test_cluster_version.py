@@ -9,18 +9,18 @@ from raftkv.errors import NotCapable
 from raftkv.schema.kv import PutRequest
 from raftkv.schema.lease import LeaseGrantRequest
 from raftkv.server.node.node import Node
-from raftkv.server.state.cluster_version import FIRST, LEVEL
+from raftkv.server.state.cluster_version import FIRST_LEVEL, SUPPORTED_LEVEL
 from tests.server.node.loopback import LoopbackCluster
 
 
 class OldCluster(LoopbackCluster):
     """Its log was begun by the first version."""
 
-    level = FIRST
+    level = FIRST_LEVEL
 
 
 async def raised(node: Node) -> None:
-    while node.cluster_level < LEVEL:
+    while node.cluster_level < SUPPORTED_LEVEL:
         await asyncio.sleep(0.01)
 
 
@@ -33,7 +33,7 @@ async def test_a_new_cluster_can_do_all_at_once_though_a_member_has_never_been_u
 
 async def test_the_level_rises_once_the_last_old_member_is_gone(tmp_path: Path) -> None:
     cluster = OldCluster(tmp_path)
-    cluster.network.levels[3] = FIRST
+    cluster.network.levels[3] = FIRST_LEVEL
     async with cluster:
         leader = cluster.node(await cluster.leader())
         for member in cluster.ids:
@@ -42,8 +42,8 @@ async def test_the_level_rises_once_the_last_old_member_is_gone(tmp_path: Path) 
         await leader.propose(PutRequest(key=b"k", value=b"v"))
         await cluster.stop(3)
         await asyncio.sleep(0.2)  # a member that is down may come back as it was
-        assert cluster.node(1).cluster_level == FIRST
-        cluster.network.levels[3] = LEVEL
+        assert cluster.node(1).cluster_level == FIRST_LEVEL
+        cluster.network.levels[3] = SUPPORTED_LEVEL
         await cluster.start(3)
         for member in cluster.ids:
             await raised(cluster.node(member))
@@ -60,4 +60,4 @@ async def test_a_raised_level_outlives_a_restart(tmp_path: Path) -> None:
         await cluster.stop(1)
         node = await cluster.start(1)
         assert node.status().snapshot is not None
-        assert node.cluster_level == LEVEL, "by the snapshot alone"
+        assert node.cluster_level == SUPPORTED_LEVEL, "by the snapshot alone"

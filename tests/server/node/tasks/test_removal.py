@@ -8,7 +8,7 @@ import pytest
 from raftkv.schema.kv import CompactionRequest, PutRequest
 from raftkv.server.node.tasks import removal
 from raftkv.server.node.tasks.removal import Removal
-from raftkv.server.runtime.steps import Steps
+from raftkv.server.runtime.steps import LoopLatency
 from raftkv.server.state.machine import Machine
 from tests.server.node.simulated import on_virtual_time
 
@@ -27,7 +27,7 @@ async def test_what_is_made_meanwhile_does_not_pile_up_for_one_collection(
     for _ in range(SLICES * SLICE):
         store.put(PutRequest(b"key", b"old"))
     store.compact(CompactionRequest(store.revision))
-    freeing = Removal(machine, Steps(asyncio.get_running_loop().time, lambda _: None))
+    freeing = Removal(machine, LoopLatency(asyncio.get_running_loop().time, lambda _: None))
     freeing.applied()
     gc.collect(1)
     task = asyncio.create_task(freeing.run())

@@ -30,7 +30,7 @@ from raftkv.schema.kv import (
 )
 from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
-from raftkv.server.state.auth.store import MEMBER, NOBODY, Asker
+from raftkv.server.state.auth.store import ANONYMOUS, MEMBER, Principal
 from raftkv.server.state.commands import CommandRequest, GrantToken, RequestId, encode_command
 from raftkv.server.state.machine import Applied, Machine
 from raftkv.server.state.mvcc.bounds import BoundsSet
@@ -43,22 +43,22 @@ class Told:
     def __init__(self) -> None:
         self.machine = Machine()
 
-    def apply(self, request: CommandRequest, asker: Asker = NOBODY) -> Applied:
+    def apply(self, request: CommandRequest, principal: Principal = ANONYMOUS) -> Applied:
         index = self.machine.applied_index + 1
-        return self.machine.apply_command(index, encode_command(RequestId(1, 1, index), request, asker))
+        return self.machine.apply_command(index, encode_command(RequestId(1, 1, index), request, principal))
 
-    def __call__(self, request: CommandRequest, asker: Asker = NOBODY) -> type[Exception] | None:
-        error = self.apply(request, asker).error
+    def __call__(self, request: CommandRequest, principal: Principal = ANONYMOUS) -> type[Exception] | None:
+        error = self.apply(request, principal).error
         return None if error is None else type(error)
 
-    def as_(self, user: str) -> Asker:
-        return Asker(user, self.machine.auth.revision)
+    def as_(self, user: str) -> Principal:
+        return Principal(user, self.machine.auth.revision)
 
 
 @pytest.fixture
-def told() -> Told:
+def target() -> Told:
     """Root, and ann, who reads from a on and writes in [c, e)."""
-    told = Told()
+    target = Told()
     for request in (
         AuthUserAddRequest("root", hashedPassword="r"),
         AuthUserGrantRoleRequest("root", "root"),
@@ -72,8 +72,8 @@ def told() -> Told:
         PutRequest(b"x", b"", 7),
         AuthEnableRequest(),
     ):
-        assert told(request) is None
-    return told
+        assert target(request) is None
+    return target
 
 
 def nested(request: PutRequest) -> TxnRequest:
@@ -107,60 +107,60 @@ DENIED: list[CommandRequest] = [
 
 
 @pytest.mark.parametrize("request_", ALLOWED, ids=str)
-def test_a_user_may_do_what_its_roles_allow(told: Told, request_: CommandRequest) -> None:
-    assert told(request_, told.as_("ann")) is None
+def test_a_user_may_do_what_its_roles_allow(target: Told, request_: CommandRequest) -> None:
+    assert target(request_, target.as_("ann")) is None
 
 
 @pytest.mark.parametrize("request_", DENIED, ids=str)
-def test_a_user_may_do_no_more_and_nothing_is_changed(told: Told, request_: CommandRequest) -> None:
-    digest = told.machine.store.revision, told.machine.auth.revision, dict(told.machine.auth.users)
-    assert told(request_, told.as_("ann")) is errors.PermissionDenied
-    assert (told.machine.store.revision, told.machine.auth.revision, told.machine.auth.users) == digest
+def test_a_user_may_do_no_more_and_nothing_is_changed(target: Told, request_: CommandRequest) -> None:
+    digest = target.machine.store.revision, target.machine.auth.revision, dict(target.machine.auth.users)
+    assert target(request_, target.as_("ann")) is errors.PermissionDenied
+    assert (target.machine.store.revision, target.machine.auth.revision, target.machine.auth.users) == digest
 
 
 @pytest.mark.parametrize("request_", [*ALLOWED, *DENIED], ids=str)
 def test_without_a_token_nothing_is_done_and_root_and_members_may_do_everything(
-    told: Told, request_: CommandRequest
+    target: Told, request_: CommandRequest
 ) -> None:
-    assert told(request_) is errors.UserEmpty
-    assert told(request_, told.as_("gone")) is not None, "a user that is not there"
-    assert told(request_, MEMBER) is None
+    assert target(request_) is errors.UserEmpty
+    assert target(request_, target.as_("gone")) is not None, "a user that is not there"
+    assert target(request_, MEMBER) is None
     if not isinstance(
         request_, AuthUserAddRequest | LeaseGrantRequest | LeaseRevokeRequest | CompactionRequest
     ):
-        assert told(request_, told.as_("root")) is None
+        assert target(request_, target.as_("root")) is None
 
 
-def test_who_was_let_in_before_a_change_is_refused_after_it(told: Told) -> None:
-    before = told.as_("ann")
-    assert told(AuthRoleDeleteRequest("some"), told.as_("root")) is None
-    assert told(PutRequest(b"c"), before) is errors.AuthOldRevision
-    assert told(PutRequest(b"c"), told.as_("ann")) is errors.PermissionDenied
+def test_who_was_let_in_before_a_change_is_refused_after_it(target: Told) -> None:
+    before = target.as_("ann")
+    assert target(AuthRoleDeleteRequest("some"), target.as_("root")) is None
+    assert target(PutRequest(b"c"), before) is errors.AuthOldRevision
+    assert target(PutRequest(b"c"), target.as_("ann")) is errors.PermissionDenied
 
 
-def test_tokens_end_with_their_user_its_password_and_with_auth(told: Told) -> None:
-    auth, root = told.machine.auth, told.as_("root")
+def test_tokens_end_with_their_user_its_password_and_with_auth(target: Told) -> None:
+    auth, root = target.machine.auth, target.as_("root")
     for user in ("ann", "ann", "root"):
-        told(GrantToken(user, "abc"), told.as_(user))
+        target(GrantToken(user, "abc"), target.as_(user))
     assert sorted(auth.tokens.values()) == ["ann", "ann", "root"]
-    told(AuthUserChangePasswordRequest("ann", "", "b"), root)
+    target(AuthUserChangePasswordRequest("ann", "", "b"), root)
     assert list(auth.tokens.values()) == ["root"]
-    told(GrantToken("ann", "abc"), told.as_("ann"))
-    told(AuthUserDeleteRequest("ann"), told.as_("root"))
+    target(GrantToken("ann", "abc"), target.as_("ann"))
+    target(AuthUserDeleteRequest("ann"), target.as_("root"))
     assert list(auth.tokens.values()) == ["root"]
-    told(GrantToken("ann", "abc"), told.as_("ann"))
+    target(GrantToken("ann", "abc"), target.as_("ann"))
     assert list(auth.tokens.values()) == ["root"], "a user that was deleted meanwhile"
-    told(AuthDisableRequest(), told.as_("root"))
+    target(AuthDisableRequest(), target.as_("root"))
     assert auth.tokens == {}
 
 
-def test_a_snapshot_has_users_and_roles_and_no_tokens(told: Told) -> None:
-    told(GrantToken("root", "abc"), told.as_("root"))
-    copy = load(written(told.machine))
-    assert copy.auth.users == told.machine.auth.users
-    assert copy.auth.roles == told.machine.auth.roles
-    assert (copy.auth.enabled, copy.auth.revision) == (True, told.machine.auth.revision)
-    assert copy.digest() == told.machine.digest()
+def test_a_snapshot_has_users_and_roles_and_no_tokens(target: Told) -> None:
+    target(GrantToken("root", "abc"), target.as_("root"))
+    copy = load(written(target.machine))
+    assert copy.auth.users == target.machine.auth.users
+    assert copy.auth.roles == target.machine.auth.roles
+    assert (copy.auth.enabled, copy.auth.revision) == (True, target.machine.auth.revision)
+    assert copy.digest() == target.machine.digest()
     assert copy.auth.tokens == {}
 
 
@@ -168,24 +168,24 @@ def test_while_nobody_uses_it_older_versions_can_read_the_snapshot() -> None:
     assert "auth" not in {block.part for block in written(Machine())}
 
 
-def test_a_key_of_others_bars_its_lease_as_long_as_it_is_there(told: Told) -> None:
-    ann, root = told.as_("ann"), told.as_("root")
-    told(LeaseGrantRequest(100, 8), ann)
+def test_a_key_of_others_bars_its_lease_as_long_as_it_is_there(target: Told) -> None:
+    ann, root = target.as_("ann"), target.as_("root")
+    target(LeaseGrantRequest(100, 8), ann)
     for put in (PutRequest(b"c", b"", 8), PutRequest(b"d", b"", 8), PutRequest(b"c", b"again", 8)):
-        assert told(put, ann) is None
-    told(PutRequest(b"x", b"", 8), root)
-    told(PutRequest(b"d", b"again", 8), root)
-    assert told(PutRequest(b"c", b"", 8), ann) is errors.PermissionDenied
-    assert told(LeaseRevokeRequest(8), ann) is errors.PermissionDenied
-    told(DeleteRangeRequest(b"x"), root)
-    assert told(PutRequest(b"c", b"", 8), ann) is None
-    assert told(LeaseRevokeRequest(8), ann) is None
+        assert target(put, ann) is None
+    target(PutRequest(b"x", b"", 8), root)
+    target(PutRequest(b"d", b"again", 8), root)
+    assert target(PutRequest(b"c", b"", 8), ann) is errors.PermissionDenied
+    assert target(LeaseRevokeRequest(8), ann) is errors.PermissionDenied
+    target(DeleteRangeRequest(b"x"), root)
+    assert target(PutRequest(b"c", b"", 8), ann) is None
+    assert target(LeaseRevokeRequest(8), ann) is None
 
 
 def test_what_a_put_costs_does_not_grow_with_the_keys_of_its_lease(
-    told: Told, monkeypatch: pytest.MonkeyPatch
+    target: Told, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ann, looks = told.as_("ann"), 0
+    ann, looks = target.as_("ann"), 0
 
     def counted(look: Callable[..., bool]) -> Callable[..., bool]:
         def count(*arguments: Any) -> bool:
@@ -197,7 +197,7 @@ def test_what_a_put_costs_does_not_grow_with_the_keys_of_its_lease(
 
     for name in ("covers", "__contains__"):
         monkeypatch.setattr(BoundsSet, name, counted(getattr(BoundsSet, name)))
-    told(LeaseGrantRequest(100, 8), ann)
+    target(LeaseGrantRequest(100, 8), ann)
     for number in range(100):
-        assert told(PutRequest(b"c%d" % number, b"", 8), ann) is None
+        assert target(PutRequest(b"c%d" % number, b"", 8), ann) is None
     assert looks <= 2 * 100

@@ -168,7 +168,7 @@ def test_a_compaction_during_a_removal_is_carried_out_too() -> None:
 def test_a_very_long_history_of_one_key_is_removed_over_several_steps(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("raftkv.server.state.mvcc.compaction._DROPPED_AT_ONCE", 10)
+    monkeypatch.setattr("raftkv.server.state.mvcc.compaction._MAX_DROPPED_VERSIONS", 10)
     store = store_with(*[b"hot"] * 95)
     store.compact(CompactionRequest(store.revision))
     store.compact_step(1000)
@@ -180,7 +180,7 @@ def test_a_very_long_history_of_one_key_is_removed_over_several_steps(
 
 
 def test_long_histories_of_many_keys_share_what_one_step_may_drop(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftkv.server.state.mvcc.compaction._DROPPED_AT_ONCE", 10)
+    monkeypatch.setattr("raftkv.server.state.mvcc.compaction._MAX_DROPPED_VERSIONS", 10)
     store = store_with(*[b"a", b"b", b"c", b"d"] * 8)
     store.delete_range(DeleteRangeRequest(b"d"))
     store.compact(CompactionRequest(store.revision))
@@ -197,7 +197,7 @@ def test_long_histories_of_many_keys_share_what_one_step_may_drop(monkeypatch: p
 def test_a_key_is_looked_up_once_for_all_its_changes_while_there_is_room_to_remember_it(
     monkeypatch: pytest.MonkeyPatch, remembered: int, length: int, looks: int
 ) -> None:
-    monkeypatch.setattr("raftkv.server.state.mvcc.compaction._REMEMBERED", remembered)
+    monkeypatch.setattr("raftkv.server.state.mvcc.compaction._MAX_CACHED_KEYS", remembered)
     store = store_with(*[b"a", b"b", b"c" * length] * 20)
     prune = Mock(wraps=store.table.prune)
     monkeypatch.setattr(store.table, "prune", prune)

@@ -14,8 +14,8 @@ KEYS = st.binary(max_size=2)
 @pytest.fixture
 def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     """Blocks of few, so that a few keys split and empty them."""
-    monkeypatch.setattr(key_index, "_BLOCK", 3)
-    monkeypatch.setattr(versions, "_BLOCK", 3)
+    monkeypatch.setattr(key_index, "_BLOCK_KEYS", 3)
+    monkeypatch.setattr(versions, "_BLOCK_CHANGES", 3)
 
 
 def same(index: KeyIndex[int], model: dict[bytes, int], start: bytes, end: bytes | None, limit: int) -> None:
@@ -38,7 +38,7 @@ def test_any_order_of_adding_and_removing(
     bulk: set[bytes], steps: list[tuple[bytes, bool]], start: bytes, end: bytes | None, limit: int
 ) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(key_index, "_BLOCK", 3)
+        patch.setattr(key_index, "_BLOCK_KEYS", 3)
         model = {key: number for number, key in enumerate(sorted(bulk))}
         index = KeyIndex(sorted(model.items()))
         for number, (key, removes) in enumerate(steps):
@@ -120,7 +120,7 @@ def test_repacking_fills_the_blocks_and_changes_no_answer(
 ) -> None:
     """Also with keys added and removed between two steps; blocks that nobody touched since are full."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(key_index, "_BLOCK", 3)
+        patch.setattr(key_index, "_BLOCK_KEYS", 3)
         index: KeyIndex[int] = KeyIndex()
         model: dict[bytes, int] = {}
         change(index, model, before)

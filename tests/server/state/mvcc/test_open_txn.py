@@ -3,7 +3,7 @@
 import pytest
 
 from raftkv.schema.kv import CompactionRequest, PutRequest, RequestOp, ResponseOp, TxnRequest
-from raftkv.server.state.mvcc.open_txn import LEAST_KEYS, OpenTxn
+from raftkv.server.state.mvcc.open_txn import READ_OVERHEAD_KEYS, OpenTxn
 from raftkv.server.state.mvcc.store import Store
 from tests.server.state.requests import EVERYTHING, delete, nested, put, read, store_with
 
@@ -70,4 +70,4 @@ def test_a_step_looks_at_no_more_keys_than_it_may(options: dict[str, int]) -> No
     while not txn.step(100):
         steps += 1
     txn.close()
-    assert steps >= 9 * 300 // (100 + LEAST_KEYS)
+    assert steps >= 9 * 300 // (100 + READ_OVERHEAD_KEYS)

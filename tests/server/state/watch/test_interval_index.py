@@ -4,7 +4,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftkv.server.state.mvcc.bounds import Bounds
-from raftkv.server.state.watch.interval_index import WatchedRanges
+from raftkv.server.state.watch.interval_index import IntervalIndex
 
 KEYS = st.binary(max_size=2)
 BOUNDS = st.tuples(KEYS, KEYS | st.none()).filter(lambda b: b[1] is None or b[0] < b[1])
@@ -19,7 +19,7 @@ BOUNDS = st.tuples(KEYS, KEYS | st.none()).filter(lambda b: b[1] is None or b[0]
 def test_the_ranges_that_hold_a_key_are_found(
     added: list[Bounds], removed: set[int], keys: list[bytes]
 ) -> None:
-    ranges: WatchedRanges[int] = WatchedRanges()
+    ranges: IntervalIndex[int] = IntervalIndex()
     kept = dict(enumerate(added))
     for number, bounds in kept.items():
         ranges.add(bounds, number)
@@ -28,17 +28,17 @@ def test_the_ranges_that_hold_a_key_are_found(
     assert len(ranges) == len(kept)
     assert [ranges.get(bounds) for bounds in kept.values()] == list(kept) == ranges.values()
     for key in [*keys, *(bounds[0] for bounds in added)]:
-        holding = [n for n, (start, end) in kept.items() if start <= key and (end is None or key < end)]
-        assert sorted(ranges.holding(key)) == holding
+        containing = [n for n, (start, end) in kept.items() if start <= key and (end is None or key < end)]
+        assert sorted(ranges.containing(key)) == containing
 
 
 def test_a_range_that_is_gone_can_come_back() -> None:
-    ranges: WatchedRanges[str] = WatchedRanges()
+    ranges: IntervalIndex[str] = IntervalIndex()
     for value in ("first", "second"):
         ranges.add((b"a", None), value)
-        assert ranges.holding(b"b") == [value]
+        assert ranges.containing(b"b") == [value]
         ranges.remove((b"a", None))
-        assert (len(ranges), ranges.holding(b"b"), ranges.get((b"a", None))) == (0, [], None)
+        assert (len(ranges), ranges.containing(b"b"), ranges.get((b"a", None))) == (0, [], None)
 
 
 def test_ranges_with_the_same_start_are_not_looked_through_one_by_one() -> None:
@@ -53,7 +53,7 @@ def test_ranges_with_the_same_start_are_not_looked_through_one_by_one() -> None:
 
         __hash__ = bytes.__hash__
 
-    ranges: WatchedRanges[int] = WatchedRanges()
+    ranges: IntervalIndex[int] = IntervalIndex()
     for number in range(5000):
         ranges.add((Counted(b"a"), b"b%05d" % number), number)
     compared = 0

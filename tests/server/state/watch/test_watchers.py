@@ -6,7 +6,7 @@ from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, 
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.mvcc.versions import KEY, MOD
-from raftkv.server.state.watch.watchers import STEP, Watches
+from raftkv.server.state.watch.watchers import WATCH_STEP_SIZE, Watches
 from tests.server.state.requests import EVERYTHING, put
 from tests.server.state.watchers import Recorder, settle
 
@@ -37,8 +37,8 @@ def test_live_replies_hold_one_revision_and_history_up_to_a_thousand() -> None:
     machine.store.put(PutRequest(b"a"))
     machine.store.txn(TxnRequest(success=[put(b"c"), put(b"b")]))
     settle(watches, watcher)
-    live = [(c.revision, [v[KEY] for v in c.versions]) for c in watcher.replies[2:]]
-    assert live == [(1502, [b"a"]), (1503, [b"c", b"b"])]
+    synced = [(c.revision, [v[KEY] for v in c.versions]) for c in watcher.replies[2:]]
+    assert synced == [(1502, [b"a"]), (1503, [b"c", b"b"])]
 
 
 def test_a_reply_from_history_is_bounded_in_bytes() -> None:
@@ -54,15 +54,15 @@ def test_a_revision_of_very_many_changes_comes_whole_and_is_looked_at_in_slices(
     machine, watches = machine_with()
     for number in range(5000):
         machine.store.put(PutRequest(b"%d" % number))
-    live = watch(watches, machine.store.revision + 1)
+    synced = watch(watches, machine.store.revision + 1)
     machine.store.delete_range(DeleteRangeRequest(**EVERYTHING))
     late = watch(watches, machine.store.revision)
     steps = 0
-    while watches.step(STEP):
+    while watches.step(WATCH_STEP_SIZE):
         steps += 1
     assert steps >= 4
-    settle(watches, live, late)
-    assert [len(changes.versions) for changes in live.replies + late.replies] == [5000, 5000]
+    settle(watches, synced, late)
+    assert [len(changes.versions) for changes in synced.replies + late.replies] == [5000, 5000]
 
 
 def test_who_has_no_room_reads_the_rest_from_history_and_holds_up_nobody() -> None:
@@ -72,9 +72,9 @@ def test_who_has_no_room_reads_the_rest_from_history_and_holds_up_nobody() -> No
         machine.store.put(PutRequest(b"k"))
     settle(watches, quick)
     assert quick.live_revisions == [2, 3, 4, 5, 6]
-    assert (slow.live_revisions, slow.live, slow.is_behind) == ([2, 3], False, True)
+    assert (slow.live_revisions, slow.synced, slow.is_behind) == ([2, 3], False, True)
     settle(watches, slow)
-    assert (slow.revisions, slow.live) == ([2, 3, 4, 5, 6], True)
+    assert (slow.revisions, slow.synced) == ([2, 3, 4, 5, 6], True)
     assert [len(changes.versions) for changes in slow.replies] == [1, 1, 3]
 
 
@@ -109,15 +109,15 @@ def test_what_live_watchers_have_not_got_yet_survives_a_compaction() -> None:
 def test_a_start_that_is_compacted_is_refused_though_live_watchers_still_need_it() -> None:
     """As on a member that has just applied its whole log again, with a watcher from before that."""
     machine, watches = machine_with()
-    live = watch(watches, 2)
+    synced = watch(watches, 2)
     for _ in range(5):
         machine.store.put(PutRequest(b"k"))
     machine.store.compact(CompactionRequest(5))
     early, first = watch(watches, 4), watch(watches, 5)
-    settle(watches, live, early, first)
+    settle(watches, synced, early, first)
     assert (early.revisions, early.compacted) == ([], True)
     assert (first.revisions, first.compacted) == ([5, 6], False)
-    assert live.revisions == [2, 3, 4, 5, 6]
+    assert synced.revisions == [2, 3, 4, 5, 6]
 
 
 def test_history_begins_at_the_compact_revision_even_with_a_deletion() -> None:
@@ -146,7 +146,7 @@ def test_a_future_start_is_waited_for() -> None:
     for _ in range(2):
         machine.store.put(PutRequest(b"k"))
     settle(watches, watcher)
-    assert watcher.live, "it was told nothing yet"
+    assert watcher.synced, "it was told nothing yet"
     watcher.room = 9
     machine.store.put(PutRequest(b"k"))
     settle(watches, watcher)
@@ -176,7 +176,7 @@ def test_watchers_with_the_same_filter_share_what_they_are_told() -> None:
             watches.add(filtered[-1])
     machine.store.delete_range(DeleteRangeRequest(**EVERYTHING))
     settle(watches, *filtered)
-    assert [len(watcher.told) for watcher in filtered] == [100] * 20 + [0] * 40
+    assert [len(watcher.target) for watcher in filtered] == [100] * 20 + [0] * 40
     assert len({id(changes) for watcher in filtered for changes in watcher.replies}) == 1
 
 
