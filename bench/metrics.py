@@ -23,7 +23,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from systems import running, unwind_on_signals
 
 from raftkv.server.api.ops import exposition
-from raftkv.server.runtime.tally import Histogram, Metrics
+from raftkv.server.runtime.metrics import Histogram, Metrics
 
 ROUNDS = 15
 COUNTS = 200_000
@@ -107,15 +107,15 @@ def main() -> int:
         library.Counter("a", "a"),
         library.Histogram("b", "b", buckets=Metrics(float).saves.bounds),
     )
-    metrics = Metrics(float)
+    tally = Metrics(float)
 
     def count() -> None:
-        metrics.events += 1
+        tally.events += 1
 
     rows = {
         "to count": (microseconds(count, COUNTS), microseconds(counter.inc, COUNTS)),
         "to put a time into a histogram": (
-            microseconds(lambda: metrics.saves.observe(0.003), COUNTS),
+            microseconds(lambda: tally.saves.observe(0.003), COUNTS),
             microseconds(lambda: histogram.observe(0.003), COUNTS),
         ),
         f"to write a page of {sum(len(family.samples) for family in families):,} values": (

@@ -26,8 +26,8 @@ from raftkv.raft.types import Configuration, Snapshot
 from raftkv.schema.kv import CompactionRequest, PutRequest
 from raftkv.server.main import GC_THRESHOLDS
 from raftkv.server.state.commands import RequestId
-from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
+from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.snapshot_format import Block, SnapshotMeta, SnapshotRef
 from raftkv.server.storage.snapshots import SnapshotFolder

@@ -20,9 +20,8 @@ from raftkv.server.datadir.bootstrap import bootstrap_members, write_new_cluster
 from raftkv.server.datadir.layout import DataDir, create_force_guard
 from raftkv.server.datadir.offline import replay_log
 from raftkv.server.service.maintenance import SECTOR_BYTES
-from raftkv.server.state.cut import SnapshotView
-from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
+from raftkv.server.state.snapshot import SnapshotLoader, SnapshotView
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.snapshot_format import Block, SnapshotDecoder, SnapshotEncoder, SnapshotMeta

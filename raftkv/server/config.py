@@ -13,7 +13,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from raftkv.errors import ConfigError
-from raftkv.server.auth.jwt_options import parse_token_options
+from raftkv.server.auth.jwt import parse_token_options
 from raftkv.server.compaction_policy import policy_of
 from raftkv.server.state.dedup import WINDOW
 from raftkv.text.durations import parse_duration, whole_duration

@@ -24,8 +24,7 @@ from raftkv.errors import ConfigError, MemberRemoved, RaftKvError
 from raftkv.raft import Consensus
 from raftkv.server import api
 from raftkv.server.api.debug.message_tap import ShownTransport
-from raftkv.server.auth.jwt_options import parse_token_options
-from raftkv.server.auth.jwt_tokens import JwtTokens
+from raftkv.server.auth.jwt import JwtTokens, parse_token_options
 from raftkv.server.config import Config, is_local_url
 from raftkv.server.datadir.bootstrap import bootstrap_members
 from raftkv.server.datadir.identity import check_identity, update_peer_urls
@@ -38,8 +37,7 @@ from raftkv.server.node.node import Identity, Node
 from raftkv.server.node.snapshots.restore import Restored, restore
 from raftkv.server.peer.transport import PeerTransport
 from raftkv.server.runtime.event_bus import EventBus
-from raftkv.server.service.downgrade import CLUSTER_VERSION
-from raftkv.server.service.maintenance import ETCD_VERSION
+from raftkv.server.service.maintenance import CLUSTER_VERSION, ETCD_VERSION
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.snapshots import SnapshotFolder

@@ -6,8 +6,8 @@ python -m tests.e2e.hasty serve --name ...
 import sys
 
 from raftkv.cli.main import main
-from raftkv.server.service import reconfiguration
+from raftkv.server.service import cluster
 
 if __name__ == "__main__":
-    reconfiguration.HEALTHY_SECONDS = 0.1
+    cluster.HEALTHY_SECONDS = 0.1
     sys.exit(main())

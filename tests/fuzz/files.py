@@ -28,9 +28,9 @@ from raftkv.lab.faults import spec
 from raftkv.lab.replay.file import RecordFile, RecordUnreadable, read_records
 from raftkv.raft.types import Configuration, Snapshot
 from raftkv.schema.kv import RangeRequest
-from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
-from raftkv.server.state.parts import Block
+from raftkv.server.state.sections import Block
+from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.storage import records, snapshot_format
 from raftkv.server.storage.recovery import RecoveredLog, read_log, repair
 from raftkv.server.storage.segments import segment_name

@@ -113,8 +113,8 @@ CRASH = (
     "tests/server/storage/test_crash.py: "
     "test_a_power_loss_at_any_io_call_loses_nothing_acknowledged_and_invents_nothing"
 )
-REPLAYED = "tests/server/state/test_cut.py: test_random_runs_load_as_a_replay_makes_them"
-TRUE_EVENTS = "tests/server/state/test_watch_model.py: test_every_watcher_is_told_the_true_changes_in_order"
+REPLAYED = "tests/server/state/test_snapshot_view.py: test_random_runs_load_as_a_replay_makes_them"
+TRUE_EVENTS = "tests/server/state/watch/test_model.py: test_every_watcher_is_told_the_true_changes_in_order"
 
 ELSEWHERE = [
     ("E4", "term and vote reach the disk in two steps", CRASH),
@@ -148,17 +148,17 @@ ELSEWHERE = [
     (
         "S5",
         "a snapshot forgets which requests were run",
-        "tests/server/state/test_cut.py: test_a_request_that_was_applied_before_the_snapshot_is_a_duplicate_after_it",
+        "tests/server/state/test_snapshot_view.py: test_a_request_that_was_applied_before_the_snapshot_is_a_duplicate_after_it",
     ),
     (
         "S6",
         "a snapshot forgets leases or the compaction",
-        "tests/server/state/test_cut.py: test_what_was_compacted_stays_forbidden_after_a_load",
+        "tests/server/state/test_snapshot_view.py: test_what_was_compacted_stays_forbidden_after_a_load",
     ),
     (
         "S7",
         "the revision starts anew",
-        "tests/server/state/test_cut.py: test_the_next_write_after_a_load_gets_the_next_revision",
+        "tests/server/state/test_snapshot_view.py: test_the_next_write_after_a_load_gets_the_next_revision",
     ),
     (
         "S8",
@@ -195,12 +195,12 @@ ELSEWHERE = [
     (
         "K3",
         "deletions miscount revisions or versions",
-        "tests/server/state/test_put_and_delete.py: test_a_deletion_ends_a_life_and_the_next_put_starts_at_version_1",
+        "tests/server/state/mvcc/test_write_txn.py: test_a_deletion_ends_a_life_and_the_next_put_starts_at_version_1",
     ),
     (
         "K4",
         "an old revision shows newer data",
-        "tests/server/state/test_range.py: test_an_old_revision_shows_the_state_then_and_the_header_the_revision_now",
+        "tests/server/state/mvcc/test_range.py: test_an_old_revision_shows_the_state_then_and_the_header_the_revision_now",
     ),
     (
         "K5",
@@ -253,7 +253,7 @@ ELSEWHERE = [
     (
         "Z5",
         "a lock goes to who has lost its lease",
-        "tests/server/service/test_recipes.py: test_a_lease_that_ends_while_it_waits_has_no_lock",
+        "tests/server/service/test_concurrency.py: test_a_lease_that_ends_while_it_waits_has_no_lock",
     ),
     (
         "N2",

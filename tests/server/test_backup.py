@@ -18,9 +18,9 @@ from raftkv.server.config import Config, cluster_id, member_id
 from raftkv.server.datadir.layout import DataDir
 from raftkv.server.service.maintenance import SECTOR_BYTES
 from raftkv.server.state.commands import ExpireLease, PublishMember, RequestId, encode_command
-from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.membership import MemberInfo, encode_bootstrap
+from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.snapshot_format import Block, SnapshotEncoder, SnapshotMeta
 from raftkv.server.storage.snapshots import SnapshotFolder

@@ -30,7 +30,7 @@ from raftkv.server.state.mvcc.txn import plan_txn
 from raftkv.server.state.mvcc.version_table import VersionTable, newest_of
 from raftkv.server.state.mvcc.versions import CREATE, MOD, VERSION, Version
 from raftkv.server.state.mvcc.write_txn import WriteTxn
-from raftkv.server.state.parts import CopiedDump, pack_block
+from raftkv.server.state.sections import CopiedDump, pack_block
 
 
 def s5_sessions_left_out(patch: Patch) -> None:

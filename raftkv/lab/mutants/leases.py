@@ -17,7 +17,7 @@ from raftkv.server.state.auth.store import MEMBER
 from raftkv.server.state.commands import ExpireLease
 from raftkv.server.state.leases import Leases
 from raftkv.server.state.machine import LeaseRequest, Machine
-from raftkv.server.state.parts import CopiedDump
+from raftkv.server.state.sections import CopiedDump
 
 LEASES = ("early", "eternal", "grows", "lost", "revived", "revoke", "split", "stale", "undead")
 """What can go wrong with leases."""

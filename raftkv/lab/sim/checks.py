@@ -29,7 +29,7 @@ from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.dump import CHANGES, VERSIONS
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.versions import Version
-from raftkv.server.state.parts import unpack_block
+from raftkv.server.state.sections import unpack_block
 from raftkv.server.storage.snapshot_format import SnapshotDecoder, SnapshotMeta
 from raftkv.trace import Event, SnapshotTaken
 

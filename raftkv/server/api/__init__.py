@@ -9,7 +9,7 @@ from raftkv.server.api.listener import ClientPort
 from raftkv.server.api.ops.health import Page
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus
-from raftkv.server.runtime.tally import Traffic
+from raftkv.server.runtime.metrics import Traffic
 
 __all__ = ["ClientPort", "Gateway", "LiveFrames", "build", "build_both"]
 

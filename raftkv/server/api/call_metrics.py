@@ -7,8 +7,7 @@ from typing import Self
 
 from raftkv.errors import RaftKvError, TooManyBackups, TooManyRequests, TooManyStreams
 from raftkv.server.api.status import DEADLINE_EXCEEDED, Status, status_of, unavailable
-from raftkv.server.runtime.limits import LIMIT_OF_ERROR
-from raftkv.server.runtime.tally import Histogram, Metrics
+from raftkv.server.runtime.metrics import LIMIT_OF_ERROR, Histogram, Metrics
 
 CODES = (
     "OK",

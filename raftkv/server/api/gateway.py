@@ -28,7 +28,7 @@ from raftkv.server.api.routes import DuplexRoute, Routes
 from raftkv.server.api.web_pages import WebPages
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus
-from raftkv.server.runtime.tally import Traffic
+from raftkv.server.runtime.metrics import Traffic
 
 METRICS = "/metrics"
 

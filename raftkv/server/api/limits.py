@@ -4,8 +4,8 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from raftkv.server.config import Config
+from raftkv.server.runtime.metrics import Metrics
 from raftkv.server.runtime.scheduler import Scheduler
-from raftkv.server.runtime.tally import Metrics
 from raftkv.text.durations import parse_duration
 
 

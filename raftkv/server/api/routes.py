@@ -50,6 +50,7 @@ from raftkv.schema.watch import WatchRequest
 from raftkv.server.api.call_metrics import CallCounts, Calls
 from raftkv.server.api.call_options import CallOptions, check_begins
 from raftkv.server.api.recipes import failed, recipe, recipe_stream, waiting_recipe
+from raftkv.server.auth.principal import Caller, acting_as, with_client_address
 from raftkv.server.node.node import Node
 from raftkv.server.service import (
     AuthService,
@@ -62,9 +63,7 @@ from raftkv.server.service import (
     MaintenanceService,
     WatchService,
 )
-from raftkv.server.service.guard import NEEDS_NO_TOKEN, authorize
-from raftkv.server.service.learner import check_learner
-from raftkv.server.service.principal import Caller, acting_as, with_client_address
+from raftkv.server.service.checks import NEEDS_NO_TOKEN, authorize, check_learner
 from raftkv.server.state.auth.store import ANONYMOUS, Principal
 
 OF_RECIPES = (

@@ -19,8 +19,7 @@ from raftkv.server.api.http import replies
 from raftkv.server.api.ops.health import HealthPages, Page, Query
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus
-from raftkv.server.service.downgrade import CLUSTER_VERSION
-from raftkv.server.service.maintenance import ETCD_VERSION
+from raftkv.server.service.maintenance import CLUSTER_VERSION, ETCD_VERSION
 
 NOT_DECIDED = "not_decided"
 

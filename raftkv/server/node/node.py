@@ -72,10 +72,9 @@ from raftkv.server.node.transport import Introduction, SnapshotChunk, Standing, 
 from raftkv.server.node.waiters import Waiters
 from raftkv.server.node.writer import Writer
 from raftkv.server.runtime.gc import freezing
+from raftkv.server.runtime.metrics import LATENCY_BUCKETS_SECONDS, LoopLatency, Metrics
 from raftkv.server.runtime.scheduler import Scheduler
-from raftkv.server.runtime.steps import LATENCY_BUCKETS_SECONDS, LoopLatency
 from raftkv.server.runtime.streams import OpenStreams
-from raftkv.server.runtime.tally import Metrics
 from raftkv.server.state.auth.store import ANONYMOUS, MEMBER, Principal
 from raftkv.server.state.commands import decode_command, is_command
 from raftkv.server.state.machine import Applied
@@ -145,7 +144,8 @@ class Node:
         self.machine = restored.machine
         self.watches = Watches(restored.machine)
         self.streams = OpenStreams(config.election_timeout / 1000, config.max_streams)
-        self.wal, self.scheduler = wal, Scheduler(loop)
+        self.wal = wal
+        self.scheduler = Scheduler(loop, config.max_pending_writes, config.request_timeout)
         self.latency = LoopLatency(loop.time, emit)
         self._emit = emit
         self._core = core

@@ -7,7 +7,7 @@ from typing import Any
 from raftkv.errors import LeaderMoving, NoLeader, NoSpace, RequestTimedOut, TooManyRequests, TooManyWrites
 from raftkv.raft import Consensus
 from raftkv.server.node.waiters import Waiter, Waiters
-from raftkv.server.runtime.tally import Metrics
+from raftkv.server.runtime.metrics import Metrics
 from raftkv.server.state.auth.store import Principal
 from raftkv.server.state.commands import Command, encode_command
 from raftkv.server.storage.wal import Wal

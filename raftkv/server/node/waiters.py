@@ -11,7 +11,7 @@ from typing import Any
 from raftkv.errors import NodeStopped, RequestTimedOut
 from raftkv.server.state.commands import Command, RequestId
 from raftkv.server.state.machine import Applied
-from raftkv.server.state.mvcc.open_txn import OpenTxn
+from raftkv.server.state.mvcc.txn import OpenTxn
 
 
 class Waiter:

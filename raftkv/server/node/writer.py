@@ -18,7 +18,7 @@ from raftkv.errors import NoSpace
 from raftkv.raft import Message, Write
 from raftkv.raft.messages import AppendEntriesReply
 from raftkv.server.node.bell import Bell
-from raftkv.server.runtime.tally import Metrics
+from raftkv.server.runtime.metrics import Metrics
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.wal import Wal
 

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from raftkv.server.node.transport import Handshake, Receiver, Standing
 from raftkv.server.peer.handshake import WRONG_STORAGE, Hello, Refused
 from raftkv.server.peer.outbox import DEFAULT_LIMIT_BYTES
-from raftkv.server.runtime.tally import Traffic
+from raftkv.server.runtime.metrics import Traffic
 from raftkv.tls.config import Both
 from raftkv.trace import Emit, PeerRefused
 

@@ -4,7 +4,7 @@ import asyncio
 from typing import Final
 
 from raftkv.server.peer.frames import HEADER_BYTES, SIGN_OF_LIFE, frame_header
-from raftkv.server.runtime.tally import PeerTraffic
+from raftkv.server.runtime.metrics import PeerTraffic
 
 DEFAULT_LIMIT_BYTES: Final = 64 * 1024 * 1024
 

@@ -35,7 +35,7 @@ from raftkv.server.peer.older import read_body
 from raftkv.server.peer.ping import PING_PATH, answer_ping
 from raftkv.server.peer.questions import ASK_PATH, QuestionServer
 from raftkv.server.peer.snapshots import SNAPSHOT_PATH, SnapshotServer
-from raftkv.server.runtime.tally import PeerTraffic
+from raftkv.server.runtime.metrics import PeerTraffic
 from raftkv.server.state.membership import MemberInfo
 from raftkv.tls.acceptor import Handshakes, accept_no_more
 

@@ -21,7 +21,7 @@ from raftkv.server.peer.receiver import Members, PeerPort, Version
 from raftkv.server.peer.requests import PeerRequests
 from raftkv.server.peer.sender import Outgoing, Way
 from raftkv.server.peer.snapshots import Wanted, fetch
-from raftkv.server.runtime.tally import Traffic
+from raftkv.server.runtime.metrics import Traffic
 from raftkv.tls.config import Both
 from raftkv.trace import Emit
 

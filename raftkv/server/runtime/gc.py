@@ -7,10 +7,9 @@ all of them repeatedly as their number grows, and block the member each time.
 import gc
 from collections.abc import Iterator
 from contextlib import contextmanager
-from itertools import count
 from typing import Final, TypeVar
 
-from raftkv.server.state.mvcc.slicing import Sliced
+from raftkv.server.state.mvcc.slicing import Pauses, Sliced
 
 T = TypeVar("T")
 
@@ -40,16 +39,12 @@ def freezing(work: Sliced[T]) -> Sliced[T]:
 
     Each deleted key gets a list of versions, and a full collection over a million of them takes 400 ms.
     """
-    slices = count(1)
-    while True:
-        try:
-            next(work)
-        except StopIteration as end:
-            result: T = end.value
-            return result
-        if next(slices) % FREEZE_SLICES == 0 and gc.isenabled():
+    pauses = Pauses(work)
+    for count, _ in enumerate(pauses, 1):
+        if count % FREEZE_SLICES == 0 and gc.isenabled():
             gc.freeze()
         yield
+    return pauses.result
 
 
 def collect_young() -> None:

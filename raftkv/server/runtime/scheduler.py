@@ -1,118 +1,245 @@
-"""Turns of the event loop for what takes long: reads of many keys, large requests, long answers.
+"""Cooperative scheduler that keeps expensive work from starving small requests.
 
-Work that is cut into slices lets others run between two of them. But each turn of the loop then runs a slice
-of *every* long piece of work, and whoever begins enough of them leaves nothing for the small calls of others.
-So here, while others ask for little, one slice runs at a time, and they have the loop for ``BACKOFF_FACTOR`` times as
-long as it took. A slice is what its task does until it waits for anything. uvloop's clock shows whole
-milliseconds only; what one slice is given too much another is given too little.
+A member has one event loop and applies entries one at a time, and a client can ask for a lot of work with
+very little effort. The scheduler learns of small requests through ``record_small_request``. While there are
+any, it makes expensive work back off:
+
+- *Sliced work* (long reads, large request bodies, long responses) calls ``next`` between its slices.
+  Yielding to the loop is not enough, because each iteration would then run a slice of *every* long job. So
+  one slice runs at a time, and after a slice that took t the next one waits 3t. A slice lasts until its task
+  next suspends. uvloop's clock has only millisecond resolution, but the errors average out.
+- *Large txns* cannot be paced once they are in the log: every member is busy applying them, and all later
+  entries wait. So they pass ``admit`` with their cost first. Few are in flight at a time, and after one that
+  took t the next one waits t.
 """
 
 import asyncio
 from collections import deque
-from typing import TypeVar
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from typing import Final, TypeVar
 
-from raftkv.server.state.mvcc.slicing import Sliced
+from raftkv.errors import TooManyWrites
+from raftkv.schema.kv import TxnResponse
+from raftkv.server.state.mvcc.slicing import Pauses, Sliced
 
 T = TypeVar("T")
 
-BACKOFF_FACTOR = 3.0
-"""Of what it takes, how often others have that: they keep three quarters of the loop."""
+SMALL_REQUEST_SECONDS: Final = 0.1
+"""How long a small request makes expensive work back off. Its client is likely to send another one soon."""
 
-LEAST_REST = 0.002
-"""Seconds; shorter rests are added up: a timer may be late by a millisecond."""
+BACKOFF_FACTOR: Final = 3.0
+"""After a slice that took t, wait this many times t, so that small requests keep 75 % of the event loop."""
+MIN_BACKOFF_SECONDS: Final = 0.002
+"""Shorter back-offs are accumulated, because a timer may fire a millisecond late."""
+MAX_BATCH_SLICES: Final = 32
+"""Limit on the slices that run back to back. Batching helps: their proposals then share a WAL write."""
+BATCH_SECONDS: Final = 0.0005
+"""A batch of slices that took less is doubled; one that took longer is followed by a single slice."""
+IDLE_BATCH_SECONDS: Final = 0.01
+"""Replaces ``BATCH_SECONDS`` while there are no small requests."""
 
-SHORT_SECONDS = 0.0005
-ALONE_SECONDS = 0.01
-MOST_TOGETHER = 32
-"""Turns are given together, twice as many each time, until they take so long: ``ALONE_SECONDS`` where there
-are no small calls. What comes to the log together costs less."""
+SMALL_COST: Final = 16
+"""Cost, in operations, up to which a txn is a small request. A more expensive one is queued."""
+MAX_IN_FLIGHT_COST: Final = 512
+"""Limit on the total cost of the large txns in flight. A txn that costs more runs alone."""
+QUEUED_COST_PER_WRITE: Final = 10
+"""Limit on the cost of queued txns, as a multiple of ``--max-pending-writes``. Beyond it: TooManyWrites.
 
-REMEMBERED_SECONDS = 0.1
-"""So long after a small call there is rest for others: most of a call is waiting, and then comes the next."""
+100,000 queued operations use about 50 MB.
+"""
+SECONDS_PER_OPERATION: Final = 50e-6
+"""CPU time of one operation on a slow member. It caps the back-off, which should not count time on I/O."""
+
+_NO_WAIT: Final = nullcontext()
 
 
 async def give_way() -> None:
-    """Let others run."""
+    """Yield to the event loop once."""
     await asyncio.sleep(0)
 
 
 class Scheduler:
-    """The long work of one member, in turns."""
+    """The scheduler of one member. A large txn waits for at most ``timeout`` seconds."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, max_pending_writes: int, timeout: float) -> None:
         self._loop = loop
-        self._waiting: deque[asyncio.Future[None]] = deque()
-        self._is_going = False
-        self._begin = self._end = 0.0
-        self._others_until = 0.0
-        self._owed = 0.0
-        self._due = 0.0
-        self._together = 1
+        self._slices_yield_until = self._txns_yield_until = 0.0
 
-    def notice(self) -> None:
-        """Take note of a small call."""
-        self._others_until = self._loop.time() + REMEMBERED_SECONDS
+        self._waiting: deque[asyncio.Future[None]] = deque()
+        self._is_running = False
+        self._batch_size = 1
+        self._batch_start = self._batch_end = 0.0
+        self._charged_seconds = 0.0
+        self._backoff_seconds = 0.0
+
+        # Two queues, so that txns that need no leader never wait behind txns that are waiting for one.
+        self._replicated_txns, self._local_txns = (
+            _TxnQueue(loop, QUEUED_COST_PER_WRITE * max_pending_writes, timeout, self._had_small_request)
+            for _ in range(2)
+        )
+
+    def record_small_request(self, response: object = None) -> None:
+        """Record that a short request got the short ``response``.
+
+        A short txn can still be expensive, and large txns must not back off for each other. So whether a txn
+        holds back other txns is left to ``admit``, which knows its cost.
+        """
+        self._slices_yield_until = self._loop.time() + SMALL_REQUEST_SECONDS
+        if type(response) is not TxnResponse:
+            self._txns_yield_until = self._slices_yield_until
+
+    # ---------------------------------------------------------------- large txns
+
+    def admit(self, cost: int, *, is_local: bool = False) -> AbstractAsyncContextManager[None]:
+        """Return a context manager that waits until a txn of ``cost`` operations may run in its block.
+
+        ``is_local`` means that the txn needs no leader. Entering raises TooManyWrites if the queue is full or
+        the wait times out.
+        """
+        if cost <= SMALL_COST:
+            self._txns_yield_until = self._loop.time() + SMALL_REQUEST_SECONDS
+            return _NO_WAIT
+        return (self._local_txns if is_local else self._replicated_txns).admit(cost)
+
+    def _had_small_request(self, since: float) -> bool:
+        return since < self._txns_yield_until
+
+    # ---------------------------------------------------------------- sliced work
 
     async def next(self) -> None:
-        """Return when the next slice may run. Always lets others run before."""
+        """Wait until the caller may run its next slice. Always yields to the event loop."""
         await self.turn()
 
     async def run(self, work: Sliced[T]) -> T:
         """Run sliced work and return its result: the first slice immediately, each later one in its turn."""
-        while True:
-            try:
-                next(work)
-            except StopIteration as end:
-                result: T = end.value
-                return result
+        pauses = Pauses(work)
+        for _ in pauses:
             await self.next()
+        return pauses.result
 
     def turn(self) -> asyncio.Future[None]:
-        """Return what is done when the next slice may run: the first of its callbacks."""
+        """Return a future that completes when the next slice may run. The slice is its first callback."""
         turn = self._loop.create_future()
         self._waiting.append(turn)
-        if not self._is_going:
-            self._is_going = True
-            self._loop.call_soon(self._give)
+        if not self._is_running:
+            self._is_running = True
+            self._loop.call_soon(self._start_batch)
         return turn
 
-    def owe(self, seconds: float) -> None:
-        """Let the next rest be longer, for what long work took beside its turns."""
-        self._owed += seconds
+    def charge(self, seconds: float) -> None:
+        """Lengthen the next back-off, to account for expensive work that ran outside a slice."""
+        self._charged_seconds += seconds
 
-    def _give(self) -> None:
+    def _start_batch(self) -> None:
         turns: list[asyncio.Future[None]] = []
-        while self._waiting and len(turns) < self._together:
+        while self._waiting and len(turns) < self._batch_size:
             turn = self._waiting.popleft()
-            if not turn.done():  # else its call was ended
+            if not turn.cancelled():
                 turns.append(turn)
         if not turns:
-            self._is_going = False
+            self._is_running = False
             return
-        # callbacks run in their order: these stand right before and behind what the turns wake
-        self._loop.call_soon(self._begun)
+        # Callbacks run in order, so these two bracket the slices that the futures wake.
+        self._loop.call_soon(self._on_batch_start)
         for turn in turns:
             turn.set_result(None)
-        self._loop.call_soon(self._ended)
+        self._loop.call_soon(self._on_batch_end)
 
-    def _begun(self) -> None:
-        self._begin = self._loop.time()
+    def _on_batch_start(self) -> None:
+        self._batch_start = self._loop.time()
 
-    def _ended(self) -> None:
-        self._end = self._loop.time()
-        self._loop.call_soon(self._rest)
+    def _on_batch_end(self) -> None:
+        self._batch_end = self._loop.time()
+        self._loop.call_soon(self._back_off)
 
-    def _rest(self) -> None:
-        """Give the next turn, later if there are others: they have just had one turn of the loop."""
+    def _back_off(self) -> None:
+        """Schedule the next batch. The loop iteration since the last one counts towards the back-off."""
         now = self._loop.time()
-        others, took = now - self._end, self._end - self._begin + self._owed
-        self._owed = 0.0
-        is_alone = now >= self._others_until
-        is_short = took < (ALONE_SECONDS if is_alone else SHORT_SECONDS)
-        self._together = min(2 * self._together, MOST_TOGETHER) if is_short else 1
-        self._due = 0.0 if is_alone else max(0.0, self._due + BACKOFF_FACTOR * took - others)
-        if self._due > LEAST_REST:
-            self._loop.call_later(self._due, self._give)
-            self._due = 0.0
+        waited, took = now - self._batch_end, self._batch_end - self._batch_start + self._charged_seconds
+        self._charged_seconds = 0.0
+        is_idle = now >= self._slices_yield_until
+        is_short = took < (IDLE_BATCH_SECONDS if is_idle else BATCH_SECONDS)
+        self._batch_size = min(2 * self._batch_size, MAX_BATCH_SLICES) if is_short else 1
+        backoff = 0.0 if is_idle else max(0.0, self._backoff_seconds + BACKOFF_FACTOR * took - waited)
+        if backoff > MIN_BACKOFF_SECONDS:
+            self._backoff_seconds = 0.0
+            self._loop.call_later(backoff, self._start_batch)
         else:
-            self._give()
+            self._backoff_seconds = backoff
+            self._start_batch()
+
+
+class _TxnQueue:
+    """A bounded first-in, first-out queue of large txns, limited by their cost."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        max_queued_cost: int,
+        timeout: float,
+        had_small_request: Callable[[float], bool],
+    ) -> None:
+        self._loop = loop
+        self._max_queued_cost = max_queued_cost
+        self._timeout = timeout
+        self._had_small_request = had_small_request
+        self._waiting: deque[tuple[int, asyncio.Future[None]]] = deque()
+        self._queued_cost = self._in_flight_cost = 0
+        self._backoff_until = 0.0
+        self._timer: asyncio.TimerHandle | None = None
+
+    @asynccontextmanager
+    async def admit(self, cost: int) -> AsyncIterator[None]:
+        """Wait for a txn's turn, and count it as in flight until the end of the block."""
+        await self._wait(cost)
+        start = self._loop.time()
+        try:
+            yield
+        finally:
+            if self._had_small_request(start):
+                now = self._loop.time()
+                backoff = min(now - start, cost * SECONDS_PER_OPERATION)
+                self._backoff_until = max(self._backoff_until, now + backoff)
+            self._release(cost)
+
+    async def _wait(self, cost: int) -> None:
+        if self._queued_cost + cost > self._max_queued_cost and self._waiting:
+            raise TooManyWrites(f"txns with {self._queued_cost} operations are waiting")
+        turn = self._loop.create_future()
+        self._waiting.append((cost, turn))
+        self._queued_cost += cost
+        self._dispatch()
+        try:
+            async with asyncio.timeout(self._timeout):
+                try:
+                    await turn
+                except asyncio.CancelledError:
+                    if not turn.cancelled():
+                        self._release(cost)  # cancelled just after it was admitted
+                    raise
+        except TimeoutError:
+            raise TooManyWrites("other txns took too long; nothing was done") from None
+
+    def _release(self, cost: int) -> None:
+        self._in_flight_cost -= cost
+        self._dispatch()
+
+    def _dispatch(self) -> None:
+        """Admit the queued txns that fit, unless a back-off is in progress."""
+        while self._waiting and self._timer is None:
+            cost, turn = self._waiting[0]
+            if not turn.cancelled():
+                if self._in_flight_cost and self._in_flight_cost + cost > MAX_IN_FLIGHT_COST:
+                    return  # the next release dispatches again
+                if self._loop.time() < self._backoff_until:
+                    self._timer = self._loop.call_at(self._backoff_until, self._end_backoff)
+                    return
+                self._in_flight_cost += cost
+                turn.set_result(None)
+            self._waiting.popleft()
+            self._queued_cost -= cost
+
+    def _end_backoff(self) -> None:
+        self._timer = None
+        self._dispatch()

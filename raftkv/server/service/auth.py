@@ -24,9 +24,9 @@ from raftkv.errors import (
 from raftkv.schema import auth as schema
 from raftkv.schema.kv import ResponseHeader
 from raftkv.server.auth.login_queue import LoginQueue
+from raftkv.server.auth.principal import address, current_principal
 from raftkv.server.node.node import Node
-from raftkv.server.service.header import fill_header
-from raftkv.server.service.principal import address, current_principal
+from raftkv.server.service.header import current_header, fill_header
 from raftkv.server.state.auth.store import AuthStore, Principal
 from raftkv.server.state.commands import GrantToken
 from raftkv.server.state.mvcc.bounds import bounds
@@ -67,7 +67,7 @@ class AuthService:
     async def status(self, request: schema.AuthStatusRequest) -> schema.AuthStatusResponse:
         """Report whether authentication is enabled."""
         await self._check_root()
-        return schema.AuthStatusResponse(self._header(), self._auth.enabled, self._auth.revision)
+        return schema.AuthStatusResponse(current_header(self._node), self._auth.enabled, self._auth.revision)
 
     async def authenticate(self, request: schema.AuthenticateRequest) -> schema.AuthenticateResponse:
         """Check a password and issue a token.
@@ -80,7 +80,7 @@ class AuthService:
             await self._check_password(request.name, request.password)
             with suppress(AuthOldRevision):  # the password may have changed meanwhile: check it again
                 token = await self._node.tokens.make(request.name, revision, self._grant)
-                return schema.AuthenticateResponse(self._header(), token)
+                return schema.AuthenticateResponse(current_header(self._node), token)
 
     async def _grant(self, user: Principal) -> str:
         """Create a simple token and replicate it to all members."""
@@ -120,7 +120,7 @@ class AuthService:
         user = self._auth.users.get(request.name)
         if user is None:
             raise UserNotFound
-        return schema.AuthUserGetResponse(self._header(), list(user.roles))
+        return schema.AuthUserGetResponse(current_header(self._node), list(user.roles))
 
     async def user_delete(self, request: schema.AuthUserDeleteRequest) -> schema.AuthUserDeleteResponse:
         """Remove a user."""
@@ -150,7 +150,7 @@ class AuthService:
     async def user_list(self, request: schema.AuthUserListRequest) -> schema.AuthUserListResponse:
         """List all users."""
         await self._check_root()
-        return schema.AuthUserListResponse(self._header(), sorted(self._auth.users))
+        return schema.AuthUserListResponse(current_header(self._node), sorted(self._auth.users))
 
     async def role_add(self, request: schema.AuthRoleAddRequest) -> schema.AuthRoleAddResponse:
         """Add a role."""
@@ -166,7 +166,7 @@ class AuthService:
                 raise
         if request.role not in self._auth.roles:
             raise RoleNotFound
-        return schema.AuthRoleGetResponse(self._header(), list(self._auth.roles[request.role]))
+        return schema.AuthRoleGetResponse(current_header(self._node), list(self._auth.roles[request.role]))
 
     async def role_delete(self, request: schema.AuthRoleDeleteRequest) -> schema.AuthRoleDeleteResponse:
         """Remove a role."""
@@ -175,7 +175,7 @@ class AuthService:
     async def role_list(self, request: schema.AuthRoleListRequest) -> schema.AuthRoleListResponse:
         """List all roles."""
         await self._check_root()
-        return schema.AuthRoleListResponse(self._header(), sorted(self._auth.roles))
+        return schema.AuthRoleListResponse(current_header(self._node), sorted(self._auth.roles))
 
     async def role_grant_permission(
         self, request: schema.AuthRoleGrantPermissionRequest
@@ -209,11 +209,6 @@ class AuthService:
         """Hash a password in a thread, because bcrypt is slow by design."""
         async with self._hashing.turn(address(), ""):
             return await _in_thread(_bcrypt, _truncate(password), self._cost)
-
-    def _header(self) -> ResponseHeader:
-        header = ResponseHeader(revision=self._node.machine.store.revision)
-        fill_header(header, self._node)
-        return header
 
 
 def _is_valid_range(permission: schema.Permission) -> bool:

@@ -1,15 +1,17 @@
 """etcd's Cluster service: listing and changing the members."""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 
 from raftkv.errors import (
     ChangeRefused,
     ConfigError,
     LearnerNotReady,
     MemberBadURLs,
+    MemberNotEnoughStarted,
     NoLeader,
     RequestTimedOut,
+    UnhealthyCluster,
 )
 from raftkv.raft import ChangeKind
 from raftkv.schema.cluster import (
@@ -25,15 +27,15 @@ from raftkv.schema.cluster import (
     MemberUpdateRequest,
     MemberUpdateResponse,
 )
-from raftkv.schema.kv import ResponseHeader
 from raftkv.server.config import check_url, member_id
 from raftkv.server.node.node import Node
-from raftkv.server.service.header import fill_header
-from raftkv.server.service.reconfiguration import check_addition, check_promotion, check_removal
+from raftkv.server.service.header import new_header
 from raftkv.server.state.membership import MemberInfo
 
 RETRY_SECONDS = 0.05
 """Delay before retrying a change that was refused because another one is in flight."""
+HEALTHY_SECONDS = 5.0
+"""A peer counts as active once it has been connected for this long."""
 
 
 class ClusterService:
@@ -58,7 +60,7 @@ class ClusterService:
             members = self._node.machine.membership.members()
         else:
             members = self._node.members()
-        return MemberListResponse(self._header(), [_to_api_member(member) for member in members])
+        return MemberListResponse(new_header(self._node, 0), [_to_api_member(member) for member in members])
 
     async def member_add(self, request: MemberAddRequest) -> MemberAddResponse:
         """Add a member; the operator starts it after this call returns.
@@ -72,14 +74,14 @@ class ClusterService:
         added = MemberInfo(new_id, "", urls, (), request.isLearner)
         kind = ChangeKind.ADD_LEARNER if request.isLearner else ChangeKind.ADD_VOTER
         members = await self._change(kind, added)
-        return MemberAddResponse(self._header(), _to_api_member(added), members)
+        return MemberAddResponse(new_header(self._node, 0), _to_api_member(added), members)
 
     async def member_remove(self, request: MemberRemoveRequest) -> MemberRemoveResponse:
         """Remove a member permanently. It shuts down when it learns of its removal."""
         if self._node.config.strict_reconfig_check:
             check_removal(self._node, request.ID)
         members = await self._change(ChangeKind.REMOVE, _member_with_id(request.ID))
-        return MemberRemoveResponse(self._header(), members)
+        return MemberRemoveResponse(new_header(self._node, 0), members)
 
     async def member_update(self, request: MemberUpdateRequest) -> MemberUpdateResponse:
         """Replace a member's peer URLs.
@@ -89,14 +91,14 @@ class ClusterService:
         urls = parse_peer_urls(request.peerURLs)
         updated = _member_with_id(request.ID)._replace(peer_urls=urls)
         members = await self._change(ChangeKind.UPDATE, updated)
-        return MemberUpdateResponse(self._header(), members)
+        return MemberUpdateResponse(new_header(self._node, 0), members)
 
     async def member_promote(self, request: MemberPromoteRequest) -> MemberPromoteResponse:
         """Promote a learner to a voter. It must have at least 90 % of the leader's log."""
         if self._node.config.strict_reconfig_check:
             check_promotion(self._node)
         members = await self._change(ChangeKind.PROMOTE, _member_with_id(request.ID))
-        return MemberPromoteResponse(self._header(), members)
+        return MemberPromoteResponse(new_header(self._node, 0), members)
 
     async def _change(self, kind: ChangeKind, member: MemberInfo) -> list[Member]:
         """Apply a membership change, waiting for changes in flight, and return all members."""
@@ -117,11 +119,6 @@ class ClusterService:
                 raise RequestTimedOut(str(error)) from error  # as in etcd, where proposals wait
             else:
                 return [_to_api_member(one) for one in members]
-
-    def _header(self) -> ResponseHeader:
-        header = ResponseHeader()
-        fill_header(header, self._node)
-        return header
 
 
 def parse_peer_urls(given: Iterable[str]) -> tuple[str, ...]:
@@ -149,3 +146,61 @@ def _to_api_member(member: MemberInfo) -> Member:
         clientURLs=list(member.client_urls),
         isLearner=member.is_learner,
     )
+
+
+def check_addition(node: Node, *, is_learner: bool) -> None:
+    """Reject an addition if the started voters would not form the new quorum, or if a voter is inactive.
+
+    This and the next two checks are etcd 3.5's ``--strict-reconfig-check``. A cluster with one started voter
+    may always add a second.
+    """
+    voters = _voters(node)
+    started = _started(voters)
+    if not is_learner and started < _majority(len(voters) + 1) and (started, len(voters)) != (1, 1):
+        raise MemberNotEnoughStarted(f"{started} of {len(voters) + 1} voters would have been started")
+    active = _active(node, voters)
+    if active < len(voters):
+        raise UnhealthyCluster(f"{active} of {len(voters)} voters are active")
+
+
+def check_promotion(node: Node) -> None:
+    """Reject a promotion if the started voters, including the promoted one, would not form the new quorum."""
+    voters = _voters(node)
+    if 1 + _started(voters) < _majority(len(voters) + 1):
+        raise MemberNotEnoughStarted(f"{1 + _started(voters)} of {len(voters) + 1} voters would be started")
+
+
+def check_removal(node: Node, member_id: int) -> None:
+    """Reject a removal if the remaining started voters, or the active ones, would not form a quorum.
+
+    A learner can always be removed. The check on active voters is skipped for an unreachable member.
+    """
+    if any(member.id == member_id and member.is_learner for member in node.members()):
+        return
+    voters = _voters(node)
+    others = [member for member in voters if member.id != member_id]
+    if _started(others) < _majority(len(others)):
+        raise MemberNotEnoughStarted(f"{_started(others)} of {len(others)} voters would have been started")
+    if member_id != node.member_id and node.connected_for(member_id) is None:
+        return
+    active = _active(node, voters)
+    if active - 1 < _majority(len(voters) - 1):
+        raise UnhealthyCluster(f"{active} of {len(voters)} voters are active")
+
+
+def _voters(node: Node) -> list[MemberInfo]:
+    return [member for member in node.members() if not member.is_learner]
+
+
+def _started(members: Sequence[MemberInfo]) -> int:
+    return sum(bool(member.name) for member in members)
+
+
+def _active(node: Node, members: Sequence[MemberInfo]) -> int:
+    seconds = (node.connected_for(member.id) for member in members if member.id != node.member_id)
+    own = sum(member.id == node.member_id for member in members)
+    return own + sum(since is not None and since > HEALTHY_SECONDS for since in seconds)
+
+
+def _majority(size: int) -> int:
+    return size // 2 + 1

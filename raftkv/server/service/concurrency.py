@@ -29,10 +29,10 @@ from raftkv.schema.kv import (
 )
 from raftkv.schema.lease import LeaseGrantRequest
 from raftkv.schema.watch import Event, EventType, WatchCreateRequest, WatchRequest, WatchResponse
+from raftkv.server.auth.principal import acting_as
 from raftkv.server.node.node import Node
 from raftkv.server.service.kv import KvService
 from raftkv.server.service.lease import LeaseService
-from raftkv.server.service.principal import acting_as
 from raftkv.server.service.watch import DENIED, WatchService
 from raftkv.server.state.auth.store import MEMBER
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS
@@ -42,7 +42,7 @@ SESSION_TTL_SECONDS = 60
 
 
 class Ticket(NamedTuple):
-    """A contender's place in a queue: its key, the key's create revision, and the header of the enqueuing txn.
+    """A contender's place in a queue: its key, its create revision, and the enqueuing txn's header.
 
     ``found`` is the existing key-value pair if the contender was already queued.
     """
@@ -54,7 +54,7 @@ class Ticket(NamedTuple):
 
 
 class QueueView(NamedTuple):
-    """One read of a queue: the newest key that is older than a ticket, and whether the ticket still exists."""
+    """One read of a queue: a ticket's predecessor, and whether the ticket still exists."""
 
     header: ResponseHeader
     older: KeyValue | None

@@ -1,14 +1,19 @@
-"""etcd's KV service: range, put, deleterange, txn, compaction.
+"""etcd's KV service: range, put, delete_range, txn and compact.
 
-Writes go through the log. Linearizable reads wait for a read barrier and are then answered from this
-member's own store; serializable ones are answered at once and may be stale. No step holds the event loop
-for long: a range is read in slices, at the revision it was opened at.
+This is where a request enters the store.
+
+- A write is validated and then proposed. ``Node.propose`` returns the response once the entry has been
+  committed by a majority and applied to this member's state machine.
+- A linearizable read waits for a read barrier (ReadIndex, thesis §6.4), which ensures that this member has
+  applied every write that completed before the read began. It then reads the local store.
+- A serializable read skips the barrier, so it needs no leader and may be stale.
+
+No request blocks the event loop for long: a large range is read in slices, all at one revision.
 """
 
 import asyncio
 from contextlib import ExitStack
 
-from raftkv.errors import TooManyOps
 from raftkv.schema.kv import (
     CompactionRequest,
     CompactionResponse,
@@ -23,27 +28,17 @@ from raftkv.schema.kv import (
     TxnRequest,
     TxnResponse,
 )
+from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
+from raftkv.server.service.checks import check_message, check_proposal
 from raftkv.server.service.header import fill_header
-from raftkv.server.service.limits import check_message, check_proposal
-from raftkv.server.service.principal import current_principal
-from raftkv.server.service.txn_admission import (
-    NESTED_OPS_FACTOR,
-    SMALL,
-    WAITING_A_WRITE,
-    Cost,
-    LargeTxns,
-    count_keys,
-    count_operations,
-    key_limit,
-)
+from raftkv.server.service.txn_cost import check_keys, estimate_cost
 from raftkv.server.state.auth.permissions import check_request
 from raftkv.server.state.mvcc import validate
-from raftkv.server.state.mvcc.open_txn import OpenTxn
 from raftkv.server.state.mvcc.range import RangeScan
 from raftkv.server.state.mvcc.slicing import finish
 from raftkv.server.state.mvcc.store import Store
-from raftkv.server.state.mvcc.txn import is_read_only, is_serializable, plan_txn
+from raftkv.server.state.mvcc.txn import OpenTxn, is_read_only, is_serializable, plan_txn
 
 RANGE_SLICE_KEYS = 1000
 """Keys scanned per slice, 1 to 2 ms. A longer range yields to other requests between slices."""
@@ -53,51 +48,48 @@ COMPACTION_POLL_SECONDS = 0.005
 
 
 class KvService:
-    """The key-value calls of one member.
+    """The KV service of one member.
 
-    Every method raises RequestError (refused, nothing done), RequestTimedOut and NodeStopped (outcome
-    unknown), NoSpace and TooManyRequests (certainly not done).
+    The error that a method raises tells the client whether the request took effect:
+
+    - RequestError: the request was rejected and had no effect.
+    - NoSpace, TooManyRequests: it was definitely not applied, and can be retried.
+    - RequestTimedOut, NodeStopped: the outcome is unknown; the entry may still commit.
     """
 
     def __init__(self, node: Node) -> None:
         self._node = node
         self._max_request_bytes = node.config.max_request_bytes
         self._max_txn_ops = node.config.max_txn_ops
-        loop, patience = asyncio.get_running_loop(), node.config.request_timeout
-        most_waiting = WAITING_A_WRITE * node.config.max_pending_writes
-        self._large = LargeTxns(loop, most_waiting, patience)
-        self._large_local = LargeTxns(loop, most_waiting, patience, self._large)
 
     @property
     def _store(self) -> Store:
-        """The store as it is now: a snapshot that is installed brings another one."""
+        """The current store. It must not be cached, because installing a snapshot replaces it."""
         return self._node.machine.store
+
+    async def put(self, request: PutRequest) -> PutResponse:
+        """Write one key."""
+        size = check_message(request, self._max_request_bytes)
+        if not self._node.quota.admits(request):
+            await self._node.quota.refuse()  # activates the NOSPACE alarm, then raises
+        validate.check_put(request)
+        check_proposal(size, self._max_request_bytes)
+        response: PutResponse = await self._node.propose(request, current_principal())
+        fill_header(response.header, self._node)
+        return response
 
     async def range(self, request: RangeRequest) -> RangeResponse:
         """Read one key or a range of keys."""
-        self._large.record_small_request()
         check_message(request, self._max_request_bytes)
         validate.check_range(request)
         if not request.serializable:
             await self._node.read_barrier()
-        self._check_read(request)
+        self._authorize_read(request)
         if request.range_end:
             with self._store.open_range(request) as scan:
-                response = await self._finish(scan)
+                response = await self._read_in_slices(scan)
         else:
             response = self._store.range(request)
-        fill_header(response.header, self._node)
-        return response
-
-    async def put(self, request: PutRequest) -> PutResponse:
-        """Write one key."""
-        self._large.record_small_request()
-        size = check_message(request, self._max_request_bytes)
-        if not self._node.quota.admits(request):
-            await self._node.quota.refuse()
-        validate.check_put(request)
-        check_proposal(size, self._max_request_bytes)
-        response: PutResponse = await self._node.propose(request, current_principal())
         fill_header(response.header, self._node)
         return response
 
@@ -111,66 +103,49 @@ class KvService:
         return response
 
     async def txn(self, request: TxnRequest) -> TxnResponse:
-        """Run a transaction; one that only reads does not go through the log."""
+        """Run a transaction. A read-only one is served like a range and does not go through the log."""
         size = check_message(request, self._max_request_bytes)
         if not self._node.quota.admits(request):
             await self._node.quota.refuse()
         validate.check_txn(request, self._max_txn_ops)
-        operations = count_operations(request)
-        if operations > NESTED_OPS_FACTOR * self._max_txn_ops:
-            raise TooManyOps
-        cost = Cost(operations, count_keys(request, self._store.table))
-        if cost.total <= SMALL:
-            self._large.record_small_request()
-            return await self._run(request, size, cost)
-        # Who needs no leader does not wait for those who wait for one.
-        is_local = is_read_only(request) and is_serializable(request)
-        async with (self._large_local if is_local else self._large).turn(cost.total):
-            return await self._run(request, size, cost)
-
-    async def _run(self, request: TxnRequest, size: int, cost: Cost) -> TxnResponse:
-        if cost.keys and cost.keys > key_limit(self._store.table):
-            raise TooManyOps
-        if is_read_only(request):
-            if not is_serializable(request):
-                await self._node.read_barrier()
-            self._check_read(request)
-            response = await self._read_txn(request)
-        else:
-            check_proposal(size, self._max_request_bytes)
-            response = await self._propose_txn(request)
+        cost = estimate_cost(request, self._store.table, self._max_txn_ops)
+        read_only = is_read_only(request)
+        is_local = read_only and is_serializable(request)
+        async with self._node.scheduler.admit(cost.total, is_local=is_local):  # only large txns wait here
+            check_keys(cost, self._store.table)
+            if read_only:
+                if not is_local:
+                    await self._node.read_barrier()
+                response = await self._read_txn(request)
+            else:
+                check_proposal(size, self._max_request_bytes)
+                response = await self._write_txn(request)
         fill_header(response.header, self._node)
         return response
 
-    async def _propose_txn(self, request: TxnRequest) -> TxnResponse:
-        """Run a txn that writes; what it reads is read here, once it is applied, as it was then."""
-        answer: TxnResponse | OpenTxn = await self._node.propose(request, current_principal())
-        if isinstance(answer, TxnResponse):
-            return answer
-        with answer as txn:
-            while True:
-                if txn.step(RANGE_SLICE_KEYS):
-                    return txn.response
-                await self._node.scheduler.next()
-
     async def compact(self, request: CompactionRequest) -> CompactionResponse:
-        """Let history below a revision go; ``physical`` waits until it is gone on this member."""
+        """Discard the history below a revision. ``physical`` waits until this member has freed it."""
         check_message(request, self._max_request_bytes)
         validate.check_compaction(request)
         response: CompactionResponse = await self._node.propose(request, current_principal())
         if request.physical:
-            await self._removed(request.revision)
+            await wait_for_compaction(self._node, request.revision)
         fill_header(response.header, self._node)
         return response
 
-    def _check_read(self, request: RangeRequest | TxnRequest) -> None:
-        """Refuse to read what the asker may not; what is written the state machine checks."""
-        auth = self._node.machine.auth
-        if auth.enabled and (ranges := auth.ranges_of(current_principal())) is not None:
-            check_request(ranges, request, self._store)
+    async def _write_txn(self, request: TxnRequest) -> TxnResponse:
+        """Propose a txn, and then read its ranges as they were when it was applied."""
+        result: TxnResponse | OpenTxn = await self._node.propose(request, current_principal())
+        if isinstance(result, TxnResponse):
+            return result
+        with result as txn:
+            while not txn.step(RANGE_SLICE_KEYS):
+                await self._node.scheduler.next()
+            return txn.response
 
     async def _read_txn(self, request: TxnRequest) -> TxnResponse:
-        """Answer a txn of plain ranges as of this moment, reading in slices."""
+        """Run a read-only txn at the current revision, in slices."""
+        self._authorize_read(request)
         store, revision = self._store, self._store.revision
         with ExitStack() as pinned:
             pinned.callback(store.pin(revision))
@@ -178,21 +153,29 @@ class KvService:
             is_large = self._node.machine.is_large(request, RANGE_SLICE_KEYS)
             plan = await self._node.scheduler.run(planning) if is_large else finish(planning)
             response = TxnResponse(ResponseHeader(revision=revision), plan.succeeded)
-            # all opened before any is read: one that can't be read fails the txn, and all see one state
+            # Open all ranges before reading any: one that is compacted fails the whole txn.
             reads = [op.request_range for op in plan.operations if op.request_range is not None]
             scans = [pinned.enter_context(store.open_range_as_of(read, revision)) for read in reads]
             for scan in scans:
-                response.responses.append(ResponseOp(response_range=await self._finish(scan)))
+                response.responses.append(ResponseOp(response_range=await self._read_in_slices(scan)))
         return response
 
-    async def _removed(self, revision: int) -> None:
-        while True:
-            if self._store.compacted_physically() >= revision:
-                return
-            await asyncio.sleep(COMPACTION_POLL_SECONDS)
-
-    async def _finish(self, scan: RangeScan) -> RangeResponse:
-        """Read in slices; others have the event loop between two of them."""
+    async def _read_in_slices(self, scan: RangeScan) -> RangeResponse:
+        """Run a scan to its end, letting other requests run between its slices."""
         while not scan.step(RANGE_SLICE_KEYS):
             await self._node.scheduler.next()
         return scan.response()
+
+    def _authorize_read(self, request: RangeRequest | TxnRequest) -> None:
+        """Check the caller's read permission. Writes are authorized by the state machine."""
+        auth = self._node.machine.auth
+        if auth.enabled and (ranges := auth.ranges_of(current_principal())) is not None:
+            check_request(ranges, request, self._store)
+
+
+async def wait_for_compaction(node: Node, revision: int) -> None:
+    """Wait until this member has physically removed the history below ``revision``."""
+    while True:
+        if node.machine.store.compacted_physically() >= revision:
+            return
+        await asyncio.sleep(COMPACTION_POLL_SECONDS)

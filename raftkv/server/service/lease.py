@@ -7,8 +7,7 @@ forward keep-alives and time-to-live requests to it.
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 
-from raftkv.errors import TooManyLeases
-from raftkv.schema.kv import ResponseHeader
+from raftkv.errors import PermissionDenied, TooManyLeases
 from raftkv.schema.lease import (
     LeaseGrantRequest,
     LeaseGrantResponse,
@@ -22,22 +21,34 @@ from raftkv.schema.lease import (
     LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 )
+from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
 from raftkv.server.node.questions import KeepAlive, TimeToLive
-from raftkv.server.service.guard import authorize
-from raftkv.server.service.header import fill_header
-from raftkv.server.service.learner import check_learner
-from raftkv.server.service.lease_permissions import RenewalCheck
-from raftkv.server.service.principal import current_principal
-from raftkv.server.state.auth.permissions import check_read
+from raftkv.server.service.checks import authorize, check_learner
+from raftkv.server.service.header import current_header, fill_header
+from raftkv.server.state.auth.permissions import (
+    Ranges,
+    check_read,
+    check_request,
+    find_unwritable_key,
+    has_many_unchecked_keys,
+)
 from raftkv.server.state.mvcc import validate
 from raftkv.server.state.mvcc.bounds import bounds
+from raftkv.server.state.mvcc.slicing import Pauses
+from raftkv.server.state.mvcc.versions import LEASE
 
 LIST_SLICE_LEASES = 2000
 """Leases listed per slice, about 1 ms."""
 
 CHECK_SLICE_KEYS = 500
 """Keys checked for read permission per slice, about 1 ms."""
+
+KEYS_PER_SLICE = 1000
+"""Keys checked in one turn of the event loop. A lease with more unchecked keys is scanned in slices."""
+
+MAX_DENIALS = 1000
+"""Remembered denials; beyond this number all are forgotten."""
 
 
 class LeaseService:
@@ -89,7 +100,7 @@ class LeaseService:
 
     async def keep_alive_once(self, request: LeaseKeepAliveRequest) -> LeaseKeepAliveResponse:
         """Renew one lease. The caller needs write permission on all its keys: see also ``keep_alive``."""
-        header = self._header()
+        header = current_header(self._node)
         if self._node.machine.auth.enabled:
             await self._renewals.check(request.ID)
         seconds = await self._node.ask_leader_again(KeepAlive(request.ID))
@@ -103,7 +114,7 @@ class LeaseService:
             await self._node.read_barrier()
             keys = self._node.machine.store.table.attachments.unsorted_keys_of(request.ID)
             await self._check_keys(keys)
-        return LeaseTimeToLiveResponse(self._header(), request.ID, left, granted, keys)
+        return LeaseTimeToLiveResponse(current_header(self._node), request.ID, left, granted, keys)
 
     async def leases(self, request: LeaseLeasesRequest) -> LeaseLeasesResponse:
         """List the leases that this member knows. The leader sorts them by expiry time."""
@@ -114,7 +125,7 @@ class LeaseService:
                 await self._check_keys(self._node.machine.store.table.attachments.unsorted_keys_of(lease))
             listed += [LeaseStatus(lease) for lease in leases[start : start + LIST_SLICE_LEASES]]
             await asyncio.sleep(0)
-        return LeaseLeasesResponse(self._header(), listed)
+        return LeaseLeasesResponse(current_header(self._node), listed)
 
     async def _check_keys(self, keys: Sequence[bytes]) -> None:
         """Raise PermissionDenied unless the caller may read all of ``keys``. Runs in slices."""
@@ -126,7 +137,77 @@ class LeaseService:
                 check_read(ranges, bounds(key, b""))
             await asyncio.sleep(0)
 
-    def _header(self) -> ResponseHeader:
-        header = ResponseHeader(revision=self._node.machine.store.revision)
-        fill_header(header, self._node)
-        return header
+
+class RenewalCheck:
+    """Authorizes keep-alives: as in etcd, the caller needs write permission on every key of the lease.
+
+    ``Ranges.leases`` records up to which revision a user may write a lease's keys, so a repeated keepalive
+    looks only at the keys written since.
+    """
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._scanning = asyncio.Lock()  # a scan copies the list of keys, so only one runs at a time
+        self._denials: dict[tuple[str, int], bytes] = {}  # user and lease -> the key at which a scan failed
+
+    async def check(self, lease: int) -> None:
+        """Raise PermissionDenied unless the caller may renew a lease.
+
+        Also raises what ``Node.read_barrier`` and ``AuthStore.check_user`` raise.
+        """
+        if self._ranges() is None:
+            return
+        await self._catch_up()
+        if self._check_quickly(lease):
+            return
+        async with self._scanning:
+            if not self._check_quickly(lease):
+                await self._scan(lease)
+
+    async def _catch_up(self) -> None:
+        """Pass a read barrier: the leader renews without knowing the caller, and this member may lag.
+
+        A member that cannot write its log cannot catch up. It decides on the state that it has, as etcd
+        always does, because waiting would let the lease of a live client expire.
+        """
+        node = self._node
+        barrier = asyncio.ensure_future(node.read_barrier())
+        try:
+            while not barrier.done():
+                await asyncio.wait({barrier}, timeout=node.config.heartbeat_interval / 1000)
+                if not barrier.done() and (node.is_disk_stalled or not node.wal.has_room):
+                    return
+            barrier.result()
+        finally:
+            barrier.cancel()
+
+    def _ranges(self) -> Ranges | None:
+        return self._node.machine.auth.ranges_of(current_principal())
+
+    def _check_quickly(self, lease: int) -> bool:
+        """Return True if the renewal is allowed, False if only a scan can tell. Raises PermissionDenied."""
+        ranges, store = self._ranges(), self._node.machine.store
+        if ranges is None:
+            return True
+        denied = self._denials.get((current_principal().user, lease))
+        if denied is not None and denied not in ranges.write:
+            version = store.table.live(denied)
+            if version is not None and version[LEASE] == lease:
+                raise PermissionDenied
+        if has_many_unchecked_keys(ranges, lease, store, KEYS_PER_SLICE):
+            return False
+        check_request(ranges, LeaseRevokeRequest(lease), store)  # a revocation needs the same permission
+        return True
+
+    async def _scan(self, lease: int) -> None:
+        """Check the keys that the lease has now against the permissions that the caller has now."""
+        ranges, store, user = self._ranges(), self._node.machine.store, current_principal().user
+        assert ranges is not None, "root needs no scan"
+        scan = Pauses(find_unwritable_key(ranges, lease, store, KEYS_PER_SLICE))
+        for _ in scan:
+            await asyncio.sleep(0)
+        if scan.result is not None:
+            if len(self._denials) >= MAX_DENIALS:
+                self._denials.clear()
+            self._denials[user, lease] = scan.result
+            raise PermissionDenied

@@ -1,11 +1,22 @@
 """etcd's Maintenance service: status, alarms, backups, hashes, defragmentation and leadership transfer."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterator
+import re
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+from contextlib import suppress
 from hashlib import sha256
 from zlib import crc32
 
-from raftkv.errors import InvalidRequest, TooManyBackups, TransferTimedOut
+from raftkv.errors import (
+    DowngradeImpossible,
+    InvalidDowngradeTarget,
+    InvalidRequest,
+    NoDowngrade,
+    TooManyBackups,
+    TransferTimedOut,
+    UnknownAction,
+    WrongVersionFormat,
+)
 from raftkv.raft import NO_NODE, Role
 from raftkv.schema.kv import ResponseHeader
 from raftkv.schema.maintenance import (
@@ -16,6 +27,7 @@ from raftkv.schema.maintenance import (
     AlarmType,
     DefragmentRequest,
     DefragmentResponse,
+    DowngradeAction,
     DowngradeRequest,
     DowngradeResponse,
     HashKVRequest,
@@ -29,13 +41,12 @@ from raftkv.schema.maintenance import (
     StatusRequest,
     StatusResponse,
 )
+from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
-from raftkv.server.service.defragment import defragment
-from raftkv.server.service.downgrade import CLUSTER_VERSION, check_downgrade
-from raftkv.server.service.header import fill_header
-from raftkv.server.service.principal import current_principal
+from raftkv.server.service.header import current_header, fill_header, new_header
+from raftkv.server.service.kv import wait_for_compaction
 from raftkv.server.state.machine import Machine
-from raftkv.server.state.parts import Block
+from raftkv.server.state.sections import Block
 
 ETCD_VERSION = "3.5.1"
 """The etcd version whose API raftkv implements."""
@@ -55,6 +66,21 @@ LEADER_POLL_SECONDS = 0.01
 """Interval at which ``move_leader`` polls the leader: no event reports an aborted transfer."""
 
 READ_BYTES = 8 * BLOB_BYTES
+
+
+REPACK_BLOCKS = 16
+"""Blocks of the key index rewritten in one slice: well under a millisecond."""
+
+CLUSTER_VERSION = "3.5.0"
+"""The lowest API version among the members, in the form that etcd reports it."""
+
+DOWNGRADE_TARGET = (3, 4)
+"""The previous minor version: the only one to which etcd would allow a downgrade."""
+
+_NUMBER = r"([0-9]{1,19})"
+_IDENTIFIERS = r"(?:[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?"
+_SEMVER = re.compile(rf"{_NUMBER}\.{_NUMBER}(?:\.{_NUMBER}(?:-{_IDENTIFIERS})?(?:\+{_IDENTIFIERS})?)?")
+_MAX_INT64 = 2**63 - 1
 
 
 class MaintenanceService:
@@ -184,9 +210,9 @@ class MaintenanceService:
                     more = hashing.step()
                 await asyncio.sleep(0)
         self._node.metrics.revision_hashes.observe(self._node.metrics.now() - begin)
-        header = ResponseHeader(revision=hashing.current)
-        fill_header(header, self._node)
-        return HashKVResponse(header, hashing.value, hashing.compact_revision)
+        return HashKVResponse(
+            new_header(self._node, hashing.current), hashing.value, hashing.compact_revision
+        )
 
     async def move_leader(self, request: MoveLeaderRequest) -> MoveLeaderResponse:
         """Transfer leadership to a voter and return once it leads (thesis §3.10).
@@ -206,12 +232,64 @@ class MaintenanceService:
     async def downgrade(self, request: DowngradeRequest) -> DowngradeResponse:
         """Validate a downgrade request. See ``check_downgrade``."""
         await check_downgrade(request, self._node.read_barrier)
-        header = ResponseHeader(revision=self._machine.store.revision)
-        fill_header(header, self._node)
-        return DowngradeResponse(header, CLUSTER_VERSION)
+        return DowngradeResponse(current_header(self._node), CLUSTER_VERSION)
 
 
 def describe_alarm(alarm: AlarmMember) -> str:
     """Format an alarm as etcd does in a status response, including the trailing space."""
     member = f"memberID:{alarm.memberID} " if alarm.memberID else ""
     return f"{member}alarm:{AlarmType(alarm.alarm).name} "
+
+
+async def defragment(node: Node) -> None:
+    """Finish compaction, repack the key index, write a new snapshot and return free memory to the OS.
+
+    etcd rewrites its database file and serves nothing meanwhile. Here every step but the last is sliced, the
+    member keeps serving, and no response changes. The new snapshot allows the log before it to be deleted.
+    Raises NoSpace (the snapshot does not fit), StorageError, NodeStopped.
+    """
+    await wait_for_compaction(node, node.machine.store.compact_revision)
+    next_key: bytes | None = b""
+    while next_key is not None:
+        next_key = node.machine.store.repack_step(next_key, REPACK_BLOCKS)
+        await asyncio.sleep(0)
+    await node.snapshot_now()
+    with node.latency.timed("free memory"):
+        _free_memory()
+
+
+def _free_memory() -> None:
+    """Ask the C library to return free memory to the OS. Only glibc supports this."""
+    with suppress(ImportError, OSError, AttributeError):  # no ctypes, a static Python, or another C library
+        import ctypes
+
+        ctypes.CDLL(None).malloc_trim(0)
+
+
+async def check_downgrade(request: DowngradeRequest, barrier: Callable[[], Awaitable[None]]) -> None:
+    """Validate a downgrade request, with the checks of etcd 3.5.1 in the same order.
+
+    raftkv has only one storage version, so a downgrade can be validated but never started. Raises
+    WrongVersionFormat, InvalidDowngradeTarget, NoDowngrade (nothing to cancel), UnknownAction,
+    DowngradeImpossible (on an attempt to start one), and the errors of ``barrier``.
+    """
+    match request.action:
+        case DowngradeAction.VALIDATE | DowngradeAction.ENABLE:
+            target = _parse_version(request.version)
+            await barrier()
+            if target != DOWNGRADE_TARGET:
+                raise InvalidDowngradeTarget
+            if request.action == DowngradeAction.ENABLE:
+                raise DowngradeImpossible
+        case DowngradeAction.CANCEL:
+            await barrier()
+            raise NoDowngrade
+        case _:
+            raise UnknownAction
+
+
+def _parse_version(text: str) -> tuple[int, int]:
+    match = _SEMVER.fullmatch(text)
+    if match is None or any(int(number) > _MAX_INT64 for number in match.groups(default="0")):
+        raise WrongVersionFormat
+    return int(match[1]), int(match[2])

@@ -20,9 +20,9 @@ from raftkv.schema.watch import (
     WatchRequest,
     WatchResponse,
 )
+from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
-from raftkv.server.service.header import fill_header
-from raftkv.server.service.principal import current_principal
+from raftkv.server.service.header import new_header
 from raftkv.server.service.watch_replies import WatchReply
 from raftkv.server.state.auth.store import AuthStore, Principal
 from raftkv.server.state.mvcc.bounds import FROM_KEY, Bounds, bounds
@@ -248,7 +248,7 @@ class WatchStream:
         return watch.synced and watch.start_revision <= self._node.watches.delivered + 1
 
     def _tick(self) -> None:
-        """Send a progress notification to each watch that requested them and was quiet since the last tick."""
+        """Send a progress notification to each watch that wants one and was quiet since the last tick."""
         notified = [watch for watch in self._watches.values() if watch.notified]
         self._ticking = self._loop.call_later(self._interval, self._tick) if notified else None
         for watch in notified:
@@ -264,9 +264,7 @@ class WatchStream:
         self._wake()
 
     def _header(self, revision: int) -> ResponseHeader:
-        header = ResponseHeader(revision=revision)
-        fill_header(header, self._node)
-        return header
+        return new_header(self._node, revision)
 
     @property
     def watching(self) -> int:

@@ -1,5 +1,5 @@
-"""The replicated state machine: a multi-version key-value store, members and request ids.
+"""The replicated state machine: the key-value store, leases, members, auth, alarms and deduplication.
 
-Pure: no clock, chance, files or tasks, and nothing known of Raft. The node feeds it committed
-entries through ``Machine``; every member that applied the same entries holds the same content.
+The node passes committed entries to ``machine.Machine``, and members that have applied the same entries hold
+the same state. The package is pure: it uses no clock, randomness, files or tasks, and does not import Raft.
 """

@@ -13,7 +13,7 @@ from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmMember, AlarmRequest, AlarmType
 from raftkv.server.state.commands import CommandRequest, ExpireLease
 from raftkv.server.state.leases import LEASE_BYTES
-from raftkv.server.state.parts import CopiedDump, invalid_snapshot, pack_block, unpack_block
+from raftkv.server.state.sections import CopiedDump, invalid_snapshot, pack_block, unpack_block
 
 PUT_OVERHEAD_BYTES = 256
 """Bytes that etcd's quota charges for a put in addition to its key and value."""

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import ClassVar
 
 from raftkv.errors import FormatTooNew
-from raftkv.server.state.parts import CopiedDump, invalid_snapshot, pack_block, unpack_block
+from raftkv.server.state.sections import CopiedDump, invalid_snapshot, pack_block, unpack_block
 
 FIRST_LEVEL = 1
 """The level of the first log format. Assumed for a member or a log that states no level."""
@@ -33,7 +33,7 @@ def check_supported(level: int) -> None:
     """Raise FormatTooNew for a level that this version does not support."""
     if level > SUPPORTED_LEVEL:
         raise FormatTooNew(
-            f"the cluster is at level {level}, from a later version; this version supports up to {SUPPORTED_LEVEL}"
+            f"the cluster is at level {level}, which needs a later version; supported: {SUPPORTED_LEVEL}"
         )
 
 

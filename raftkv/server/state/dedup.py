@@ -14,7 +14,7 @@ from functools import lru_cache
 from typing import Any, ClassVar
 
 from raftkv.server.state.commands import RequestId
-from raftkv.server.state.parts import CopiedDump, invalid_snapshot, pack_block, unpack_block
+from raftkv.server.state.sections import CopiedDump, invalid_snapshot, pack_block, unpack_block
 
 WINDOW = 65_536
 """Sequence numbers tracked per boot, one byte each. Older ones count as duplicates."""
@@ -122,7 +122,7 @@ class Sessions:
         ]
 
     def dump(self) -> CopiedDump:
-        """See ``Section``: an empty block, then ``[member, boot, highest, zlib-compressed ring]`` per boot."""
+        """See ``Section``: an empty block, then ``[member, boot, highest, zlib(ring)]`` per boot."""
         copied = self.content()
         return CopiedDump(_encode(session) for session in [(), *copied])
 

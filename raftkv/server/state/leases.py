@@ -10,7 +10,7 @@ from typing import Any, ClassVar
 
 from raftkv import errors
 from raftkv.schema.lease import LeaseCheckpoint
-from raftkv.server.state.parts import invalid_snapshot, pack_block, unpack_block
+from raftkv.server.state.sections import invalid_snapshot, pack_block, unpack_block
 
 LEASE_BYTES = 64
 """Bytes that a lease adds to the size of the data, as in etcd."""
@@ -112,7 +112,7 @@ class Leases:
         return changed
 
     def content(self) -> Iterator[Any]:
-        """See ``Section``: (id, granted seconds, seconds of the checkpoint or 0, index of the grant), by id."""
+        """See ``Section``: (id, TTL, checkpoint or 0, index of the grant), ordered by id."""
         for lease in sorted(self._granted):
             yield lease, self._granted[lease], self._remaining.get(lease, 0), self._granted_at[lease]
 

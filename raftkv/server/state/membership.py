@@ -17,7 +17,7 @@ from raftkv.errors import (
 )
 from raftkv.server.state.cluster_version import BOOTSTRAP_LEVEL, FIRST_LEVEL
 from raftkv.server.state.commands import PublishMember, RequestId
-from raftkv.server.state.parts import CopiedDump
+from raftkv.server.state.sections import CopiedDump
 
 FORMAT_VERSION = 1
 

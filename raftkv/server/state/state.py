@@ -7,7 +7,7 @@ from raftkv.server.state.dedup import Sessions
 from raftkv.server.state.leases import Leases
 from raftkv.server.state.membership import Membership
 from raftkv.server.state.mvcc.store import Store
-from raftkv.server.state.parts import Section
+from raftkv.server.state.sections import Section
 from raftkv.server.state.storage_ids import StorageIds
 
 OPTIONAL_SECTIONS = frozenset({"auth", "leases", "level", "storage"})

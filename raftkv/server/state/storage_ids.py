@@ -7,7 +7,7 @@ directory has forgotten both, and its new storage id gives that away (``raftkv.s
 from collections.abc import Collection
 from typing import ClassVar
 
-from raftkv.server.state.parts import CopiedDump, invalid_snapshot, pack_block, unpack_block
+from raftkv.server.state.sections import CopiedDump, invalid_snapshot, pack_block, unpack_block
 
 
 class StorageIds:

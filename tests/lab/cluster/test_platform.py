@@ -15,7 +15,7 @@ import pytest
 from raftkv.client import http
 from raftkv.lab.cluster import LocalCluster, free_ports, ports, processes
 from raftkv.lab.cluster.processes import wait_until
-from raftkv.server.service import defragment
+from raftkv.server.service import maintenance
 from tests import guardian
 from tests.cli.command import SECONDS, environment
 
@@ -213,8 +213,8 @@ def test_a_member_does_not_need_ctypes():
     code = f"""
 import sys
 sys.modules["_ctypes"] = None
-import raftkv.server.main, {defragment.__name__} as defragment
-defragment._free_memory()
+import raftkv.server.main, {maintenance.__name__} as defragment
+maintenance._free_memory()
 print("ctypes" in sys.modules)
 """
     assert run_python(code) == "False\n"

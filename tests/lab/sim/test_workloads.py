@@ -20,7 +20,7 @@ from raftkv.server.service.concurrency import WaitQueue
 from raftkv.server.service.watch import WatchStream
 from raftkv.server.state.mvcc.dump import CHANGES, VERSIONS
 from raftkv.server.state.mvcc.store import Store
-from raftkv.server.state.parts import pack_block
+from raftkv.server.state.sections import pack_block
 
 SHORT = 5.0
 """When a short run heals."""

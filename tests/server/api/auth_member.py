@@ -30,11 +30,10 @@ from raftkv.server.api.call_metrics import PATHS
 from raftkv.server.api.debug.endpoints import OwnPages
 from raftkv.server.api.grpc.calls import RECIPES
 from raftkv.server.api.ops.health import Query
-from raftkv.server.auth.jwt_options import JwtOptions
-from raftkv.server.auth.jwt_tokens import JwtTokens
+from raftkv.server.auth.jwt import JwtOptions, JwtTokens
 from raftkv.server.config import Config
 from raftkv.server.runtime.event_bus import EventBus
-from raftkv.server.runtime.tally import Traffic
+from raftkv.server.runtime.metrics import Traffic
 from raftkv.server.state.auth.store import MEMBER
 from raftkv.trace import discard
 from tests.server.service.fake_node import FakeNode
@@ -92,7 +91,7 @@ class Member:
         auth.add_token(token, user)
         self.node.tokens.tick()
         if is_over:
-            self.node.tokens._ends[token] = 0.0
+            self.node.tokens._expires_at[token] = 0.0
         return token
 
     def forged(self) -> str:

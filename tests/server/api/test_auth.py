@@ -33,11 +33,11 @@ from raftkv.server import api
 from raftkv.server.api.call_options import CallOptions, address_of
 from raftkv.server.api.ops.health import Query
 from raftkv.server.api.routes import Route, Routes
+from raftkv.server.auth.principal import acting_as, address
 from raftkv.server.config import Config
 from raftkv.server.runtime.event_bus import EventBus
-from raftkv.server.runtime.tally import Traffic
+from raftkv.server.runtime.metrics import Traffic
 from raftkv.server.service import LeaseService
-from raftkv.server.service.principal import acting_as, address
 from raftkv.server.state.auth.store import MEMBER, Principal
 from raftkv.server.state.commands import GrantToken
 from raftkv.trace import discard
@@ -88,7 +88,7 @@ async def tokens(port: int, node: FakeNode) -> dict[str, str]:
         answer = await said(port, "auth/authenticate", {"name": user, "password": user[0]})
         found[name] = answer["token"]
     node.tokens.tick()
-    node.tokens._ends[found["expired"]] = 0.0
+    node.tokens._expires_at[found["expired"]] = 0.0
     return found
 
 

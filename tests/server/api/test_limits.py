@@ -24,7 +24,7 @@ from raftkv.schema.watch import WatchCreateRequest, WatchRequest, WatchResponse
 from raftkv.server import api
 from raftkv.server.api.status import status_of
 from raftkv.server.config import Config
-from raftkv.server.runtime.limits import LIMITS
+from raftkv.server.runtime.metrics import LIMITS
 from raftkv.server.runtime.streams import OpenStreams
 from raftkv.server.service import LeaseService
 from tests.cli.command import ROOT

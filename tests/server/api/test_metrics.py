@@ -17,7 +17,7 @@ from raftkv.server.api.call_metrics import CODES, METHODS, PATHS
 from raftkv.server.api.ops.exposition import counters, gauge, histogram, render
 from raftkv.server.config import Config
 from raftkv.server.runtime.event_bus import EventBus
-from raftkv.server.runtime.tally import Histogram, Traffic, exponential
+from raftkv.server.runtime.metrics import Histogram, Traffic, exponential
 from raftkv.trace import discard
 from tests.server.api.http import CORS, call, encode, exchange
 from tests.server.node.loopback import LoopbackCluster

@@ -18,7 +18,7 @@ from raftkv.server.api.listener import ClientPort, HttpConnection
 from raftkv.server.config import Config
 from raftkv.server.main import loop_factory
 from raftkv.server.runtime.event_bus import EventBus
-from raftkv.server.runtime.tally import Traffic
+from raftkv.server.runtime.metrics import Traffic
 from raftkv.trace import discard
 from tests.server.api.http import call, encode, exchange
 from tests.server.service.fake_node import FakeNode

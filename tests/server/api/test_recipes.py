@@ -102,7 +102,7 @@ async def test_the_leader_is_observed_over_a_websocket(port: int, node: FakeNode
     async with asyncio.timeout(20):
         while len(node.streams):
             await asyncio.sleep(0.001)
-    assert node.watches._live == 0
+    assert node.watches.synced == 0
 
 
 async def test_leases_are_kept_alive_over_a_websocket(port: int, node: FakeNode) -> None:

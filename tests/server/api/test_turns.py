@@ -28,11 +28,11 @@ class Held(Scheduler):
     """Turns that come when the test says so."""
 
     def __init__(self) -> None:
-        super().__init__(asyncio.get_running_loop())
+        super().__init__(asyncio.get_running_loop(), 1000, 60.0)
         self.waiting: list[asyncio.Future[None]] = []
         self.small = 0
 
-    def record_small_request(self) -> None:
+    def record_small_request(self, response: object = None) -> None:
         self.small += 1
 
     def turn(self) -> asyncio.Future[None]:

@@ -141,7 +141,7 @@ async def test_a_complete_body_is_answered_and_the_stream_goes_on(port: int, nod
         line(3, b',"watch_id":"1"' + events),
     }
     await stream.close()
-    await until(lambda: node.watches._live == 0)
+    await until(lambda: node.watches.synced == 0)
 
 
 async def test_requests_are_answered_while_the_body_is_open(port: int, node: FakeNode) -> None:
@@ -396,7 +396,7 @@ async def test_a_client_that_does_not_read_is_not_dropped_and_loses_nothing(
     for _ in range(400):
         await write(node, b"k", bytes(20_000))
         await asyncio.sleep(0)
-    await until(lambda: node.watches._live == 0)
+    await until(lambda: node.watches.synced == 0)
     stream._reader._limit = 1 << 24  # type: ignore[attr-defined]
     revisions: list[int] = []
     while len(revisions) < 400:
@@ -535,13 +535,13 @@ async def test_a_websocket_client_that_goes_frees_its_watches(
 ) -> None:
     socket.send(NOW)
     await socket.text()
-    assert node.watches._live == 1
+    assert node.watches.synced == 1
     if polite:
         socket.send(b"\x03\xe8", CLOSE)
         assert (await socket.receive())[0] == CLOSE
     else:
         socket.abort()
-    await until(lambda: node.watches._live == 0 and not len(node.streams))
+    await until(lambda: node.watches.synced == 0 and not len(node.streams))
 
 
 @pytest.mark.parametrize("upgraded", [True, False])
@@ -553,12 +553,12 @@ async def test_a_stream_that_is_over_does_not_wait_for_ever_for_who_does_not_rea
     await clients.start(["http://127.0.0.1:0"])
     client = await (Socket if upgraded else Stream).open(clients.addresses[0][1], *[WATCH] * upgraded)
     client.send(NOW)
-    await until(lambda: node.watches._live == 1)
+    await until(lambda: node.watches.synced == 1)
     client._writer.transport.pause_reading()  # type: ignore[attr-defined]
     for _ in range(300):
         await write(node, b"k", bytes(100_000))
         await asyncio.sleep(0)
-    await until(lambda: node.watches._live == 0)
+    await until(lambda: node.watches.synced == 0)
     node.streams.stop()
     await until(lambda: clients.connections == 0)
     assert node.metrics.refused["max-write-seconds"] == 1

@@ -7,8 +7,8 @@ import pytest
 
 from raftkv.schema.kv import PutRequest
 from raftkv.server.node.snapshots.snapshotter import Backup
-from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
+from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.storage.snapshot_format import SnapshotDecoder
 from tests.server.node.loopback import LoopbackCluster
 from tests.server.node.test_snapshots import names, put_many

@@ -70,7 +70,7 @@ async def test_a_thousand_watchers_are_told_the_true_events_when_a_leader_is_kil
             assert watcher.told == watcher.expected(changes)
         for watcher in watchers:
             await watcher.stop()
-        assert len(node.watches._keys) == len(node.watches._ranges) == node.watches._live == 0
+        assert len(node.watches._keys) == len(node.watches._ranges) == node.watches.synced == 0
 
 
 @pytest.mark.parametrize("compacted", [False, True])

@@ -7,11 +7,28 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from raftkv.server.runtime.scheduler import BACKOFF_FACTOR, Scheduler
+import pytest
+
+from raftkv.errors import TooManyWrites
+from raftkv.schema.kv import PutResponse, TxnResponse
+from raftkv.server.runtime.scheduler import (
+    BACKOFF_FACTOR,
+    MAX_IN_FLIGHT_COST,
+    QUEUED_COST_PER_WRITE,
+    SECONDS_PER_OPERATION,
+    SMALL_COST,
+    SMALL_REQUEST_SECONDS,
+    Scheduler,
+)
 from tests.moved_clock import Clock
 
 SLICE = 0.002
 SMALL = 0.0005
+MAX_PENDING_WRITES = 10_000
+
+
+def scheduler_on(loop: Clock, timeout: float = 3600.0) -> Scheduler:
+    return Scheduler(loop, MAX_PENDING_WRITES, timeout)
 
 
 def run(main: Callable[[Clock], Coroutine[Any, Any, None]]) -> None:
@@ -31,7 +48,7 @@ async def work(loop: Clock, scheduler: Scheduler, done: list[int], number: int) 
 
 def test_one_slice_runs_in_a_turn_of_the_loop_however_many_wait() -> None:
     async def main(loop: Clock) -> None:
-        scheduler, done = Scheduler(loop), list[int]()
+        scheduler, done = scheduler_on(loop), list[int]()
         tasks = [loop.create_task(work(loop, scheduler, done, number)) for number in range(50)]
         for _ in range(1000):
             scheduler.record_small_request()
@@ -48,7 +65,7 @@ def test_one_slice_runs_in_a_turn_of_the_loop_however_many_wait() -> None:
 
 def test_who_has_little_to_do_has_the_loop_three_times_as_long_as_long_work() -> None:
     async def main(loop: Clock) -> None:
-        scheduler, done, small = Scheduler(loop), list[int](), 0
+        scheduler, done, small = scheduler_on(loop), list[int](), 0
         tasks = [loop.create_task(work(loop, scheduler, done, number)) for number in range(50)]
         while loop.now < 1:
             scheduler.record_small_request()
@@ -65,7 +82,7 @@ def test_who_has_little_to_do_has_the_loop_three_times_as_long_as_long_work() ->
 
 def test_long_work_rests_for_small_calls_only() -> None:
     async def main(loop: Clock) -> None:
-        scheduler, done, turns = Scheduler(loop), list[int](), 0
+        scheduler, done, turns = scheduler_on(loop), list[int](), 0
         task = loop.create_task(work(loop, scheduler, done, 0))
         while len(done) < 100:
             loop.now += SMALL  # its own replication, for example
@@ -79,7 +96,7 @@ def test_long_work_rests_for_small_calls_only() -> None:
 
 def test_a_turn_of_a_call_that_was_ended_is_the_next_ones() -> None:
     async def main(loop: Clock) -> None:
-        scheduler = Scheduler(loop)
+        scheduler = scheduler_on(loop)
         first, second = scheduler.turn(), scheduler.turn()
         first.cancel()
         await second
@@ -90,7 +107,7 @@ def test_a_turn_of_a_call_that_was_ended_is_the_next_ones() -> None:
 
 def test_short_ones_have_their_turns_together_until_one_takes_long() -> None:
     async def main(loop: Clock) -> None:
-        scheduler = Scheduler(loop)
+        scheduler = scheduler_on(loop)
         scheduler.record_small_request()
         turns = [scheduler.turn() for _ in range(20)]
         turns[6].add_done_callback(lambda _: setattr(loop, "now", loop.now + SLICE))
@@ -101,7 +118,7 @@ def test_short_ones_have_their_turns_together_until_one_takes_long() -> None:
 
 def test_without_small_calls_turns_are_given_together_for_some_milliseconds() -> None:
     async def main(loop: Clock) -> None:
-        scheduler = Scheduler(loop)
+        scheduler = scheduler_on(loop)
         turns = [scheduler.turn() for _ in range(40)]
         for turn in turns:
             turn.add_done_callback(lambda _: setattr(loop, "now", loop.now + SLICE))
@@ -120,3 +137,133 @@ async def given(loop: Clock, turns: list[asyncio.Future[None]]) -> list[int]:
         if done > counts[-1]:
             counts.append(done)
     return counts[1:]
+
+
+class Txn:
+    """One that is under way from its turn until ``end``."""
+
+    def __init__(self, scheduler: Scheduler, cost: int) -> None:
+        self.begun, self._end = asyncio.Event(), asyncio.Event()
+        self.task = asyncio.create_task(self._run(scheduler, cost))
+
+    async def _run(self, scheduler: Scheduler, cost: int) -> None:
+        async with scheduler.admit(cost):
+            self.begun.set()
+            await self._end.wait()
+
+    async def end(self) -> None:
+        self._end.set()
+        await self.task
+
+
+async def begun(txns: list[Txn]) -> list[bool]:
+    for _ in range(5):
+        await asyncio.sleep(0)
+    return [txn.begun.is_set() for txn in txns]
+
+
+def test_few_are_under_way_together_and_the_largest_alone() -> None:
+    async def main(loop: Clock) -> None:
+        scheduler = scheduler_on(loop)
+        each = MAX_IN_FLIGHT_COST // 2
+        all_ = [Txn(scheduler, cost) for cost in (each, each, each, 10 * MAX_IN_FLIGHT_COST, SMALL_COST + 1)]
+        assert await begun(all_) == [True, True, False, False, False]
+        await all_[1].end()
+        assert await begun(all_) == [True, True, True, False, False]
+        await all_[0].end()
+        await all_[2].end()
+        assert await begun(all_) == [True, True, True, True, False]
+        await all_[3].end()
+        await all_[4].end()
+
+    run(main)
+
+
+@pytest.mark.parametrize("others", [0, 1])
+@pytest.mark.parametrize(("took", "rest"), [(0.02, 0.02), (10.0, MAX_IN_FLIGHT_COST * SECONDS_PER_OPERATION)])
+def test_whoever_asked_meanwhile_has_the_member_as_long_again(others: int, took: float, rest: float) -> None:
+    async def main(loop: Clock) -> None:
+        scheduler = scheduler_on(loop)
+        first, second = Txn(scheduler, MAX_IN_FLIGHT_COST), Txn(scheduler, MAX_IN_FLIGHT_COST)
+        assert await begun([first, second]) == [True, False]
+        for _ in range(others):
+            scheduler.record_small_request()
+        loop.now += took
+        await first.end()
+        ended = loop.now
+        await second.begun.wait()
+        assert loop.now - ended == pytest.approx(rest * others)
+        await second.end()
+
+    run(main)
+
+
+def test_who_goes_away_takes_nobodys_turn() -> None:
+    async def main(loop: Clock) -> None:
+        scheduler = scheduler_on(loop)
+        async with scheduler.admit(MAX_IN_FLIGHT_COST):
+            all_ = [Txn(scheduler, MAX_IN_FLIGHT_COST) for _ in range(3)]
+            assert await begun(all_) == [False, False, False]
+            all_[0].task.cancel()
+            await asyncio.sleep(0)
+        all_[1].task.cancel()  # its turn has just come
+        assert await begun(all_) == [False, False, True]
+        await all_[2].end()
+
+    run(main)
+
+
+def test_what_waits_is_bounded() -> None:
+    async def main(loop: Clock) -> None:
+        scheduler = scheduler_on(loop)
+        all_ = [
+            Txn(scheduler, cost)
+            for cost in (SMALL_COST + 1, MAX_PENDING_WRITES * QUEUED_COST_PER_WRITE, SMALL_COST + 1)
+        ]
+        await begun(all_)
+        with pytest.raises(TooManyWrites):
+            await all_[2].task
+        await all_[0].end()
+        await all_[1].end()
+
+    run(main)
+
+
+def test_a_turn_that_does_not_come_is_not_waited_for_for_ever() -> None:
+    async def main(loop: Clock) -> None:
+        scheduler = scheduler_on(loop, timeout=7.0)
+        first, second = Txn(scheduler, MAX_IN_FLIGHT_COST), Txn(scheduler, MAX_IN_FLIGHT_COST)
+        with pytest.raises(TooManyWrites):
+            await second.task
+        assert loop.now == pytest.approx(7.0)
+        await first.end()
+        async with scheduler.admit(MAX_IN_FLIGHT_COST):
+            pass
+
+    run(main)
+
+
+@pytest.mark.parametrize(
+    ("event", "backs_off"),
+    [("put", True), ("small txn", True), ("short reply to a large txn", False), ("put long ago", False)],
+)
+def test_only_recent_small_requests_make_large_txns_back_off(event: str, backs_off: bool) -> None:
+    async def main(loop: Clock) -> None:
+        scheduler = scheduler_on(loop)
+        if event == "small txn":
+            async with scheduler.admit(SMALL_COST):
+                pass
+        else:
+            scheduler.record_small_request(PutResponse() if event.startswith("put") else TxnResponse())
+        if event == "put long ago":
+            loop.now += 2 * SMALL_REQUEST_SECONDS
+        first, second = Txn(scheduler, MAX_IN_FLIGHT_COST), Txn(scheduler, MAX_IN_FLIGHT_COST)
+        assert await begun([first, second]) == [True, False]
+        loop.now += 0.01
+        await first.end()
+        ended = loop.now
+        await second.begun.wait()
+        assert loop.now - ended == pytest.approx(0.01 if backs_off else 0)
+        await second.end()
+
+    run(main)

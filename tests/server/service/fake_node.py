@@ -15,10 +15,9 @@ from raftkv.server.node.questions import KeepAlive, Question, TimeToLive
 from raftkv.server.node.snapshots.snapshotter import Backup
 from raftkv.server.node.tasks.expiry import Expiry
 from raftkv.server.node.tasks.quota import Quota
+from raftkv.server.runtime.metrics import LoopLatency, Metrics
 from raftkv.server.runtime.scheduler import Scheduler
-from raftkv.server.runtime.steps import LoopLatency
 from raftkv.server.runtime.streams import OpenStreams
-from raftkv.server.runtime.tally import Metrics
 from raftkv.server.state.auth.store import ANONYMOUS, Principal
 from raftkv.server.state.commands import PublishMember, RequestId, encode_command
 from raftkv.server.state.machine import Machine
@@ -81,7 +80,9 @@ class FakeNode:
         self.cancelled = asyncio.Event()
         self.started = asyncio.Event()
         self.metrics = Metrics(asyncio.get_running_loop().time)
-        self.scheduler = Scheduler(asyncio.get_running_loop())
+        self.scheduler = Scheduler(
+            asyncio.get_running_loop(), self.config.max_pending_writes, self.config.request_timeout
+        )
         self.wal = SimpleNamespace(counters=WalCounters(), has_room=True)
         self.is_disk_stalled = False
         self.waiting = 0

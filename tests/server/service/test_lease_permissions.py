@@ -8,8 +8,9 @@ from raftkv.errors import PermissionDenied
 from raftkv.schema.auth import AuthRoleGrantPermissionRequest, Permission, PermissionType
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest
-from raftkv.server.service import LeaseService, lease_permissions
-from raftkv.server.service.principal import acting_as
+from raftkv.server.auth.principal import acting_as
+from raftkv.server.service import LeaseService
+from raftkv.server.service import lease as lease_permissions
 from raftkv.server.state.auth.store import MEMBER, Principal
 from raftkv.server.state.mvcc.bounds import BoundsSet
 from tests.server.api.auth_member import users

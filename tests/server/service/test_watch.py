@@ -29,9 +29,9 @@ from raftkv.server.runtime.streams import OpenStreams
 from raftkv.server.service import WatchService
 from raftkv.server.service.watch import CLOSE_SLICE_WATCHES, DUPLICATE_ID, EMPTY_RANGE, MAX_QUEUED_REPLIES
 from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
-from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.versions import MOD
+from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.state.watch.watchers import EventBatch
 from tests.server.service.fake_node import MEMBER, FakeNode
 from tests.server.service.test_services import header
@@ -194,7 +194,7 @@ async def test_a_stream_goes_on_without_requests_and_ends_with_what_they_fail_wi
     assert await failing.reply() == created(2)
     with pytest.raises(errors.MessageTooLarge):
         await failing.reply()
-    assert node.watches._synced == 0
+    assert node.watches.synced == 0
 
 
 async def test_a_learner_serves_no_watch(client: Client, node: FakeNode) -> None:
@@ -376,7 +376,7 @@ async def test_a_slow_client_costs_a_bounded_queue_and_loses_nothing(node: FakeN
     for _ in range(1000):
         await write(node)
         assert len((await quick.reply()).events) == 1
-    assert node.watches._synced == 1, "the slow one fell back to history"
+    assert node.watches.synced == 1, "the slow one fell back to history"
     replies = []
     while sum(len(reply.events) for reply in replies) < 1000:
         replies.append(await slow.reply())
@@ -387,7 +387,7 @@ async def test_a_slow_client_costs_a_bounded_queue_and_loses_nothing(node: FakeN
     assert (await slow.reply()).header == header(1002)
     for client in (slow, quick):
         await client.close()
-    assert node.watches._synced == 0
+    assert node.watches.synced == 0
 
 
 async def test_the_queue_is_bounded_in_bytes_too_but_takes_one_large_reply(
@@ -398,11 +398,11 @@ async def test_the_queue_is_bounded_in_bytes_too_but_takes_one_large_reply(
     node.machine.store.put(PutRequest(b"k", bytes(node.config.max_watch_queue_bytes + 1)))
     while node.watches.step():
         pass
-    assert node.watches._synced == 1
+    assert node.watches.synced == 1
     node.machine.store.put(PutRequest(b"k"))
     while node.watches.step():
         pass
-    assert node.watches._synced == 0
+    assert node.watches.synced == 0
     assert [len(reply.events) for reply in await client.replies(2)] == [1, 1]
 
 
@@ -455,10 +455,10 @@ def test_a_snapshot_amid_a_large_reply_takes_no_pair_before_from_it() -> None:
     events = reply.events(lambda: machine.store)
     found = [next(events)]
     loader = SnapshotLoader()
-    cut = machine.cut()
-    for block in cut.blocks():
+    view = machine.view()
+    for block in view.blocks():
         loader.add(block.part, block.version, block.data)
-    cut.close()
+    view.close()
     while loader.finish_step():
         pass
     machine.restore(loader)
@@ -476,13 +476,13 @@ async def test_very_many_watches_end_in_slices_and_all_at_once_when_it_must_be(n
             client.send(create(b"%d" % number))
             await client.reply()
         closing = asyncio.create_task(client.close())
-        while node.watches._synced == 3 * CLOSE_SLICE_WATCHES:
+        while node.watches.synced == 3 * CLOSE_SLICE_WATCHES:
             await asyncio.sleep(0)
-        assert node.watches._synced == 2 * CLOSE_SLICE_WATCHES
+        assert node.watches.synced == 2 * CLOSE_SLICE_WATCHES
         if impatient:
             closing.cancel()
         await asyncio.wait({closing})
-        assert (node.watches._synced, len(node.metrics.watch_streams)) == (0, 0)
+        assert (node.watches.synced, len(node.metrics.watch_streams)) == (0, 0)
 
 
 # ---------------------------------------------------------------- what ends a stream

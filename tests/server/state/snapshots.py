@@ -14,14 +14,13 @@ from raftkv.server.state.commands import (
     RequestId,
     encode_command,
 )
-from raftkv.server.state.cut import SnapshotView
-from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.membership import MemberInfo, encode_bootstrap
 from raftkv.server.state.mvcc import dump
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.versions import MOD, Version
-from raftkv.server.state.parts import Block
+from raftkv.server.state.sections import Block
+from raftkv.server.state.snapshot import SnapshotLoader, SnapshotView
 from tests.server.state.requests import EVERYTHING, delete, put
 
 KEYS = [b"a", b"a\x00", b"ab", b"b", b"c", b"d", b"\xff"]

@@ -9,9 +9,9 @@ from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType
 from raftkv.server.state.alarms import Alarms, growth_of
 from raftkv.server.state.commands import CommandRequest, ExpireLease
-from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
-from raftkv.server.state.parts import pack_block
+from raftkv.server.state.sections import pack_block
+from raftkv.server.state.snapshot import SnapshotLoader
 from tests.server.state.requests import delete, nested, put, read
 from tests.server.state.test_machine import Feeder
 

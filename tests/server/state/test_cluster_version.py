@@ -37,7 +37,7 @@ def old_machine() -> Machine:
     return machine
 
 
-def sections(machine: Machine) -> list[str]:
+def parts(machine: Machine) -> list[str]:
     view = machine.view()
     found = list(dict.fromkeys(block.part for block in view.blocks()))
     view.close()

@@ -183,7 +183,7 @@ def test_a_request_of_which_no_snapshot_could_tell_is_refused() -> None:
     for place in (1, 2, 3):
         values = [1, 1, 2, 3, 1, "", 0, [b"k"]]
         values[place] = -1
-        with pytest.raises(PeerProtocolError, match="a command of request"):
+        with pytest.raises(PeerProtocolError, match="negative request id"):
             decode_command(msgpack.packb(values))
 
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from raftkv.server.state import dedup as sessions
 from raftkv.server.state.commands import RequestId
 from raftkv.server.state.dedup import MAX_BOOTS, WINDOW, Sessions
-from raftkv.server.state.parts import unpack_block
+from raftkv.server.state.sections import unpack_block
 
 
 def admit(table: Sessions, *sequences: int, boot: int = 1, member: int = 1) -> list[bool]:

@@ -22,7 +22,7 @@ from raftkv.server.state.commands import (
 )
 from raftkv.server.state.leases import Leases
 from raftkv.server.state.machine import Applied, Machine
-from raftkv.server.state.mvcc.attachments import Attachments
+from raftkv.server.state.mvcc.version_table import Attachments
 from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VERSION
 from tests.server.state.requests import delete, keys_of, nested, put
 from tests.server.state.test_alarms import reloaded
@@ -235,7 +235,7 @@ def test_leases_count_in_the_size_of_the_data() -> None:
 
 
 def test_attachments_are_freed_bit_by_bit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftkv.server.state.mvcc.attachments._FREE_SLICE_KEYS", 4)
+    monkeypatch.setattr("raftkv.server.state.mvcc.version_table._FREE_SLICE_KEYS", 4)
     attachments = Attachments()
     for number in range(9):
         attachments.move(b"%d" % number, 0, 7 + number % 2)

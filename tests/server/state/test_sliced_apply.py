@@ -18,19 +18,19 @@ from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.server.state.auth.store import ANONYMOUS
 from raftkv.server.state.commands import Command, ExpireLease, RequestId
 from raftkv.server.state.dedup import MAX_BOOTS, WINDOW, Sessions
-from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc import load as store_loading
 from raftkv.server.state.mvcc import staging, validate
 from raftkv.server.state.mvcc.bounds import bounds
-from raftkv.server.state.mvcc.open_txn import OpenTxn
 from raftkv.server.state.mvcc.slicing import finish
+from raftkv.server.state.mvcc.txn import OpenTxn
 from raftkv.server.state.mvcc.versions import ChangeLog
+from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.state.watch.watchers import Watches
-from tests.server.state.auth.test_store import target  # noqa: F401 - a fixture
+from tests.server.state.auth.test_store import applier  # noqa: F401 - a fixture
+from tests.server.state.mvcc.test_store_model import DELETES, LEASES, PUTS, TXNS
 from tests.server.state.requests import EVERYTHING, delete, nested, put, read
 from tests.server.state.snapshots import check_equal, load, remove_all, written
-from tests.server.state.test_store_model import DELETES, LEASES, PUTS, TXNS
 from tests.server.state.watchers import Recorder, settle
 
 TERM = 3
@@ -112,7 +112,7 @@ def observed(machine):
     return {
         "reads": [store.range(request) for request in reads],
         "live": [store.table.live(key) for key in KEYS],
-        "events": [watcher.target for watcher in watchers],
+        "events": [watcher.received for watcher in watchers],
         "leases": [
             (attachments.keys_of(lease), attachments.count(lease), {*store.table.attached_since(lease, 0)})
             for lease in (7, 8)
@@ -228,12 +228,12 @@ def test_an_abandoned_command_stays_hidden():
 
 @pytest.mark.parametrize("request_", [LeaseRevokeRequest(8), PutRequest(b"c", lease=8)])
 @pytest.mark.parametrize(("last_key", "error"), [(b"d", type(None)), (b"z", errors.PermissionDenied)])
-def test_permission_for_the_keys_of_a_lease_is_checked_in_slices(target, request_, last_key, error):  # noqa: F811
+def test_permission_for_the_keys_of_a_lease_is_checked_in_slices(applier, request_, last_key, error):  # noqa: F811
     for step in (LeaseGrantRequest(60, 8), *(PutRequest(key, lease=8) for key in (*MANY, last_key))):
-        assert target(step, target.as_("root")) is None
-    machine = target.machine
+        assert applier(step, applier.as_("root")) is None
+    machine = applier.machine
     assert machine.is_large(request_, 10)
-    work = in_slices(machine, request_, 10, target.as_("ann"))
+    work = in_slices(machine, request_, 10, applier.as_("ann"))
     for _ in range(len(MANY) // 10):
         next(work)
     assert isinstance(finish(work).error, error)

@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from raftkv.errors import PeerProtocolError
-from raftkv.server.state.cut import INDEX_SECTION, SnapshotView
 from raftkv.server.state.dedup import Sessions, _encode
 from raftkv.server.state.leases import Leases, LeasesDump
 from raftkv.server.state.membership import Membership
@@ -17,7 +16,8 @@ from raftkv.server.state.mvcc.load import StoreLoader
 from raftkv.server.state.mvcc.store import FIRST_REVISION, Store
 from raftkv.server.state.mvcc.version_table import IndexEntry, VersionTable
 from raftkv.server.state.mvcc.versions import ChangeLog, Version
-from raftkv.server.state.parts import Block, CopiedDump, pack_block
+from raftkv.server.state.sections import Block, CopiedDump, pack_block
+from raftkv.server.state.snapshot import INDEX_SECTION, SnapshotView
 from tests.server.state.snapshots import check_random_run
 
 Patch = pytest.MonkeyPatch

@@ -7,7 +7,7 @@ from raftkv.server.state.watch.watchers import EventBatch, Watcher, Watches
 
 
 class Recorder(Watcher):
-    """Has room for ``room`` live replies until ``drain`` is called; ``target`` is what it was told in order."""
+    """Has room for ``room`` live replies until ``drain`` is called; ``received`` is what it was told in order."""
 
     def __init__(self, bounds: Bounds, start: int, *, room: int = 1000, **hides: bool) -> None:
         super().__init__(bounds, start, **hides)
@@ -50,12 +50,12 @@ class Recorder(Watcher):
             self.is_behind = False
 
     @property
-    def target(self) -> list[Version]:
+    def received(self) -> list[Version]:
         return [version for changes in self.replies for version in changes.versions]
 
     @property
     def revisions(self) -> list[int]:
-        return [version[MOD] for version in self.target]
+        return [version[MOD] for version in self.received]
 
 
 def settle(watches: Watches, *watchers: Recorder, budget: int = 1000) -> None:

@@ -36,12 +36,11 @@ from raftkv.server.api.status import (
     Status,
     unavailable,
 )
+from raftkv.server.auth.principal import acting_as
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.scheduler import Scheduler
 from raftkv.server.service import health
-from raftkv.server.service.guard import NEEDS_NO_TOKEN
-from raftkv.server.service.limits import MESSAGE_OVERHEAD_BYTES
-from raftkv.server.service.principal import acting_as
+from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES, NEEDS_NO_TOKEN
 
 RECIPES: Final = {
     "/v3/lock/lock": ("v3lockpb.Lock", "Lock"),
@@ -150,7 +149,7 @@ class GrpcCalls:
                 return
             if pairs_in(response) <= SMALL_RANGE:
                 if is_short:
-                    self._node.scheduler.record_small_request()
+                    self._node.scheduler.record_small_request(response)
                 message = protobuf.encode(response)
                 call.answer(len(message))
                 if stream.answer(replies.HEAD, prefix(len(message)) + message, replies.OK):

@@ -22,8 +22,8 @@ from raftkv.server.api.http.body import BodyBudget, BodyTooSlow, Unfinished, bod
 from raftkv.server.api.http.json_stream import JsonValues
 from raftkv.server.api.routes import DuplexRoute
 from raftkv.server.api.status import CANCELED, UNKNOWN_CODE, Status
+from raftkv.server.auth.principal import Caller, acting_as
 from raftkv.server.node.node import Node
-from raftkv.server.service.principal import Caller, acting_as
 
 BEARER = "Bearer"
 """The sub-protocol that a WebSocket client names to send its token as the next one."""

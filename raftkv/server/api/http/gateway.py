@@ -27,10 +27,10 @@ from raftkv.server.api.http.fast_path import RequestHead
 from raftkv.server.api.http.watch_json import WatchText
 from raftkv.server.api.routes import SMALL_RANGE, AnyRoute, DuplexRoute, Route, Routes, StreamRoute, pairs_in
 from raftkv.server.api.status import DEADLINE_EXCEEDED, UNKNOWN_CODE, Status
+from raftkv.server.auth.principal import acting_as
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.scheduler import Scheduler, give_way
-from raftkv.server.service.limits import MESSAGE_OVERHEAD_BYTES
-from raftkv.server.service.principal import acting_as
+from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES
 from raftkv.tls.x509 import common_name
 
 OFTEN_CALLED = frozenset(
@@ -240,7 +240,7 @@ def _encode(response: Any, call: Call, scheduler: Scheduler, *, is_short: bool) 
     """Return the answer to a request; where both are short, this was a small call."""
     if pairs_in(response) <= SMALL_RANGE:
         if is_short:
-            scheduler.record_small_request()
+            scheduler.record_small_request(response)
         body = json_codec.encode(response)
         call.answer(len(body))
         return Answer(200, body)

@@ -6,7 +6,7 @@ Written here and not by Prometheus' library for Python: docs/decisions/024.
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from raftkv.server.runtime.tally import Histogram
+from raftkv.server.runtime.metrics import Histogram
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 

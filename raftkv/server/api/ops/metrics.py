@@ -29,10 +29,8 @@ from raftkv.server.api.ops.exposition import (
 )
 from raftkv.server.api.ops.health import HealthPages, Query
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.steps import LATENCY_BUCKETS_SECONDS
-from raftkv.server.runtime.tally import Histogram, Traffic, exponential
-from raftkv.server.service.downgrade import CLUSTER_VERSION
-from raftkv.server.service.maintenance import EMPTY_BYTES, ETCD_VERSION
+from raftkv.server.runtime.metrics import LATENCY_BUCKETS_SECONDS, Histogram, Traffic, exponential
+from raftkv.server.service.maintenance import CLUSTER_VERSION, EMPTY_BYTES, ETCD_VERSION
 
 EXTENSIVE = "extensive"
 """The value of ``--metrics`` with which the times of calls are shown too."""

@@ -24,8 +24,8 @@ from raftkv.raft.messages import InstallSnapshot
 from raftkv.server.node.snapshots.snapshot_store import SnapshotStore
 from raftkv.server.node.transport import SnapshotChunk, Transport
 from raftkv.server.runtime import gc
-from raftkv.server.runtime.steps import LoopLatency
-from raftkv.server.state.loading import SnapshotLoader
+from raftkv.server.runtime.metrics import LoopLatency
+from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.snapshots import IncomingSnapshot
 from raftkv.trace import Emit, SnapshotFailed, SnapshotOffered

@@ -12,8 +12,8 @@ from raftkv.errors import PeerProtocolError, SnapshotDamaged
 from raftkv.raft import Entry, Snapshot
 from raftkv.server.node.snapshots.snapshot_store import SnapshotStore
 from raftkv.server.runtime import gc
-from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
+from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.snapshots import SnapshotFolder
 from raftkv.server.storage.wal import Recovered, Wal

@@ -15,8 +15,8 @@ from raftkv.raft import Consensus, Entry, Part, Snapshot
 from raftkv.server.node.snapshots.retention import LogTail
 from raftkv.server.node.snapshots.snapshot_store import SnapshotStore
 from raftkv.server.node.writer import Writer
-from raftkv.server.runtime.steps import LoopLatency
-from raftkv.server.state import parts as mvcc
+from raftkv.server.runtime.metrics import LoopLatency
+from raftkv.server.state import sections as mvcc
 from raftkv.server.state.machine import Machine
 from raftkv.server.storage.disk import File
 from raftkv.server.storage.snapshot_format import Block, SnapshotMeta, SnapshotRef

@@ -13,7 +13,7 @@ from raftkv.errors import Compacted, DataDiffers, FutureRevision, RaftKvError
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server.node.questions import HashAt, decode_answer, encode_question
 from raftkv.server.node.transport import Transport
-from raftkv.server.runtime.steps import LoopLatency
+from raftkv.server.runtime.metrics import LoopLatency
 from raftkv.server.state.machine import Machine
 
 ANSWER_SECONDS: Final = 60.0

@@ -22,7 +22,7 @@ from raftkv.errors import ClusterCorrupt, NodeStopped, NotLeader, RaftKvError, R
 from raftkv.schema.lease import LeaseCheckpoint
 from raftkv.server.config import Config
 from raftkv.server.node.tasks.timer_wheel import Countdown
-from raftkv.server.runtime.steps import LoopLatency
+from raftkv.server.runtime.metrics import LoopLatency
 from raftkv.server.state.commands import CheckpointLeases, ExpireLease, RaiseLevel, RecordStorage
 from raftkv.server.state.leases import Leases
 from raftkv.server.state.machine import Machine

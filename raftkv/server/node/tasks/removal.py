@@ -4,9 +4,9 @@ import asyncio
 from typing import Final
 
 from raftkv.server.runtime import gc
-from raftkv.server.runtime.steps import LoopLatency
-from raftkv.server.state.loading import SnapshotLoader
+from raftkv.server.runtime.metrics import LoopLatency
 from raftkv.server.state.machine import Machine
+from raftkv.server.state.snapshot import SnapshotLoader
 
 COMPACT_SLICE: Final = 500
 """Revisions looked at in one slice of a compaction's removal."""

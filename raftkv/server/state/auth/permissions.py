@@ -119,15 +119,28 @@ def check_large_leases(ranges: Ranges, request: Any, store: Store, slice_keys: i
     The result is remembered, so that ``check_request`` is quick afterwards. The store may change meanwhile.
     """
     for lease in _leases_of(request):
-        unchecked = store.table.attached_since(lease, ranges.leases.get(lease, 0))
-        if next(islice(unchecked, slice_keys, None), None) is None:
-            continue
-        revision = store.revision
-        for keys in batches(store.table.attachments.unsorted_keys_of(lease), slice_keys):
-            if not all(key in ranges.write for key in keys):
+        if has_many_unchecked_keys(ranges, lease, store, slice_keys):
+            denied = yield from find_unwritable_key(ranges, lease, store, slice_keys)
+            if denied is not None:
                 raise PermissionDenied
-            yield
-        _remember(ranges, lease, revision)
+
+
+def has_many_unchecked_keys(ranges: Ranges, lease: int, store: Store, slice_keys: int) -> bool:
+    """Return whether a lease has more than ``slice_keys`` keys that are not yet known to be writable."""
+    unchecked = store.table.attached_since(lease, ranges.leases.get(lease, 0))
+    return next(islice(unchecked, slice_keys, None), None) is not None
+
+
+def find_unwritable_key(ranges: Ranges, lease: int, store: Store, slice_keys: int) -> Sliced[bytes | None]:
+    """Return one of a lease's current keys that may not be written. If there is none, cache that fact."""
+    revision = store.revision
+    for keys in batches(store.table.attachments.unsorted_keys_of(lease), slice_keys):
+        for key in keys:
+            if key not in ranges.write:
+                return key
+        yield
+    _remember(ranges, lease, max(revision, ranges.leases.get(lease, 0)))
+    return None
 
 
 def _leases_of(request: Any) -> Iterator[int]:

@@ -24,7 +24,7 @@ from raftkv.schema.auth import (
     Permission,
 )
 from raftkv.server.state.auth.permissions import Ranges, ranges_of
-from raftkv.server.state.parts import CopiedDump, invalid_snapshot, pack_block, unpack_block
+from raftkv.server.state.sections import CopiedDump, invalid_snapshot, pack_block, unpack_block
 
 ROOT = "root"
 """The user that must exist before authentication can be enabled, and the role with all permissions."""
@@ -55,7 +55,7 @@ class User(NamedTuple):
 
 
 class Principal(NamedTuple):
-    """The user who makes a request, and the auth revision at which that was verified (etcd's ``AuthInfo``)."""
+    """The user behind a request, and the auth revision at which it was verified (etcd's ``AuthInfo``)."""
 
     user: str = ""
     revision: int = 0

@@ -26,7 +26,7 @@ from raftkv.server.state.mvcc.versions import (
     position_of,
     revision_of,
 )
-from raftkv.server.state.parts import pack_block
+from raftkv.server.state.sections import pack_block
 
 HEADER: Final = 0
 VERSIONS: Final = 1

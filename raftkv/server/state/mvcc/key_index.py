@@ -119,7 +119,7 @@ class KeyIndex(Generic[V]):
             self._last[number] = block[-1]
 
     def repack(self, start: bytes, blocks: int) -> bytes | None:
-        """Rewrite ``blocks`` adjacent blocks (at least 2) as full ones, beginning with the block of ``start``.
+        """Rewrite ``blocks`` adjacent blocks (at least 2) as full ones, from the block of ``start``.
 
         Return the key to continue from, or None at the end. The index may change between calls.
         """

@@ -15,7 +15,7 @@ from raftkv.server.state.mvcc.compaction import NEVER
 from raftkv.server.state.mvcc.dump import CHANGES, HEADER, VERSIONS
 from raftkv.server.state.mvcc.version_table import IndexEntry, VersionTable
 from raftkv.server.state.mvcc.versions import KEY, LEASE, MOD, SUB, VERSION, Version
-from raftkv.server.state.parts import invalid_snapshot, unpack_block
+from raftkv.server.state.sections import invalid_snapshot, unpack_block
 
 _COLUMN_TYPES = [{int}, {int}, {int}, {int}, {int}, {bytes}, {bytes}]
 

@@ -203,7 +203,7 @@ class RangeScan:
         return [version for entry in entries if (version := visible_before(entry, position)) is not None]
 
     def _has_enough(self) -> bool:
-        """Return whether the limit is reached or only deleted keys remain; there may be a million of those."""
+        """Return whether the limit is reached or only deleted keys, possibly a million, remain."""
         return self._seen == self._count or (
             self._max_kept is not None and self._kept_count >= self._max_kept
         )

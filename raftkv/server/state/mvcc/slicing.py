@@ -3,10 +3,10 @@
 The caller decides when to resume it. The result never depends on where it pauses.
 """
 
-from collections.abc import Generator, Iterable
+from collections.abc import Generator, Iterable, Iterator
 from heapq import merge
 from itertools import islice
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, Generic, TypeAlias, TypeVar
 
 T = TypeVar("T")
 
@@ -15,6 +15,18 @@ Sliced: TypeAlias = Generator[None, None, T]
 
 SLICE_KEYS: Final = 500
 """Keys or operations in one slice: one to three milliseconds."""
+
+
+class Pauses(Generic[T]):
+    """Runs sliced work as it is iterated: one item per pause. ``result`` is set when the iteration ends."""
+
+    result: T
+
+    def __init__(self, work: Sliced[T]) -> None:
+        self._work = work
+
+    def __iter__(self) -> Iterator[None]:
+        self.result = yield from self._work
 
 
 def finish(work: Sliced[T]) -> T:

@@ -22,11 +22,10 @@ from raftkv.server.state.mvcc.compaction import Compactor
 from raftkv.server.state.mvcc.dump import StoreDump
 from raftkv.server.state.mvcc.hashing import RevisionHash
 from raftkv.server.state.mvcc.load import StoreLoader
-from raftkv.server.state.mvcc.open_txn import OpenTxn
 from raftkv.server.state.mvcc.range import RangeScan, is_lookup, look_up
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS, Sliced, finish
 from raftkv.server.state.mvcc.staging import StagedRevision
-from raftkv.server.state.mvcc.txn import plan_txn
+from raftkv.server.state.mvcc.txn import OpenTxn, plan_txn
 from raftkv.server.state.mvcc.validate import check_range
 from raftkv.server.state.mvcc.version_table import OperationCounts, VersionTable, visible_from
 from raftkv.server.state.mvcc.versions import MOD, Version

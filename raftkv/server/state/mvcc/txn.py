@@ -12,9 +12,11 @@ read afterwards: see ``OpenTxn``.
 """
 
 import operator
-from collections.abc import Callable, Container, Iterator
+from collections import deque
+from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
+from types import TracebackType
+from typing import Any, Self
 
 from raftkv import errors
 from raftkv.schema.kv import (
@@ -29,6 +31,7 @@ from raftkv.schema.kv import (
     TxnResponse,
 )
 from raftkv.server.state.mvcc.bounds import BoundsSet, bounds
+from raftkv.server.state.mvcc.range import RangeScan
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS, Sliced
 from raftkv.server.state.mvcc.version_table import VersionTable, visible_at
 from raftkv.server.state.mvcc.versions import CREATE, LEASE, MOD, VALUE, VERSION, Version
@@ -51,6 +54,10 @@ _TARGETS: dict[int, tuple[int, str]] = {
     CompareTarget.LEASE: (LEASE, "lease"),
 }
 """For each compare target, the position in a version and the field of the compare."""
+
+
+READ_OVERHEAD_KEYS = 10
+"""The fixed cost of one range read, in keys."""
 
 
 def is_read_only(request: TxnRequest) -> bool:
@@ -180,3 +187,47 @@ def holds_for(version: Version, compare: Compare) -> bool:
         return relation(0, 0)  # and an unknown target compares as equal
     position, field = target
     return relation(version[position], getattr(compare, field))
+
+
+class OpenTxn:
+    """An applied txn whose ranges have not been read yet.
+
+    Every member applies a txn, but a client waits for the response on only one. What a range sees is fixed by
+    its position among the changes, and versions are immutable. So applying only opens the ranges, and that
+    one member reads them later, in slices, while further entries are applied.
+
+    ``reads`` pairs each scan with its slot in ``response``. Call ``step`` until it returns True, then take
+    the response. The versions stay pinned until it is closed; it can be used as a context manager.
+    """
+
+    def __init__(
+        self, response: TxnResponse, reads: Sequence[tuple[ResponseOp, RangeScan]], unpin: Callable[[], None]
+    ) -> None:
+        self.response = response
+        self._reads = deque(reads)
+        self._unpin: Callable[[], None] | None = unpin
+
+    def step(self, budget_keys: int) -> bool:
+        """Scan about ``budget_keys`` keys. Return True when the response is complete."""
+        while self._reads and budget_keys > 0:
+            reply, scan = self._reads[0]
+            before = scan.keys_scanned
+            if scan.step(budget_keys):
+                reply.response_range = scan.response()
+                self._reads.popleft()
+            budget_keys -= READ_OVERHEAD_KEYS + scan.keys_scanned - before
+        return not self._reads
+
+    def close(self) -> None:
+        """Release the pinned versions. May be called more than once."""
+        unpin, self._unpin = self._unpin, None
+        if unpin is not None:
+            unpin()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.close()

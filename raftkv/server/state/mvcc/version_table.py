@@ -1,10 +1,10 @@
-"""The version table: all versions of all keys, and lookups by revision."""
+"""The version table: all versions of all keys, lookups by revision, and the index of keys by lease."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from itertools import islice
 from typing import TypeAlias
 
-from raftkv.server.state.mvcc.attachments import Attachments
 from raftkv.server.state.mvcc.key_index import KeyIndex, after
 from raftkv.server.state.mvcc.staging import StagedRevision
 from raftkv.server.state.mvcc.versions import (
@@ -21,6 +21,9 @@ from raftkv.server.state.mvcc.versions import (
     position_of,
     revision_of,
 )
+
+_FREE_SLICE_KEYS = 10_000
+
 
 IndexEntry: TypeAlias = Version | list[Version]
 """The versions of one key: a single version, or a list of several, oldest first.
@@ -75,6 +78,68 @@ class OperationCounts:
         self.puts = self.deletes = self.ranges = self.txns = 0
         self.put_bytes = 0
         self.compacted = 0
+
+
+class Attachments:
+    """Index from each lease to the live keys attached to it. A lease without keys has no entry.
+
+    The index is not part of a snapshot: each key's newest version names its lease, so loading rebuilds it.
+    While a revision is ``staged``, queries return the state before that revision.
+    """
+
+    def __init__(self) -> None:
+        self._keys: dict[int, dict[bytes, None]] = {}
+        self.staged: StagedRevision | None = None
+
+    def move(self, key: bytes, held: int, lease: int) -> None:
+        """Detach ``key`` from the lease ``held`` and attach it to ``lease``; 0 means no lease."""
+        if held:
+            keys = self._keys[held]
+            del keys[key]
+            if not keys:
+                del self._keys[held]
+        if lease:
+            self._keys.setdefault(lease, {})[key] = None
+
+    def keys_of(self, lease: int) -> list[bytes]:
+        """Return the keys of a lease, sorted."""
+        return sorted(self.unsorted_keys_of(lease))
+
+    def unsorted_keys_of(self, lease: int) -> list[bytes]:
+        """Return the keys of a lease in any order: 5 ms for a million keys, where sorting takes a second."""
+        keys = list(self._keys.get(lease, ()))
+        keys[len(keys) - self._staged_count(lease) :] = self.detached(lease)
+        return keys
+
+    def newest_first(self, lease: int) -> Iterator[bytes]:
+        """Yield the keys of a lease, most recently attached first, omitting the ``detached`` ones.
+
+        The index must not change during the iteration.
+        """
+        return islice(reversed(self._keys.get(lease, {})), self._staged_count(lease), None)
+
+    def detached(self, lease: int) -> Sequence[bytes]:
+        """Return the keys that the staged revision has detached from a lease so far."""
+        return () if self.staged is None else self.staged.detached.get(lease, ())
+
+    def count(self, lease: int) -> int:
+        """Return how many keys are attached to a lease."""
+        return len(self._keys.get(lease, ())) - self._staged_count(lease) + len(self.detached(lease))
+
+    def _staged_count(self, lease: int) -> int:
+        """Return how many keys the staged revision has attached to a lease; they are its last ones."""
+        return 0 if self.staged is None else len(self.staged.attached.get(lease, ()))
+
+    def discard_step(self) -> bool:
+        """Free one slice of an index that is no longer used. Return True while more remains."""
+        for _ in range(_FREE_SLICE_KEYS):
+            if not self._keys:
+                break
+            lease, keys = self._keys.popitem()
+            keys.popitem()
+            if keys:
+                self._keys[lease] = keys
+        return bool(self._keys)
 
 
 class VersionTable:
@@ -263,7 +328,7 @@ class VersionTable:
             self._staged.record_deletions(replaced)
 
     def prune(self, key: bytes, revision: int, limit: int) -> int:
-        """Drop up to ``limit`` versions of ``key`` that no read at ``revision`` or later can see, oldest first.
+        """Drop up to ``limit`` versions of ``key`` that no read from ``revision`` on can see, oldest first.
 
         All versions above ``revision`` are kept, and so is the newest one at or below it unless it is a
         deletion. Return the number dropped; if that equals ``limit``, more may remain.

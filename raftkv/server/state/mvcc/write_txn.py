@@ -1,7 +1,16 @@
-"""One revision in the making: the changes of one put, one deleterange or one txn.
+"""The write transaction: turns one put, delete or txn into one revision of the store.
 
-Everything that changes here belongs to one revision and is ordered in it by sub-revisions from 0. The
-store moves to that revision only if something was changed.
+The store never overwrites a value. It has one counter, the *revision*, and each write appends a new *version*
+of a key at the next revision. A delete appends a tombstone. Reads at older revisions still find the older
+versions, until compaction removes them::
+
+    revision 2    put a=1         a: create_revision 2, mod_revision 2, version 1
+    revision 3    put a=2         a: create_revision 2, mod_revision 3, version 2
+    revision 4    delete a        a: tombstone
+    revision 5    put a=3         a: create_revision 5, mod_revision 5, version 1
+
+All changes of one request share a revision and are ordered by *sub-revisions*, starting at 0. A request that
+changes nothing does not advance the revision. etcd's counterpart is ``storeTxnWrite``.
 """
 
 from collections.abc import Container
@@ -24,20 +33,21 @@ from raftkv.server.state.mvcc.version_table import LATEST, IndexEntry, VersionTa
 from raftkv.server.state.mvcc.versions import CREATE, KEY, LEASE, VALUE, VERSION, Version, to_key_value
 
 _NOT_AWAITED = ResponseOp()
-"""Stands for an answer on all members but the one that was asked, and when a log is applied after a start."""
+"""Placeholder for a response that no client awaits: on the other members, or during log replay."""
 
 
 def check_lease(lease: int, leases: Container[int]) -> None:
-    """Raise LeaseNotFound unless ``lease``, to which a put attaches its key, is there or is none at all."""
+    """Raise LeaseNotFound unless ``lease`` exists or is 0, which means no lease."""
     if lease and lease not in leases:
         raise errors.LeaseNotFound
 
 
 class WriteTxn:
-    """Runs operations on top of revision ``base``. ``leases``: those to which a key can be attached.
+    """Writes the revision after ``base``. There is no rollback: a txn is checked before it runs.
 
-    ``reads``: the ranges that were opened, none if nobody waits for them. Deletions pause after every
-    ``slice_keys`` keys.
+    ``leases`` holds the leases to which keys can be attached. ``is_awaited`` is false if no client of this
+    member waits for the response, which is then not built. ``reads`` collects the ranges that were opened.
+    Deletions pause after every ``slice_keys`` keys.
     """
 
     def __init__(
@@ -52,69 +62,70 @@ class WriteTxn:
         self._table = table
         self._base = base
         self._leases = leases
-        self._changes = 0
+        self._changes = 0  # also the next sub-revision
         self._is_awaited = is_awaited
         self.slice_keys = slice_keys
         self.reads: list[tuple[ResponseOp, RangeScan]] = []
 
     @property
     def revision(self) -> int:
-        """The revision as the operations so far left it: ``base``, or the one after it."""
+        """The revision after the operations so far: ``base + 1``, or ``base`` if nothing has changed."""
         return self._base + 1 if self._changes else self._base
 
     def put(self, request: PutRequest) -> PutResponse:
-        """Write one key and answer; raises what ``write`` raises."""
-        before = self.write(request)
-        prev_kv = to_key_value(before) if request.prev_kv and before is not None else None
+        """Write one key and build the response. Raises the errors of ``write``."""
+        previous = self.write(request)
+        prev_kv = to_key_value(previous) if request.prev_kv and previous is not None else None
         return PutResponse(ResponseHeader(revision=self._base + 1), prev_kv)
 
     def put_in_txn(self, request: PutRequest) -> ResponseOp:
-        """Write one key; the answer is empty if nobody waits for it. Raises what ``write`` raises."""
+        """Like ``put``, for an operation of a txn. The response is built only if it is awaited."""
         if self._is_awaited:
             return ResponseOp(response_put=self.put(request))
         self.write(request)
         return _NOT_AWAITED
 
     def write(self, request: PutRequest) -> Version | None:
-        """Write one key; return the version that it had, if it was there.
+        """Append a new version of a key. Return the previous one, or None if the key did not exist.
 
-        Raises LeaseNotFound, KeyNotFound (``ignore_*`` on a missing key).
+        Raises LeaseNotFound, or KeyNotFound for ``ignore_value`` or ``ignore_lease`` on a missing key.
         """
         check_lease(request.lease, self._leases)
         key = request.key
         entry = self._table.entries.get(key)
-        before = None if entry is None else visible_at(entry, LATEST)
+        previous = None if entry is None else visible_at(entry, LATEST)
         value, lease = request.value, request.lease
         if request.ignore_value or request.ignore_lease:
-            if before is None:
+            if previous is None:
                 raise errors.KeyNotFound
-            value = before[VALUE] if request.ignore_value else value
-            lease = before[LEASE] if request.ignore_lease else lease
+            value = previous[VALUE] if request.ignore_value else value
+            lease = previous[LEASE] if request.ignore_lease else lease
         revision = self._base + 1
-        if before is None:
-            create_revision, number = revision, 1
+        if previous is None:
+            create_revision, version = revision, 1
         else:
-            # The key's bytes are shared: less memory, and dumps and compactions find them in the cache.
-            create_revision, number, key = before[CREATE], before[VERSION] + 1, before[KEY]
-        self._table.append(entry, (revision, self._changes, create_revision, number, lease, key, value))
+            # Reusing the existing key object saves memory, and cache misses in dumps and compactions.
+            create_revision, version, key = previous[CREATE], previous[VERSION] + 1, previous[KEY]
+        self._table.append(entry, (revision, self._changes, create_revision, version, lease, key, value))
         self._changes += 1
         counts = self._table.counts
         counts.puts += 1
         counts.put_bytes += len(key) + len(value)
-        return before
+        return previous
 
     def delete_range(self, request: DeleteRangeRequest) -> Sliced[DeleteRangeResponse]:
-        """Delete the live keys of a range, in key order; ``prev_kvs`` stays empty if nobody waits for it."""
+        """Delete the live keys of a range, in key order. ``prev_kvs`` is filled only if it is awaited."""
         self._table.counts.deletes += 1
-        before = self._changes
+        first_change = self._changes
         prev_kvs: list[KeyValue] = []
         for entries in self._table.batches(*bounds(request.key, request.range_end), self.slice_keys):
-            victims = [entry for entry in entries if newest_of(entry)[VERSION]]
+            live = [entry for entry in entries if newest_of(entry)[VERSION]]  # a tombstone has version 0
             if request.prev_kv and self._is_awaited:
-                prev_kvs += [to_key_value(newest_of(entry)) for entry in victims]
-            self._delete(victims)
+                prev_kvs += [to_key_value(newest_of(entry)) for entry in live]
+            self._delete(live)
             yield
-        return DeleteRangeResponse(ResponseHeader(revision=self.revision), self._changes - before, prev_kvs)
+        deleted = self._changes - first_change
+        return DeleteRangeResponse(ResponseHeader(revision=self.revision), deleted, prev_kvs)
 
     def delete_attached(self, lease: int) -> Sliced[None]:
         """Delete the keys of a lease, in key order."""
@@ -123,14 +134,15 @@ class WriteTxn:
             self._delete([entry for entry in map(self._table.entries.get, keys) if entry is not None])
             yield
 
-    def _delete(self, victims: list[IndexEntry]) -> None:
-        self._table.append_deletions(victims, self._base + 1, self._changes)
-        self._changes += len(victims)
+    def _delete(self, live: list[IndexEntry]) -> None:
+        self._table.append_deletions(live, self._base + 1, self._changes)
+        self._changes += len(live)
 
     def open_range(self, request: RangeRequest) -> ResponseOp:
-        """Open a range as the operations so far left it, or at the older revision asked for.
+        """Open a range that sees this txn's writes so far, or the older revision that it asks for.
 
-        Its answer comes into what is returned when it is read: see ``OpenTxn``.
+        A single key is read immediately. For a longer range, ``OpenTxn`` fills in the returned response
+        later.
         """
         self._table.counts.ranges += 1
         reply, current = ResponseOp(), self.revision

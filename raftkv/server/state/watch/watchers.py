@@ -59,12 +59,12 @@ class Watcher(ABC):
 
     __slots__ = (
         "bounds",
+        "cursor",
         "hides_deletes",
         "hides_puts",
-        "synced",
         "next_revision",
-        "cursor",
         "start_revision",
+        "synced",
     )
 
     def __init__(
@@ -281,7 +281,7 @@ class Watches:
         return groups if group is None else [*groups, group]
 
     def _close_revision(self) -> int:
-        """Queue the changes gathered for this revision, and return the number of watchers that will get them."""
+        """Queue the changes gathered for this revision, and return the number of recipients."""
         replies = 0
         for group in self._touched:
             changes = EventBatch(self._seen, group.gathered)

@@ -16,7 +16,7 @@ from raftkv.server.config import Config
 from raftkv.server.node.tasks import expiry as expiry_module
 from raftkv.server.node.tasks import timer_wheel as countdown_module
 from raftkv.server.node.tasks.expiry import AGAIN_SECONDS, MOST_EXPIRED, Expiry, LeaseClock
-from raftkv.server.runtime.steps import LoopLatency
+from raftkv.server.runtime.metrics import LoopLatency
 from raftkv.server.state.commands import CheckpointLeases, ExpireLease, RequestId, encode_command
 from raftkv.server.state.machine import Machine
 from raftkv.trace import discard

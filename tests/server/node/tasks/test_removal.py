@@ -8,7 +8,7 @@ import pytest
 from raftkv.schema.kv import CompactionRequest, PutRequest
 from raftkv.server.node.tasks import removal
 from raftkv.server.node.tasks.removal import Removal
-from raftkv.server.runtime.steps import LoopLatency
+from raftkv.server.runtime.metrics import LoopLatency
 from raftkv.server.state.machine import Machine
 from tests.server.node.simulated import on_virtual_time
 

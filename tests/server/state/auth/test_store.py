@@ -37,7 +37,7 @@ from raftkv.server.state.mvcc.bounds import BoundsSet
 from tests.server.state.snapshots import load, written
 
 
-class Told:
+class Applier:
     """A machine, and who tells it what."""
 
     def __init__(self) -> None:
@@ -56,9 +56,9 @@ class Told:
 
 
 @pytest.fixture
-def target() -> Told:
+def applier() -> Applier:
     """Root, and ann, who reads from a on and writes in [c, e)."""
-    target = Told()
+    applier = Applier()
     for request in (
         AuthUserAddRequest("root", hashedPassword="r"),
         AuthUserGrantRoleRequest("root", "root"),
@@ -72,8 +72,8 @@ def target() -> Told:
         PutRequest(b"x", b"", 7),
         AuthEnableRequest(),
     ):
-        assert target(request) is None
-    return target
+        assert applier(request) is None
+    return applier
 
 
 def nested(request: PutRequest) -> TxnRequest:
@@ -107,60 +107,64 @@ DENIED: list[CommandRequest] = [
 
 
 @pytest.mark.parametrize("request_", ALLOWED, ids=str)
-def test_a_user_may_do_what_its_roles_allow(target: Told, request_: CommandRequest) -> None:
-    assert target(request_, target.as_("ann")) is None
+def test_a_user_may_do_what_its_roles_allow(applier: Applier, request_: CommandRequest) -> None:
+    assert applier(request_, applier.as_("ann")) is None
 
 
 @pytest.mark.parametrize("request_", DENIED, ids=str)
-def test_a_user_may_do_no_more_and_nothing_is_changed(target: Told, request_: CommandRequest) -> None:
-    digest = target.machine.store.revision, target.machine.auth.revision, dict(target.machine.auth.users)
-    assert target(request_, target.as_("ann")) is errors.PermissionDenied
-    assert (target.machine.store.revision, target.machine.auth.revision, target.machine.auth.users) == digest
+def test_a_user_may_do_no_more_and_nothing_is_changed(applier: Applier, request_: CommandRequest) -> None:
+    digest = applier.machine.store.revision, applier.machine.auth.revision, dict(applier.machine.auth.users)
+    assert applier(request_, applier.as_("ann")) is errors.PermissionDenied
+    assert (
+        applier.machine.store.revision,
+        applier.machine.auth.revision,
+        applier.machine.auth.users,
+    ) == digest
 
 
 @pytest.mark.parametrize("request_", [*ALLOWED, *DENIED], ids=str)
 def test_without_a_token_nothing_is_done_and_root_and_members_may_do_everything(
-    target: Told, request_: CommandRequest
+    applier: Applier, request_: CommandRequest
 ) -> None:
-    assert target(request_) is errors.UserEmpty
-    assert target(request_, target.as_("gone")) is not None, "a user that is not there"
-    assert target(request_, MEMBER) is None
+    assert applier(request_) is errors.UserEmpty
+    assert applier(request_, applier.as_("gone")) is not None, "a user that is not there"
+    assert applier(request_, MEMBER) is None
     if not isinstance(
         request_, AuthUserAddRequest | LeaseGrantRequest | LeaseRevokeRequest | CompactionRequest
     ):
-        assert target(request_, target.as_("root")) is None
+        assert applier(request_, applier.as_("root")) is None
 
 
-def test_who_was_let_in_before_a_change_is_refused_after_it(target: Told) -> None:
-    before = target.as_("ann")
-    assert target(AuthRoleDeleteRequest("some"), target.as_("root")) is None
-    assert target(PutRequest(b"c"), before) is errors.AuthOldRevision
-    assert target(PutRequest(b"c"), target.as_("ann")) is errors.PermissionDenied
+def test_who_was_let_in_before_a_change_is_refused_after_it(applier: Applier) -> None:
+    before = applier.as_("ann")
+    assert applier(AuthRoleDeleteRequest("some"), applier.as_("root")) is None
+    assert applier(PutRequest(b"c"), before) is errors.AuthOldRevision
+    assert applier(PutRequest(b"c"), applier.as_("ann")) is errors.PermissionDenied
 
 
-def test_tokens_end_with_their_user_its_password_and_with_auth(target: Told) -> None:
-    auth, root = target.machine.auth, target.as_("root")
+def test_tokens_end_with_their_user_its_password_and_with_auth(applier: Applier) -> None:
+    auth, root = applier.machine.auth, applier.as_("root")
     for user in ("ann", "ann", "root"):
-        target(GrantToken(user, "abc"), target.as_(user))
+        applier(GrantToken(user, "abc"), applier.as_(user))
     assert sorted(auth.tokens.values()) == ["ann", "ann", "root"]
-    target(AuthUserChangePasswordRequest("ann", "", "b"), root)
+    applier(AuthUserChangePasswordRequest("ann", "", "b"), root)
     assert list(auth.tokens.values()) == ["root"]
-    target(GrantToken("ann", "abc"), target.as_("ann"))
-    target(AuthUserDeleteRequest("ann"), target.as_("root"))
+    applier(GrantToken("ann", "abc"), applier.as_("ann"))
+    applier(AuthUserDeleteRequest("ann"), applier.as_("root"))
     assert list(auth.tokens.values()) == ["root"]
-    target(GrantToken("ann", "abc"), target.as_("ann"))
+    applier(GrantToken("ann", "abc"), applier.as_("ann"))
     assert list(auth.tokens.values()) == ["root"], "a user that was deleted meanwhile"
-    target(AuthDisableRequest(), target.as_("root"))
+    applier(AuthDisableRequest(), applier.as_("root"))
     assert auth.tokens == {}
 
 
-def test_a_snapshot_has_users_and_roles_and_no_tokens(target: Told) -> None:
-    target(GrantToken("root", "abc"), target.as_("root"))
-    copy = load(written(target.machine))
-    assert copy.auth.users == target.machine.auth.users
-    assert copy.auth.roles == target.machine.auth.roles
-    assert (copy.auth.enabled, copy.auth.revision) == (True, target.machine.auth.revision)
-    assert copy.digest() == target.machine.digest()
+def test_a_snapshot_has_users_and_roles_and_no_tokens(applier: Applier) -> None:
+    applier(GrantToken("root", "abc"), applier.as_("root"))
+    copy = load(written(applier.machine))
+    assert copy.auth.users == applier.machine.auth.users
+    assert copy.auth.roles == applier.machine.auth.roles
+    assert (copy.auth.enabled, copy.auth.revision) == (True, applier.machine.auth.revision)
+    assert copy.digest() == applier.machine.digest()
     assert copy.auth.tokens == {}
 
 
@@ -168,24 +172,24 @@ def test_while_nobody_uses_it_older_versions_can_read_the_snapshot() -> None:
     assert "auth" not in {block.part for block in written(Machine())}
 
 
-def test_a_key_of_others_bars_its_lease_as_long_as_it_is_there(target: Told) -> None:
-    ann, root = target.as_("ann"), target.as_("root")
-    target(LeaseGrantRequest(100, 8), ann)
+def test_a_key_of_others_bars_its_lease_as_long_as_it_is_there(applier: Applier) -> None:
+    ann, root = applier.as_("ann"), applier.as_("root")
+    applier(LeaseGrantRequest(100, 8), ann)
     for put in (PutRequest(b"c", b"", 8), PutRequest(b"d", b"", 8), PutRequest(b"c", b"again", 8)):
-        assert target(put, ann) is None
-    target(PutRequest(b"x", b"", 8), root)
-    target(PutRequest(b"d", b"again", 8), root)
-    assert target(PutRequest(b"c", b"", 8), ann) is errors.PermissionDenied
-    assert target(LeaseRevokeRequest(8), ann) is errors.PermissionDenied
-    target(DeleteRangeRequest(b"x"), root)
-    assert target(PutRequest(b"c", b"", 8), ann) is None
-    assert target(LeaseRevokeRequest(8), ann) is None
+        assert applier(put, ann) is None
+    applier(PutRequest(b"x", b"", 8), root)
+    applier(PutRequest(b"d", b"again", 8), root)
+    assert applier(PutRequest(b"c", b"", 8), ann) is errors.PermissionDenied
+    assert applier(LeaseRevokeRequest(8), ann) is errors.PermissionDenied
+    applier(DeleteRangeRequest(b"x"), root)
+    assert applier(PutRequest(b"c", b"", 8), ann) is None
+    assert applier(LeaseRevokeRequest(8), ann) is None
 
 
 def test_what_a_put_costs_does_not_grow_with_the_keys_of_its_lease(
-    target: Told, monkeypatch: pytest.MonkeyPatch
+    applier: Applier, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ann, looks = target.as_("ann"), 0
+    ann, looks = applier.as_("ann"), 0
 
     def counted(look: Callable[..., bool]) -> Callable[..., bool]:
         def count(*arguments: Any) -> bool:
@@ -197,7 +201,7 @@ def test_what_a_put_costs_does_not_grow_with_the_keys_of_its_lease(
 
     for name in ("covers", "__contains__"):
         monkeypatch.setattr(BoundsSet, name, counted(getattr(BoundsSet, name)))
-    target(LeaseGrantRequest(100, 8), ann)
+    applier(LeaseGrantRequest(100, 8), ann)
     for number in range(100):
-        assert target(PutRequest(b"c%d" % number, b"", 8), ann) is None
+        assert applier(PutRequest(b"c%d" % number, b"", 8), ann) is None
     assert looks <= 2 * 100

@@ -43,12 +43,12 @@ def test_every_change_of_the_history_shows() -> None:
 
 
 def test_an_older_revision_gives_what_it_gave_when_it_was_the_newest() -> None:
-    store, target = Store(), []
+    store, hashes = Store(), []
     for key in (b"b", b"a", b"b", b"c"):
         store.put(PutRequest(key, b"v"))
-        target.append(hash_of(store)[0])
+        hashes.append(hash_of(store)[0])
     store.delete_range(DeleteRangeRequest(b"a", b"c"))
-    assert [hash_of(store, revision)[0] for revision in range(2, 6)] == target
+    assert [hash_of(store, revision)[0] for revision in range(2, 6)] == hashes
     assert hash_of(store) == hash_of(store, 6)
     assert hash_of(store, 3)[1:] == (6, -1)
 
@@ -127,5 +127,5 @@ def test_members_that_were_sent_a_snapshot_have_the_same(seed: int) -> None:
     everywhere = [run.replayed(run.machine.applied_index), run.machine, *others]
     newest, compacted = run.machine.store.revision, run.machine.store.compact_revision
     for revision in (0, *range(max(compacted, 0) + 1, newest + 1)):
-        target = [hash_of(machine.store, revision) for machine in everywhere]
-        assert all(one == other for one, other in pairwise(target))
+        hashes = [hash_of(machine.store, revision) for machine in everywhere]
+        assert all(one == other for one, other in pairwise(hashes))

@@ -3,8 +3,8 @@
 import pytest
 
 from raftkv.schema.kv import CompactionRequest, PutRequest, RequestOp, ResponseOp, TxnRequest
-from raftkv.server.state.mvcc.open_txn import READ_OVERHEAD_KEYS, OpenTxn
 from raftkv.server.state.mvcc.store import Store
+from raftkv.server.state.mvcc.txn import READ_OVERHEAD_KEYS, OpenTxn
 from tests.server.state.requests import EVERYTHING, delete, nested, put, read, store_with
 
 

@@ -1,131 +1,215 @@
-"""Ranges read in slices while the store changes."""
-
-from itertools import pairwise
+"""Ranges with all their options; expectations marked "etcd" were seen on a running 3.5.1."""
 
 import pytest
 
+from raftkv import errors
 from raftkv.schema.kv import (
     CompactionRequest,
     DeleteRangeRequest,
     PutRequest,
     RangeRequest,
-    RangeResponse,
     SortOrder,
     SortTarget,
 )
-from raftkv.server.state.mvcc.range import RangeScan
 from raftkv.server.state.mvcc.store import Store
-from tests.server.state.requests import EVERYTHING, keys_of, store_with
+from tests.server.state.requests import EVERYTHING, compact, keys_of, store_with
+
+S = {"key": b"s", "range_end": b"t"}
 
 
-def numbered(count: int) -> Store:
-    return store_with(*(b"%06d" % number for number in range(count)))
+@pytest.fixture
+def four() -> Store:
+    """Four keys whose values sort in the opposite order of their keys and revisions."""
+    store = store_with(b"before")
+    for number, key in enumerate((b"sw", b"sx", b"sy", b"sz")):
+        store.put(PutRequest(key, bytes([200 - number])))
+    return store
 
 
-def finish(scan: RangeScan, budget: int) -> RangeResponse:
-    for _ in range(100_000):
-        if scan.step(budget):
-            return scan.response()
-    raise AssertionError("the scan does not end")
+def test_an_empty_end_is_the_one_key() -> None:
+    store = store_with(b"a", b"a\x00", b"b")
+    response = store.range(RangeRequest(b"a"))
+    assert (keys_of(response), response.count, response.more) == ([b"a"], 1, False)
 
 
-@pytest.mark.parametrize("budget", [1, 7, 1000, 100_000])
-def test_any_slice_size_gives_the_same_answer(budget: int) -> None:
-    store = numbered(2500)
-    with store.open_range(RangeRequest(**EVERYTHING)) as scan:
-        response = finish(scan, budget)
-    assert keys_of(response) == [b"%06d" % number for number in range(2500)]
-    assert response.count == 2500
+def test_an_end_is_exclusive_and_keys_come_in_byte_order() -> None:
+    store = store_with(b"b", b"a", b"\xff", b"a\x00", b"c")
+    assert keys_of(store.range(RangeRequest(b"a", b"c"))) == [b"a", b"a\x00", b"b"]
 
 
-def test_a_scan_shows_the_moment_it_was_opened() -> None:
-    store = numbered(100)
-    with store.open_range(RangeRequest(**EVERYTHING)) as scan:
-        scan.step(10)
-        store.put(PutRequest(b"000050", b"changed"))
-        store.put(PutRequest(b"000050x", b"new"))
-        store.delete_range(DeleteRangeRequest(b"000060", b"\x00"))
-        response = finish(scan, 10)
-    assert [(kv.key, kv.value) for kv in response.kvs] == [(b"%06d" % n, b"%06d" % n) for n in range(100)]
-    assert (response.count, response.header.revision) == (100, 101)
+def test_an_end_of_one_zero_byte_is_from_the_key_on() -> None:
+    store = store_with(b"a", b"b", b"\xff\xff")
+    assert keys_of(store.range(RangeRequest(b"b", b"\x00"))) == [b"b", b"\xff\xff"]
+    assert keys_of(store.range(RangeRequest(b"\x00", b"\x00"))) == [b"a", b"b", b"\xff\xff"]
 
 
-def test_compaction_waits_for_an_open_scan_and_goes_on_when_it_closes() -> None:
-    store = numbered(50)
-    scan = store.open_range(RangeRequest(**EVERYTHING))
-    scan.step(5)
-    store.delete_range(DeleteRangeRequest(b"\x00", b"\x00"))
-    store.compact(CompactionRequest(store.revision))
-    for _ in range(20):
-        assert store.compact_step(1000)
-    assert store.compacted_physically() < store.compact_revision
-    assert len(finish(scan, 5).kvs) == 50
-    scan.close()
-    while store.compact_step(1000):
-        pass
-    assert store.compacted_physically() == store.compact_revision
-    assert store.size_in_use_bytes == 0
+@pytest.mark.parametrize("end", [b"a", b"b"])
+def test_an_end_at_or_below_the_key_is_empty_and_no_error(end: bytes) -> None:
+    response = store_with(b"a", b"b").range(RangeRequest(b"b", end))
+    assert (response.kvs, response.count) == ([], 0)
 
 
-def test_closing_a_scan_twice_keeps_another_ones_pin() -> None:
-    store = numbered(10)
-    first, second = store.open_range(RangeRequest(**EVERYTHING)), store.open_range(RangeRequest(**EVERYTHING))
-    first.close()
-    first.close()
-    store.delete_range(DeleteRangeRequest(b"\x00", b"\x00"))
-    store.compact(CompactionRequest(store.revision))
-    for _ in range(5):
-        store.compact_step(1000)
-    assert len(finish(second, 100).kvs) == 10
-    second.close()
+def test_a_missing_key_is_an_empty_answer_at_the_current_revision() -> None:
+    response = store_with(b"a").range(RangeRequest(b"x"))
+    assert (response.kvs, response.count, response.header.revision) == ([], 0, 2)
 
 
-@pytest.mark.parametrize("budget", [3, 500, 10_000])
-@pytest.mark.parametrize("order", [SortOrder.ASCEND, SortOrder.DESCEND])
-def test_a_sort_over_many_slices_is_the_sort_of_the_whole(budget: int, order: SortOrder) -> None:
-    store = Store()
-    for number in range(1200):
-        store.put(PutRequest(b"%06d" % number, b"%d" % (number * 7919 % 100)))
-    request = RangeRequest(**EVERYTHING, sort_order=order, sort_target=SortTarget.VALUE)
-    with store.open_range(request) as scan:
-        kvs = finish(scan, budget).kvs
-    ascending = sorted((b"%d" % (n * 7919 % 100) for n in range(1200)), reverse=order == SortOrder.DESCEND)
-    assert [kv.value for kv in kvs] == ascending
-    for one, other in pairwise(kvs):
-        assert one.value != other.value or one.key < other.key, "ties are not in key order"
+def test_an_old_revision_shows_the_state_then_and_the_header_the_revision_now() -> None:
+    store = store_with(b"a", b"b", b"a")
+    store.delete_range(DeleteRangeRequest(b"b"))
+    store.put(PutRequest(b"c"))
+    response = store.range(RangeRequest(**EVERYTHING, revision=3))
+    assert [(kv.key, kv.mod_revision, kv.version) for kv in response.kvs] == [(b"a", 2, 1), (b"b", 3, 1)]
+    assert (response.count, response.header.revision) == (2, 6)
+    assert keys_of(store.range(RangeRequest(**EVERYTHING, revision=1))) == []
+    assert keys_of(store.range(RangeRequest(**EVERYTHING, revision=5))) == [b"a"]
 
 
-def test_a_count_of_the_newest_revision_is_done_in_one_step() -> None:
-    with numbered(5000).open_range(RangeRequest(**EVERYTHING, count_only=True)) as scan:
-        assert scan.step(1)
-        assert scan.response().count == 5000
+@pytest.mark.parametrize("revision", [0, -1, -5])
+def test_a_revision_of_zero_or_less_is_the_newest(revision: int) -> None:
+    store = store_with(b"a", b"a")
+    compact(store, 3)
+    assert store.range(RangeRequest(b"a", revision=revision)).kvs[0].mod_revision == 3
 
 
-def test_a_count_of_an_old_revision_is_sliced() -> None:
-    store = numbered(5000)
-    with store.open_range(RangeRequest(**EVERYTHING, count_only=True, revision=3001)) as scan:
-        assert not scan.step(1000)
-        assert finish(scan, 1000).count == 3000
+def test_a_future_revision_is_refused() -> None:
+    with pytest.raises(errors.FutureRevision):
+        store_with(b"a").range(RangeRequest(b"a", revision=3))
 
 
-def test_a_limit_is_reached_past_many_deleted_keys() -> None:
-    store = numbered(3000)
-    store.delete_range(DeleteRangeRequest(b"\x00", b"002990"))
-    with store.open_range(RangeRequest(**EVERYTHING, limit=2)) as scan:
-        assert not scan.step(1000)
-        response = finish(scan, 1000)
-    assert (keys_of(response), response.more, response.count) == ([b"002990", b"002991"], True, 10)
+def test_below_the_compact_revision_is_refused_and_at_it_served() -> None:
+    store = store_with(b"a", b"a", b"a")
+    store.compact(CompactionRequest(3))
+    with pytest.raises(errors.Compacted):
+        store.range(RangeRequest(b"a", revision=2))
+    assert store.range(RangeRequest(b"a", revision=3)).kvs[0].mod_revision == 3
 
 
-@pytest.mark.parametrize("order", [SortOrder.NONE, SortOrder.ASCEND, 9])
-def test_a_limited_range_in_key_order_looks_at_few_keys(order: int) -> None:
-    with numbered(5000).open_range(RangeRequest(**EVERYTHING, limit=10, sort_order=order)) as scan:
-        assert scan.step(50)
-        assert (len(scan.response().kvs), scan.response().count) == (10, 5000)
+def test_count_ignores_limit_and_filters(four: Store) -> None:
+    assert four.range(RangeRequest(**S, limit=1)).count == 4
+    response = four.range(RangeRequest(**S, max_mod_revision=3))
+    assert (keys_of(response), response.count, response.more) == ([b"sw"], 4, False)
 
 
-def test_a_limited_range_of_an_old_revision_still_counts_the_whole() -> None:
-    store = numbered(500)
-    with store.open_range(RangeRequest(**EVERYTHING, limit=3, revision=401)) as scan:
-        response = finish(scan, 10)
-    assert (len(response.kvs), response.count, response.more) == (3, 400, True)
+def test_count_of_an_old_revision_ignores_the_limit(four: Store) -> None:
+    response = four.range(RangeRequest(**S, limit=1, revision=5))
+    assert (keys_of(response), response.count, response.more) == ([b"sw"], 3, True)
+
+
+def test_count_only_has_no_pairs_and_no_more(four: Store) -> None:
+    response = four.range(RangeRequest(**S, count_only=True, limit=1, min_mod_revision=5))
+    assert (response.kvs, response.count, response.more) == ([], 4, False)
+
+
+def test_deleted_keys_are_not_counted(four: Store) -> None:
+    four.delete_range(DeleteRangeRequest(b"sx"))
+    assert four.range(RangeRequest(**S, count_only=True)).count == 3
+    four.put(PutRequest(b"sx"))
+    assert four.range(RangeRequest(**S, count_only=True)).count == 4
+
+
+def test_keys_only_leaves_out_values_and_nothing_else(four: Store) -> None:
+    kv = four.range(RangeRequest(b"sx", keys_only=True)).kvs[0]
+    assert (kv.key, kv.value, kv.mod_revision, kv.create_revision, kv.version) == (b"sx", b"", 4, 4, 1)
+    assert four.range(RangeRequest(b"sx")).kvs[0].value == bytes([199])
+
+
+def test_keys_only_still_sorts_by_value(four: Store) -> None:
+    response = four.range(
+        RangeRequest(**S, keys_only=True, sort_order=SortOrder.ASCEND, sort_target=SortTarget.VALUE)
+    )
+    assert keys_of(response) == [b"sz", b"sy", b"sx", b"sw"]
+
+
+@pytest.mark.parametrize("limit", [0, -3, 4, 5])
+def test_more_is_false_when_the_limit_cuts_nothing(four: Store, limit: int) -> None:
+    response = four.range(RangeRequest(**S, limit=limit))
+    assert (len(response.kvs), response.more) == (4, False)
+
+
+LIMIT_2 = {
+    (SortOrder.NONE, SortTarget.KEY): [b"sw", b"sx"],
+    (SortOrder.NONE, SortTarget.MOD): [b"sw", b"sx"],
+    (SortOrder.NONE, SortTarget.VALUE): [b"sy", b"sx"],
+    (SortOrder.NONE, SortTarget.VERSION): [b"sw", b"sx"],
+    (SortOrder.ASCEND, SortTarget.KEY): [b"sw", b"sx"],
+    (SortOrder.ASCEND, SortTarget.MOD): [b"sw", b"sx"],
+    (SortOrder.ASCEND, SortTarget.VALUE): [b"sz", b"sy"],
+    (SortOrder.ASCEND, SortTarget.VERSION): [b"sw", b"sx"],
+    (SortOrder.DESCEND, SortTarget.KEY): [b"sz", b"sy"],
+    (SortOrder.DESCEND, SortTarget.MOD): [b"sz", b"sy"],
+    (SortOrder.DESCEND, SortTarget.VALUE): [b"sw", b"sx"],
+    (SortOrder.DESCEND, SortTarget.VERSION): [b"sw", b"sx"],
+}
+
+
+@pytest.mark.parametrize(("order", "target"), LIMIT_2)
+def test_limit_after_sort_and_before_it_where_no_order_is_given(
+    four: Store, order: SortOrder, target: SortTarget
+) -> None:
+    """All twelve seen on etcd; without an order, three (limit and one) are fetched, sorted and cut."""
+    response = four.range(RangeRequest(**S, limit=2, sort_order=order, sort_target=target))
+    assert keys_of(response) == LIMIT_2[order, target]
+    assert (response.more, response.count) == (True, 4)
+
+
+def test_sort_by_create_and_version() -> None:
+    store = store_with(b"b", b"a", b"a", b"c", b"c", b"c")
+    store.put(PutRequest(b"b"))
+    ascending = {"sort_order": SortOrder.ASCEND}
+    by_create = RangeRequest(**EVERYTHING, **ascending, sort_target=SortTarget.CREATE)
+    assert keys_of(store.range(by_create)) == [b"b", b"a", b"c"]
+    by_version = RangeRequest(**EVERYTHING, **ascending, sort_target=SortTarget.VERSION)
+    assert keys_of(store.range(by_version)) == [b"a", b"b", b"c"]
+
+
+@pytest.mark.parametrize(
+    ("filters", "left"),
+    [
+        ({"min_mod_revision": 5}, [b"sy", b"sz"]),
+        ({"max_mod_revision": 4}, [b"sw", b"sx"]),
+        ({"min_create_revision": 6}, [b"sz"]),
+        ({"max_create_revision": 3}, [b"sw"]),
+        ({"min_mod_revision": 4, "max_mod_revision": 5}, [b"sx", b"sy"]),
+        ({"max_mod_revision": -1}, []),
+        ({"min_mod_revision": -1}, [b"sw", b"sx", b"sy", b"sz"]),
+    ],
+)
+def test_revision_filters(four: Store, filters: dict[str, int], left: list[bytes]) -> None:
+    assert keys_of(four.range(RangeRequest(**S, **filters))) == left
+
+
+def test_a_filter_is_applied_before_the_limit(four: Store) -> None:
+    response = four.range(RangeRequest(**S, min_mod_revision=5, limit=1))
+    assert (keys_of(response), response.more, response.count) == ([b"sy"], True, 4)
+
+
+def test_a_filter_on_creation_differs_from_one_on_change(four: Store) -> None:
+    four.put(PutRequest(b"sw"))
+    assert keys_of(four.range(RangeRequest(**S, min_mod_revision=7))) == [b"sw"]
+    assert keys_of(four.range(RangeRequest(**S, min_create_revision=6))) == [b"sz"]
+
+
+def test_an_empty_key_is_refused() -> None:
+    with pytest.raises(errors.EmptyKey):
+        Store().range(RangeRequest(b"", b"\x00"))
+
+
+@pytest.mark.parametrize("order", [3, 9, -1])
+@pytest.mark.parametrize("target", SortTarget)
+def test_an_unknown_order_sorts_nothing_whatever_the_target(four: Store, order: int, target: int) -> None:
+    """etcd: 200 and key order, with a limit and with a filter too."""
+    options = {"sort_order": order, "sort_target": target}
+    assert keys_of(four.range(RangeRequest(**S, **options))) == [b"sw", b"sx", b"sy", b"sz"]
+    limited = four.range(RangeRequest(**S, **options, limit=2))
+    assert (keys_of(limited), limited.more, limited.count) == ([b"sw", b"sx"], True, 4)
+    filtered = four.range(RangeRequest(**S, **options, limit=1, min_mod_revision=4))
+    assert (keys_of(filtered), filtered.more, filtered.count) == ([b"sx"], True, 4)
+
+
+@pytest.mark.parametrize(
+    "options", [{"sort_target": 5}, {"sort_target": 9, "sort_order": 1}, {"sort_target": -1}]
+)
+def test_an_unknown_sort_target_is_refused(options: dict[str, int]) -> None:
+    with pytest.raises(errors.InvalidSortOption):
+        Store().range(RangeRequest(b"a", **options))

@@ -176,7 +176,7 @@ def test_watchers_with_the_same_filter_share_what_they_are_told() -> None:
             watches.add(filtered[-1])
     machine.store.delete_range(DeleteRangeRequest(**EVERYTHING))
     settle(watches, *filtered)
-    assert [len(watcher.target) for watcher in filtered] == [100] * 20 + [0] * 40
+    assert [len(watcher.received) for watcher in filtered] == [100] * 20 + [0] * 40
     assert len({id(changes) for watcher in filtered for changes in watcher.replies}) == 1
 
 

@@ -15,10 +15,10 @@ from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, 
 from raftkv.schema.watch import EventType, FilterType, WatchResponse
 from raftkv.server.config import Config
 from raftkv.server.service import watch as watch_module
-from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.mvcc.versions import KEY, MOD, VERSION
+from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.state.watch import unsynced as watch_past
 from raftkv.server.state.watch.watchers import Watches
 from tests.server.service.fake_node import FakeNode
@@ -102,10 +102,10 @@ class Story:
         if self.applied == len(self.log):
             return
         self.leader.applied_index = len(self.log) + 1
-        loader, cut = SnapshotLoader(), self.leader.cut()
-        for block in cut.blocks():
+        loader, view = SnapshotLoader(), self.leader.view()
+        for block in view.blocks():
             loader.add(block.part, block.version, block.data)
-        cut.close()
+        view.close()
         while loader.finish_step():
             pass
         self.node.machine.restore(loader)
@@ -177,7 +177,7 @@ def attempt(write: Write, machine: Machine) -> None:
 async def test_every_watch_is_told_everything_once_whatever_happens(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name, value in (("QUEUED_REPLIES", 4), ("PAST_WATCHES", 2), ("PAST_CHANGES", 3)):
+    for name, value in (("MAX_QUEUED_REPLIES", 4), ("CATCH_UP_WATCHES", 2), ("CATCH_UP_CHANGES", 3)):
         monkeypatch.setattr(watch_module, name, value)
     monkeypatch.setattr(watch_past, "MAX_REVISIONS", 4)
     story = Story(seed)
@@ -201,4 +201,4 @@ async def test_every_watch_is_told_everything_once_whatever_happens(
     taking.cancel()
     await asyncio.wait({taking})
     await story.client.close()
-    assert story.node.watches._synced == 0
+    assert story.node.watches.synced == 0

@@ -7,10 +7,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftkv.schema.kv import CompactionRequest
-from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.mvcc.versions import KEY, MOD, VERSION, Version
+from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.state.watch import unsynced
 from raftkv.server.state.watch.watchers import Watches
 from tests.server.state.model import inside
@@ -128,9 +128,9 @@ class World:
         assert delivered <= self.member.store.revision
         for watcher in self.watchers:
             expected = [version for version in self.changes if watcher.wants(version)]
-            target = watcher.target + [v for changes in watcher.waiting for v in changes.versions]
-            assert target == expected[: len(target)]
-            assert len(target) in (0, len(expected)) or expected[len(target)][MOD] > target[-1][MOD], (
+            received = watcher.received + [v for changes in watcher.waiting for v in changes.versions]
+            assert received == expected[: len(received)]
+            assert len(received) in (0, len(expected)) or expected[len(received)][MOD] > received[-1][MOD], (
                 "cut in two"
             )
             for changes in watcher.waiting:
@@ -138,10 +138,10 @@ class World:
             for changes in watcher.replies:
                 assert len({version[MOD] for version in changes.versions}) <= unsynced.MAX_REVISIONS
                 assert changes.versions[-1][MOD] <= changes.revision
-            if target:
-                watcher.needs = max(watcher.needs, target[-1][MOD] + 1)
+            if received:
+                watcher.needs = max(watcher.needs, received[-1][MOD] + 1)
             if watcher.synced:
-                assert len(target) >= sum(version[MOD] <= delivered for version in expected)
+                assert len(received) >= sum(version[MOD] <= delivered for version in expected)
                 watcher.needs = max(watcher.needs, delivered + 1)
 
     def end(self) -> None:
@@ -151,7 +151,7 @@ class World:
         self.check()
         for watcher in self.watchers:
             expected = [version for version in self.changes if watcher.wants(version)]
-            assert watcher.compacted or watcher.target == expected, "something was lost"
+            assert watcher.compacted or watcher.received == expected, "something was lost"
             self.watches.remove(watcher)
         stores = [self.member.store, *(loader.state.store for loader in self.replaced)]
         assert not any(store._compactor.pinned for store in stores)

@@ -14,10 +14,10 @@ from raftkv.errors import FormatTooNew, PeerProtocolError
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest
 from raftkv.server.state.cluster_version import FIRST_LEVEL, SUPPORTED_LEVEL
 from raftkv.server.state.dedup import WINDOW
-from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.membership import MemberInfo, encode_members
 from raftkv.server.state.mvcc.dump import CHANGES, HEADER, VERSIONS
-from raftkv.server.state.parts import Block, pack_block
+from raftkv.server.state.sections import Block, pack_block
+from raftkv.server.state.snapshot import SnapshotLoader
 from tests.server.state.snapshots import Recorded, load
 
 Version = tuple[Any, ...]

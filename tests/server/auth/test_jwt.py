@@ -15,8 +15,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from raftkv.errors import ConfigError, InvalidAuthToken, TokensNotMadeHere
-from raftkv.server.auth.jwt_options import parse_token_options
-from raftkv.server.auth.jwt_tokens import JwtTokens
+from raftkv.server.auth.jwt import JwtTokens, parse_token_options
 from raftkv.server.config import Config
 from raftkv.server.state.auth.store import Principal
 
@@ -107,7 +106,7 @@ def test_long_tokens_are_taken_and_not_kept(keys: Path) -> None:
     secret = (keys / "secret").read_bytes()
     for claims in (GOOD, GOOD | {"more": "x" * 40_000}):
         assert here.principal_of(jwt.encode(claims, secret, "HS256"), 7) == Principal("root", 7)
-    assert len(here._known) == 1
+    assert len(here._cache) == 1
 
 
 def test_no_other_method_and_no_other_key_signs(keys: Path) -> None:
@@ -132,12 +131,12 @@ def test_no_other_method_and_no_other_key_signs(keys: Path) -> None:
     ("flag", "reason"),
     [
         ("basic", "use simple, or jwt"),
-        ("jwt", "sign-method '' is none of"),
+        ("jwt", "sign-method '' is not"),
         ("jwt,sign-method=none,priv-key=x", "sign-method 'none'"),
         ("jwt,sign-method=RS256", "needs priv-key"),
         ("jwt,sign-method=HS256,pub-key=x", "needs priv-key"),
         ("jwt,sign-method=RS256,priv-key=x,ttl=soon", "use a duration"),
-        ("jwt,key=x", "'key=x' is none of"),
+        ("jwt,key=x", "'key=x' is not"),
     ],
 )
 def test_options_that_cant_work_are_refused_at_once(flag: str, reason: str) -> None:
@@ -149,10 +148,10 @@ def test_options_that_cant_work_are_refused_at_once(flag: str, reason: str) -> N
     ("flag", "reason"),
     [
         ("jwt,sign-method=RS256,priv-key={keys}/none", "No such file"),
-        ("jwt,sign-method=RS256,priv-key={keys}/ec.key", "is no key for RS256"),
-        ("jwt,sign-method=RS256,priv-key={keys}/rsa.pub", "is no priv-key"),
-        ("jwt,sign-method=RS256,pub-key={keys}/rsa.key", "is no pub-key"),
-        ("jwt,sign-method=RS256,priv-key={keys}/rsa.key,pub-key={keys}/other.pub", "is not that of priv-key"),
+        ("jwt,sign-method=RS256,priv-key={keys}/ec.key", "is not a key for RS256"),
+        ("jwt,sign-method=RS256,priv-key={keys}/rsa.pub", "is not a priv-key"),
+        ("jwt,sign-method=RS256,pub-key={keys}/rsa.key", "is not a pub-key"),
+        ("jwt,sign-method=RS256,priv-key={keys}/rsa.key,pub-key={keys}/other.pub", "does not match priv-key"),
     ],
 )
 def test_keys_that_do_not_fit_are_refused(keys: Path, flag: str, reason: str) -> None:

@@ -1,17 +1,25 @@
-"""Signed tokens (JWT, RFC 7519) with etcd's claims and options: no member has to remember them.
+"""Signed tokens (JWT, RFC 7519) with etcd's claims and ``--auth-token`` options.
 
-A token says whose it is, up to when, and of which revision of the auth store. Whatever changes about users
-makes all older ones useless, so a client logs in again.
+Members need not remember these tokens: each states its user, its expiry time and the auth revision. Any
+change to the auth store invalidates all older tokens, and clients then log in again.
 """
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from raftkv.errors import ConfigError, InvalidAuthToken, TokensNotMadeHere
-from raftkv.server.auth.jwt_options import JwtOptions
 from raftkv.server.auth.tokens import Grant
 from raftkv.server.state.auth.store import Principal
+from raftkv.text.durations import parse_duration
+
+SIMPLE: Final = "simple"
+METHODS: Final = (
+    *(f"{family}{bits}" for family in ("RS", "PS", "ES", "HS") for bits in (256, 384, 512)),
+    "EdDSA",
+)
+DEFAULT_TTL: Final = "5m"
+
 
 SIGNATURE_ONLY: Final[Any] = {
     f"verify_{claim}": False for claim in ("exp", "nbf", "iat", "aud", "iss", "sub", "jti")
@@ -27,6 +35,39 @@ MAX_CACHED_TOKEN_CHARS: Final = 2048
 PyJWT up to 2.12 ignores characters that are not base64, so any user can pad a valid token to any length.
 Caching those would exhaust memory.
 """
+
+
+class JwtOptions(NamedTuple):
+    """The options of ``--auth-token jwt,...``: signing method, key files and token TTL in seconds."""
+
+    method: str
+    public: str
+    private: str
+    ttl: float
+
+
+def parse_token_options(text: str) -> JwtOptions | None:
+    """Parse ``--auth-token``. Return None for simple tokens. Raises ConfigError."""
+    kind, *parts = text.split(",")
+    if kind == SIMPLE and not parts:
+        return None
+    if kind != "jwt":
+        raise ConfigError(f"--auth-token {text!r}: use simple, or jwt,sign-method=...,priv-key=FILE,...")
+    given = dict.fromkeys(("sign-method", "pub-key", "priv-key"), "") | {"ttl": DEFAULT_TTL}
+    for part in parts:
+        name, equals, value = part.partition("=")
+        if name not in given or not equals:
+            raise ConfigError(f"--auth-token: {part!r} is not NAME=VALUE with one of {', '.join(given)}")
+        given[name] = value
+    method, public, private, ttl = given.values()
+    if method not in METHODS:
+        raise ConfigError(f"--auth-token: sign-method {method!r} is not one of {', '.join(METHODS)}")
+    if not (private or (public and not method.startswith("HS"))):
+        raise ConfigError("--auth-token jwt needs priv-key=FILE, or pub-key=FILE to only verify tokens")
+    seconds = parse_duration(ttl)
+    if not seconds:
+        raise ConfigError(f"--auth-token: ttl {ttl!r}: use a duration such as 5m")
+    return JwtOptions(method, public, private, seconds)
 
 
 class JwtTokens:

@@ -5,10 +5,57 @@ them.
 """
 
 from bisect import bisect_left
-from collections.abc import Callable, Sequence
-from typing import Protocol
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Final, NamedTuple, Protocol
 
-from raftkv.server.runtime.limits import LIMITS
+from raftkv import errors
+from raftkv.trace import Emit, SlowStep
+
+LATENCY_BUCKETS_SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0)
+"""Upper bounds of the latency histogram; one more bucket counts longer steps."""
+
+WARN_SECONDS = 0.1
+"""A step that takes this long is logged. Twenty in a row would cost a leader its leadership."""
+
+WARN_INTERVAL_SECONDS = 1.0
+"""Minimum time between two such warnings."""
+
+
+class Limit(NamedTuple):
+    """A limit on clients (see docs/limits.md). ``name`` is both its flag and its metrics label.
+
+    ``refusals`` are the errors that report it. There are none if the limit closes a connection or applies
+    backpressure instead.
+    """
+
+    name: str
+    refusals: tuple[type[errors.RaftKvError], ...] = ()
+
+
+LIMITS: Final = (
+    Limit("max-request-bytes", (errors.RequestTooLarge, errors.MessageTooLarge)),
+    Limit("max-txn-ops", (errors.TooManyOps,)),
+    Limit("max-uncommitted-bytes", (errors.TooManyRequests,)),
+    Limit("max-pending-writes", (errors.TooManyWrites,)),
+    Limit("max-unfinished-bytes", (errors.TooManyCallBytes,)),
+    Limit("max-stream-bytes", (errors.TooManyStreamBytes,)),
+    Limit("max-backups", (errors.TooManyBackups,)),
+    Limit("max-leases", (errors.TooManyLeases,)),
+    Limit("max-watch-queue-bytes"),
+    Limit("max-streams", (errors.TooManyStreams,)),
+    Limit("max-concurrent-streams"),
+    Limit("max-calls"),
+    Limit("max-connections"),
+    Limit("max-header-bytes"),
+    Limit("max-header-seconds"),
+    Limit("max-message-seconds", (errors.MessageTooSlow,)),
+    Limit("max-write-seconds"),
+    Limit("max-waiting-logins", (errors.TooManyLogins,)),
+)
+
+LIMIT_OF_ERROR: Final = {error: limit.name for limit in LIMITS for error in limit.refusals}
+"""Maps each error to the name of the limit that it reports."""
 
 
 def exponential(start: float, factor: float, count: int) -> tuple[float, ...]:
@@ -118,3 +165,38 @@ class Traffic:
             return self._others
         self.peers[peer] = PeerTraffic()
         return self.peers[peer]
+
+
+class LoopLatency:
+    """Measures how long named steps block the event loop. The design target is at most 10 ms each.
+
+    Time that no named step accounts for shows up as lag of the clock task.
+    """
+
+    def __init__(self, now: Callable[[], float], emit: Emit) -> None:
+        self._now = now
+        self._emit = emit
+        self._warned_at = float("-inf")
+        self.histogram = [0] * (len(LATENCY_BUCKETS_SECONDS) + 1)
+        self.total = 0.0
+        self.longest = 0.0
+        self.longest_name = ""
+
+    @contextmanager
+    def timed(self, name: str) -> Iterator[None]:
+        """Time the block as one step."""
+        begin = self._now()
+        try:
+            yield
+        finally:
+            self.took(name, self._now() - begin)
+
+    def took(self, name: str, seconds: float) -> None:
+        """Record that a step blocked the event loop for ``seconds``."""
+        self.histogram[bisect_left(LATENCY_BUCKETS_SECONDS, seconds)] += 1
+        self.total += seconds
+        if seconds > self.longest:
+            self.longest, self.longest_name = seconds, name
+        if seconds >= WARN_SECONDS and (now := self._now()) - self._warned_at >= WARN_INTERVAL_SECONDS:
+            self._warned_at = now
+            self._emit(SlowStep(name, seconds * 1000))

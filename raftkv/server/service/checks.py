@@ -1,11 +1,8 @@
-"""What a call needs of who makes it, before it is looked at: nothing, a valid token, or the role root.
-
-What depends on keys is checked where they are read, or by the state machine when the entry is applied. Where
-etcd 3.5.1 lets calls through without a token that later versions refuse, they are refused here.
-"""
+"""Checks on a request before a service handles it: the caller's role, learner restrictions and size."""
 
 from typing import Any, Final
 
+from raftkv.errors import MessageTooLarge, NotSupportedForLearner, RequestTooLarge
 from raftkv.schema.auth import AuthenticateRequest
 from raftkv.schema.cluster import (
     MemberAddRequest,
@@ -15,7 +12,7 @@ from raftkv.schema.cluster import (
     MemberUpdateRequest,
 )
 from raftkv.schema.health import HealthCheckRequest
-from raftkv.schema.kv import CompactionRequest
+from raftkv.schema.kv import CompactionRequest, RangeRequest
 from raftkv.schema.lease import (
     LeaseGrantRequest,
     LeaseKeepAliveRequest,
@@ -33,8 +30,9 @@ from raftkv.schema.maintenance import (
     SnapshotRequest,
     StatusRequest,
 )
+from raftkv.schema.size import encoded_size, varint_size
+from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
-from raftkv.server.service.principal import current_principal
 
 NEEDS_NO_TOKEN: Final = (AuthenticateRequest, HealthCheckRequest)
 """Requests whose token is ignored, so that a client with an expired token can log in again."""
@@ -61,6 +59,18 @@ NEEDS_USER: Final = (
     StatusRequest,
     AlarmRequest,
 )
+SERVED_BY_LEARNERS = (StatusRequest, SnapshotRequest)
+"""Requests that a learner serves like any other member."""
+
+MESSAGE_OVERHEAD_BYTES = 512 * 1024
+"""Allowance on top of ``--max-request-bytes``; a larger message raises MessageTooLarge."""
+
+PROPOSAL_HEADER_BYTES = 13
+"""Size of the header that etcd adds when it wraps a request in a proposal.
+
+It has a 2-byte tag, a 1-byte length and a 10-byte id (11 on some etcd members). The request follows with a
+1-byte tag and its length.
+"""
 
 
 def authorize(node: Node, request: Any) -> None:
@@ -78,3 +88,29 @@ def authorize(node: Node, request: Any) -> None:
         auth.check_root(current_principal())
     elif isinstance(request, NEEDS_USER):
         auth.check_user(current_principal())
+
+
+def check_learner(node: Node, request: Any) -> None:
+    """Raise NotSupportedForLearner if ``node`` is a learner and only voters serve ``request``.
+
+    As in etcd, a member counts as a learner once it has applied its own addition.
+    """
+    if not node.is_learner or isinstance(request, SERVED_BY_LEARNERS):
+        return
+    if not (isinstance(request, RangeRequest) and request.serializable):
+        raise NotSupportedForLearner(f"{type(request).__name__} on a learner")
+
+
+def check_message(request: Any, max_request_bytes: int) -> int:
+    """Return the protobuf size of ``request``, which is how etcd measures it. Raises MessageTooLarge."""
+    size = encoded_size(request)
+    limit = max_request_bytes + MESSAGE_OVERHEAD_BYTES
+    if size > limit:
+        raise MessageTooLarge(size, limit)
+    return size
+
+
+def check_proposal(size: int, max_request_bytes: int) -> None:
+    """Raise RequestTooLarge if a request of ``size`` bytes would make an oversized proposal in etcd."""
+    if PROPOSAL_HEADER_BYTES + 1 + varint_size(size) + size > max_request_bytes:
+        raise RequestTooLarge

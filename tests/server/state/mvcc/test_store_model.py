@@ -21,9 +21,9 @@ from raftkv.schema.kv import (
 )
 from raftkv.server.state.leases import Leases
 from raftkv.server.state.mvcc import validate
-from raftkv.server.state.mvcc.open_txn import OpenTxn
 from raftkv.server.state.mvcc.range import RangeScan
 from raftkv.server.state.mvcc.store import Store
+from raftkv.server.state.mvcc.txn import OpenTxn
 from raftkv.server.state.mvcc.versions import KEY, MOD, VERSION
 from tests.server.state.model import Model
 from tests.server.state.requests import EVERYTHING

@@ -352,7 +352,7 @@ async def test_an_observer_hears_of_every_leader_and_every_proposal(on: Services
             break
     assert [kv.value for kv in late if kv is not None] == [b"two"]
     await given_up(observer)
-    assert len(on.node.streams) == 0 and on.node.watches._live == 0
+    assert len(on.node.streams) == 0 and on.node.watches.synced == 0
 
 
 async def test_a_candidate_that_goes_takes_its_key_with_it(on: Services) -> None:

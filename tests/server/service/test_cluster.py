@@ -23,8 +23,8 @@ from raftkv.schema.maintenance import (
 )
 from raftkv.server.config import Config
 from raftkv.server.service import ClusterService
-from raftkv.server.service.learner import check_learner
-from raftkv.server.service.reconfiguration import HEALTHY_SECONDS
+from raftkv.server.service.checks import check_learner
+from raftkv.server.service.cluster import HEALTHY_SECONDS
 from raftkv.server.state.membership import MemberInfo
 from tests.server.service.fake_node import MEMBER, FakeNode
 from tests.server.service.test_services import header

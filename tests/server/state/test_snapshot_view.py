@@ -8,12 +8,11 @@ from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, initial
 from raftkv import errors
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from raftkv.server.state.commands import CommandRequest, PublishMember, RequestId, encode_command
-from raftkv.server.state.cut import SnapshotView
 from raftkv.server.state.dedup import WINDOW
-from raftkv.server.state.loading import SnapshotLoader
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.versions import KEY, MOD
-from raftkv.server.state.parts import Block
+from raftkv.server.state.sections import Block
+from raftkv.server.state.snapshot import SnapshotLoader, SnapshotView
 from raftkv.server.state.state import State
 from tests.server.state.requests import EVERYTHING, delete, put
 from tests.server.state.snapshots import (
@@ -286,7 +285,7 @@ def test_half_a_snapshot_can_not_be_adopted_and_none_twice() -> None:
     loader = SnapshotLoader()
     for block in written(Recorded().machine):
         loader.add(*block)
-    with pytest.raises(AssertionError, match="half"):
+    with pytest.raises(AssertionError, match="before it was fully loaded"):
         Machine().restore(loader)
     while loader.finish_step():
         pass

@@ -5,6 +5,7 @@ each step short, so that a member keeps serving while it writes or loads a snaps
 """
 
 from collections.abc import Iterable, Iterator
+from hashlib import sha256
 from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgpack
@@ -94,3 +95,13 @@ def unpack_block(data: bytes) -> tuple[Any, ...]:
 def invalid_snapshot(reason: str) -> PeerProtocolError:
     """Return the error for a malformed snapshot."""
     return PeerProtocolError(f"not a dump of the state machine: {reason}")
+
+
+def digest_of(sections: Iterable[Section]) -> bytes:
+    """Return a SHA-256 over the content of all sections, for comparing members."""
+    hashed = sha256()
+    for section in sections:
+        hashed.update(msgpack.packb((section.name, section.version)))
+        for value in section.content():
+            hashed.update(msgpack.packb(value))
+    return hashed.digest()

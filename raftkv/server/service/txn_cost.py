@@ -1,0 +1,85 @@
+"""Estimating the cost of a txn, for the scheduler, and rejecting txns that cost too much."""
+
+from typing import Final, NamedTuple
+
+from raftkv.errors import TooManyOps
+from raftkv.schema.kv import RangeRequest, RequestOp, TxnRequest
+from raftkv.server.state.mvcc.bounds import bounds
+from raftkv.server.state.mvcc.range import stops_at_limit
+from raftkv.server.state.mvcc.version_table import VersionTable
+
+NESTED_OPS_FACTOR: Final = 8
+"""Limit on all operations and compares of a txn, nested ones included, as a multiple of ``--max-txn-ops``."""
+KEYS_PER_OPERATION: Final = 30
+"""Keys that a range scans in the time that one single-key operation takes."""
+MIN_KEY_LIMIT: Final = 100_000
+"""Keys that the ranges of a txn may cover in total, however small the store is."""
+
+
+class Cost(NamedTuple):
+    """The estimated cost of a txn: its operations and compares, and the keys that its ranges scan."""
+
+    operations: int
+    keys: int
+
+    @property
+    def total(self) -> int:
+        """The total cost, in operations."""
+        return self.operations + self.keys // KEYS_PER_OPERATION
+
+
+def estimate_cost(request: TxnRequest, table: VersionTable, max_txn_ops: int) -> Cost:
+    """Estimate the cost of a txn. Raises TooManyOps first, since counting keys is itself expensive."""
+    operations = count_operations(request)
+    if operations > NESTED_OPS_FACTOR * max_txn_ops:
+        raise TooManyOps
+    return Cost(operations, count_keys(request, table))
+
+
+def check_keys(cost: Cost, table: VersionTable) -> None:
+    """Raise TooManyOps if a txn's ranges cover more keys than two scans of the whole store."""
+    if cost.keys > MIN_KEY_LIMIT and cost.keys > 2 * len(table.entries):
+        raise TooManyOps
+
+
+def count_operations(request: TxnRequest) -> int:
+    """Count the operations and compares of a txn, including those of nested txns."""
+    count = len(request.compare)
+    for op in (*request.success, *request.failure):
+        count += 1 if op.request_txn is None else count_operations(op.request_txn)
+    return count
+
+
+def count_keys(request: TxnRequest, table: VersionTable) -> int:
+    """Estimate how many keys the ranges of a txn cover now. Only the branch with more keys counts."""
+    keys = 0
+    for compare in request.compare:
+        if compare.range_end:
+            keys += table.entries.estimate(*bounds(compare.key, compare.range_end))
+    return keys + max(_keys_of_branch(request.success, table), _keys_of_branch(request.failure, table))
+
+
+def _keys_of_branch(branch: list[RequestOp], table: VersionTable) -> int:
+    keys = 0
+    for op in branch:
+        keys += _keys_of_operation(op, table)
+    return keys
+
+
+def _keys_of_operation(op: RequestOp, table: VersionTable) -> int:
+    if op.request_txn is not None:
+        return count_keys(op.request_txn, table)
+    if op.request_range is not None and op.request_range.range_end:
+        return _keys_read(op.request_range, table)
+    if op.request_delete_range is not None and op.request_delete_range.range_end:
+        request = op.request_delete_range
+        return table.entries.estimate(*bounds(request.key, request.range_end))
+    return 0
+
+
+def _keys_read(request: RangeRequest, table: VersionTable) -> int:
+    """Estimate how many keys a range scans: all of them, unless it can stop at its limit."""
+    if request.count_only and request.revision <= 0:
+        return 0
+    keys = table.entries.estimate(*bounds(request.key, request.range_end))
+    return min(request.limit, keys) if stops_at_limit(request) else keys

@@ -1,0 +1,91 @@
+"""The estimated cost of a txn, and the limits on it."""
+
+import asyncio
+
+import pytest
+
+from raftkv.errors import TooManyOps
+from raftkv.schema.kv import Compare, RequestOp, TxnRequest
+from raftkv.server.service import KvService, txn_cost
+from raftkv.server.service.txn_cost import Cost, count_keys, count_operations
+from raftkv.server.state.mvcc.store import Store
+from tests.server.service.fake_node import FakeNode
+from tests.server.state.requests import EVERYTHING, delete, nested, put, read, store_with
+
+
+def keys(count: int) -> Store:
+    return store_with(*(b"%d" % number for number in range(count)))
+
+
+@pytest.mark.parametrize(
+    ("operations", "cost"),
+    [
+        ([], Cost(0, 0)),
+        ([put(b"a"), read(b"1"), delete(b"1")], Cost(3, 0)),
+        ([nested([put(b"a")], [read(b"a")]), put(b"b")], Cost(3, 0)),
+        ([read(**EVERYTHING, count_only=True)], Cost(1, 0)),
+        ([read(**EVERYTHING, limit=5), read(b"2", b"4")], Cost(2, 7)),
+        ([read(**EVERYTHING, limit=5, sort_order=1)], Cost(1, 9)),
+        ([read(**EVERYTHING, limit=5, min_mod_revision=1)], Cost(1, 9)),
+        ([read(**EVERYTHING, count_only=True, revision=2)], Cost(1, 9)),
+        ([delete(b"2", b"4"), nested([read(b"8", b"\0")])], Cost(2, 3)),
+    ],
+)
+def test_what_a_txn_costs(operations: list[RequestOp], cost: Cost) -> None:
+    def cost_of(request: TxnRequest) -> Cost:
+        return Cost(count_operations(request), count_keys(request, keys(9).table))
+
+    assert cost_of(TxnRequest(success=operations)) == cost
+    compare = Compare(key=b"3", range_end=b"6")
+    other = [read(b"1", b"2")]
+    operations_, keys_ = cost
+    expected = Cost(operations_ + 2, 3 + max(1, keys_))
+    assert cost_of(TxnRequest([compare], other, operations)) == expected
+
+
+async def test_a_txn_whose_ranges_have_each_key_thrice_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(txn_cost, "MIN_KEY_LIMIT", 10)
+    node = FakeNode()
+    for number in range(20):
+        node.machine.store.put(put(b"%d" % number).request_put)  # type: ignore[arg-type]
+    kv = KvService(node)  # type: ignore[arg-type]
+    for first in ([], [put(b"a")]):
+        await kv.txn(TxnRequest(success=[*first, read(**EVERYTHING), read(**EVERYTHING)]))
+        with pytest.raises(TooManyOps):
+            await kv.txn(TxnRequest(success=[*first, *[read(**EVERYTHING)] * 3]))
+
+
+async def test_txns_inside_one_another_are_counted_together() -> None:
+    kv = KvService(FakeNode())  # type: ignore[arg-type]
+    inner = [nested([read(b"a")] * 64) for _ in range(15)]
+    assert (await kv.txn(TxnRequest(success=inner))).succeeded
+    with pytest.raises(TooManyOps):
+        await kv.txn(TxnRequest(success=[*inner, nested([read(b"a")] * 65)]))
+
+
+@pytest.mark.parametrize("inner", [[read(b"a", b"b")], [nested([read(b"a", b"b")] * 64)] * 16])
+async def test_what_has_too_many_operations_is_refused_before_its_keys_are_counted(
+    inner: list[RequestOp], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """To count those of 5,000 ranges, which 50 kB hold, took half a second with 400,000 keys."""
+    node = FakeNode()
+    kv = KvService(node)  # type: ignore[arg-type]
+    monkeypatch.delattr(node.machine.store.table, "entries")
+    with pytest.raises(TooManyOps):
+        await kv.txn(TxnRequest(success=inner * (129 if len(inner) == 1 else 2)))
+
+
+async def test_who_needs_no_leader_does_not_wait_for_who_does() -> None:
+    node = FakeNode()
+    for number in range(600):
+        node.machine.store.put(put(b"%d" % number).request_put)  # type: ignore[arg-type]
+    kv = KvService(node)  # type: ignore[arg-type]
+    node.hold.clear()
+    writes = TxnRequest(success=[put(b"%d" % number) for number in range(128)])
+    writers = [asyncio.create_task(kv.txn(writes)) for _ in range(5)]
+    await node.started.wait()
+    local = await kv.txn(TxnRequest(success=[read(**EVERYTHING, serializable=True)]))
+    assert local.responses[0].response_range is not None
+    assert local.responses[0].response_range.count == 600
+    node.hold.set()
+    await asyncio.gather(*writers)
