@@ -66,8 +66,7 @@ def test_bank_uses_the_given_total_and_accounts() -> None:
 def test_anomaly_text_names_the_process_and_the_value() -> None:
     [found] = check_bank([bank(5, 5), bank(4, 7, call=9)]).anomalies
     assert found.text == (
-        "the read of process 1, called at 9 and answered at 10, "
-        "saw 11 in all accounts together, which is not 10"
+        "the read of process 1, called at 9 and answered at 10, saw a total of 11 instead of 10"
     )
     assert found.operations == (bank(4, 7, call=9),)
 

@@ -139,7 +139,7 @@ def test_sentences_for_the_other_reasons() -> None:
     assert "T2 observed T1's append of 1 to x" in last_but_one("G1c-realtime")
     assert "T2 had returned before T1 was called" in last_but_one("G-single-realtime")
     assert "process 0 did T2 before T1" in last_but_one("G-single-process")
-    assert "T2's append of 2 to x came behind T1's append of 1" in last_but_one("G0")
+    assert "T2's append of 2 to x followed T1's append of 1" in last_but_one("G0")
 
 
 def test_the_shortest_cycle_is_shown() -> None:

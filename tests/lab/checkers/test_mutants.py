@@ -43,10 +43,10 @@ MUTANTS = [h1_unknown_outcomes_ignored, h2_time_out_is_a_failure]
 def test_a_checker_that_does_not_know_unknown_outcomes_fails_its_claim(
     mutant: Callable[[Patch], None], monkeypatch: Patch
 ) -> None:
-    claims.test_a_time_out_in_a_log_is_an_unknown_outcome()
+    claims.test_timeout_in_a_log_is_indeterminate()
     mutant(monkeypatch)
     with pytest.raises(AssertionError):
-        claims.test_a_time_out_in_a_log_is_an_unknown_outcome()
+        claims.test_timeout_in_a_log_is_indeterminate()
 
 
 @pytest.mark.parametrize("mutant", MUTANTS)
