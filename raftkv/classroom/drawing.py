@@ -15,7 +15,7 @@ from raftkv.lab.invariants.ledger import Started, Step
 from raftkv.lab.rafttest.group import Impossible
 from raftkv.lab.rafttest.tape import Tape
 from raftkv.lab.sim.picture import Picture
-from raftkv.lab.sim.wording import member_name
+from raftkv.lab.sim.scenario import member_name
 from raftkv.raft import Message
 from raftkv.trace import Event
 from raftkv.viewer import Document

@@ -1,1 +1,5 @@
-"""The program with one bug put in, to see whether the simulator finds it."""
+"""Mutants: raftkv with one deliberate bug, to measure whether the simulator finds it.
+
+Each mutant patches a function or method for the duration of a ``with installed(mutant)`` block. All of them
+are model-written. ``catalogue.py`` lists them, and ``search.py`` runs seeds until a check fails.
+"""

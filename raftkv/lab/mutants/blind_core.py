@@ -1,4 +1,4 @@
-"""Bugs in the core, written from what goes wrong in such programs and not from what is checked."""
+"""Held-out mutants of the core."""
 
 from raftkv.lab.mutants.mutant import Hardness, Mutant, Patch
 from raftkv.raft.core import Raft
@@ -9,7 +9,7 @@ from raftkv.raft.progress import Progress
 
 
 def b1_no_empty_entry(patch: Patch) -> None:
-    """Begin a leadership without an entry of the new term."""
+    """Become leader without appending a no-op entry."""
     become_leader = Raft.become_leader
 
     def lead(self: Raft) -> None:
@@ -23,17 +23,17 @@ def b1_no_empty_entry(patch: Patch) -> None:
 
 
 def b2_leads_alone(patch: Patch) -> None:
-    """Go on leading without hearing of anybody."""
+    """Disable CheckQuorum: stay leader without hearing from a majority."""
     patch.set(Raft, "check_quorum", lambda _: None)
 
 
 def b3_snapshot_waited_for_ever(patch: Patch) -> None:
-    """Never send a snapshot again that did not arrive."""
+    """Never resend a snapshot that was lost."""
     patch.set(Progress, "lost_patience", lambda _: False)
 
 
 def b4_base_term_of_the_next(patch: Patch) -> None:
-    """After the log was cut, take the term of its first entry for that of the one before."""
+    """After log compaction, use the first entry's term as the term of the entry before it."""
     compact = RaftLog.compact
 
     def off_by_one(self: RaftLog, first_index: int) -> None:
@@ -46,7 +46,7 @@ def b4_base_term_of_the_next(patch: Patch) -> None:
 
 
 def b5_truncated_stays_durable(patch: Patch) -> None:
-    """Let writes under way count for entries that were truncated meanwhile."""
+    """Let in-flight writes mark entries durable that were truncated and replaced meanwhile."""
     patch.set(RaftLog, "_not_durable_from", lambda *_: None)
 
 
@@ -56,7 +56,7 @@ def b6_configuration_not_rolled_back(patch: Patch) -> None:
 
 
 def b7_commit_of_a_heartbeat(patch: Patch) -> None:
-    """Send the leader's commit index in heartbeats, whatever the peer holds."""
+    """Send the leader's full commit index in heartbeats, not limited to the peer's matchIndex."""
     send = Raft._send
 
     def full(self: Raft, message: Message) -> None:
@@ -70,37 +70,39 @@ def b7_commit_of_a_heartbeat(patch: Patch) -> None:
 MUTANTS = (
     Mutant(
         "B1",
-        "no empty entry at the start of a leadership",
+        "no no-op entry at the start of a term",
         b1_no_empty_entry,
         Hardness.HARD,
-        remark="While clients write nothing is late. Where they only read when a new leader begins, nobody "
-        "is answered, which shows since runs have such times; a claim of `tests/raft` sees it, too",
+        remark="Shows only if clients are just reading when a new leader is elected: their reads never return. "
+        "A property test in `tests/raft` also catches it",
     ),
     Mutant(
         "B2",
-        "leader without a quorum goes on leading",
+        "leader without a quorum does not step down",
         b2_leads_alone,
         Hardness.HARD,
-        remark="Nothing wrong comes of it: its reads and writes wait for a quorum, and the next leader's "
-        "term ends it; a claim of `tests/raft` sees it",
+        remark="Safe: its reads and writes wait for a quorum, and the next leader's term deposes it. "
+        "A property test in `tests/raft` catches it",
     ),
     Mutant(
         "B3",
-        "lost snapshot never sent again",
+        "lost snapshot is never resent",
         b3_snapshot_waited_for_ever,
         Hardness.HARD,
-        remark="The next leader sends another one. So the offer has to be lost, and its leader to lead until "
-        "the end, which few do: some 1 run in 170; a claim of `tests/raft` sees it, too",
+        remark="A new leader sends another snapshot, so the offer must be lost and its leader must stay until the "
+        "end: about 1 run in 170. A property test in `tests/raft` also catches it",
     ),
-    Mutant("B4", "wrong term before the first entry after a cut", b4_base_term_of_the_next, Hardness.HARD),
-    Mutant("B5", "writes count for entries truncated meanwhile", b5_truncated_stays_durable, Hardness.HARD),
+    Mutant(
+        "B4", "wrong term before the first entry after compaction", b4_base_term_of_the_next, Hardness.HARD
+    ),
+    Mutant("B5", "in-flight writes count for truncated entries", b5_truncated_stays_durable, Hardness.HARD),
     Mutant(
         "B6",
         "configuration not rolled back",
         b6_configuration_not_rolled_back,
         Hardness.HARD,
-        remark="A leader has to be cut off right after it appended a change of the members, and others have "
-        "to replace it (a mark counts that): some 1 run in 80",
+        remark="The leader must be isolated right after appending a membership change, and the entry must be "
+        "overwritten (a coverage mark counts this): about 1 run in 80",
     ),
-    Mutant("B7", "heartbeat commits what the peer may lack", b7_commit_of_a_heartbeat, Hardness.HARD),
+    Mutant("B7", "heartbeat commits entries that the peer may lack", b7_commit_of_a_heartbeat, Hardness.HARD),
 )

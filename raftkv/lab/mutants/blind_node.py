@@ -1,4 +1,4 @@
-"""Bugs in the node, the files and the store, written from what goes wrong in such programs."""
+"""Held-out mutants of the node, the storage and the state machine."""
 
 import asyncio
 from typing import Any
@@ -26,7 +26,7 @@ from raftkv.server.storage.wal import Wal
 
 
 def b8_joins_the_round_under_way(patch: Patch) -> None:
-    """Let a read pass with the round that began before it."""
+    """Let a read join a ReadIndex round that began before the read arrived."""
     passed = ReadBarrier.passed
 
     async def join(self: ReadBarrier) -> None:
@@ -41,7 +41,7 @@ def b8_joins_the_round_under_way(patch: Patch) -> None:
 
 
 def b9_sends_before_it_saves(patch: Patch) -> None:
-    """Send what waits for the disk while it writes."""
+    """Send the messages that depend on a WAL write before the write is durable."""
     save_next = Writer._save_next
 
     async def early(self: Writer) -> None:
@@ -55,12 +55,12 @@ def b9_sends_before_it_saves(patch: Patch) -> None:
 
 
 def b10_acknowledges_on_a_full_disk(patch: Patch) -> None:
-    """Let acknowledgements of entries go ahead with the vote while there is no room."""
+    """On a full disk, send acknowledgements of unsaved entries along with the vote."""
     patch.set(writer, "_asserts_log", lambda _: False)
 
 
 def b11_same_ids_after_a_restart(patch: Patch) -> None:
-    """Begin to count requests from 1 again after a restart, under the same boot."""
+    """Reuse request ids after a restart: same boot number, sequence from 1."""
     begin = Waiters.__init__
 
     def as_at_first(self: Waiters, member_id: int, _boot: int, loop: Any, timeout: float, _: int) -> None:
@@ -71,13 +71,13 @@ def b11_same_ids_after_a_restart(patch: Patch) -> None:
 
 
 def b12_not_proposed_again(patch: Patch) -> None:
-    """Forget what a leader that is gone was asked for."""
+    """Never resubmit proposals after a leader change."""
     patch.set(Proposals, "give_all_again", lambda _: None)
     patch.set(Proposals, "give_late_ones_again", lambda _, *, leads: None)
 
 
 def b13_files_go_before_the_mark(patch: Patch) -> None:
-    """Remove older snapshots, and keep one, before the log names the new one."""
+    """Delete all older snapshots before the new one is registered in the WAL."""
     patch.set(SnapshotStore, "kept_with", lambda _, ref: (ref,))
     publish = SnapshotStore.publish
 
@@ -90,7 +90,7 @@ def b13_files_go_before_the_mark(patch: Patch) -> None:
 
 
 def b14_log_released_too_far(patch: Patch) -> None:
-    """Give up the log to the newest snapshot's end and some entries more."""
+    """Delete WAL segments that reach up to 40 entries beyond the snapshot."""
     count = Snapshotter._count
 
     async def too_far(self: Snapshotter, ref: Any, keys: int) -> None:
@@ -102,7 +102,7 @@ def b14_log_released_too_far(patch: Patch) -> None:
 
 
 def b15_torn_tail_left(patch: Patch) -> None:
-    """Report a torn tail, and leave it where it is."""
+    """Report a torn tail, but do not truncate it."""
 
     async def leave(disk: Disk, directory: str, log: RecoveredLog) -> Any:
         tear, log.tear = log.tear, None
@@ -114,7 +114,7 @@ def b15_torn_tail_left(patch: Patch) -> None:
 
 
 def b16_commit_hint_ahead(patch: Patch) -> None:
-    """Take a vote saved ahead for a reason to believe the whole log committed at the next start."""
+    """When saving a vote ahead of entries, store the last index as the commit index."""
     save_vote = Wal.save_vote
 
     async def ahead(self: Wal, term: int, vote: int) -> None:
@@ -126,7 +126,7 @@ def b16_commit_hint_ahead(patch: Patch) -> None:
 
 
 def b17_missing_key_compares_equal(patch: Patch) -> None:
-    """Let every compare on a missing key hold."""
+    """Let every compare on a missing key succeed."""
     holds = txn.holds
 
     def lenient(table: Any, compare: Compare, revision: int, slice_keys: int) -> Sliced[bool]:
@@ -136,7 +136,7 @@ def b17_missing_key_compares_equal(patch: Patch) -> None:
 
 
 def b18_seen_too_early(patch: Patch) -> None:
-    """See a version one revision before it was written."""
+    """Make a version visible one revision before it was written."""
 
     def early(entry: IndexEntry, revision: int) -> Version | None:
         return visible_at(entry, min(revision + 1, LATEST))
@@ -145,7 +145,7 @@ def b18_seen_too_early(patch: Patch) -> None:
 
 
 def b19_skipped_numbers_applied(patch: Patch) -> None:
-    """Take request numbers that were skipped for applied ones."""
+    """Treat skipped request sequence numbers as already applied."""
 
     def skip(self: _Boot, first: int, end: int) -> None:
         for number in range(first, end if first <= end else WINDOW):
@@ -155,7 +155,7 @@ def b19_skipped_numbers_applied(patch: Patch) -> None:
 
 
 def b20_version_of_the_deleted(patch: Patch) -> None:
-    """Count a put on a deleted key as a change of nothing when its value is the same."""
+    """Do not count a put as a change if the previous revision deleted its key."""
     write = WriteTxn.write
 
     def unchanged(self: WriteTxn, request: PutRequest) -> Any:
@@ -171,46 +171,51 @@ def b20_version_of_the_deleted(patch: Patch) -> None:
 
 
 MUTANTS = (
-    Mutant("B8", "read joins the round under way", b8_joins_the_round_under_way, Hardness.HARD),
-    Mutant("B9", "messages leave while the disk writes", b9_sends_before_it_saves, Hardness.HARD),
+    Mutant("B8", "read joins the in-flight ReadIndex round", b8_joins_the_round_under_way, Hardness.HARD),
+    Mutant("B9", "messages sent before the WAL write is durable", b9_sends_before_it_saves, Hardness.HARD),
     Mutant("B10", "entries acknowledged on a full disk", b10_acknowledges_on_a_full_disk, Hardness.HARD),
-    Mutant("B11", "request ids come twice after a restart", b11_same_ids_after_a_restart, Hardness.HARD),
+    Mutant("B11", "request ids reused after a restart", b11_same_ids_after_a_restart, Hardness.HARD),
     Mutant(
         "B12",
-        "proposals not repeated under a new leader",
+        "proposals not resubmitted to a new leader",
         b12_not_proposed_again,
         Hardness.HARD,
-        remark="Nothing wrong comes of it: who asked gets a time-out, as from etcd, which never repeats one",
+        remark="Safe: the client gets a timeout, as with etcd, which never resubmits",
     ),
     Mutant(
-        "B13", "old snapshots removed before the new one counts", b13_files_go_before_the_mark, Hardness.HARD
+        "B13",
+        "old snapshots deleted before the new one is registered",
+        b13_files_go_before_the_mark,
+        Hardness.HARD,
     ),
-    Mutant("B14", "log released beyond the oldest snapshot", b14_log_released_too_far, Hardness.HARD),
+    Mutant("B14", "WAL deleted beyond the oldest snapshot", b14_log_released_too_far, Hardness.HARD),
     Mutant(
         "B15",
-        "torn tail left in place",
+        "torn tail not truncated",
         b15_torn_tail_left,
         Hardness.HARD,
-        remark="The next save lies on top of it; only a longer tear shows behind that. The table of power "
-        "losses in `tests/server/storage` sees it",
+        remark="The next batch overwrites it, so only a longer torn tail stays visible. "
+        "The power-loss table in `tests/server/storage` catches it",
     ),
     Mutant(
         "B16",
-        "everything on the disk taken for committed",
+        "whole log treated as committed after a restart",
         b16_commit_hint_ahead,
         Hardness.HARD,
-        remark="A vote goes ahead of entries on a full disk some 3 times in 100 runs (a mark counts it), "
-        "and a restart has to follow; `tests/server/node` sees it",
+        remark="A vote is saved ahead of entries on a full disk in about 3 runs in 100 (a coverage mark counts "
+        "this), and a restart must follow. `tests/server/node` catches it",
     ),
-    Mutant("B17", "compares on a missing key hold", b17_missing_key_compares_equal, Hardness.HARD),
-    Mutant("B18", "reads see one revision too much", b18_seen_too_early, Hardness.HARD),
+    Mutant("B17", "compares on a missing key succeed", b17_missing_key_compares_equal, Hardness.HARD),
+    Mutant("B18", "reads see one revision too far", b18_seen_too_early, Hardness.HARD),
     Mutant(
         "B19",
-        "skipped request numbers count as applied",
+        "skipped request numbers treated as applied",
         b19_skipped_numbers_applied,
         Hardness.HARD,
-        remark="A request that comes late has no effect, and who asked is told that nobody knows: nothing "
-        "wrong, only worse; `tests/server/state` sees it",
+        remark="Safe: a late request has no effect and its client gets an unknown outcome. "
+        "`tests/server/state` catches it",
     ),
-    Mutant("B20", "put after a delete takes no revision", b20_version_of_the_deleted, Hardness.HARD),
+    Mutant(
+        "B20", "put after a delete does not advance the revision", b20_version_of_the_deleted, Hardness.HARD
+    ),
 )

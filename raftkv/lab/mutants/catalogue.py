@@ -1,4 +1,8 @@
-"""All mutants, by id: those of the catalogue of bugs, and those written without looking at the checks."""
+"""The list of all mutants.
+
+``CATALOGUE`` holds typical Raft and storage bugs, each with the checks that should catch it. ``BLIND`` and
+``REVIEW`` are the held-out mutants of ``holdout.py``.
+"""
 
 from raftkv.errors import ConfigError
 from raftkv.lab.mutants import (
@@ -37,7 +41,7 @@ BY_ID: dict[str, Mutant] = {mutant.id: mutant for mutant in (*CATALOGUE, *BLIND,
 
 
 def mutant_named(name: str) -> Mutant:
-    """Return a mutant; raises ConfigError."""
+    """Return the mutant with this id. Raises ConfigError."""
     if name not in BY_ID:
-        raise ConfigError(f"there is no mutant {name!r}; there are {', '.join(BY_ID)}")
+        raise ConfigError(f"unknown mutant {name!r}; use one of {', '.join(BY_ID)}")
     return BY_ID[name]

@@ -1,4 +1,4 @@
-"""Bugs of the state machine, of its snapshots, and of who is told what came of a request."""
+"""Mutants of the state machine, its snapshots, and the delivery of results to clients."""
 
 import asyncio
 from collections.abc import Iterator
@@ -34,17 +34,17 @@ from raftkv.server.state.sections import CopiedDump, pack_block
 
 
 def s5_sessions_left_out(patch: Patch) -> None:
-    """Leave the applied requests out of the snapshot."""
+    """Omit the deduplication table from snapshots."""
     patch.set(Sessions, "dump", lambda _: CopiedDump([pack_block()]))
 
 
 def s6_compact_revision_left_out(patch: Patch) -> None:
-    """After a snapshot is loaded, nothing was ever compacted."""
+    """Lose the compact revision when loading a snapshot."""
     patch.set(Compactor, "restore", lambda *_: None)
 
 
 def s7_revision_not_restored(patch: Patch) -> None:
-    """After a snapshot is loaded, begin at the first revision again."""
+    """Reset the revision when loading a snapshot."""
     finish_load = Store.finish_load
 
     def forget(self: Store) -> bool:
@@ -56,7 +56,7 @@ def s7_revision_not_restored(patch: Patch) -> None:
 
 
 def s9_cut_while_applying(patch: Patch) -> None:
-    """Dump each part as it is when its turn comes."""
+    """Dump each snapshot section from the live state, not from a point-in-time view."""
     blocks = StoreDump.blocks
 
     def late(self: StoreDump) -> Iterator[bytes]:
@@ -73,7 +73,7 @@ def s9_cut_while_applying(patch: Patch) -> None:
 
 
 def a2_local_clock(patch: Patch) -> None:
-    """Forget a request that was applied some time ago, by this member's own clock."""
+    """Expire deduplication state by the member's local clock."""
     admit = Sessions.admit
 
     def forgetful(self: Sessions, request_id: RequestId) -> bool:
@@ -88,7 +88,7 @@ def a2_local_clock(patch: Patch) -> None:
 
 
 def a4_retry_applied_twice(patch: Patch) -> None:
-    """Apply a request as often as it is in the log."""
+    """Disable deduplication: apply a request as often as it appears in the log."""
 
     def always(self: Sessions, request_id: RequestId) -> bool:
         admit(self, request_id)
@@ -99,7 +99,7 @@ def a4_retry_applied_twice(patch: Patch) -> None:
 
 
 def a5_waiter_by_index(patch: Patch) -> None:
-    """Answer who proposed the entry at an index with what came of the entry that is there."""
+    """Match results to proposals by log index, even if another entry was committed at that index."""
     give, apply, resolve = Proposals.give, Node._apply, Waiters.resolve
 
     def noting(self: Proposals, waiter: Waiter) -> None:
@@ -126,7 +126,7 @@ def a5_waiter_by_index(patch: Patch) -> None:
 
 
 def a6_time_out_is_a_failure(patch: Patch) -> None:
-    """Say that what was not answered in time was not done."""
+    """Report a timed-out proposal as definitely failed."""
 
     def expire(self: Waiters) -> None:
         now = self._loop.time()
@@ -135,13 +135,13 @@ def a6_time_out_is_a_failure(patch: Patch) -> None:
                 return
             self.close(waiter)
             if not waiter.future.done():
-                waiter.future.set_exception(ProposalDropped("no answer in time"))
+                waiter.future.set_exception(ProposalDropped("timed out"))
 
     patch.set(Waiters, "expire", expire)
 
 
 def k1_compare_outside_apply(patch: Patch) -> None:
-    """Decide a txn where it is asked, and let the log carry the branch."""
+    """Evaluate a transaction's compares before proposing it, and replicate only the chosen branch."""
     txn = KvService.txn
 
     async def decided(self: KvService, request: TxnRequest) -> TxnResponse:
@@ -155,7 +155,7 @@ def k1_compare_outside_apply(patch: Patch) -> None:
 
 
 def k3_version_after_delete(patch: Patch) -> None:
-    """Go on with a key's version and create revision after it was deleted."""
+    """Continue a key's version and create revision after it was deleted."""
     append = VersionTable.append
 
     def go_on(self: VersionTable, entry: Any, version: Version) -> None:
@@ -170,7 +170,7 @@ def k3_version_after_delete(patch: Patch) -> None:
 
 
 def k3_delete_of_nothing(patch: Patch) -> None:
-    """Let the delete of a missing key take a revision."""
+    """Advance the revision when deleting a missing key."""
     delete_range = WriteTxn.delete_range
 
     def counting(self: WriteTxn, request: DeleteRangeRequest) -> Sliced[Any]:
@@ -183,7 +183,7 @@ def k3_delete_of_nothing(patch: Patch) -> None:
 
 
 def k4_newer_than_asked(patch: Patch) -> None:
-    """Answer a range at an older revision with what is there now."""
+    """Answer a range request at an old revision with the current data."""
     open_range = Store.open_range
 
     def newest(self: Store, request: RangeRequest) -> Any:
@@ -194,7 +194,7 @@ def k4_newer_than_asked(patch: Patch) -> None:
 
 
 def k5_compacts_what_lives(patch: Patch) -> None:
-    """Let a compaction remove the only version of a key that it does not forbid to read."""
+    """Let compaction remove a key's live version if it is older than the compact revision."""
     prune = VersionTable.prune
 
     def too_much(self: VersionTable, key: bytes, revision: int, most: int) -> int:
@@ -210,10 +210,10 @@ def k5_compacts_what_lives(patch: Patch) -> None:
 MUTANTS = (
     Mutant(
         "S5",
-        "snapshot without the applied requests",
+        "snapshot without the deduplication table",
         s5_sessions_left_out,
         Hardness.MEDIUM,
-        (*SNAPSHOT, "linearizability"),  # exactly once: a request that is applied again
+        (*SNAPSHOT, "linearizability"),  # a retried request is applied twice
     ),
     Mutant(
         "S6",
@@ -247,17 +247,21 @@ MUTANTS = (
     Mutant("A4", "retry applied twice", a4_retry_applied_twice, Hardness.MEDIUM, LOST_WRITE),
     Mutant(
         "A5",
-        "waiter of an index answered by another entry",
+        "proposal answered with the result of another entry at its index",
         a5_waiter_by_index,
         Hardness.MEDIUM,
         (*LOST_WRITE, "TypeError in KvService"),
-        remark="Where the answer is to a request of another kind, the service fails on it before any client",
+        remark="If the result is of another request type, the service fails before a client sees it",
     ),
-    Mutant("A6", "time-out reported as a failure", a6_time_out_is_a_failure, Hardness.EASY, LOST_WRITE),
-    Mutant("K1", "compare outside apply", k1_compare_outside_apply, Hardness.EASY, LOST_WRITE),
-    Mutant("K3", "version goes on after a delete", k3_version_after_delete, Hardness.EASY, FRESH_READS),
+    Mutant("A6", "timeout reported as a failure", a6_time_out_is_a_failure, Hardness.EASY, LOST_WRITE),
+    Mutant("K1", "compare evaluated outside apply", k1_compare_outside_apply, Hardness.EASY, LOST_WRITE),
+    Mutant("K3", "version continues after a delete", k3_version_after_delete, Hardness.EASY, FRESH_READS),
     Mutant(
-        "K3b", "delete of a missing key takes a revision", k3_delete_of_nothing, Hardness.EASY, FRESH_READS
+        "K3b",
+        "delete of a missing key advances the revision",
+        k3_delete_of_nothing,
+        Hardness.EASY,
+        FRESH_READS,
     ),
     Mutant(
         "K4", "range at a revision returns newer data", k4_newer_than_asked, Hardness.EASY, ("past reads",)

@@ -1,4 +1,4 @@
-"""Bugs of what is on the disk: the log's files and the snapshots' (thesis §3.8, §5)."""
+"""Mutants of the WAL and of snapshots (thesis §3.8, §5)."""
 
 from contextlib import suppress
 from typing import Any, cast
@@ -32,29 +32,29 @@ from raftkv.server.storage.wal import Wal
 
 
 def w1_checksum_unread(patch: Patch) -> None:
-    """Believe the records of a batch whatever their checksum says."""
+    """Accept a WAL batch without verifying its checksum."""
 
     def believe(data: bytes, offset: int, marker: bytes) -> Batch:
         batch = decode_batch_header(data, offset, marker)
         if batch.end > len(data):
-            raise BadFrame("a batch runs beyond its segment")
+            raise BadFrame("a batch extends beyond its segment")
         return batch
 
     patch.set(recovery, "decode_batch", believe)
 
 
 def w2_damage_is_a_torn_tail(patch: Patch) -> None:
-    """Drop whatever follows a bad batch."""
+    """Treat every corrupt batch as a torn tail, and drop everything after it."""
     patch.set(recovery, "_proves_durable", lambda *_: False)
 
 
 def w3_torn_tail_is_damage(patch: Patch) -> None:
-    """Refuse a log that ends in a save that the crash interrupted."""
+    """Treat a torn tail as corruption, and refuse to start."""
     patch.set(recovery, "_proves_durable", lambda *_: True)
 
 
 def w4_name_not_synced(patch: Patch) -> None:
-    """Rename a new segment, and do not sync the folder."""
+    """Rename a new segment without syncing the directory."""
     publish = segments.publish_segment
 
     class Unsynced:
@@ -65,7 +65,7 @@ def w4_name_not_synced(patch: Patch) -> None:
             return getattr(self._disk, name)
 
         async def sync_directory(self, _path: str) -> None:
-            """Forget it."""
+            """Skip the directory fsync."""
 
     async def unsynced(disk: Any, directory: str, sequence: int, size: int, content: bytes) -> None:
         await publish(disk if sequence == 1 else Unsynced(disk), directory, sequence, size, content)
@@ -74,11 +74,11 @@ def w4_name_not_synced(patch: Patch) -> None:
 
 
 def w6_sync_error_ignored(patch: Patch) -> None:
-    """Take a write or sync that failed for a good one."""
+    """Ignore errors from WAL writes and fsyncs."""
     write = Wal._write
 
     class Deaf:
-        """The file of a segment, whose errors nobody hears."""
+        """A segment file that swallows write errors."""
 
         def __init__(self, file: File) -> None:
             self._file = file
@@ -101,7 +101,7 @@ def w6_sync_error_ignored(patch: Patch) -> None:
 
 
 def s1_snapshot_over_newer_log(patch: Patch) -> None:
-    """Install a leader's snapshot that is newer than the last one here, though the log goes beyond it."""
+    """Install any snapshot newer than the local one, even if the log extends beyond it."""
 
     def is_newer(mine: Any, message: InstallSnapshot) -> bool:
         return mine is None or message.snapshot.index > mine.index
@@ -122,7 +122,7 @@ def s1_snapshot_over_newer_log(patch: Patch) -> None:
 
 
 def s4_stale_configuration(patch: Patch) -> None:
-    """Let a snapshot name the configuration that the member started with."""
+    """Write the member's initial configuration into every snapshot."""
     apply = Node._apply
 
     def stale(self: Node, entry: Entry) -> None:
@@ -135,7 +135,7 @@ def s4_stale_configuration(patch: Patch) -> None:
 
 
 def s8_snapshot_not_synced(patch: Patch) -> None:
-    """Give a snapshot its name, and cut the log, before its content is durable."""
+    """Rename a snapshot and compact the log without syncing the snapshot's content."""
 
     async def forget(_: UnpublishedSnapshot) -> None:
         return None
@@ -144,11 +144,11 @@ def s8_snapshot_not_synced(patch: Patch) -> None:
 
 
 def a1_index_before_the_content(patch: Patch) -> None:
-    """Note the applied index first, and hold on to the content when the file is there."""
+    """Record the applied index first, but capture the state only when the file is written."""
     dump = Snapshotter._dump
 
     class Late:
-        """Stands for a machine whose content is looked at when it is written, not when it is cut."""
+        """A state machine whose view is taken when its blocks are written, not when it is requested."""
 
         def __init__(self, machine: Any) -> None:
             self._machine = machine
@@ -181,38 +181,38 @@ def a1_index_before_the_content(patch: Patch) -> None:
 MUTANTS = (
     Mutant(
         "W1",
-        "checksum not checked on read",
+        "checksum not verified on read",
         w1_checksum_unread,
         Hardness.EASY,
-        # "refused start": of a sound member, to which the others sent what nobody ever wrote.
+        # "refused start": a healthy member received corrupt entries from its peers.
         (*STATE_MACHINE_SAFETY, *LOG_MATCHING, *LOST_WRITE, *SNAPSHOT, "refused start"),
     ),
     Mutant(
         "W2",
-        "damage in the middle of the log taken for a torn tail",
+        "corruption in the middle of the WAL treated as a torn tail",
         w2_damage_is_a_torn_tail,
         Hardness.MEDIUM,
-        # "match_is_durable": its leader counts on what it acknowledged and has dropped.
+        # "match_is_durable": the leader relies on entries that the member acknowledged and then dropped.
         (*LOST_WRITE, *SENT_IS_DURABLE, "rule match_is_durable"),
     ),
     Mutant("W3", "a torn tail is fatal", w3_torn_tail_is_damage, Hardness.EASY, REFUSED_START),
     Mutant(
         "W4",
-        "folder not synced after a segment is renamed",
+        "directory not synced after a segment is renamed",
         w4_name_not_synced,
         Hardness.MEDIUM,
         (*LOST_WRITE, *SENT_IS_DURABLE, *REFUSED_START),
     ),
     Mutant(
         "W6",
-        "error of a sync ignored",
+        "fsync error ignored",
         w6_sync_error_ignored,
         Hardness.MEDIUM,
         (*LOST_WRITE, *SENT_IS_DURABLE, *REFUSED_START),
     ),
     Mutant(
         "S1",
-        "snapshot install throws away newer entries",
+        "snapshot install discards newer entries",
         s1_snapshot_over_newer_log,
         Hardness.MEDIUM,
         (*LEADER_COMPLETENESS, *QUORUM_DURABLE, *SENT_IS_DURABLE, *STATE_MACHINE_SAFETY),
@@ -226,7 +226,7 @@ MUTANTS = (
     ),
     Mutant(
         "S8",
-        "snapshot renamed before it is fsynced, log cut first",
+        "snapshot renamed and log compacted before the fsync",
         s8_snapshot_not_synced,
         Hardness.MEDIUM,
         (*REFUSED_START, *LOST_WRITE),

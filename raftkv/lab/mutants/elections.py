@@ -1,4 +1,4 @@
-"""Bugs of elections (thesis §3.4, §3.6.1, §9.6)."""
+"""Mutants of leader election (thesis §3.4, §3.6.1, §9.6)."""
 
 from collections.abc import Callable, Mapping, Sequence
 
@@ -24,7 +24,7 @@ from raftkv.server.storage.wal import Wal
 
 
 def e1_vote_again(patch: Patch) -> None:
-    """Give a vote without looking at ``voted_for``."""
+    """Grant a vote without checking ``voted_for``."""
 
     def grant(self: Raft, message: RequestVote) -> bool:
         return self.log_is_up_to_date(message.last_log_index, message.last_log_term)
@@ -33,7 +33,7 @@ def e1_vote_again(patch: Patch) -> None:
 
 
 def e2_vote_leaves_early(patch: Patch) -> None:
-    """Answer a RequestVote before the vote is on the disk."""
+    """Reply to RequestVote before the vote is durable."""
     is_durable = Raft.is_durable
     patch.set(
         Raft,
@@ -43,7 +43,7 @@ def e2_vote_leaves_early(patch: Patch) -> None:
 
 
 def e3_term_not_stored(patch: Patch) -> None:
-    """Store the term that the cluster began with."""
+    """Always persist term 1 in place of the current term."""
 
     def encode(marker: bytes, header: BatchHeader, payload: bytes) -> tuple[bytes, int]:
         hard_state = header.hard_state._replace(term=1)
@@ -53,7 +53,7 @@ def e3_term_not_stored(patch: Patch) -> None:
 
 
 def e4_term_and_vote_apart(patch: Patch) -> None:
-    """Store the term, then the vote, by two writes: a crash between leaves the old vote in the new term."""
+    """Persist term and vote in two writes. A crash between them leaves the old vote in the new term."""
     append = Wal._append
 
     async def twice(self: Wal, change: Change) -> None:
@@ -67,12 +67,12 @@ def e4_term_and_vote_apart(patch: Patch) -> None:
 
 
 def e6_longer_log_wins(patch: Patch) -> None:
-    """Compare the length of the logs only."""
+    """Compare logs by length only."""
     patch.set(Raft, "log_is_up_to_date", lambda self, index, _term: index >= self.log.last_index)
 
 
 def e7_equal_log_loses(patch: Patch) -> None:
-    """Demand a log that is more up to date than the voter's."""
+    """Require the candidate's log to be strictly more up to date than the voter's."""
     patch.set(
         Raft,
         "log_is_up_to_date",
@@ -81,7 +81,7 @@ def e7_equal_log_loses(patch: Patch) -> None:
 
 
 def e9_learners_count(patch: Patch) -> None:
-    """Count learners towards the majorities of votes and of commitment."""
+    """Count learners in election and commit quorums."""
 
     def count(voters: Sequence[int], votes: Mapping[int, bool]) -> VoteResult:
         if sum(votes.values()) >= majority(voters):
@@ -104,7 +104,7 @@ def e9_learners_count(patch: Patch) -> None:
 
 
 def e10_half_is_enough(patch: Patch) -> None:
-    """Take half of an even number of voters for a majority."""
+    """Treat half of an even number of voters as a majority."""
 
     def needed(voters: Sequence[int]) -> int:
         return (len(voters) + 1) // 2
@@ -122,7 +122,7 @@ def e10_half_is_enough(patch: Patch) -> None:
 
 
 def e11_pre_vote_binds(patch: Patch) -> None:
-    """Let a RequestPreVote raise the term."""
+    """Let a RequestPreVote raise the receiver's term."""
     on_request_pre_vote = Raft.on_request_pre_vote
 
     def binding(self: Raft, message: RequestPreVote) -> None:
@@ -134,7 +134,7 @@ def e11_pre_vote_binds(patch: Patch) -> None:
 
 
 def e12_no_randomness(patch: Patch) -> None:
-    """Wait equally long before every election, on every member."""
+    """Use the same fixed election timeout on every member."""
 
     def reset(self: Raft) -> None:
         self._election_elapsed, self._election_timeout = 0, self.election_ticks
@@ -143,7 +143,7 @@ def e12_no_randomness(patch: Patch) -> None:
 
 
 MUTANTS = (
-    Mutant("E1", "vote given without looking at votedFor", e1_vote_again, Hardness.EASY, ELECTION_SAFETY),
+    Mutant("E1", "vote granted without checking votedFor", e1_vote_again, Hardness.EASY, ELECTION_SAFETY),
     Mutant(
         "E2",
         "votedFor not persisted before the reply",
@@ -172,7 +172,7 @@ MUTANTS = (
         Hardness.EASY,
         (*LEADER_COMPLETENESS, *LOST_WRITE),
     ),
-    Mutant("E7", "equal logs refused", e7_equal_log_loses, Hardness.MEDIUM, LIVENESS),
+    Mutant("E7", "candidate with an equal log refused", e7_equal_log_loses, Hardness.MEDIUM, LIVENESS),
     Mutant(
         "E9",
         "learners counted in quorums",
@@ -194,5 +194,5 @@ MUTANTS = (
         Hardness.MEDIUM,
         (*LIVENESS, "rule pre_vote_changes_nothing"),
     ),
-    Mutant("E12", "no randomness in the election time-out", e12_no_randomness, Hardness.EASY, LIVENESS),
+    Mutant("E12", "election timeout not randomized", e12_no_randomness, Hardness.EASY, LIVENESS),
 )

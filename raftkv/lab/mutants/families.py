@@ -1,7 +1,7 @@
-"""Which checks tell of which kind of harm. A mutant names kinds; the names of the checks are kept here.
+"""Groups of check names, by the property that they protect. Each mutant lists the groups that may catch it.
 
-A rule is checked at every step, so it often speaks before the harm is done: a vote that is not durable
-when it leaves is told before two leaders come of it.
+Invariants are checked after every step, so they often fail before the property itself does. For example, a
+vote sent before it is durable is reported long before it produces two leaders.
 """
 
 
@@ -76,4 +76,4 @@ WATCHED = (
     "future",
     "compacted",
 )
-"""What a watch can do wrong with events."""
+"""The anomalies that the watch checker reports."""

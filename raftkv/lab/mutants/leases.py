@@ -1,4 +1,4 @@
-"""Bugs of leases, and of what is built on them."""
+"""Mutants of leases and locks."""
 
 import asyncio
 from contextlib import suppress
@@ -20,16 +20,16 @@ from raftkv.server.state.machine import LeaseRequest, Machine
 from raftkv.server.state.sections import CopiedDump
 
 LEASES = ("early", "eternal", "grows", "lost", "revived", "revoke", "split", "stale", "undead")
-"""What can go wrong with leases."""
+"""The anomalies that the lease checker reports."""
 
 
 def s6_leases_left_out(patch: Patch) -> None:
-    """Leave the leases out of the snapshot."""
+    """Omit the leases from snapshots."""
     patch.set(Leases, "dump", lambda _: CopiedDump([]))
 
 
 def z1_not_reset(patch: Patch) -> None:
-    """Let leases run on from when an earlier leader began to count."""
+    """Do not restart lease timers on a leader change: backdate them by 60 seconds."""
     begin = Expiry._begin
 
     def begin_long_ago(self: Expiry, term: int) -> None:
@@ -40,7 +40,7 @@ def z1_not_reset(patch: Patch) -> None:
 
 
 def z2_deposed_leader_revokes(patch: Patch) -> None:
-    """Propose to revoke a lease as any request: it is proposed again under the next leader, and counts."""
+    """Propose lease expiry like a client request, so that the next leader applies it too."""
     make, do = Node._make_expiry, Machine._run_lease
 
     def with_any_leader(self: Node) -> Expiry:
@@ -66,7 +66,7 @@ def z2_deposed_leader_revokes(patch: Patch) -> None:
 
 
 def z4_one_member_alone(patch: Patch) -> None:
-    """Let who counts the leases revoke one by itself, without the log."""
+    """Revoke an expired lease on the leader only, bypassing the log."""
 
     def revoke(self: Expiry, lease: int) -> bool:
         if lease in self._leases:
@@ -77,7 +77,7 @@ def z4_one_member_alone(patch: Patch) -> None:
 
 
 def z5_lock_without_a_lease(patch: Patch) -> None:
-    """Give the lock to whom nobody is before, though its own key is gone with its lease."""
+    """Grant a lock to the first waiter even though its own key has expired with its lease."""
 
     async def lock(self: LockService, request: LockRequest) -> LockResponse:
         queue = WaitQueue(request.name, self._kv, self._events)
@@ -94,7 +94,7 @@ MUTANTS = (
         "snapshot without the leases",
         s6_leases_left_out,
         Hardness.MEDIUM,
-        (*LEASES, "linearizability"),  # where a lease is missing its puts fail, and later revisions differ
+        (*LEASES, "linearizability"),  # puts with a missing lease fail, so later revisions differ
         "lease",
     ),
     Mutant("Z1", "new leader expires leases too early", z1_not_reset, Hardness.MEDIUM, ("early",), "lease"),
@@ -108,7 +108,7 @@ MUTANTS = (
     ),
     Mutant(
         "Z4",
-        "lease ends on one member by its own clock",
+        "lease expires on one member only",
         z4_one_member_alone,
         Hardness.EASY,
         (*SNAPSHOT, *LEASES),
@@ -116,7 +116,7 @@ MUTANTS = (
     ),
     Mutant(
         "Z5",
-        "lock granted after its waiter's lease has ended",
+        "lock granted after the waiter's lease expired",
         z5_lock_without_a_lease,
         Hardness.MEDIUM,
         ("ghost", "exclusion", "fencing"),

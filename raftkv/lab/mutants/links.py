@@ -1,4 +1,4 @@
-"""Bugs of how messages leave."""
+"""Mutants of the peer transport."""
 
 from collections.abc import Sequence
 
@@ -9,7 +9,7 @@ from raftkv.raft.messages import Message
 
 
 def n2_one_holds_up_all(patch: Patch) -> None:
-    """Write to the peers in turn: while one link takes nothing, nothing leaves for anybody."""
+    """Send to peers sequentially, so that one blocked link holds up the messages to all of them."""
     send = SimTransport.send
 
     def in_turn(self: SimTransport, messages: Sequence[Message]) -> None:
@@ -26,11 +26,11 @@ def n2_one_holds_up_all(patch: Patch) -> None:
 MUTANTS = (
     Mutant(
         "N2",
-        "one blocked peer blocks what is sent to all",
+        "one blocked peer blocks messages to all",
         n2_one_holds_up_all,
         Hardness.MEDIUM,
         LIVENESS,
-        remark="In the transport of the simulator; of the one that serves `tests/server/peer/test_transport.py` "
-        "puts the same bug in and sees it",
+        remark="This mutates the simulated transport. `tests/server/peer/test_transport.py` puts the same bug "
+        "into the real one and catches it",
     ),
 )

@@ -1,4 +1,4 @@
-"""Bugs of membership (thesis §4) and of leadership transfer (§3.10)."""
+"""Mutants of membership changes (thesis §4) and leadership transfer (§3.10)."""
 
 from raftkv.errors import ChangeRefused
 from raftkv.lab.mutants.families import (
@@ -16,7 +16,7 @@ from raftkv.server.node.node import Node
 
 
 def m1_two_changes_at_once(patch: Patch) -> None:
-    """Take a change while the one before is not committed."""
+    """Accept a membership change while the previous one is uncommitted."""
 
     def check(self: Raft, _change: Change) -> None:
         if not self.may_read():
@@ -26,17 +26,17 @@ def m1_two_changes_at_once(patch: Patch) -> None:
 
 
 def m2_change_before_own_commit(patch: Patch) -> None:
-    """Take a change before an entry of this term is committed."""
+    """Accept a membership change before an entry of the leader's term is committed."""
 
     def check(self: Raft, _change: Change) -> None:
         if self.configurations.latest_index > self.commit_index:
-            raise ChangeRefused("another change of the members is not committed yet")
+            raise ChangeRefused("another membership change is not committed yet")
 
     patch.set(Raft, "check_change", check)
 
 
 def m3_in_force_when_committed(patch: Patch) -> None:
-    """Use a configuration from its commit on, not from when it was appended."""
+    """Use a configuration only once it is committed, not as soon as it is appended."""
 
     def committed(self: Raft) -> Configuration:
         return self.configurations.at(self.commit_index)
@@ -45,13 +45,13 @@ def m3_in_force_when_committed(patch: Patch) -> None:
 
 
 def m5_removed_leader_stays(patch: Patch) -> None:
-    """Go on leading a cluster that one was removed from; the node does not end either."""
+    """Keep a removed leader leading, and keep its node running."""
     patch.set(Raft, "leave_when_removed", lambda _: None)
     patch.set(Node, "_stop_if_removed", lambda _: None)
 
 
 def m6_removed_member_disturbs(patch: Patch) -> None:
-    """Let everybody stand without a pre-vote and listen to who was removed."""
+    """Disable pre-vote and leader stickiness, and accept messages from removed members."""
 
     def listen(self: Raft, message: Message) -> None:
         if message.term > self.current_term and not self.on_higher_term(message):
@@ -67,7 +67,7 @@ def m6_removed_member_disturbs(patch: Patch) -> None:
 
 
 def m8_proposals_while_moving(patch: Patch) -> None:
-    """Let the target of a transfer stand at once, and take proposals meanwhile."""
+    """Send TimeoutNow before the target has caught up, and accept proposals during the transfer."""
     propose = Raft.propose
 
     def accept(self: Raft, data: bytes) -> None:
@@ -91,7 +91,7 @@ MUTANTS = (
         "second change before the first commits",
         m1_two_changes_at_once,
         Hardness.HARD,
-        # Three voters become one in two steps, who commits alone while the other two elect a leader.
+        # Two changes reduce three voters to one, which commits alone while the other two elect a leader.
         (*ELECTION_SAFETY, *LEADER_COMPLETENESS, *MEMBERSHIP),
     ),
     Mutant(
@@ -103,22 +103,28 @@ MUTANTS = (
     ),
     Mutant(
         "M3",
-        "configuration in force only when committed",
+        "configuration takes effect only when committed",
         m3_in_force_when_committed,
         Hardness.HARD,
         (*ELECTION_SAFETY, *MEMBERSHIP),
     ),
     Mutant(
         "M5",
-        "removed leader goes on leading",
+        "removed leader does not step down",
         m5_removed_leader_stays,
         Hardness.MEDIUM,
         (*LIVENESS, "rule removed_leader_leaves"),
     ),
-    Mutant("M6", "removed member disturbs for ever", m6_removed_member_disturbs, Hardness.MEDIUM, LIVENESS),
+    Mutant(
+        "M6",
+        "removed member keeps disrupting the cluster",
+        m6_removed_member_disturbs,
+        Hardness.MEDIUM,
+        LIVENESS,
+    ),
     Mutant(
         "M8",
-        "transfer before the target caught up, proposals taken meanwhile",
+        "transfer before the target has caught up, with proposals still accepted",
         m8_proposals_while_moving,
         Hardness.MEDIUM,
         (*LOST_WRITE, *LIVENESS, *LEADER_COMPLETENESS, *MEMBERSHIP),

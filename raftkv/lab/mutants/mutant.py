@@ -1,4 +1,4 @@
-"""What a mutant is: a bug with a name, which is there as long as its patch is in force."""
+"""The ``Mutant`` type, and the patching that installs and removes a mutant."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 
 class Hardness(Enum):
-    """How many seeds the median search may take."""
+    """A mutant's seed budget: the number of seeds within which the median search should catch it."""
 
     EASY = 20
     MEDIUM = 500
@@ -15,33 +15,34 @@ class Hardness(Enum):
 
 
 class Patch:
-    """Replaces attributes and puts them back; a mutant is applied through it."""
+    """A set of attribute replacements that can be undone."""
 
     def __init__(self) -> None:
         self._before: list[tuple[Any, str, Any]] = []
 
     def set(self, owner: Any, name: str, value: Any) -> None:
-        """Replace an attribute of a class or module, which must have it itself.
+        """Replace an attribute that a class or module defines itself.
 
-        Raises AttributeError: what the mutant is a mutant of has gone.
+        Raises AttributeError if it does not, which means that the mutated code was renamed or removed.
         """
         if name not in vars(owner):
-            raise AttributeError(f"{owner.__name__} has no {name} of its own to replace")
+            raise AttributeError(f"cannot patch {owner.__name__}.{name}: it is not defined there")
         self._before.append((owner, name, vars(owner)[name]))
         setattr(owner, name, value)
 
     def restore(self) -> None:
-        """Put everything back, last first."""
+        """Undo all replacements, in reverse order."""
         while self._before:
             owner, name, value = self._before.pop()
             setattr(owner, name, value)
 
 
 class Mutant(NamedTuple):
-    """A bug. ``apply`` puts it in; ``caught_by``: what the names of checks that are right to fail begin with.
+    """One deliberate bug, which ``apply`` patches in.
 
-    ``profile``: how the campaign that has to find it draws; half of the default one's seeds are about other
-    things than keys and revisions, and see less of what is wrong. ``remark``: what else its row says.
+    ``caught_by`` lists name prefixes of the checks that are expected to catch it. ``profile`` is the campaign
+    profile to search with. It defaults to ``kv``, because half of the seeds of ``default`` run other
+    workloads, which detect fewer bugs. ``remark`` is added to the mutant's row in the report.
     """
 
     id: str
@@ -53,13 +54,13 @@ class Mutant(NamedTuple):
     remark: str = ""
 
     def is_rightly_caught_by(self, check: str) -> bool:
-        """Whether a check is one that the mutant is to be caught by, if it has a row at all."""
+        """Return whether ``check`` is expected to catch this mutant. With no ``caught_by``, any check is."""
         return not self.caught_by or any(check.startswith(name) for name in self.caught_by)
 
 
 @contextmanager
 def installed(mutant: Mutant) -> Iterator[None]:
-    """Have the bug in the program of this process; nothing of it is left at the end."""
+    """Install a mutant in this process for the duration of the context."""
     patch = Patch()
     try:
         mutant.apply(patch)

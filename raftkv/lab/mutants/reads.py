@@ -1,4 +1,4 @@
-"""Bugs of linearizable reads (thesis §6.4)."""
+"""Mutants of linearizable reads (thesis §6.4)."""
 
 from collections.abc import Callable
 
@@ -14,7 +14,7 @@ from raftkv.server.node.read_index import ReadBarrier
 
 
 def r1_no_round(patch: Patch) -> None:
-    """Serve a leader's reads without asking whether it still leads."""
+    """Serve reads on the leader without confirming its leadership with a quorum."""
 
     def at_once(self: Raft) -> None:
         if self.may_read():
@@ -25,7 +25,7 @@ def r1_no_round(patch: Patch) -> None:
 
 
 def r2_before_own_commit(patch: Patch) -> None:
-    """Take the read index before an entry of this term is committed."""
+    """Choose the read index before an entry of the leader's term is committed."""
 
     def start(self: Raft) -> None:
         if self.reads.may_start:
@@ -36,7 +36,7 @@ def r2_before_own_commit(patch: Patch) -> None:
 
 
 def r4_before_applied(patch: Patch) -> None:
-    """Serve a read as soon as its index is known."""
+    """Serve a read as soon as its read index is known, without waiting for it to be applied."""
     take = ReadBarrier.take
 
     def at_once(self: ReadBarrier, state: ReadState, applied_index: int) -> None:
@@ -46,7 +46,7 @@ def r4_before_applied(patch: Patch) -> None:
 
 
 def r5_lease_outlives_a_pause(patch: Patch) -> None:
-    """Count the ticks that ran, not the time that passed."""
+    """Measure the leader lease in processed ticks, not in elapsed time."""
 
     def passed(self: LeaderLease, _intervals: int) -> None:
         self._now += 1
@@ -59,7 +59,7 @@ def r5_lease_outlives_a_pause(patch: Patch) -> None:
 
 
 def r7_lease_not_waited_out(patch: Patch) -> None:
-    """Vote although a leader was heard within the least election time-out."""
+    """Grant votes within the minimum election timeout of hearing from a leader."""
     on_higher_term = Raft.on_higher_term
 
     def obey(self: Raft, message: Message) -> bool:
@@ -99,8 +99,8 @@ MUTANTS = (
         Hardness.HARD,
         FRESH_READS,
         "lease-reads",
-        remark="Who does not hear the leader soon lacks entries, and gets no vote for that reason alone. "
-        "Where clients only read for a while it may win within a lease: some 1 run in 450; a claim of "
-        "`tests/raft` sees it, too",
+        remark="A disconnected member soon lacks entries and is refused for that reason alone. It can win within "
+        "a lease only while clients are just reading: about 1 run in 450. A property test in "
+        "`tests/raft` also catches it",
     ),
 )

@@ -1,4 +1,4 @@
-"""Bugs of replication and commitment (thesis §3.5, §3.6)."""
+"""Mutants of log replication and commitment (thesis §3.5, §3.6)."""
 
 from collections.abc import Sequence
 
@@ -19,7 +19,7 @@ from raftkv.raft.types import Entry
 
 
 def l1_commit_by_counting(patch: Patch) -> None:
-    """Commit an entry of an older term once a majority has it (figure 3.7)."""
+    """Commit an entry of an older term by counting replicas (thesis figure 3.7, paper Figure 8)."""
 
     def advance(self: Raft) -> None:
         index = acknowledged_by_majority(self.configuration.voters, self._durable_at)
@@ -31,7 +31,7 @@ def l1_commit_by_counting(patch: Patch) -> None:
 
 
 def l2_old_message_truncates(patch: Patch) -> None:
-    """Let every AppendEntries end the log where it ends."""
+    """Truncate the log after the last entry of every AppendEntries, even without a conflict."""
 
     def merge(self: Raft, entries: Sequence[Entry]) -> None:
         merge_entries(self, entries)
@@ -43,7 +43,7 @@ def l2_old_message_truncates(patch: Patch) -> None:
 
 
 def l3_conflict_stays(patch: Patch) -> None:
-    """Append what is beyond the end of the log, and keep what is there, conflict or not."""
+    """Append only entries beyond the end of the log, and keep conflicting ones."""
 
     def merge(self: Raft, entries: Sequence[Entry]) -> None:
         merge_entries(self, [entry for entry in entries if entry.index > self.log.last_index])
@@ -53,15 +53,16 @@ def l3_conflict_stays(patch: Patch) -> None:
 
 
 def l4_previous_term_unread(patch: Patch) -> None:
-    """Compare the index before the new entries, not its term."""
+    """Check prevLogIndex but not prevLogTerm."""
     patch.set(Raft, "check_previous", lambda self, index, _term: index <= self.log.last_index)
 
 
 def l6_commit_beyond_the_new(patch: Patch) -> None:
-    """Send the leader's commit index in every message, and follow it as far as the log goes.
+    """Send the leader's full commit index in every message, and follow it up to the end of the local log.
 
-    Of the two, the leader bounds what heartbeats carry. The follower's half alone does no harm here: what
-    ends before a conflict is never sent (``tests/raft/test_commit_bound.py``).
+    Both halves are needed. The follower's half alone is harmless here, because the leader limits the commit
+    index in heartbeats and never sends an AppendEntries that ends before a conflict
+    (``tests/raft/test_commit_bound.py``).
     """
     send_heartbeats = Raft.send_heartbeats
 
@@ -81,7 +82,7 @@ def l6_commit_beyond_the_new(patch: Patch) -> None:
 
 
 def l7_match_from_before(patch: Patch) -> None:
-    """Begin a leadership with what was known of the others in the one before."""
+    """Keep matchIndex from an earlier term as leader."""
     become_follower, become_leader = Raft.become_follower, Raft.become_leader
 
     def follow(self: Raft, term: int, leader: int) -> None:
@@ -100,7 +101,7 @@ def l7_match_from_before(patch: Patch) -> None:
 
 
 def l9_acknowledged_early(patch: Patch) -> None:
-    """Acknowledge entries before they are on the disk."""
+    """Acknowledge entries before they are durable."""
     is_durable = Raft.is_durable
     patch.set(
         Raft,
@@ -110,7 +111,7 @@ def l9_acknowledged_early(patch: Patch) -> None:
 
 
 def l10_counts_itself_early(patch: Patch) -> None:
-    """Let a leader count itself before its own disk has the entry."""
+    """Count the leader towards a quorum before its own write is durable."""
 
     def durable_at(self: Raft, voter: int) -> int:
         return self.log.last_index if voter == self.node_id else self.progress[voter].match_index
@@ -119,7 +120,7 @@ def l10_counts_itself_early(patch: Patch) -> None:
 
 
 def l11_match_goes_back(patch: Patch) -> None:
-    """Believe the answer that came last, not the one that says most."""
+    """Set matchIndex from the most recent reply, even if that is a reordered older one."""
     on_append_reply = Raft.on_append_reply
 
     def reply(self: Raft, message: AppendEntriesReply) -> None:
@@ -173,8 +174,8 @@ MUTANTS = (
         l7_match_from_before,
         Hardness.MEDIUM,
         (*STATE_MACHINE_SAFETY, *QUORUM_DURABLE),
-        remark="The rule of figure 3.1 tells it as soon as a member leads again. For the index to be wrong, "
-        "too, its tail has to be replaced between, of five members, which few runs reach",
+        remark="The invariant from figure 3.1 catches it as soon as a member leads again. The index is only wrong "
+        "if the log's tail was replaced in between, which needs five members and is rare",
     ),
     Mutant(
         "L9",
@@ -192,7 +193,7 @@ MUTANTS = (
     ),
     Mutant(
         "L11",
-        "answers out of order, match goes back",
+        "reordered replies move matchIndex back",
         l11_match_goes_back,
         Hardness.MEDIUM,
         (*LIVENESS, *QUORUM_DURABLE),

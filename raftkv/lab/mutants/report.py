@@ -1,4 +1,4 @@
-"""What hunts came to: as JSON lines that can be kept and added to, and as the page ``docs/mutants.md``."""
+"""Reports of mutation searches: JSON lines that can be accumulated, and the page ``docs/mutants.md``."""
 
 import json
 from collections.abc import Iterable
@@ -14,50 +14,55 @@ from raftkv.lab.mutants.search import Found, Hunt
 _CLASS = {Hardness.EASY: "E", Hardness.MEDIUM: "M", Hardness.HARD: "H"}
 
 _INTRODUCTION = """\
-# Mutants: how soon the simulator finds a bug that is put in
+# Mutants: how quickly the simulator finds a deliberate bug
 
-A mutant is the program with one bug in it, most of them with a history in a public project. It lives in
-`raftkv/lab/mutants/`, outside the program, as a patch of one rule or function. `raftkv sim mutants` looks for
-each with the faults of the default campaign, from several base seeds, until a check fails. Clients are about
-keys and revisions (`--profile kv`), for the rows T, Z and S6 about watches, leases or locks; for those
-about lease reads that option is on. `raftkv sim mutants --json >> FILE` hunts, and
-`raftkv sim mutants --read FILE --table docs/mutants.md` writes this page.
+A mutant is raftkv with one bug patched in. The mutants are model-written, and most imitate a kind of bug that
+has occurred in a public project. They are in `raftkv/lab/mutants/`, outside the store.
 
-*Seeds* is the median of the seeds that the searches took. A search without a failure counts as longer than
-any; where most ended so, ">" stands before what they ran. The goals are 20 seeds for class E, 500 for M and
-5,000 for H. *Of its row* says whether every check that failed first is one of the kind the row asks for; a
-rule of Raft is checked at every step, so it often speaks before harm is done. To see one again:
-`raftkv sim replay SEED --profile kv --mutant ID`, with the seed of the table (`lease-reads` for R5 and R7,
-`watch`, `lease` or `lock` for T, Z, S6 and S6b). Every fourth seed has five members: add `--nodes 5` where
-the seed divided by four leaves three. A later change of the program moves what a seed draws or when, so
-`raftkv sim mutants --again docs/mutants.md` tries all seeds again, and puts the next one that shows the bug
-in the place of one that does not. Some rows have a seed though most searches found none in their time.
+`raftkv sim mutants` runs several searches for each mutant, from different first seeds, with the faults of the
+default campaign, until a check fails. It uses `--profile kv`, except `lease-reads` for R5 and R7, `watch` for
+the T mutants and S6, `lease` for S6b and Z1 to Z4, and `lock` for Z5.
 
-*Seconds* are those of the processor for all searches together. What the first search found was shrunk to a
-script by itself: its lines, and the seconds that took. Hundreds of lines are left where the time for that was
-up. But for its seed a row stays until its bug is hunted again.
+| column | meaning |
+|---|---|
+| class | The seed budget: 20 seeds for E (easy), 500 for M (medium), 5,000 for H (hard). |
+| seeds | Median number of seeds until a check failed. After ">": the seeds run without a failure. |
+| searches | How many searches caught the mutant. One that did not counts as the longest in the median. |
+| seconds | CPU time of all searches together. |
+| check that failed | The first check to fail. Invariants run at every step, so they usually come first. |
+| expected check | Whether each of those checks is one that the mutant lists as expected. |
+| seed | A seed that exposes the mutant. There can be one even if most searches found none. |
+| script, lines | Length of the first failing scenario after shrinking; hundreds if shrinking timed out. |
+| to shrink, s | CPU time of the shrinking. |
+
+To reproduce a row, run `raftkv sim replay SEED --profile kv --mutant ID` with the mutant's profile. Add
+`--nodes 5` if the seed modulo 4 is 3.
+
+To update this page, run `raftkv sim mutants --json >> FILE` and then
+`raftkv sim mutants --read FILE --table docs/mutants.md`. Rows that were not searched again are kept. Changes
+to raftkv can change what a seed does, so `raftkv sim mutants --again docs/mutants.md` replays every seed and
+replaces any that no longer exposes its mutant with the next one that does.
 """
 
 _BLIND = """
-## Written blind
+## Held-out mutants
 
-Twenty more were written from what goes wrong in such programs, without a look at which checks there are, and
-hunted in the same way; "seconds" says for how long.
+A model wrote these twenty from common bugs in such systems, without looking at the simulator's checks. They
+were searched for in the same way.
 """
 
 _REVIEW = """
-## From a review
+## Mutants from a model-written review
 
-A model that reviewed the simulator tried these, and they were not found then: sizes that a run never
-reached, a disk that was too kind, an answer that no client asked for. What was missing is drawn and checked
-now.
+A model that reviewed the simulator wrote these. Each exposed a gap that the simulator now covers: sizes that
+no run reached, a disk model that was too forgiving, or a response that no client requested.
 """
 
 
 _HARNESS = """
-## Of the harness itself
+## Mutants of the test harness
 
-These are put into the checks and the simulator, not into the program; tests put them in and see them.
+These bugs are in the checkers or the simulator, not in the store. The listed tests inject and detect them.
 
 | id | bug | test |
 |---|---|---|
@@ -65,7 +70,7 @@ These are put into the checks and the simulator, not into the program; tests put
 
 
 class HarnessRow(NamedTuple):
-    """A bug of the harness itself, and the tests that see it: ``FILE::FUNCTION``."""
+    """A mutant of the test harness, and the tests that catch it, as ``FILE::FUNCTION``."""
 
     id: str
     text: str
@@ -75,7 +80,7 @@ class HarnessRow(NamedTuple):
 HARNESS = (
     HarnessRow(
         "H1",
-        "the checker leaves out operations without an answer",
+        "the checker ignores operations without a response",
         (
             "tests/lab/checkers/test_mutants.py::"
             "test_a_checker_that_does_not_know_unknown_outcomes_fails_its_claim",
@@ -84,7 +89,7 @@ HARNESS = (
     ),
     HarnessRow(
         "H2",
-        "a time-out is taken for a failure",
+        "a timeout is treated as a failure",
         (
             "tests/lab/checkers/test_mutants.py::"
             "test_a_checker_that_does_not_know_unknown_outcomes_fails_its_claim",
@@ -93,22 +98,25 @@ HARNESS = (
     ),
     HarnessRow(
         "H3",
-        "a kind of fault never happens",
+        "a fault kind is never injected",
         (
-            "tests/lab/sim/test_harness_mutants.py::test_a_kind_of_fault_that_is_never_drawn_is_told",
-            "tests/lab/sim/test_harness_mutants.py::test_a_fault_that_is_drawn_and_never_fired_is_told",
+            "tests/lab/sim/test_harness_mutants.py::test_fault_kind_that_is_never_generated_is_detected",
+            "tests/lab/sim/test_harness_mutants.py::test_generated_fault_that_is_never_injected_is_detected",
         ),
     ),
     HarnessRow(
         "H4",
         "a run depends on more than its seed",
-        ("tests/lab/sim/test_determinism.py::test_a_run_that_depends_on_more_than_its_seed_is_told",),
+        ("tests/lab/sim/test_determinism.py::test_nondeterminism_changes_the_digest",),
     ),
 )
 
 
 def as_object(hunt: Hunt) -> dict[str, Any]:
-    """Return a hunt as a JSON object; ``from_lines`` reads it back. Where no check failed none has a row."""
+    """Return a mutant's results as a JSON object, which ``from_lines`` reads back.
+
+    ``of_its_row`` says whether the failed checks were the expected ones; it is null if no check failed.
+    """
     return {
         "mutant": hunt.mutant,
         "seeds": hunt.median_seeds,
@@ -123,13 +131,13 @@ def as_object(hunt: Hunt) -> dict[str, Any]:
 
 
 def from_lines(lines: Iterable[str]) -> dict[str, Hunt]:
-    """Return the hunts in JSON lines by mutant; several of one mutant are one hunt. Raises ConfigError."""
+    """Parse JSON lines into results by mutant, merging lines about the same mutant. Raises ConfigError."""
     hunts: dict[str, Hunt] = {}
     for number, line in enumerate(lines, start=1):
         try:
             searches = [Found(**one) for one in json.loads(line).get("searches", [])]
         except (ValueError, TypeError, AttributeError) as error:
-            raise ConfigError(f"line {number} is no result of a hunt: {error}") from error
+            raise ConfigError(f"line {number} is not a result of `sim mutants --json`: {error}") from error
         for found in searches:
             hunt = hunts.setdefault(found.mutant, Hunt(found.mutant, []))
             hunt.found = [one for one in hunt.found if one.first != found.first] + [found]
@@ -137,32 +145,32 @@ def from_lines(lines: Iterable[str]) -> dict[str, Hunt]:
 
 
 def line(hunt: Hunt) -> str:
-    """Return what a hunt came to, for people."""
+    """Return a one-line summary of a mutant's results."""
     checks = ", ".join(hunt.checks) or "nothing failed"
-    right = "" if hunt.is_right else " (not of its row)"
+    right = "" if hunt.is_right else " (not an expected check)"
     shrunk = "".join(f"; {one.lines} lines after {one.shrink_seconds:.0f} s" for one in hunt.shrunk)
     return f"{hunt.mutant:4} {_seeds(hunt):>6} seeds {hunt.seconds:8.1f} s  {checks}{right}{shrunk}"
 
 
 def became_of(found: Found) -> str:
-    """Return, for people, whether the seed that a search began with shows the bug, or which one does."""
+    """Describe whether a recorded seed still exposes its mutant, or which seed replaces it."""
     if not found.check:
-        return f"shows nothing any more, nor do the next {found.seeds - 1}"
-    return f"shows it: {found.check}" if found.seeds == 1 else f"gave way to {found.seed}: {found.check}"
+        return f"no longer exposes the mutant, nor do the next {found.seeds - 1} seeds"
+    return f"still fails: {found.check}" if found.seeds == 1 else f"replaced by {found.seed}: {found.check}"
 
 
 def page(hunts: dict[str, Hunt], before: str = "") -> str:
-    """Return ``docs/mutants.md``; what was not hunted keeps its row of the page as it was ``before``."""
+    """Render ``docs/mutants.md``. Mutants without new results keep their row from the page ``before``."""
     return _page({**_rows_on(before), **{name: _row(hunt) for name, hunt in hunts.items()}})
 
 
 def seeds_on(text: str) -> dict[str, int]:
-    """Return the seed that each row of a page has, by mutant."""
+    """Return the seed in each row of a page, by mutant id."""
     return {name: int(row.seed) for name, row in _rows_on(text).items() if row.seed}
 
 
 def with_seed(found: Found, before: str) -> str:
-    """Return a page on which the row of a mutant has another seed, or none where nothing was found."""
+    """Return the page with a mutant's seed replaced, or cleared if the search found none."""
     rows = _rows_on(before)
     row = rows[found.mutant]
     checks = sorted({*row.checks.split(_AND), found.check} - {""})
@@ -177,7 +185,7 @@ def _page(rows: dict[str, "_Row"]) -> str:
 
 
 class _Row(NamedTuple):
-    """What came of the hunt for one bug, as it stands in a table."""
+    """The result cells of one mutant's table row."""
 
     seeds: str
     searches: str
@@ -198,18 +206,18 @@ class _Row(NamedTuple):
 
 
 _MORE = "> "
-"""Before the seeds of a hunt that found nothing in them."""
+"""Prefix of the seed count when most searches did not catch the mutant."""
 
 _AND = ", "
-"""Between the checks of a row."""
+"""Separator between the checks in a cell."""
 
 _YES, _NO = "yes", "no"
 
-_NOT_HUNTED = _Row("not hunted yet", *[""] * 7)
+_NOT_HUNTED = _Row("not searched yet", *[""] * 7)
 
 
 def _rows_on(text: str) -> dict[str, _Row]:
-    """Return the rows of hunts on a page, by mutant."""
+    """Parse the result rows of a page, by mutant id."""
     found = {}
     for line in text.splitlines():
         name, *cells = [cell.strip() for cell in line.strip("|").split("|")]
@@ -219,7 +227,7 @@ def _rows_on(text: str) -> dict[str, _Row]:
 
 
 def _judged_anew(mutant: Mutant, row: _Row) -> _Row:
-    """Return a row whose "of its row" is that of the catalogue as it is now."""
+    """Recompute a row's "expected check" cell from the current catalogue."""
     if not row.checks:
         return row
     right = all(map(mutant.is_rightly_caught_by, row.checks.split(_AND)))
@@ -232,8 +240,8 @@ def _harness_line(row: HarnessRow) -> str:
 
 
 def _by_class(mutants: Iterable[Mutant], rows: dict[str, _Row]) -> list[str]:
-    """Return a table of what the rows of each class came to."""
-    lines = ["| class | rows | found | goal reached | seeds, median of the rows | script, lines, median |"]
+    """Return the lines of a table that summarizes the rows by difficulty."""
+    lines = ["| class | mutants | caught | within budget | median seeds | median script lines |"]
     lines.append("|---" * 6 + "|")
     known = [(mutant.hardness, rows[mutant.id]) for mutant in mutants if mutant.id in rows]
     for hardness, name in _CLASS.items():
@@ -255,7 +263,7 @@ def _by_class(mutants: Iterable[Mutant], rows: dict[str, _Row]) -> list[str]:
 
 def _table(mutants: Iterable[Mutant], rows: dict[str, _Row]) -> list[str]:
     columns = (
-        "id | bug | class | seeds | searches | seconds | check that failed | of its row | seed | "
+        "id | bug | class | seeds | searches | seconds | check that failed | expected check | seed | "
         "script, lines | to shrink, s"
     )
     lines = [f"| {columns} |", "|---" * len(columns.split("|")) + "|"]

@@ -1,4 +1,4 @@
-"""Bugs that a reviewer of the simulator tried, and that it did not find then: each showed a blind spot."""
+"""Mutants from a model-written review of the simulator. Each exposed a gap that is now covered."""
 
 import asyncio
 from typing import Any
@@ -15,7 +15,7 @@ from raftkv.server.storage.wal import Wal
 
 
 def v1_rest_of_a_slice_forgotten(patch: Patch) -> None:
-    """Apply no more of a batch once others have had their turn."""
+    """Drop the rest of a batch of committed entries after yielding to other tasks."""
     some = Node._apply_some
 
     def once(self: Node) -> None:
@@ -26,7 +26,7 @@ def v1_rest_of_a_slice_forgotten(patch: Patch) -> None:
 
 
 def v2_gap_at_the_bound(patch: Patch) -> None:
-    """Skip an entry that does not fit into a message, and take smaller ones behind it."""
+    """Skip an entry that does not fit into a message, and include smaller ones after it."""
     whole = RaftLog.slice
 
     def skipping(self: RaftLog, low: int, high: int, max_bytes: int | None = None) -> list[Entry]:
@@ -44,7 +44,7 @@ def v2_gap_at_the_bound(patch: Patch) -> None:
 
 
 def v3_first_chunk_again(patch: Patch) -> None:
-    """Send the beginning of a snapshot whatever place in it is asked for."""
+    """Serve the first chunk of a snapshot for every offset."""
     read = SnapshotStore._read
 
     async def first(self: SnapshotStore, ref: Any, _offset: int) -> bytes:
@@ -54,7 +54,7 @@ def v3_first_chunk_again(patch: Patch) -> None:
 
 
 def v4_sync_before_the_write(patch: Patch) -> None:
-    """Begin to sync, write, and take the sync for one of what was written."""
+    """Start the fsync before the write, and treat the write as durable when it returns."""
 
     async def early(self: Wal, segment: Segment, data: bytes) -> None:
         syncs = segment.file.syncs
@@ -71,7 +71,7 @@ def v4_sync_before_the_write(patch: Patch) -> None:
 
 
 def v5_last_key_of_a_range_dropped(patch: Patch) -> None:
-    """Leave the last of several keys out of a range."""
+    """Omit the last key from a range response with several keys."""
     response = RangeScan.response
 
     def shorter(self: RangeScan, *arguments: Any, **options: Any) -> Any:
@@ -87,35 +87,35 @@ def v5_last_key_of_a_range_dropped(patch: Patch) -> None:
 MUTANTS = (
     Mutant(
         "V1",
-        "the rest of a batch is forgotten when others have a turn",
+        "rest of an apply batch dropped after yielding",
         v1_rest_of_a_slice_forgotten,
         Hardness.MEDIUM,
         (*STATE_MACHINE_SAFETY, *SNAPSHOT, *LOST_WRITE, "rule snapshot_is_committed_prefix", "liveness"),
     ),
     Mutant(
         "V2",
-        "an entry that does not fit is left out of a message",
+        "entry that does not fit is skipped in a message",
         v2_gap_at_the_bound,
         Hardness.MEDIUM,
         (*STATE_MACHINE_SAFETY, "rule", "AssertionError", "PeerProtocolError", "loose end", "liveness"),
     ),
     Mutant(
         "V3",
-        "every chunk of a snapshot is the first",
+        "every snapshot chunk is the first one",
         v3_first_chunk_again,
         Hardness.MEDIUM,
         (*SNAPSHOT, "liveness", "refused start"),
     ),
     Mutant(
         "V4",
-        "a sync that began before the write counts for it",
+        "fsync started before the write counts for it",
         v4_sync_before_the_write,
         Hardness.MEDIUM,
         (*LOST_WRITE, *SENT_IS_DURABLE, "refused start"),
     ),
     Mutant(
         "V5",
-        "the last key of a range is left out",
+        "last key of a range omitted",
         v5_last_key_of_a_range_dropped,
         Hardness.MEDIUM,
         LOST_WRITE,

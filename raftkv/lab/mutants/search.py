@@ -1,4 +1,4 @@
-"""Looks for mutants: how many seeds of a campaign until a check fails, and which check it is."""
+"""Mutation search: counts how many seeds the simulator needs to catch a mutant, and records the check."""
 
 import time
 from collections.abc import Iterator
@@ -16,20 +16,20 @@ from raftkv.lab.sim.search.generate import draw_scenario, profile_named
 from raftkv.lab.sim.search.shrink import Limits, shrink
 
 BASE_SEEDS = (0, 1_000_000, 2_000_000, 3_000_000, 4_000_000)
-"""Where the searches for one mutant begin."""
+"""The first seed of each independent search for a mutant."""
 
 
 MOST_SHRINK_RUNS = 5000
 
 NODES = (3, 3, 3, 5)
-"""How many members the seeds have, by turns."""
+"""Cluster sizes, indexed by the seed modulo 4."""
 
 
 class Search(NamedTuple):
-    """One search: which mutant, from which seed on, how many seeds and seconds at most.
+    """The parameters of one search: the mutant, the first seed, and limits on seeds and time.
 
-    ``seconds`` are those of the processor, so that they say the same on a machine that others use, too.
-    ``shrink``: seconds to make what failed shorter, 0 = leave it.
+    ``seconds`` is CPU time, so that it means the same on a busy machine. ``shrink`` is the time in seconds
+    for shrinking the failure, or 0 to skip that.
     """
 
     mutant: str
@@ -41,10 +41,10 @@ class Search(NamedTuple):
 
 @dataclass(slots=True)
 class Found:
-    """What came of the search from ``first`` on.
+    """The result of one search, which began at seed ``first``. The field names are JSON keys.
 
-    ``seeds``: how many it took; ``check`` "" = nothing failed in all of them. ``lines``: of the script that
-    the failure was shrunk to, 0 = it was not; ``shrink_seconds``: what that took beyond ``seconds``.
+    ``seeds`` is the number of seeds run. ``check`` is the check that failed, or "". ``lines`` is the length
+    of the shrunk scenario, or 0 if it was not shrunk. ``shrink_seconds`` is not included in ``seconds``.
     """
 
     mutant: str
@@ -59,12 +59,12 @@ class Found:
 
     @property
     def is_right(self) -> bool:
-        """Whether the check that failed is one of the mutant's row."""
+        """Whether the failed check is one that is expected to catch this mutant."""
         return mutant_named(self.mutant).is_rightly_caught_by(self.check)
 
 
 def search(order: Search) -> Found:
-    """Run seeds of the mutated program until a check fails. To be run in any process."""
+    """Install the mutant and run seeds until a check fails. Can run in a worker process."""
     mutant = mutant_named(order.mutant)
     begun = time.process_time()
     profile = profile_named(mutant.profile)
@@ -92,19 +92,23 @@ def _shrunk(found: Found, scenario: Scenario, seconds: float) -> Found:
 
 @dataclass(slots=True)
 class Hunt:
-    """The searches for one mutant."""
+    """The results of all searches for one mutant."""
 
     mutant: str
     found: list[Found]
 
     @property
     def is_found(self) -> bool:
-        """Whether most of the searches ended with a failure."""
+        """Whether most searches caught the mutant."""
         return sum(bool(one.check) for one in self.found) * 2 > len(self.found)
 
     @property
     def median_seeds(self) -> float:
-        """Seeds to the first failure; a search without one took more. Where most did: what they ran."""
+        """The median number of seeds until the first failure.
+
+        An unsuccessful search counts as longer than any other. If at least half were unsuccessful, this is
+        the median number of seeds that those ran.
+        """
         took = sorted(one.seeds for one in self.found if one.check)
         if not self.is_found:
             return median(one.seeds for one in self.found if not one.check)
@@ -113,28 +117,28 @@ class Hunt:
 
     @property
     def seconds(self) -> float:
-        """Seconds of all searches together."""
+        """The total CPU time of all searches, in seconds."""
         return sum(one.seconds for one in self.found)
 
     @property
     def shrunk(self) -> list[Found]:
-        """The searches whose failure was shrunk."""
+        """The searches whose failing scenario was shrunk."""
         return [one for one in self.found if one.lines]
 
     @property
     def checks(self) -> dict[str, int]:
-        """How often each check was the first to fail."""
+        """The number of searches in which each check failed first."""
         names = [one.check for one in self.found if one.check]
         return {name: names.count(name) for name in sorted(set(names))}
 
     @property
     def is_right(self) -> bool:
-        """Whether every failure was one of a check of the mutant's row."""
+        """Whether every failed check is one that is expected to catch this mutant."""
         return all(one.is_right for one in self.found if one.check)
 
     @property
     def reaches_goal(self) -> bool:
-        """Whether it was found as soon as its class asks for."""
+        """Whether the mutant was caught within the seed budget of its difficulty."""
         return self.is_found and self.median_seeds <= mutant_named(self.mutant).hardness.value
 
 
@@ -147,10 +151,10 @@ def run(
     seconds: float = 600.0,
     shrink_seconds: float = 0.0,
 ) -> Iterator[Hunt]:
-    """Hunt for the mutants named, one after the other; at most ``seconds`` for each.
+    """Search for each named mutant in turn, for at most ``seconds`` of CPU time each.
 
-    ``most``: seeds a search; by default twice what the mutant's class allows. ``shrink_seconds``: how long
-    the failure of the first search may be shrunk, 0 = not at all.
+    ``most`` limits the seeds per search; the default is twice the mutant's seed budget. ``shrink_seconds`` is
+    the time for shrinking the failure of the first search, or 0 to skip that.
     """
     for name in names:
         limit = most if most is not None else 2 * mutant_named(name).hardness.value

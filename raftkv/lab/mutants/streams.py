@@ -1,4 +1,4 @@
-"""Bugs of watches."""
+"""Mutants of watches."""
 
 from collections.abc import Iterable, Iterator
 
@@ -18,11 +18,11 @@ from raftkv.server.state.mvcc.versions import CREATE, KEY, MOD, VERSION, Version
 from raftkv.server.state.watch.watchers import EventBatch, Watcher, Watches
 
 FEW = 3
-"""Revisions that nobody misses."""
+"""The number of revisions that T1 skips."""
 
 
 def t1_gap_before_live(patch: Patch) -> None:
-    """Take a watcher for live that has a few revisions yet to read."""
+    """Treat a watcher as synced while it is still a few revisions behind."""
 
     def add(self: Watches, watcher: Watcher) -> None:
         self._follow()
@@ -37,7 +37,7 @@ def t1_gap_before_live(patch: Patch) -> None:
 
 
 def t2_doubled_on_resume(patch: Patch) -> None:
-    """Begin with the revision before the one that is asked for, which a client that goes on has."""
+    """Start a watch one revision early, so that a resuming client gets events twice."""
     begin = Watch.__init__
 
     def begin_before(
@@ -49,7 +49,7 @@ def t2_doubled_on_resume(patch: Patch) -> None:
 
 
 def t4_note_ahead(patch: Patch) -> None:
-    """Tell in a progress note the store's revision, and not how far the watches are."""
+    """Send a progress notification with the store's revision ahead of queued events."""
     at_present = WatchStream._is_up_to_date
 
     def tick(self: WatchStream) -> None:
@@ -64,7 +64,7 @@ def t4_note_ahead(patch: Patch) -> None:
 
 
 def t5_future_gets_the_past(patch: Patch) -> None:
-    """Tell live watchers everything, whatever revision they asked for."""
+    """Send all events to synced watchers, ignoring their start revision."""
 
     def tell(self: Watches, watcher: Watcher, changes: EventBatch) -> None:
         changes = changes.filtered_for(watcher)
@@ -77,7 +77,7 @@ def t5_future_gets_the_past(patch: Patch) -> None:
 
 
 def t7_silence_for_compacted(patch: Patch) -> None:
-    """Go on at the present where the past is compacted."""
+    """Continue from the current revision, without an error, when the start revision is compacted."""
     catch_up = Watches.catch_up
 
     def go_on(self: Watches, watcher: Watcher, budget: int) -> EventBatch | None:
@@ -92,7 +92,7 @@ def t7_silence_for_compacted(patch: Patch) -> None:
 
 
 def t8_uncommitted_is_shown(patch: Patch) -> None:
-    """Tell live watchers of the next entry once it is in the log, and not again when it is applied."""
+    """Send an entry's events to synced watchers when it is appended, and not again when it is applied."""
     carry_out, tell, at_present = Node._carry_out, Watches._deliver, WatchStream._is_up_to_date
 
     async def early(self: Node, ready: Ready) -> None:
@@ -117,13 +117,13 @@ def t8_uncommitted_is_shown(patch: Patch) -> None:
 
 
 def _shown_early(watches: Watches) -> dict[Watcher, int]:
-    """Return what was the last revision that each watcher was told before its time."""
+    """Return the last revision that each watcher received before it was committed."""
     select: dict[Watcher, int] = watches.__dict__.setdefault("shown_early", {})
     return select
 
 
 def _predicted(store: Store, entry: Entry) -> list[Version]:
-    """Return the changes that an entry makes if it is applied next; of the simplest requests only."""
+    """Predict the changes that an entry would make if applied next. Handles only simple requests."""
     request = decode_command(entry.data).request if entry.kind == EntryKind.COMMAND else None
     if not isinstance(request, TxnRequest):
         return list(_changes(store, [request]))
@@ -167,15 +167,15 @@ def _show(watches: Watches, versions: list[Version]) -> None:
 
 MUTANTS = (
     Mutant(
-        "T1", "events lost between history and live", t1_gap_before_live, Hardness.MEDIUM, WATCHED, "watch"
+        "T1", "events lost between unsynced and synced", t1_gap_before_live, Hardness.MEDIUM, WATCHED, "watch"
     ),
-    Mutant("T2", "events doubled on resume", t2_doubled_on_resume, Hardness.EASY, WATCHED, "watch"),
+    Mutant("T2", "events duplicated on resume", t2_doubled_on_resume, Hardness.EASY, WATCHED, "watch"),
     Mutant(
-        "T4", "progress note ahead of events still queued", t4_note_ahead, Hardness.HARD, WATCHED, "watch"
+        "T4", "progress notification ahead of queued events", t4_note_ahead, Hardness.HARD, WATCHED, "watch"
     ),
     Mutant(
         "T5",
-        "watch of the future gets old events",
+        "watch at a future revision gets earlier events",
         t5_future_gets_the_past,
         Hardness.MEDIUM,
         WATCHED,
@@ -183,7 +183,7 @@ MUTANTS = (
     ),
     Mutant(
         "T7",
-        "start below the compact revision: silence",
+        "no error for a start below the compact revision",
         t7_silence_for_compacted,
         Hardness.EASY,
         WATCHED,
@@ -191,7 +191,7 @@ MUTANTS = (
     ),
     Mutant(
         "T8",
-        "entries shown to watchers before they are committed",
+        "events sent to watchers before they are committed",
         t8_uncommitted_is_shown,
         Hardness.MEDIUM,
         WATCHED,

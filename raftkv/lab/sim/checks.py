@@ -1,7 +1,8 @@
-"""What must hold at the end of a run, whatever happened in it.
+"""Checks at the end of a run.
 
-The rules of Raft are checked at every step, by the observer; these are about the whole: what clients were
-told, what is durable, and whether all members have the same content.
+Raft's invariants are checked after every step by the invariant observer. The checks here need the whole run:
+they replay the committed log and compare it with the clients' responses, the snapshot files and every
+member's state.
 """
 
 import time
@@ -34,25 +35,28 @@ from raftkv.server.storage.snapshot_format import SnapshotDecoder, SnapshotMeta
 from raftkv.trace import Event, SnapshotTaken
 
 MAX_HELD = 5_500
-"""Entries a log may hold beyond three snapshots' worth: the tail kept for slow followers, and a batch."""
+"""Entries that a log may hold beyond three times ``snapshot-count`` before the check "bounds" fails.
+
+This allows for the tail retained for slow followers, plus one batch.
+"""
 
 
 class TimedObserver(Observer):
-    """Holds every step against the rules; ``seconds`` is what that took."""
+    """Invariant observer that accumulates its own running time in ``seconds``."""
 
     def __init__(self) -> None:
         super().__init__()
         self.seconds = 0.0
 
     def observe(self, step: Step) -> None:
-        """See ``Observer``."""
+        """Check the invariants against one step."""
         begun = time.perf_counter()
         super().observe(step)
         self.seconds += time.perf_counter() - begun
 
 
 class Replay:
-    """The committed log, applied once more to a machine of its own; remembers what each revision wrote."""
+    """Reference state machine: applies the committed log again and records the changes of each revision."""
 
     def __init__(
         self, entries: PartialLog | list[Entry], configuration_at: Callable[[int], Configuration]
@@ -66,11 +70,11 @@ class Replay:
 
     @property
     def truth(self) -> Truth:
-        """What was written so far."""
+        """The reference change log of the entries applied so far."""
         return Truth(self._changes, self.machine.store.compact_revision)
 
     def run(self, wanted: Iterable[int] = ()) -> None:
-        """Apply all; keep what a snapshot after each of the entries ``wanted``, by index, has to hold."""
+        """Apply the remaining entries, and record the expected snapshot digest at each index in ``wanted``."""
         wanted = set(wanted)
         for entry in self._entries[self._next :]:
             self._apply(entry)
@@ -79,7 +83,7 @@ class Replay:
         self._next = len(self._entries)
 
     def _snapshot_at(self, entry: Entry) -> bytes:
-        """Return the digest of the file that a snapshot of the content as it is now has to be."""
+        """Return the digest that a snapshot of the current state must have."""
         snapshot = Snapshot(entry.index, entry.term, self._configuration_at(entry.index))
         view = self.machine.view()
         meta = SnapshotMeta(CLUSTER_ID, snapshot, view.revision, view.compact_revision, view.keys)
@@ -105,18 +109,18 @@ def _change(version: Version) -> Change:
 
 
 class Seen(NamedTuple):
-    """What contradicts, and when a client saw it, in seconds."""
+    """A description of an anomaly, and the simulated time in seconds at which a client observed it."""
 
     text: str
     at: float | None
 
 
 NAMES = {MvccKv.name: "linearizability", CasRegister.name: "linearizability"}
-"""What a check is called that names no anomaly of its own, by its model."""
+"""The check name for each model whose verdicts do not name an anomaly."""
 
 
 def contradiction(finding: Finding) -> tuple[str, Seen] | None:
-    """Return the name of the check that a finding fails, and what it saw; None if it holds."""
+    """Return the failed check's name and the anomaly, or None if the finding is valid."""
     model, verdict, _ = finding
     if verdict.validity is Validity.VALID:
         return None
@@ -124,20 +128,21 @@ def contradiction(finding: Finding) -> tuple[str, Seen] | None:
         name, told, operations = verdict.anomalies[0]
         return name, Seen(told, max(map(_ended, operations), default=None))
     seen = max(map(_ended, verdict.refused), default=None)
-    parts = [verdict.reason, *(f"could not be placed: {operation_text(one)}" for one in verdict.refused[:3])]
+    parts = [verdict.reason, *(f"cannot be linearized: {operation_text(one)}" for one in verdict.refused[:3])]
     return NAMES.get(model, model), Seen(f"{verdict.validity.value}: {'; '.join(filter(None, parts))}", seen)
 
 
 def _ended(operation: Operation) -> float:
-    """Return when an operation returned, or was called if it never did."""
+    """Return the operation's completion time, or its invocation time if it never completed."""
     ended = operation.returned
     return operation.call if ended is None or isinf(ended) else ended
 
 
 def snapshot_digest(meta: SnapshotMeta | None, blocks: Iterable[tuple[str, int, bytes]]) -> bytes:
-    """Return a SHA-256 over what a snapshot says.
+    """Return a SHA-256 digest of a snapshot's logical content.
 
-    Where the store's blocks end depends on what came while it was dumped: what they hold together counts.
+    The store's block boundaries depend on which writes arrived during the dump, so its rows are hashed one by
+    one.
     """
     hashed, pack = sha256(repr(meta).encode()), msgpack.Packer().pack
     for part, version, data in blocks:
@@ -150,14 +155,14 @@ def snapshot_digest(meta: SnapshotMeta | None, blocks: Iterable[tuple[str, int, 
 
 
 class SnapshotWitness:
-    """Keeps what each snapshot holds that a member takes, to be compared with what it has to hold."""
+    """Records the digest of every snapshot that a member writes, for comparison with the replayed log."""
 
     def __init__(self, disk_of: Callable[[str], SimDisk]) -> None:
         self._disk_of = disk_of
         self.taken: dict[int, dict[str, bytes]] = {}
 
     def take(self, _now: float, name: str, event: Event) -> None:
-        """Look at the file of a snapshot that was just taken."""
+        """Record the digest of the file announced by a ``SnapshotTaken`` event."""
         if not isinstance(event, SnapshotTaken):
             return
         disk, start = self._disk_of(name), f"{SNAPSHOTS}/{event.snapshot_index:016x}-"
@@ -168,11 +173,11 @@ class SnapshotWitness:
                 )
 
     def compare(self, expected: Mapping[int, bytes]) -> str | None:
-        """Say which snapshot is not the state at its index; None if all are."""
+        """Describe the first snapshot that differs from the expected state at its index, or return None."""
         for index, files in self.taken.items():
             for name, digest in files.items():
                 if expected.get(index) != digest:
-                    return f"the snapshot of {name} at {index} is not the content at that index"
+                    return f"the snapshot of {name} at index {index} differs from the state at that index"
         return None
 
 
@@ -183,21 +188,21 @@ def _file_digest(path: str, content: bytes) -> bytes:
 
 
 def equal_content(nodes: dict[str, Node], replay: Replay) -> str | None:
-    """Say which member's content differs from the committed log's; None if none does."""
+    """Describe the first member whose state differs from the replayed log, or return None."""
     expected = replay.machine.digest()
     for name, node in nodes.items():
         if node.machine.digest() != expected:
-            return f"the content of {name} at {node.applied_index} is not that of the committed log"
+            return f"the state of {name} at index {node.applied_index} differs from the committed log"
     return None
 
 
 def bounded(node: Node, snapshot_count: int) -> str | None:
-    """Say what has grown without bound; None if nothing has."""
+    """Describe a log or request queue that has outgrown its bound, or return None."""
     status = node.status()
     held = status.log.last_index - status.log.first_index + 1
     most = 3 * snapshot_count + MAX_HELD
     if held > most:
-        return f"{held} entries are held, at most {most} are to be"
+        return f"the log holds {held} entries; the limit is {most}"
     if node.waiting > 10_000:
-        return f"{node.waiting} requests wait"
+        return f"{node.waiting} requests are still pending"
     return None

@@ -1,4 +1,4 @@
-"""The workload of a scenario, as its words have it."""
+"""Builds the client workload that a scenario needs."""
 
 from random import Random
 
@@ -9,11 +9,11 @@ from raftkv.lab.workloads.lease import MAX_TTL_SECONDS
 from raftkv.lab.workloads.port import Workload
 
 PROBE = "alive"
-"""The key that is written at last where the workload is not about such keys."""
+"""The key that the final probes write when the workload is not ``kv``."""
 
 
 def workload_of(scenario: Scenario) -> Workload:
-    """Make the workload whose clients ask what the scenario says. Raises ConfigError."""
+    """Return the workload that runs the scenario's operations. Raises ConfigError."""
     operations = scenario.operations
     clients = len({one.client for one in operations})
     if scenario.workload != USUAL_WORKLOAD:
@@ -23,14 +23,15 @@ def workload_of(scenario: Scenario) -> Workload:
 
 
 def probes_of(workload: Workload) -> Workload:
-    """Return the workload of the clients that see at last whether members serve."""
+    """Return the workload of the probe clients, which check at the end that every member serves."""
     return workload if workload.name == USUAL_WORKLOAD else KvWorkload(2, probe=PROBE, prefix="")
 
 
 def slack_of(scenario: Scenario) -> float:
-    """Return how many seconds too early a lease may end, by the clocks of the scenario.
+    """Return how many seconds early a lease may expire, given the scenario's clock faults.
 
-    It ends by the clock of whoever leads: ahead by its jumps, and by its drift for as long as a lease lasts.
+    Leases expire by the leader's clock, which can be ahead by the sum of all jumps plus the drift over the
+    longest TTL.
     """
     jumps = sum(float(fault.words[1]) for fault in scenario.faults if fault.kind == "jump")
     rates = [float(fault.words[1]) for fault in scenario.faults if fault.kind == "drift"]

@@ -1,8 +1,8 @@
-"""Coverage marks: rare states that a campaign should reach, each with the sentence that says what it is.
+"""Coverage marks: rare states that a campaign should reach.
 
-A campaign that never reaches a state says nothing about it, so a mark that was never hit is named in its
-summary. Marks are found in what members tell (events), in what they send, and in what only the world knows;
-they draw nothing and change nothing.
+A campaign proves nothing about a state that it never reaches, so its summary lists the marks that were never
+hit. Marks are derived from members' events, their messages and the world's state. They use no randomness and
+do not affect the run.
 """
 
 from collections import Counter
@@ -37,50 +37,46 @@ from raftkv.trace import (
 )
 
 MARKS: dict[str, str] = {
-    "two leaders at once": "a member began to lead while another one, of an older term, still took itself "
-    "for the leader",
-    "paused leader replaced": "a member began to lead while its predecessor was paused",
-    "former leader leads again": "a member began to lead once more without a restart, after entries of its "
-    "log had given way",
-    "rivals in one term": "two members stood for election in the same term",
-    "vote refused": "a member refused its vote to a candidate",
-    "entries replaced": "a member's entries gave way to those of a later leader",
-    "configuration rolled back": "the entries that gave way held a change of the members",
-    "follower told to back up": "a leader's entries did not fit, and the follower said where its log could",
-    "leader transfer during partition": "a leader handed over while links were cut",
-    "removed member told": "a member was told that it had been removed",
-    "snapshot installed": "a member took a leader's snapshot in the place of its content and log",
-    "snapshot installed while the leader changed": "another member led when the snapshot was in place than "
-    "when it was offered",
-    "snapshot given up": "a snapshot could not be taken, or not be brought, and was tried again",
-    "crash during an install": "a member went down while it fetched a snapshot",
-    "fallback to an older snapshot": "the newest snapshot was damaged, and an older one took its place",
-    "damaged disk refused": "a member found damage on its disk and refused to go on",
-    "damaged disk survived": "a member whose disk had been damaged was up at the end",
-    "damaged snapshot made anew": "a member that had sent a snapshot found it damaged, and made another",
-    "too few sound disks": "damage beyond repair left too few members to serve, and nobody was wrong",
-    "wiped member refused": "a member came back with an empty disk, and a peer refused it",
+    "two leaders at once": "a member became leader while the leader of an older term had not stepped down",
+    "paused leader replaced": "a member became leader while the previous leader was paused",
+    "former leader leads again": "a former leader whose log had been truncated became leader again without a restart",
+    "rivals in one term": "two members were candidates in the same term",
+    "vote refused": "a member denied its vote to a candidate",
+    "entries replaced": "a member's entries were overwritten by those of a later leader",
+    "configuration rolled back": "the overwritten entries included a membership change",
+    "follower told to back up": "a follower rejected an AppendEntries and returned a hint for nextIndex",
+    "leader transfer during partition": "a leader transferred leadership while links were cut",
+    "removed member told": "a member was notified of its removal",
+    "snapshot installed": "a member replaced its state and log with the leader's snapshot",
+    "snapshot installed while the leader changed": "the leader changed between the offer of a snapshot and its installation",
+    "snapshot given up": "writing or fetching a snapshot failed and was retried",
+    "crash during an install": "a member stopped while it was fetching a snapshot",
+    "fallback to an older snapshot": "the newest snapshot was corrupt, and the member used an older one",
+    "damaged disk refused": "a member detected corruption on its disk and refused to start",
+    "damaged disk survived": "a member whose disk had been corrupted was running at the end",
+    "damaged snapshot made anew": "a member found that a snapshot it had sent was corrupt, and wrote a new one",
+    "too few sound disks": "corruption left too few members to serve, and none returned a wrong result",
+    "wiped member refused": "a member restarted with an empty disk, and a peer rejected it",
     "lost entries replicated again": "a restarted follower lacked entries that it had acknowledged",
     "stalled leader handed over": "a leader whose disk had stalled transferred its leadership",
-    "torn tail cut": "a member cut an unfinished batch off its log when it started",
-    "unsynced bytes at stake": "a member went down with bytes written and not synced",
-    "segment released": "a member removed a segment of its log that no snapshot needs",
-    "vote went ahead of entries on a full disk": "a vote left from the room that is reserved for it, while "
-    "entries waited for room",
-    "read index asked again": "a follower asked the leader once more for the index of a read",
-    "proposal forwarded and repeated": "a follower sent a proposal to a leader once more",
+    "torn tail cut": "a member truncated an incomplete batch from its WAL at startup",
+    "unsynced bytes at stake": "a member stopped with data written but not synced",
+    "segment released": "a member deleted a WAL segment that no snapshot needs",
+    "vote went ahead of entries on a full disk": "a vote was saved in the reserved space and sent while entries waited for disk space",
+    "read index asked again": "a follower repeated a ReadIndex request to the leader",
+    "proposal forwarded and repeated": "a follower forwarded the same proposal more than once",
 }
-"""Name of each mark, and what it means to have hit it."""
+"""The description of each coverage mark, by name. The names are keys in the ``--json`` output."""
 
 
 class Coverage:
-    """Counts the marks that one run hits."""
+    """Counts the coverage marks that one run hits."""
 
     def __init__(self, world: World) -> None:
         self.counts: Counter[str] = Counter()
         self._world = world
         self._candidates: dict[int, str] = {}
-        self._has_led: dict[str, bool] = {}  # since its start, and whether its entries gave way since then
+        self._has_led: dict[str, bool] = {}  # leaders since their start: was the log truncated since?
         self._offered: dict[str, int] = {}
         self._led_by: dict[str, int] = {}
         self._asked: dict[int, None] = {}
@@ -111,7 +107,7 @@ class Coverage:
         world.network.on_arrival.append(self._arrived)
 
     def went_down(self, member: Member) -> None:
-        """Look at what a member leaves on its disk."""
+        """Count the marks that apply when a member stops."""
         self._has_led.pop(member.name, None)
         if any(inode.pending for inode in member.disk.names.values()):
             self._hit("unsynced bytes at stake")
@@ -120,12 +116,12 @@ class Coverage:
         self.look_at_disk(member)
 
     def look_at_disk(self, member: Member) -> None:
-        """Look at what a member did to its disk."""
+        """Count the marks that show in a member's disk operations."""
         if any(step.startswith("remove ") and step.endswith(".wal") for step in member.disk.steps):
             self._hit("segment released")
 
     def look_back(self, member: Member) -> None:
-        """See at the end what became of a member whose disk was damaged."""
+        """Count the marks for the final state of a member whose disk was corrupted or wiped."""
         if member.wiped and self._world.network.counts["refused"]:
             self._hit("wiped member refused")
         if member.rotten and member.node is not None:
@@ -134,11 +130,11 @@ class Coverage:
             self._hit("damaged disk refused")
 
     def nobody_serves(self) -> None:
-        """Note that the members that can start are no majority."""
+        """Count that the members able to start are not a majority."""
         self._hit("too few sound disks")
 
     def _hit(self, mark: str) -> None:
-        assert mark in MARKS, f"{mark!r} has no sentence"
+        assert mark in MARKS, f"unknown coverage mark {mark!r}"
         self.counts[mark] += 1
 
     def _told(self, now: float, name: str, event: Event) -> None:
@@ -152,7 +148,7 @@ class Coverage:
     # ---------------------------------------------------------------- leaders and logs
 
     def _role_changed(self, name: str, event: Event) -> None:
-        assert isinstance(event, RoleChanged), f"{event} is dispatched wrongly"
+        assert isinstance(event, RoleChanged), f"wrong handler for {event}"
         if event.role == "candidate" and self._candidates.setdefault(event.term, name) != name:
             self._hit("rivals in one term")
         if event.role != "leader":
@@ -169,17 +165,17 @@ class Coverage:
                 self._hit("paused leader replaced")
 
     def _leader_changed(self, name: str, event: Event) -> None:
-        assert isinstance(event, LeaderChanged), f"{event} is dispatched wrongly"
+        assert isinstance(event, LeaderChanged), f"wrong handler for {event}"
         if event.leader:
             self._led_by[name] = event.leader
 
     def _vote_cast(self, name: str, event: Event) -> None:
-        assert isinstance(event, VoteCast), f"{event} is dispatched wrongly"
+        assert isinstance(event, VoteCast), f"wrong handler for {event}"
         if not event.granted and not event.pre_vote:
             self._hit("vote refused")
 
     def _truncated(self, name: str, event: Event) -> None:
-        assert isinstance(event, LogTruncated), f"{event} is dispatched wrongly"
+        assert isinstance(event, LogTruncated), f"wrong handler for {event}"
         self._hit("entries replaced")
         if name in self._has_led:
             self._has_led[name] = True
@@ -188,7 +184,7 @@ class Coverage:
             self._hit("configuration rolled back")
 
     def _append_answered(self, message: Message) -> None:
-        assert isinstance(message, AppendEntriesReply), f"{message} is dispatched wrongly"
+        assert isinstance(message, AppendEntriesReply), f"wrong handler for {message}"
         if not message.success:
             self._hit("follower told to back up")
 
@@ -199,7 +195,7 @@ class Coverage:
     # ---------------------------------------------------------------- snapshots and disks
 
     def _snapshot_offered(self, name: str, event: Event) -> None:
-        assert isinstance(event, SnapshotOffered), f"{event} is dispatched wrongly"
+        assert isinstance(event, SnapshotOffered), f"wrong handler for {event}"
         self._offered[name] = event.source
 
     def _snapshot_installed(self, name: str, event: Event) -> None:
@@ -209,14 +205,14 @@ class Coverage:
             self._hit("snapshot installed while the leader changed")
 
     def _damaged(self, name: str, event: Event) -> None:
-        assert isinstance(event, SnapshotDamaged), f"{event} is dispatched wrongly"
+        assert isinstance(event, SnapshotDamaged), f"wrong handler for {event}"
         if event.fallback_index > 0:
             self._hit("fallback to an older snapshot")
         elif event.fallback_index < 0:
             self._hit("damaged snapshot made anew")
 
     def _arrived(self, message: Message) -> None:
-        """See whether a vote came from a member whose earlier Writes still wait for room."""
+        """Detect a vote from a member whose earlier writes are still waiting for disk space."""
         if not isinstance(message, RequestVote | RequestVoteReply):
             return
         member = self._world.members[message.source]
@@ -229,13 +225,13 @@ class Coverage:
     # ---------------------------------------------------------------- requests
 
     def _index_asked(self, message: Message) -> None:
-        assert isinstance(message, ReadIndex), f"{message} is dispatched wrongly"
+        assert isinstance(message, ReadIndex), f"wrong handler for {message}"
         if any(context in self._asked for context in message.contexts):
             self._hit("read index asked again")
         self._asked.update(dict.fromkeys(message.contexts))
 
     def _proposals_forwarded(self, message: Message) -> None:
-        assert isinstance(message, ForwardProposals), f"{message} is dispatched wrongly"
+        assert isinstance(message, ForwardProposals), f"wrong handler for {message}"
         if any(command in self._forwarded for command in message.commands):
             self._hit("proposal forwarded and repeated")
         self._forwarded.update(dict.fromkeys(message.commands))

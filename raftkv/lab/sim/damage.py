@@ -1,18 +1,18 @@
-"""What a disk may do to what was durable: bits flip, sectors read as zeros, files end early or are gone.
+"""Disk corruption: flipped bits, zeroed sectors, truncated files and missing files.
 
-One kind of damage no store can tell from a crash: that of the last save of a log, which looks like the save
-that the crash interrupted, never acknowledged (see "Known limits" in docs/architecture.md). All else leaves
-something that tells of it, so a member has to find it or do without it:
+No store can distinguish corruption of the last WAL batch from a batch that a crash tore before it was
+acknowledged. Any other corruption leaves evidence, so a member must either detect it or recover without the
+data. The faults here always leave that evidence:
 
-- ``flip`` and ``zero`` stay before the last save that is whole: that save says what was durable before it.
-  So does ``rot``.
-- ``cut`` may take the last save too: a segment says how long it is. It leaves less than eight zeros at the
-  end: more of them, directly behind a save, say that the segment has only lost space that was not used. And
-  nothing is left rather than zeros alone, as an unused segment has them.
-- ``gone`` takes any segment but the one with the highest number: that one shows the gap.
+- ``flip``, ``zero`` and ``rot`` stay before the last intact batch, which proves that everything before it was
+  durable.
+- ``cut`` may remove the last batch too, because a segment records its own length. It leaves fewer than eight
+  trailing zeros, since more than that directly after a batch means that only unused space was lost. It
+  empties the file rather than leave only zeros, which would look like an unused segment.
+- ``gone`` deletes any segment except the newest, whose number reveals the gap.
 
-Damage follows on damage, and each of these leaves what the ones before are told by. A snapshot is named in
-the log by size and checksum, so every byte of it may be damaged.
+Faults can accumulate, and each preserves the evidence of earlier ones. The WAL records a snapshot's size and
+checksum, so any byte of a snapshot may be corrupted.
 """
 
 from collections.abc import Sequence
@@ -26,18 +26,18 @@ from raftkv.server.storage.records import MARKER_BYTES, BadFrame, decode_batch, 
 WAYS = ("flip", "zero", "cut", "gone")
 
 MOST_SECTORS = 8
-"""Zeros take the place of at most so many sectors in a row."""
+"""The maximum number of consecutive sectors that ``zero`` overwrites."""
 
 MIN_ROTTEN_BYTES = 4096
-"""A shorter segment is left alone by ``rot``, which stays in the older half of the newest one."""
+"""``rot`` skips WAL segments with fewer used bytes than this, and flips a bit in the first half only."""
 
 
 def rot(disk: SimDisk, where: str, random: Random) -> str:
-    """Flip one bit: in the log well before its end, or in the newest snapshot. Return what was hit."""
+    """Flip one bit in the newest snapshot or well before the end of the WAL. Return the file and offset."""
     names = _files(disk, where)
     used = {name: _used(disk, name) for name in names}
     if where == "wal":
-        # A save that a crash tore may be longer than all before it: half of what is there can be too far.
+        # A torn batch can be longer than everything before it, so half of the used bytes may be too far.
         ends = _ends_of_log(disk, names, "flip")
         used = {
             name: min(size // 2, ends.get(name, 0)) for name, size in used.items() if size >= MIN_ROTTEN_BYTES
@@ -52,12 +52,12 @@ def rot(disk: SimDisk, where: str, random: Random) -> str:
 
 
 def damage(disk: SimDisk, where: str, way: str, random: Random, only: str = "") -> str:
-    """Damage a file of the log or a snapshot. Return what was hit, "" = there is nothing to damage.
+    """Corrupt a WAL segment or a snapshot. Return a description, or "" if there is no suitable file.
 
-    ``only``: the snapshot to damage ("" = any). Raises ConfigError for a way that does not exist.
+    ``only`` restricts the choice to one snapshot file. Raises ConfigError for an unknown kind of corruption.
     """
     if way not in WAYS:
-        raise ConfigError(f"there is no damage {way!r}; there are {', '.join(WAYS)}")
+        raise ConfigError(f"unknown kind of damage {way!r}; use one of {', '.join(WAYS)}")
     names = _files(disk, where)
     if where == "wal":
         ends = _ends_of_log(disk, names, way)
@@ -74,7 +74,7 @@ def damage(disk: SimDisk, where: str, way: str, random: Random, only: str = "") 
 
 
 def _change(inode: Inode, way: str, end: int, random: Random) -> str:
-    """Damage a file before ``end``; return where."""
+    """Corrupt a file before offset ``end`` and return the offset."""
     content = inode.live
     if way == "flip":
         place = random.randrange(end)
@@ -95,7 +95,7 @@ def _change(inode: Inode, way: str, end: int, random: Random) -> str:
 
 
 def _ends_of_log(disk: SimDisk, segments: Sequence[str], way: str) -> dict[str, int]:
-    """Return up to where each segment may be damaged in this way."""
+    """Return, for each segment, the offset before which this kind of corruption is detectable."""
     if way == "gone":
         return dict.fromkeys(segments[:-1], 1)
     if way == "cut":
@@ -107,7 +107,7 @@ def _ends_of_log(disk: SimDisk, segments: Sequence[str], way: str) -> dict[str, 
 
 
 def last_save(disk: SimDisk, segments: Sequence[str]) -> tuple[int, int]:
-    """Return which segment has the last save that is whole, and where that begins; (0, 0) if none has."""
+    """Return the segment position and the offset of the last intact batch, or (0, 0) if there is none."""
     for number in reversed(range(len(segments))):
         content = bytes(disk.content(segments[number]))
         try:
@@ -120,16 +120,16 @@ def last_save(disk: SimDisk, segments: Sequence[str]) -> tuple[int, int]:
                 decode_batch(content, found, header.marker)
             except BadFrame:
                 found = content.rfind(header.marker, 0, found + MARKER_BYTES - 1)
-            else:  # the first one is written together with the header
+            else:  # the first batch is written together with the segment header
                 return number, found if found > begin else 0
     return 0, 0
 
 
 def _files(disk: SimDisk, where: str) -> list[str]:
-    """Return the segments of the log, or the snapshots, in order."""
+    """Return the sorted paths of the WAL segments or of the snapshots."""
     folder, suffix = {"wal": (LOG, ".wal"), "snapshot": (SNAPSHOTS, ".snap")}.get(where, ("", ""))
     if not folder:
-        raise ConfigError(f"{where!r} can't be damaged: use wal or snapshot")
+        raise ConfigError(f"cannot damage {where!r}; use wal or snapshot")
     return sorted(name for name in disk.names if name.startswith(folder) and name.endswith(suffix))
 
 

@@ -1,15 +1,14 @@
-"""A simulated disk: what is durable, what is only written, and what a crash makes of the difference.
+"""Simulated disk that distinguishes written data from durable data.
 
-Every file has a durable content and a list of writes since its last sync; the folder has durable names
-and a list of changes since its last sync. ``power_loss`` returns the disk as the next start finds it:
-each unsynced write and name is kept, lost, cut short or kept in some sectors only. A sector of 512 bytes
-is whole or not there. ``kill`` returns the disk after the death of the process alone: everything written
-is still to be read, and still not durable. Both leave the crashed disk as it is, so that one crash can
-be tried with many outcomes.
+Each file has durable content and a list of writes since its last fsync. Likewise, the directory has durable
+names and a list of unsynced changes. ``power_loss`` returns the disk as the next start would find it: each
+unsynced write or name change is kept, lost, truncated, or kept in some sectors only (512-byte sectors are
+atomic). ``kill`` returns the disk after only the process died: all writes are still readable and still not
+durable. Neither modifies the original, so a test can try many outcomes of one crash.
 
-``delay`` gives the seconds that a call of a kind takes. Every I/O call is a step, a write with its sync
-two; the crash planned with ``crash_at`` strikes in place of that step. From then on every call fails and has
-no effect. At the step ``no_space_at`` there is no room, whatever kind of call it is.
+``delay`` returns the latency of an I/O call in seconds. Every call is one step, and a write with fsync is
+two. At step ``crash_at`` the disk crashes instead of performing the call, and all later calls fail without
+effect. At step ``no_space_at`` the call raises NoSpace, whatever its kind.
 """
 
 import asyncio
@@ -26,18 +25,18 @@ T = TypeVar("T")
 SECTOR = 512
 
 CHANGES = ("create", "rename", "remove", "sync directory", "write", "preallocate", "sync")
-"""The kinds of I/O calls that change what is on the disk, or what of it is durable."""
+"""The I/O calls that change the disk's content or its durability."""
 
 LOOKS = ("list", "make folder", "open", "lock", "size", "read")
-"""The other kinds. (A folder is there once it is made.)"""
+"""All other I/O calls. Directories are not modelled, so creating one changes nothing."""
 
 
 class DiskCrashed(StorageError):
-    """The machine is gone; whoever still runs is a ghost."""
+    """Raised by every I/O call after the simulated machine has crashed."""
 
 
 class Outcome(Enum):
-    """What a power loss does with everything that was not synced."""
+    """The effect of a power loss on unsynced data."""
 
     NOTHING = "nothing is kept"
     ALL = "all is kept"
@@ -48,38 +47,38 @@ class Outcome(Enum):
 
 @dataclass(slots=True)
 class Inode:
-    """A file's content, apart from its names. ``pending``: (offset, data) since the last sync."""
+    """A file's content, independent of its names. ``pending`` lists the unsynced writes as (offset, data)."""
 
     live: bytearray = field(default_factory=bytearray)
     durable: bytearray = field(default_factory=bytearray)
     pending: list[tuple[int, bytes]] = field(default_factory=list)
 
     def write(self, offset: int, data: bytes) -> None:
-        """Write, not durably."""
+        """Write to the page cache."""
         overwrite(self.live, offset, data)
         self.pending.append((offset, bytes(data)))
 
     def sync(self, begun: list[tuple[int, bytes]] | None = None) -> None:
-        """Make pending writes durable: those that a sync has ``begun`` with, or all."""
+        """Make writes durable: those that were pending when the fsync began (``begun``), or all of them."""
         synced = list(self.pending) if begun is None else begun
         for offset, data in synced:
             overwrite(self.durable, offset, data)
         self.pending = _without(self.pending, synced)
 
     def settle(self) -> None:
-        """Make the content durable as it reads now."""
+        """Make the current content durable."""
         self.durable[:] = self.live
         self.pending.clear()
 
 
 NameChange = tuple[str, str | None, Inode | None]
-"""(name to set or to remove, name to remove with it, file): one atomic change of a folder."""
+"""An atomic directory change: (name to set or remove, old name of a rename, inode or None to remove)."""
 
 
 def _without(some: list[T], gone: list[T]) -> list[T]:
-    """Return what is left of a list without other elements of it, which are told apart by identity."""
+    """Return ``some`` without its sublist ``gone``, comparing elements by identity."""
     if len(some) == len(gone):
-        return []  # they are the same: nothing came meanwhile
+        return []  # nothing was added since `gone` was copied
     left = {id(one) for one in gone}
     return [one for one in some if id(one) not in left]
 
@@ -89,14 +88,14 @@ def _no_delay(action: str) -> float:
 
 
 def overwrite(content: bytearray, offset: int, data: bytes) -> None:
-    """Put ``data`` at ``offset``; a gap reads as zeros."""
+    """Write ``data`` at ``offset``, filling any gap with zeros."""
     if len(content) < offset:
         content.extend(bytes(offset - len(content)))
     content[offset : offset + len(data)] = data
 
 
 def change_names(names: dict[str, Inode], change: NameChange) -> None:
-    """Carry out one change of a folder."""
+    """Apply one directory change to ``names``."""
     target, source, inode = change
     if source is not None:
         names.pop(source, None)
@@ -107,7 +106,7 @@ def change_names(names: dict[str, Inode], change: NameChange) -> None:
 
 
 class SimDisk:
-    """A disk in memory. ``capacity`` in bytes bounds the sum of the file sizes."""
+    """In-memory implementation of ``Disk``. ``capacity`` limits the total size of all files, in bytes."""
 
     def __init__(self, seed: int = 0, capacity: int | None = None) -> None:
         self.random = Random(seed)
@@ -117,7 +116,7 @@ class SimDisk:
         self.no_space_at: int | None = None
         self.fenced = False
         self.has_failed = False
-        """Whether a planned fault has struck: who uses the disk ends by that, sooner or later."""
+        """Whether an error from ``fail_next`` has been raised. The member will stop because of it."""
         self.names: dict[str, Inode] = {}
         self.durable_names: dict[str, Inode] = {}
         self.name_changes: list[NameChange] = []
@@ -125,18 +124,18 @@ class SimDisk:
         self.delay: Callable[[str], float] = _no_delay
         self._faults: list[tuple[str, str, StorageError]] = []
 
-    # What a test does to the disk
+    # Fault injection and inspection
 
     def fail_next(self, action: str, error: StorageError, path_end: str = "") -> None:
-        """Let the next ``action`` ("write", "sync" ...) on a path that ends so raise ``error``."""
+        """Make the next ``action`` ("write", "sync" ...) on a path ending in ``path_end`` raise ``error``."""
         self._faults.append((action, path_end, error))
 
     def crash(self) -> None:
-        """End it here and now."""
+        """Crash now: all further I/O calls fail."""
         self.fenced = True
 
     def kill(self) -> "SimDisk":
-        """Return the disk after the process was killed: the page cache lives on."""
+        """Return the disk after the process was killed. The page cache survives."""
         after = SimDisk(self.random.getrandbits(32), self.capacity)
         copies: dict[int, Inode] = {}
         after.names = _copy_names(self.names, copies)
@@ -165,79 +164,79 @@ class SimDisk:
 
     @property
     def is_writing(self) -> bool:
-        """Whether a power loss now would have a choice."""
+        """Whether any write or directory change is unsynced."""
         return bool(self.name_changes) or any(inode.pending for inode in self.names.values())
 
     def fill(self) -> None:
-        """Let there be no room for anything more."""
+        """Fill the disk, so that no file can grow."""
         self.capacity = self._used()
 
     def empty(self) -> None:
-        """Let there be room again."""
+        """Remove the capacity limit."""
         self.capacity = None
 
     def heal(self) -> None:
-        """Let there be room, and no fault planned any more."""
+        """Remove the capacity limit and cancel all planned errors."""
         self.capacity = None
         self._faults.clear()
 
     def content(self, path: str) -> bytearray:
-        """Return a file's content to look at or to damage; call ``settle`` after damaging it."""
+        """Return a file's mutable content. After changing it, call ``settle``."""
         return self.names[path].live
 
     def settle(self) -> None:
-        """Make everything durable as it reads now."""
+        """Make all current content and names durable."""
         for inode in self.names.values():
             inode.settle()
         self.durable_names = dict(self.names)
         self.name_changes.clear()
 
     def lose(self, path: str) -> None:
-        """Let a file be gone, as if it had never had its name."""
+        """Delete a file as if it had never been created."""
         del self.names[path]
         self.durable_names.pop(path, None)
         self.name_changes = [change for change in self.name_changes if path not in change[:2]]
 
-    # The port
+    # The `Disk` interface
 
     async def list(self, directory: str) -> list[str]:
-        """See the port."""
+        """Return the sorted names of the files in a directory."""
         await self.step("list", directory)
         start = directory + "/"
         return sorted(path.removeprefix(start) for path in self.names if path.startswith(start))
 
     async def make_directories(self, path: str) -> None:
-        """See the port."""
+        """Count one step; directories are implicit."""
         await self.step("make folder", path)
 
     async def create(self, path: str) -> "SimFile":
-        """See the port."""
+        """Create an empty file, replacing any file of that name."""
         await self.step("create", path)
-        inode = Inode()  # as after O_TRUNC of what was there: its old content is gone at any time
+        inode = Inode()  # as with O_TRUNC, the old content may vanish at any time
         self._change((path, None, inode))
         return SimFile(self, path, inode)
 
     async def open(self, path: str) -> "SimFile":
-        """See the port."""
+        """Open an existing file."""
         await self.step("open", path)
         if path not in self.names:
             raise StorageError(f"{path}: open failed: no such file")
         return SimFile(self, path, self.names[path])
 
     async def rename(self, source: str, target: str) -> None:
-        """See the port."""
+        """Rename a file atomically, but not durably."""
         await self.step("rename", source)
         if source not in self.names:
             raise StorageError(f"{source}: rename failed: no such file")
         self._change((target, source, self.names[source]))
 
     async def remove(self, path: str) -> None:
-        """See the port."""
+        """Remove a file, but not durably."""
         await self.step("remove", path)
         self._change((path, None, None))
 
     async def sync_directory(self, path: str) -> None:
-        """See the port. What changes while it is under way has to wait for the next one."""
+        """Make the directory's changes durable, except those made while this call is in progress."""
         start = path + "/"
         begun = [change for change in self.name_changes if change[0].startswith(start)]
         await self.step("sync directory", path)
@@ -246,27 +245,27 @@ class SimDisk:
         self.name_changes = _without(self.name_changes, begun)
 
     async def lock(self, path: str) -> "SimLock":
-        """See the port."""
+        """Take an exclusive lock. Raises DataDirInUse if it is already held."""
         await self.step("lock", path)
         if path in self.locks:
-            raise DataDirInUse(f"{path}: the folder is in use by process 1")
+            raise DataDirInUse(f"{path}: the directory is in use by process 1")
         if path not in self.names:
             self._change((path, None, Inode()))
         self.locks.add(path)
         return SimLock(self, path)
 
     async def nonce(self) -> bytes:
-        """See the port."""
+        """Return eight bytes that are determined by the disk's seed."""
         return self.random.randbytes(7) + b"\xa5"
 
     async def close(self) -> None:
-        """See the port."""
+        """Do nothing; there are no resources to release."""
         pass
 
-    # For the files
+    # Used by `SimFile`
 
     async def step(self, action: str, path: str, *, waits: bool = True) -> None:
-        """Take the time it takes, then let the planned crash or fault strike in place of the call."""
+        """Wait for the call's latency, count the step, and raise any crash or error planned for it."""
         if waits:
             await asyncio.sleep(self.delay(action))
         if not self.fenced:
@@ -284,7 +283,7 @@ class SimDisk:
                 raise fault[2]
 
     def take_room(self, size: int) -> None:
-        """Raise NoSpace unless there is room for ``size`` bytes more."""
+        """Raise NoSpace unless ``size`` more bytes fit."""
         if self.capacity is not None and size > 0 and self._used() + size > self.capacity:
             raise NoSpace("no room on the simulated disk")
 
@@ -298,7 +297,7 @@ class SimDisk:
 
 
 class SimFile:
-    """An open file of a ``SimDisk``."""
+    """An open file on a ``SimDisk``."""
 
     def __init__(self, disk: SimDisk, path: str, inode: Inode) -> None:
         self._disk = disk
@@ -309,18 +308,18 @@ class SimFile:
         self.syncs = 0
 
     async def size(self) -> int:
-        """See the port."""
+        """Return the file's size in bytes."""
         await self._step("size")
         return len(self._inode.live)
 
     async def read(self, offset: int, size: int) -> bytes:
-        """See the port."""
+        """Read up to ``size`` bytes at ``offset``."""
         await self._step("read")
         return bytes(self._inode.live[offset : offset + size])
 
     async def write(self, offset: int, data: bytes, *, sync: bool) -> None:
-        """See the port."""
-        # With a sync it is one call, as on the real disk: what takes time is the sync.
+        """Write ``data`` at ``offset``, and fsync if ``sync`` is set."""
+        # As on the real disk, a write with fsync is one call, and the fsync accounts for its latency.
         await self._step("write", waits=not sync)
         self._disk.take_room(max(0, offset + len(data) - len(self._inode.live)))
         self._inode.write(offset, data)
@@ -328,47 +327,47 @@ class SimFile:
             await self.sync()
 
     async def preallocate(self, size: int) -> None:
-        """See the port."""
+        """Extend the file with zeros to ``size`` bytes."""
         await self._step("preallocate")
         missing = max(0, size - len(self._inode.live))
         self._disk.take_room(missing)
-        # Without a missing byte the length alone: it is not durable where an earlier sync failed.
+        # Record the length even if no bytes are missing: it is not durable after a failed fsync.
         self._inode.write(size - missing, bytes(missing))
 
     async def sync(self) -> None:
-        """See the port. What is written while it is under way has to wait for the next one."""
+        """Make earlier writes durable, but not those made while this call is in progress."""
         begun = list(self._inode.pending)
         try:
             await self._step("sync")
         except StorageError:
             if not self._disk.fenced:
                 self._failed = True
-                # Their pages are marked clean and will never be written.
+                # After a failed fsync the kernel marks the pages clean and never writes them.
                 self._inode.pending = _without(self._inode.pending, begun)
             raise
         self._inode.sync(begun)
         self.syncs += 1
 
     async def close(self) -> None:
-        """See the port."""
+        """Close the file. Any later use fails an assertion."""
         self._closed = True
 
     async def _step(self, action: str, *, waits: bool = True) -> None:
-        assert not self._closed, f"{action} on the closed {self._path}"
+        assert not self._closed, f"{action} on closed file {self._path}"
         if self._failed:
             raise StorageError(f"{self._path}: {action} failed: an earlier sync of this file failed")
         await self._disk.step(action, self._path, waits=waits)
 
 
 class SimLock:
-    """A lock of a ``SimDisk``; gone with the machine."""
+    """A lock on a ``SimDisk``. It does not survive a crash."""
 
     def __init__(self, disk: SimDisk, path: str) -> None:
         self._disk = disk
         self._path = path
 
     async def release(self) -> None:
-        """See the port."""
+        """Release the lock."""
         self._disk.locks.discard(self._path)
 
 

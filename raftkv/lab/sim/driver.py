@@ -1,4 +1,4 @@
-"""Lets the faults of a scenario happen, and its clients ask."""
+"""Injects a scenario's faults and runs its clients."""
 
 import asyncio
 from collections.abc import Callable, Iterable
@@ -32,25 +32,31 @@ from raftkv.server.state.membership import MemberInfo
 from raftkv.server.storage.snapshots import snapshot_name
 
 CLIENT_PATIENCE = (3.0, 3.0, 12.0)
-"""Seconds after which a client gives a request up, by turns: some wait until they are told something."""
+"""Request timeouts in seconds, assigned to clients in rotation.
+
+The long one lets some clients wait for the member's own response.
+"""
 
 PROBES = ("c901", "c902")
-"""Clients that see at last whether members serve: one writes, one reads."""
+"""The two clients that check at the end that members serve: one writes, the other reads."""
 
 WRITING_SECONDS = 0.1
-"""How long a crash waits for its victim to write; it may be started again before that."""
+"""Seconds for which ``crash ... writing`` waits for an unsynced write before it crashes the member anyway.
+
+The scenario's ``start`` may come before that.
+"""
 
 WRITING_EVERY = 0.0003
 
 CHANGE_SECONDS = 3.0
-"""How long an operator tries to carry a change of the members through."""
+"""Seconds for which the simulated operator retries a membership change."""
 
 CHANGE_EVERY = 0.05
-"""Seconds between two attempts."""
+"""Seconds between retries."""
 
 
 class Driver:
-    """Plays one scenario in one world."""
+    """Drives one scenario in one ``World``."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -65,7 +71,7 @@ class Driver:
         self.operations = 0
         self.completed = 0
         self.unanswered_at = 0.0
-        """When the last request began of which nobody knows the outcome."""
+        """The start time of the latest request whose outcome is unknown."""
         self.healed_at: float | None = None
         self._changes: dict[asyncio.Task[None], tuple[ChangeKind, int]] = {}
         self.sessions: dict[str, Client] = {}
@@ -102,14 +108,14 @@ class Driver:
         }
 
     def check(self, faults: tuple[Fault, ...]) -> None:
-        """Raise ConfigError for a fault that does not exist."""
+        """Raise ConfigError if a fault's kind is unknown."""
         for fault in faults:
             if fault.kind not in self._verbs:
-                cause = f"there is no fault {fault.kind!r}; there are {', '.join(self._verbs)}"
+                cause = f"unknown fault {fault.kind!r}; use one of {', '.join(self._verbs)}"
                 raise self._world.scenario.error_at(fault, cause)
 
     def let_happen(self, fault: Fault) -> None:
-        """Do what a fault says, now."""
+        """Inject a fault now."""
         self._world.note(f"{fault.kind} {fault.words} {fault.seconds}")
         if kind := self._world.scenario.partitions.get(fault, fault.kind):
             self._world.marks[f"fault {kind}"] += 1
@@ -117,7 +123,7 @@ class Driver:
         self._verbs[fault.kind](fault)
 
     def _lasting(self, fault: Fault, end: Callable[[], None]) -> None:
-        """Let ``end`` happen when the fault's time is over."""
+        """Count the fault as active, and call ``end`` after its duration, if it has one."""
         self._began()
 
         def over() -> None:
@@ -142,9 +148,9 @@ class Driver:
             self.fault_seconds += self._world.loop.now - self._active_since
 
     def stop_counting(self) -> None:
-        """Take note that the safety phase is over, by the healing or by a check that failed.
+        """Record the end of the safety phase, by healing or by a failed check.
 
-        ``safety_seconds`` is how long it took, ``fault_seconds`` how long a fault was active in it.
+        Afterwards ``safety_seconds`` is its length and ``fault_seconds`` the part with an active fault.
         """
         if not self._counting:
             return
@@ -161,7 +167,7 @@ class Driver:
     def _member(self, fault: Fault) -> Member:
         number = member_number(fault.words[0])
         if number not in self._world.members:
-            raise self._world.scenario.error_at(fault, f"{fault.words[0]} is no member yet")
+            raise self._world.scenario.error_at(fault, f"{fault.words[0]} is not a member yet")
         return self._world.members[number]
 
     # ---------------------------------------------------------------- processes
@@ -172,7 +178,7 @@ class Driver:
         self._crash_writing(member, fault.words[1], until)
 
     def _crash_writing(self, member: Member, outcome: str, until: float) -> None:
-        """Crash a member as soon as something of it is written and not synced."""
+        """Crash a member as soon as it has unsynced data, or at ``until``."""
         loop = self._world.loop
         if self.healed_at is not None or member.running is None:
             return
@@ -196,20 +202,20 @@ class Driver:
         self._world.start(member)
 
     def _leader(self) -> Member | None:
-        """Return who leads now, by the newest term."""
+        """Return the leader with the highest term, if there is one."""
         terms = [(m.node.term, m.number) for m in self._world.members.values() if m.node and leads(m)]
         return self._world.members[max(terms)[1]] if terms else None
 
     def _leader_crash(self, fault: Fault) -> None:
-        """Let whoever leads lose power, and come back."""
+        """Cut the leader's power, and restart it when the fault ends."""
         if (member := self._leader()) is not None:
             self._world.crash(member, fault.words[0])
             self._lasting(fault, lambda: self._world.start(member))
 
     def _leader_cut(self, fault: Fault) -> None:
-        """Cut whoever leads off: what it sends (``out``), what it is sent (``in``), or ``both``.
+        """Cut the leader's outgoing links (``out``), its incoming links (``in``) or ``both``.
 
-        ``one``: from one other voter only, both ways, as in the *chained* scenario of the Omni-Paxos paper.
+        ``one`` disconnects it from a single voter, as in the *chained* scenario of the Omni-Paxos paper.
         """
         if (member := self._leader()) is None:
             return
@@ -223,13 +229,13 @@ class Driver:
         self._lasting(fault, lambda: self._world.network.mend(links))
 
     def _coups(self, fault: Fault) -> None:
-        """Cut each new leader off soon after it begins to lead."""
+        """Isolate each new leader soon after its election."""
         longest = milliseconds(fault.words[1])
         coups = Coups(self._world, fault.words[0], longest, lambda: self.healed_at is not None)
         self._lasting(fault, coups.over)
 
     def _leader_freeze(self, fault: Fault) -> None:
-        """Let whoever leads stand still as a suspended machine does: what is sent to it meanwhile is lost."""
+        """Suspend the leader's machine. Unlike with a pause, messages sent to it meanwhile are lost."""
         member = self._leader()
         if member is None or member.running is None or member.running.incarnation.paused:
             return
@@ -272,7 +278,7 @@ class Driver:
         network.conditions = conditions_in(fault.words)
 
         def calm() -> None:
-            if self.healed_at is None:  # else the weather is calm for good
+            if self.healed_at is None:  # after healing, the network stays reliable
                 network.conditions = self._world.scenario.network
 
         self._lasting(fault, calm)
@@ -289,7 +295,7 @@ class Driver:
         self._lasting(fault, fast)
 
     def _hung_disk(self, fault: Fault) -> None:
-        """Let no sync of a member, or of the leader, return until the fault or the safety phase ends."""
+        """Block every fsync of a member, or of the leader, until the fault or the safety phase ends."""
         member = self._leader() if fault.words[0] == "leader" else self._member(fault)
         if member is not None:
             heal = self._world.scenario.heal
@@ -313,24 +319,24 @@ class Driver:
         member.disk.fill()
 
         def empty() -> None:
-            member.disk.empty()  # which may be another one by then: a crash makes a new one
+            member.disk.empty()  # looked up now, because a crash replaces the disk object
 
         self._lasting(fault, empty)
 
     def _disk_error(self, fault: Fault) -> None:
         member = self._member(fault)
         if member.running is not None:
-            self._goes_down(member)  # at its next sync
+            self._goes_down(member)  # it stops at its next fsync
             member.disk.fail_next("sync", StorageError(f"{LOG}: sync failed: Input/output error"))
 
     def _rot(self, fault: Fault) -> None:
-        """Flip a bit of a member that is down: in the log well before its end, or in the newest snapshot."""
+        """Flip a bit on a stopped member, in its newest snapshot or well before the end of its WAL."""
         member = self._member(fault)
         if member.running is None and self._may_damage(member):
             self._damaged(member, "rot", rot(member.disk, fault.words[1], self._world.random))
 
     def _damage(self, fault: Fault) -> None:
-        """Damage a file of a member that is down, or the snapshot that one that is up may send to others."""
+        """Corrupt a file of a stopped member, or the snapshot that a running member would send to peers."""
         member = self._member(fault)
         where, way = fault.words[1:]
         only = ""
@@ -343,10 +349,9 @@ class Driver:
             self._damaged(member, "damage", hit)
 
     def _may_damage(self, member: Member) -> bool:
-        """Whether a scenario that most members have to survive allows it.
+        """Return whether a majority would keep intact disks, or the scenario is ``beyond repair``.
 
-        They have to survive it with the changes that are under way, too: a leader that was paused may append
-        one after the loss that the change was not meant for.
+        In-flight membership changes count too: a paused leader may append one after the corruption.
         """
         if self._world.scenario.beyond_repair:
             return True
@@ -366,13 +371,13 @@ class Driver:
             member.running.incarnation.set_drift(member.drift, self._world.loop.now)
 
     def _jump(self, fault: Fault) -> None:
-        """Let a member's clock jump ahead, as after a suspension."""
+        """Move a member's clock forward, as after a suspension."""
         member = self._member(fault)
         member.offset += float(fault.words[1])
         if member.running is not None:
             member.running.incarnation.offset += float(fault.words[1])
 
-    # ---------------------------------------------------------------- requests of an operator
+    # ---------------------------------------------------------------- operator requests
 
     def _transfer(self, fault: Fault) -> None:
         target = member_number(fault.words[0])
@@ -386,7 +391,7 @@ class Driver:
             self._world.run_in(member, member.node.snapshot_now, "snapshot")
 
     def _add(self, fault: Fault) -> None:
-        """Let a new member join: it starts with nothing, as a learner or at once as a voter."""
+        """Start a new member with an empty disk, and add it as a learner or directly as a voter."""
         number = member_number(fault.words[0])
         if number in self._world.members:
             return
@@ -399,16 +404,16 @@ class Driver:
         self._change(ChangeKind.PROMOTE, member_number(fault.words[0]))
 
     def _remove(self, fault: Fault) -> None:
-        """Remove a member, or whoever leads, unless what is left could not survive who is gone."""
+        """Remove a member or the leader, unless the remaining voters would lack an intact majority."""
         if fault.words[0] != "leader":
             self._change(ChangeKind.REMOVE, member_number(fault.words[0]))
         elif (leader := self._leader()) is not None:
             self._change(ChangeKind.REMOVE, leader.number)
 
     def _survives(self, further: Iterable[tuple[int, ...]], without: int = 0) -> bool:
-        """Whether most of the voters there are, and of ``further`` ones, have a whole disk.
+        """Return whether intact members form a majority of every current and ``further`` voter set.
 
-        ``without`` is left out of those.
+        Member ``without`` counts as not intact.
         """
         members = self._world.members
         sound = [one for one, m in members.items() if not (m.gone or m.rotten or m.wiped or one == without)]
@@ -422,9 +427,9 @@ class Driver:
         return self._survives([others if kind is ChangeKind.REMOVE else (*others, number)])
 
     def electorates_under_way(self) -> list[tuple[int, ...]]:
-        """Return the voters as they would be with each change that somebody still asks for.
+        """Return the voter set that each in-flight membership change would produce.
 
-        One may be on its way in a member that stands still, and be appended when that goes on.
+        A request may be queued in a paused member and be appended when that member resumes.
         """
         voters = self._world.voters()
         others = [
@@ -442,7 +447,7 @@ class Driver:
         task.add_done_callback(self._changes.pop)
 
     async def _carry_through(self, kind: ChangeKind, number: int) -> None:
-        """Ask whoever leads for a change, and again while it is refused, as an operator would."""
+        """Request a membership change from the leader, retrying while it is refused."""
         info = MemberInfo(number, "", (peer_url(number),), (), is_learner=kind is ChangeKind.ADD_LEARNER)
         until = self._world.loop.now + CHANGE_SECONDS
         while self._may_go_on(until) and self._may_change(kind, number):
@@ -456,7 +461,7 @@ class Driver:
                 except (ChangeRefused, NotLeader, LeaderMoving):
                     continue
                 except RaftKvError:
-                    return  # nobody knows whether it was done
+                    return  # the outcome is unknown, so do not retry
                 else:
                     return
             await asyncio.sleep(CHANGE_EVERY)
@@ -464,10 +469,10 @@ class Driver:
     # ---------------------------------------------------------------- clients
 
     async def client(self, name: str, operations: list[Operation]) -> None:
-        """Ask one thing after the other, each not before its time.
+        """Run one client's operations in order, none before its scheduled time.
 
-        After the healing only the members that ``serving`` names are asked: a removed one, say, may be up and
-        answer nothing, and what a client still has to ask of it would take its patience each time.
+        After healing, only operations for the members in ``serving`` are sent. A removed member may be
+        running but unresponsive, and every request to it would wait for the full timeout.
         """
         loop = self._world.loop
         if self.prepared is not None and not await asyncio.shield(self.prepared):
@@ -479,9 +484,9 @@ class Driver:
                 await self.request(session, operation)
 
     async def prepare(self) -> bool:
-        """Write what has to be there before the clients begin, by way of one member or another.
+        """Write the workload's initial data, trying the members in turn.
 
-        Whether that was possible: nobody may serve.
+        Returns False if no member is left to try.
         """
         turn = 0
         while members := self._may_be_asked():
@@ -502,19 +507,19 @@ class Driver:
         return self.serving()
 
     def _is_too_late(self, operation: Operation) -> bool:
-        """Whether nobody asks this any more: after the healing clients don't catch up, and ask who serves."""
+        """Return whether to skip an operation: after healing, overdue ones and those for unhealed members."""
         if self.healed_at is None or self.serving is None:
             return False
         return operation.at < self.healed_at or operation.via not in [one.name for one in self.serving()]
 
     def new_session(self, name: str) -> Client:
-        """Begin a client."""
+        """Create a workload client."""
         workload = self.probes if name in PROBES else self.workload
         session = self.sessions[name] = workload.client(int(name[1:]))
         return session
 
     async def request(self, session: Client, operation: Operation, patience: float = 0.0) -> bool:
-        """Do one request, or give it up; whether it was answered. ``patience`` 0: as the client has it."""
+        """Run one operation and return whether it succeeded. A ``timeout`` of 0 selects the client's own."""
         member = self._world.members.get(member_number(operation.via))
         if member is None:
             return False
@@ -545,7 +550,7 @@ class Driver:
             cause = f"an argument of {' '.join(operation.words)!r} is missing or not a number"
             raise self._world.scenario.error_at(operation, cause) from None
         except asyncio.CancelledError:
-            session.give_up(operation.words, begun)  # the run ends; what is known so far is looked at
+            session.give_up(operation.words, begun)  # the run is ending; keep the operation for the checkers
             raise
         self._world.note(f"{operation.client} {operation.words} {outcome.value}")
         if outcome is Outcome.UNKNOWN:
@@ -553,7 +558,7 @@ class Driver:
         if port.asked:
             self.completed += outcome is not Outcome.UNKNOWN
         else:
-            self.operations -= 1  # to release a lock that is not held is none
+            self.operations -= 1  # no request was sent, e.g. to release a lock that is not held
         answer = session.answer() if outcome is Outcome.OK else None
         watcher.answered(loop.now, number, outcome.value, answer)
         return outcome is Outcome.OK
@@ -564,5 +569,5 @@ async def _hand_over(node: Node, target: int) -> None:
 
 
 def leads(member: Member) -> bool:
-    """Whether a member takes itself for the leader."""
+    """Return whether a member believes that it is the leader."""
     return member.node is not None and member.node.status().role is Role.LEADER

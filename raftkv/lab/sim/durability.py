@@ -1,8 +1,9 @@
-"""No message says more of its sender's disk than is on it (thesis §3.8), seen where the messages leave.
+"""Check that no message claims more than its sender has on disk (thesis §3.8).
 
-The rules of Raft hold what a core believes of its disk against what it sends. This holds what leaves against
-the log itself, so that it also sees a node that lets a message go too early. The other way round, the rules
-learn here of votes that leave ahead of Writes which wait for room, and of which the core hears later.
+The invariants compare a core's messages with what the core believes to be durable. This check compares them
+with the WAL at the moment they are sent, so it also catches a node that releases a message too early. It also
+reports to the invariant observer any vote that was saved ahead of writes waiting for disk space, because the
+core only learns later that the vote is durable.
 """
 
 from collections.abc import Callable
@@ -24,11 +25,11 @@ from raftkv.text.values import plain
 CHECK = "sent before durable"
 
 PROMISE_NOTHING = (RequestPreVote, PreVoteReply)
-"""Messages that speak of a term that nobody is in yet (§9.6)."""
+"""Pre-vote messages carry a term that nobody has entered yet, so they promise nothing (thesis §9.6)."""
 
 
 class Claims:
-    """Looks at every message of one run that leaves."""
+    """Compares every outgoing message of a run with its sender's WAL."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -40,7 +41,7 @@ class Claims:
         world.network.on_send.append(self.leaves)
 
     def leaves(self, message: Message) -> None:
-        """Hold a message against its sender's log as it is on the disk now."""
+        """Fail the run if the message's term, vote or acknowledged index is not in the sender's WAL."""
         node, kind = self._world.members[message.source].node, type(message)
         if node is None or kind in PROMISE_NOTHING:
             return
@@ -50,7 +51,7 @@ class Claims:
         elif term == message.term and (look := self._look.get(kind)) is not None:
             found = look(message, node.wal)
         if found is not None:
-            self._world.fail(CHECK, f"n{message.source}: {plain(message)} left, and the disk holds {found}")
+            self._world.fail(CHECK, f"n{message.source} sent {plain(message)} while its disk held {found}")
 
     def _vote(self, message: Message, wal: Wal) -> str | None:
         if (candidate := vote_in(message)) == NO_NODE:
@@ -62,5 +63,5 @@ class Claims:
 
 
 def _acknowledgement(message: Message, wal: Wal) -> str | None:
-    assert isinstance(message, AppendEntriesReply), f"{plain(message)} is dispatched wrongly"
+    assert isinstance(message, AppendEntriesReply), f"wrong handler for {plain(message)}"
     return f"entries up to {wal.last_index}" if message.success and wal.last_index < message.index else None

@@ -1,7 +1,7 @@
-"""The end of the safety phase: who is healed for good, who is left to rot, and whether that is enough.
+"""Healing: at the end of the safety phase, repair a majority and abandon the other members.
 
-Where disks were damaged beyond what a cluster survives, nobody knows before a start who can go on: there all
-members are started first.
+In a ``beyond repair`` scenario, only a restart shows whether a member's disk is usable, so all members are
+started before the majority is chosen.
 """
 
 import asyncio
@@ -17,32 +17,33 @@ from raftkv.raft.quorum import is_majority
 from raftkv.text.values import plain
 
 START_SECONDS = 20.0
-"""How long a member may take to read its disk and come up, or to refuse."""
+"""Seconds that a member may take to start or to reject its disk. After that the run fails."""
 
 POLL_SECONDS = 0.05
 
 
 async def start_whoever_can(world: World) -> None:
-    """Start all members, and see who comes up. Raises Broken when one neither does nor refuses."""
+    """Start all members and wait until each is up or has stopped. Raises CheckFailed on a timeout."""
     deadline = world.loop.now + START_SECONDS
     for member in world.members.values():
         _repair(world, member)
     while late := [one.name for one in world.members.values() if one.running and not one.node]:
         if world.loop.now > deadline:
-            raise Broken("liveness of members", f"{', '.join(late)} neither came up nor refused")
+            raise Broken("liveness of members", f"{', '.join(late)} neither started nor reported an error")
         await asyncio.sleep(POLL_SECONDS)
 
 
 def choose_core(world: World, scenario: Scenario, further: Sequence[tuple[int, ...]]) -> list[Member]:
-    """Return the members the scenario names, and as many more voters as a majority needs.
+    """Return the members to heal: those that the scenario names, plus enough voters for a majority.
 
-    ``further``: voters as they may be soon; of these, too, the chosen are a majority where that can be. It
-    can't where nobody would be left: an operator may ask for the last voter's removal, and is refused.
+    ``further`` lists the voter sets that in-flight changes would produce. The result is a majority of these
+    too, where possible. It is impossible for an empty set: an operator may request the removal of the last
+    voter, which is refused.
     """
     voters = world.voters()
     wanted = scenario.heal.core if scenario.heal is not None else scenario.members
     members = world.members.values()
-    # Who reads a damaged disk right now may still refuse it.
+    # A member that is still reading a corrupted disk may yet reject it.
     alive = [
         member
         for member in members
@@ -55,7 +56,7 @@ def choose_core(world: World, scenario: Scenario, further: Sequence[tuple[int, .
             break
         if member.number in short and member not in chosen:
             chosen.append(member)
-    for member in alive:  # their logs may know of changes of their own
+    for member in alive:  # the added members' logs may hold further uncommitted changes
         short = _lacks_majority(world, chosen, further)
         if short is not None and member.number in short and member not in chosen:
             chosen.append(member)
@@ -63,7 +64,10 @@ def choose_core(world: World, scenario: Scenario, further: Sequence[tuple[int, .
 
 
 def can_go_on(world: World, scenario: Scenario, chosen: list[Member]) -> bool:
-    """Whether the chosen decide. Raises Broken when they don't, and damaged disks are not the reason."""
+    """Return whether the chosen members are a majority.
+
+    Raises CheckFailed if they are not, unless corrupted disks in a ``beyond repair`` scenario explain it.
+    """
     if scenario.beyond_repair and not _decide(world, chosen):
         refused = [member for member in world.members.values() if member.rotten and member.gone]
         if _decide(world, chosen + refused):
@@ -75,14 +79,14 @@ def can_go_on(world: World, scenario: Scenario, chosen: list[Member]) -> bool:
 
 
 def heal(world: World, chosen: list[Member], others: str = OFF) -> None:
-    """Heal the chosen members and the network, and end all others for good, or cut them off: ``others``."""
+    """Repair the network and the chosen members. Stop or isolate the rest permanently, as ``others`` says."""
     world.network.mend_all()
     world.network.conditions = CALM
     for member in world.members.values():
         if member in chosen:
             _repair(world, member)
         elif member.running is None or member.number not in world.removed():
-            # Of who was removed and is up nobody has switched it off, and it must not disturb.
+            # A removed member that is still running is left alone: it must not disrupt the cluster.
             if others == OFF:
                 world.crash(member, "all")
             else:
@@ -91,22 +95,22 @@ def heal(world: World, chosen: list[Member], others: str = OFF) -> None:
 
 
 def _links_of(world: World, member: Member, others: str) -> list[Link]:
-    """Return the links to who is ``deaf``, from who is ``mute``, or both."""
+    """Return the links to cut: incoming for ``deaf``, outgoing for ``mute``, both for ``cut``."""
     rest = [other for other in world.members if other != member.number]
     ways = {"deaf": "in", "mute": "out", "cut": "both"}
     return links_between([member.number], rest, ways[others])
 
 
 def gone(world: World) -> str:
-    """Return who can't be started any more, and why."""
+    """List the members that cannot be restarted, with the reasons."""
     return ", ".join(f"{m.name}: {m.gone}" for m in world.members.values() if m.gone)
 
 
 def _repair(world: World, member: Member) -> None:
-    """Let a member run as well as it can."""
+    """End a member's disk faults, and resume or restart it."""
     member.slowness = 1.0
     if member.disk.has_failed:
-        world.crash(member, "")  # it ends by that at its next save, which may be a while
+        world.crash(member, "")  # it would stop at its next WAL write, possibly much later
     member.disk.heal()
     if member.running is not None and member.running.incarnation.paused:
         world.loop.resume(member.running.incarnation)
@@ -121,7 +125,7 @@ def _decide(world: World, chosen: list[Member]) -> bool:
 def _lacks_majority(
     world: World, chosen: list[Member], further: Sequence[tuple[int, ...]] = ()
 ) -> tuple[int, ...] | None:
-    """Return voters that decide, by the log of one of the chosen, and of whom too few are chosen."""
+    """Return a voter set, committed or in a chosen member's log, in which the chosen lack a majority."""
     numbers = [member.number for member in chosen]
     electorates = [*world.electorates(numbers), *further]
     return next((voters for voters in electorates if not is_majority(voters, numbers)), None)

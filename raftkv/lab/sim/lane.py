@@ -1,4 +1,4 @@
-"""One member in a picture: finds out what each step of its core has changed."""
+"""One member's swimlane in a timeline: derives what each step of its core changed."""
 
 from collections.abc import Callable
 from typing import Any
@@ -16,22 +16,23 @@ from raftkv.lab.invariants.ledger import (
     Ticked,
     TransferAsked,
 )
-from raftkv.lab.sim.wording import member_name
+from raftkv.lab.sim.scenario import member_name
 from raftkv.raft import Entry, Message, Status
 from raftkv.raft.messages import Heartbeat, HeartbeatReply
 from raftkv.server.api.debug.wording import state_of
 
 MOST_WAITING = 1000
-"""Messages that have arrived and were not taken yet; older ones never will."""
+"""Delivered messages remembered until the core steps them. Older ones are assumed to have been dropped."""
 
 DRAMATIC = ("role", "term", "vote", "snapshot")
-"""A step that changes one of these matters by itself."""
+"""A step that changes one of these fields gets the highest weight."""
 
 
 class Lane:
-    """What the steps so far say of one member. ``number`` is its position among the lanes.
+    """One member's row in a timeline, which tracks what each step of its core changes.
 
-    ``told``: texts of events since the last step. ``known``: the values of ``set`` in a document's steps.
+    ``number`` is the row's position. ``event_texts`` describes the events since the last step. ``known``
+    holds the latest value of each field in the ``set`` objects of the document's steps.
     """
 
     def __init__(self, number: int) -> None:
@@ -43,25 +44,25 @@ class Lane:
         self._waiting: list[tuple[Message, int]] = []
 
     def arrived(self, message: Message, number: int) -> None:
-        """Take note of a message that the core has not taken yet."""
+        """Remember a delivered message until the core steps it."""
         self._waiting = [*self._waiting[-MOST_WAITING:], (message, number)]
 
     def ended(self) -> None:
-        """Take note that the member is down."""
+        """Reset the lane when the member stops."""
         self._waiting.clear()
         self.told.clear()
         self._last_event = None
 
     def set(self, **values: Any) -> dict[str, Any]:
-        """Take new values; return those that are different."""
+        """Update ``known`` and return the values that changed."""
         different = {name: value for name, value in values.items() if self.known.get(name) != value}
         self.known |= different
         return different
 
     def taken(self, step: Step, place: Callable[[Entry], int]) -> dict[str, Any] | None:
-        """Return a step of a document without its time, or None when there is nothing to see.
+        """Convert a core step to a document step without a time, or return None if nothing visible happened.
 
-        ``place`` gives the position of an entry in the document.
+        ``place`` returns an entry's position in the document's list of entries.
         """
         added = self._new_entries(step.after)
         different = self.set(**state_of(step.after, member_name))
@@ -82,7 +83,7 @@ class Lane:
         return found
 
     def _new_entries(self, after: Status) -> list[Entry]:
-        """Return the entries that are not as they were; forget what is gone."""
+        """Return the new and replaced log entries, and forget truncated ones."""
         log, fresh = after.log, []
         for index in range(log.last_index, log.first_index - 1, -1):
             entry = log.slice(index, index)[0]
@@ -101,7 +102,7 @@ class Lane:
         return text
 
     def _message(self, step: Step) -> int | None:
-        """Return the number of the message that a step takes, and forget those before it."""
+        """Return the number of the message that a step receives, if any, and stop tracking it."""
         if not isinstance(step.event, Received):
             return None
         for place, (message, number) in enumerate(self._waiting):
@@ -122,23 +123,23 @@ def _weight(step: Step, different: dict[str, Any], *, told: bool) -> int:
 def _event_text(step: Step) -> str:
     match step.event:
         case Started():
-            return f"starts with its log to {step.after.log.last_index} and term {step.after.term}"
+            return f"starts in term {step.after.term} with last index {step.after.log.last_index}"
         case Received(message):
-            return f"takes {type(message).__name__} of {member_name(message.source)}"
+            return f"receives {type(message).__name__} from {member_name(message.source)}"
         case Proposed():
             return "a command is proposed"
         case ReadAsked():
-            return "a read is asked for"
+            return "a read index is requested"
         case ChangeProposed(change):
-            return f"a change is proposed: {change.kind.value} {member_name(change.member)}"
+            return f"a membership change is proposed: {change.kind.value} {member_name(change.member)}"
         case TransferAsked(target):
-            return f"is to hand leadership to {member_name(target)}"
+            return f"is asked to transfer leadership to {member_name(target)}"
         case Compacted(snapshot, _):
-            return f"has a snapshot at {snapshot.index}"
+            return f"has a snapshot at index {snapshot.index}"
         case Reported(peer):
             about = "the restart of" if step.restarted_peer else "the link to"
-            return f"hears about {about} {member_name(peer)}"
+            return f"gets a report about {about} {member_name(peer)}"
         case Persisted():
-            return f"its log is on disk to {step.after.durable_index}"
+            return f"its log is durable up to index {step.after.durable_index}"
         case _:
             return "time passes"

@@ -1,9 +1,9 @@
-"""A fault that follows the leadership: each leader is cut off soon after it begins to lead.
+"""Leader churn (``coups`` in scenarios): isolate every leader soon after its election.
 
-The one before it is let back in at that moment. So leader follows leader, each with entries of its own that
-nobody else or only some have: logs come apart as in the thesis' figures 3.6 and 3.7. Where the rest still
-decides, some others may be cut off together with the leader, and take its entries; they are let back in some
-leaders later than it, which may have led again by then.
+The previous leader is reconnected at the same moment. Each leader thus leaves entries that few or no other
+members have, and the logs diverge as in figures 3.6 and 3.7 of the thesis. If a majority remains, some
+followers ("companions") may be isolated together with the leader and receive its entries. They are
+reconnected a few leaders later, by which time that leader may have led again.
 """
 
 from collections.abc import Callable, Sequence
@@ -16,16 +16,17 @@ from raftkv.lab.sim.world import World
 from raftkv.trace import Event, RoleChanged
 
 LONGEST_EXILE = 4
-"""How many leaders later than theirs companions are let back in at most."""
+"""The maximum number of later leaders for which companions stay isolated."""
 
 
 class Coups:
-    """Cuts leaders off until it is ``over`` or all is healed, each within ``longest`` seconds."""
+    """Isolates each new leader within ``longest`` seconds, until ``stop`` is called or the run is healed."""
 
     def __init__(self, world: World, way: str, longest: float, is_healed: Callable[[], bool]) -> None:
-        """``way``: ``out`` = nobody hears the leader, ``in`` = it hears nobody, ``both``.
+        """Start listening for elections.
 
-        Raises ConfigError for another way, now and not at the first strike.
+        ``direction`` is ``out`` (the leader's messages are lost), ``in`` (messages to it are lost) or
+        ``both``. Any other value raises ConfigError here, before the first election.
         """
         links_between((), (), way)
         self._world = world
@@ -35,12 +36,12 @@ class Coups:
         self._random = Random(f"{world.random.random()}:coups")
         self._back_next: list[Link] = []
         self._back_later: list[Link] = []
-        self._exile = 0  # leaders until those are let back in
+        self._exile = 0  # leaders until `_back_later` is reconnected
         self._is_over = False
         world.listeners.append(self._told)
 
     def over(self) -> None:
-        """Let the last one back in, and leave the leaders alone."""
+        """Reconnect all isolated members and stop."""
         self._is_over = True
         self._world.listeners.remove(self._told)
         self._network.mend(self._back_next + self._back_later)
@@ -69,14 +70,14 @@ class Coups:
         self._network.mend(back)
 
     def _let_back_later(self) -> None:
-        """Let the companions of an earlier leader in with the present one, once their time is over."""
+        """Count down the companions' isolation; at zero, reconnect them together with the current leader."""
         self._exile -= 1
         if self._exile <= 0:
             self._back_next += self._back_later
             self._back_later = []
 
     def _companions(self, leader: int) -> list[int]:
-        """Return some others, at most so many that a majority stays outside."""
+        """Choose followers to isolate with the leader, few enough that a majority remains outside."""
         others = [other for other in self._world.voters() if other != leader]
         most = max(0, len(others) // 2 - 1)
         return self._random.sample(others, self._random.randint(0, most)) if most else []
@@ -88,11 +89,14 @@ class Coups:
 
 
 def links_between(party: Sequence[int], others: Sequence[int], way: str) -> list[Link]:
-    """Return the links of some members to others, the way that is named. Raises ConfigError."""
+    """Return the links between two groups: ``out`` of the first, ``in`` to it, or ``both``.
+
+    Raises ConfigError.
+    """
     outward = [(one, other) for one in party for other in others]
     inward = [(other, one) for one in party for other in others]
     links = {"out": outward, "in": inward, "both": outward + inward}
     if way not in links:
-        ways = f"{', '.join(links)}, and for leader-cut one"
-        raise ConfigError(f"there is no way {way!r} to cut a leader off; there are {ways}")
+        ways = f"{', '.join(links)} or, for leader-cut, one"
+        raise ConfigError(f"unknown direction {way!r}; use {ways}")
     return links[way]

@@ -1,16 +1,15 @@
-"""An event loop on a virtual clock: time passes only when nobody has anything to do.
+"""Event loop with a virtual clock, which advances only when no callback is ready.
 
-Everything that runs belongs to an *incarnation* (one start of one member) or to the world around the
-members. Which one is kept in a context variable, which tasks and callbacks inherit. So the loop knows for
-each callback whose it is, and a member can be ended at any instant as a power loss would: nothing of it
-runs again, not even its ``finally`` blocks. It can also be paused, and it has a clock of its own.
+Every callback belongs either to an *incarnation* (one process lifetime of one member) or to the world around
+the members. The owner is kept in a context variable, which tasks and callbacks inherit. The loop can
+therefore stop a member at any instant as a power loss would: none of its code runs again, not even
+``finally`` blocks. An incarnation can also be paused, and has its own clock.
 
-The order of callbacks is that of asyncio (first in, first out), hence the same in every run. Threads,
-sockets, signals and subprocesses do not exist here: to ask for one is an error.
+Callbacks run in asyncio's first-in, first-out order, so every run is reproducible. Threads, sockets, signals
+and subprocesses are not available; using one is an error.
 """
 
-# What is used of the insides of ``BaseEventLoop`` is ``_ready`` and ``_stopping``; of a task, the flag that
-# ``bury`` sets.
+# Private asyncio attributes used here: `_ready` and `_stopping` of the loop, `_log_destroy_pending` of tasks.
 # ruff: noqa: SLF001
 # mypy: disable-error-code="attr-defined"
 
@@ -27,18 +26,18 @@ T = TypeVar("T")
 
 
 class Deadlock(Exception):
-    """Somebody waits for what can't happen any more: no callback is ready and no timer is set."""
+    """The loop cannot make progress: no callback is ready and no timer is set."""
 
 
 class Livelock(Exception):
-    """Callbacks keep each other busy without letting time pass."""
+    """Callbacks keep scheduling each other without letting time advance."""
 
 
 class Incarnation:
-    """One start of one member, as the loop sees it.
+    """One process lifetime of one member, from start to crash.
 
-    Its clock shows ``drift * now + offset``, in seconds. ``tasks`` keeps what it started from being
-    collected (and so from running ``finally`` blocks) after its end.
+    Its clock reads ``drift * now + offset`` seconds. ``tasks`` keeps its tasks referenced after the crash,
+    because garbage collection would run their ``finally`` blocks.
     """
 
     def __init__(self, name: str, *, drift: float = 1.0, offset: float = 0.0) -> None:
@@ -51,13 +50,13 @@ class Incarnation:
         self.tasks: dict[asyncio.Task[Any], None] = {}
 
     def local(self, now: float) -> float:
-        """Return what its clock shows at ``now``."""
+        """Convert the loop's time to this incarnation's clock."""
         return now * self.drift + self.offset
 
     def true(self, when: float) -> float:
-        """Return the time at which its clock shows ``when``, or a hair more, but never less.
+        """Convert a reading of this incarnation's clock to the loop's time, rounding up.
 
-        Who finds that a timer went off too early sets it again, for ever if no time passes.
+        If a timer fired early, its owner would set it again, endlessly if time did not advance.
         """
         now = (when - self.offset) / self.drift
         while (short := when - (now * self.drift + self.offset)) > 0:
@@ -65,13 +64,13 @@ class Incarnation:
         return now
 
     def set_drift(self, drift: float, now: float) -> None:
-        """Let its clock run ``drift`` times as fast from ``now`` on, without a jump."""
+        """Change the clock's rate to ``drift`` at time ``now``, without a jump."""
         self.offset += now * (self.drift - drift)
         self.drift = drift
 
 
 OWNER: ContextVar[Incarnation | None] = ContextVar("OWNER", default=None)
-"""Whose callback is running; None: the world's."""
+"""The incarnation that owns the running callback, or None for the world."""
 
 MAX_CLOSINGS = 100
 
@@ -79,7 +78,7 @@ MAX_CALLBACKS_AN_INSTANT = 200_000
 
 
 class Handle:
-    """A callback that is due, or a timer: what the loop hands out in place of ``asyncio.Handle``."""
+    """A scheduled callback or timer; the loop's replacement for ``asyncio.Handle``."""
 
     __slots__ = ("args", "callback", "context", "dropped", "moment")
 
@@ -93,25 +92,25 @@ class Handle:
         self.dropped = False
 
     def cancel(self) -> None:
-        """Let it not run."""
+        """Cancel the callback."""
         self.dropped = True
-        self.callback, self.args = _nothing, ()  # what they hold may be gone
+        self.callback, self.args = _nothing, ()  # release the references
 
     def cancelled(self) -> bool:
-        """Whether it will not run."""
+        """Return whether the callback was cancelled."""
         return self.dropped
 
     def when(self) -> float:
-        """Return for when the timer is set, in the loop's true time."""
+        """Return the scheduled time on the loop's clock."""
         return self.moment
 
 
 def _nothing() -> None:
-    """Do what a cancelled callback does."""
+    """Stand in for a cancelled callback."""
 
 
 class SimLoop(asyncio.BaseEventLoop):
-    """Runs callbacks in order; when none is ready, moves the clock to the next timer."""
+    """Runs ready callbacks in order, and jumps to the next timer when there are none."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -121,22 +120,22 @@ class SimLoop(asyncio.BaseEventLoop):
         self._timers: list[tuple[float, int, Handle]] = []
         self._timers_set = 0
         self.world = copy_context()
-        assert OWNER.get() is None, "a loop belongs to the world"
+        assert OWNER.get() is None, "a loop must be created outside any incarnation"
         self.failures: list[tuple[Incarnation | None, dict[str, Any]]] = []
         self.set_exception_handler(_keep_failure)
-        # A run makes some 15,000 futures, and each asks whether it is debugged: no Python is run for either.
+        # A run creates about 15,000 futures and each calls get_debug(), so both are replaced by C callables.
         self.create_future = partial(asyncio.Future, loop=self)  # type: ignore[method-assign]
         self.get_debug = bool  # type: ignore[method-assign]
 
     def time(self) -> float:
-        """Return the time on the clock of whoever asks."""
+        """Return the time on the caller's clock."""
         owner = OWNER.get()
         return self.now if owner is None else self.now * owner.drift + owner.offset
 
     def call_soon(  # type: ignore[override]
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        """Call back when all that is due already has run."""
+        """Schedule a callback after all that are already ready."""
         handle = Handle(callback, args, copy_context() if context is None else context, self.now)
         self._ready.append(handle)
         return handle
@@ -144,18 +143,21 @@ class SimLoop(asyncio.BaseEventLoop):
     def call_soon_threadsafe(  # type: ignore[override]
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        """Call back soon: there are no threads, but a generator that is left alone is closed this way."""
+        """Same as ``call_soon``.
+
+        There are no threads, but asyncio closes abandoned generators through this.
+        """
         return self.call_soon(callback, *args, context=context)
 
     def _asyncgen_finalizer_hook(self, agen: Any) -> None:
-        """Close a generator that is left alone, unless the loop has stopped for good."""
+        """Close an abandoned async generator, unless the loop has stopped."""
         if self.is_running():
             super()._asyncgen_finalizer_hook(agen)  # type: ignore[misc]
 
     def call_at(  # type: ignore[override]
         self, when: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        """Call back when the clock of whoever asks shows ``when``."""
+        """Schedule a callback for time ``when`` on the caller's clock."""
         owner = OWNER.get()
         if owner is not None:
             when = owner.true(when)
@@ -164,24 +166,24 @@ class SimLoop(asyncio.BaseEventLoop):
     def call_later(  # type: ignore[override]
         self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        """Call back after ``delay`` seconds on the clock of whoever asks."""
+        """Schedule a callback after ``delay`` seconds on the caller's clock."""
         owner = OWNER.get()
         when = self.now + delay if owner is None else owner.true(owner.local(self.now) + delay)
         return self._set_timer(Handle(callback, args, copy_context() if context is None else context, when))
 
     def call_world_at(self, when: float, callback: Callable[..., object], *args: Any) -> None:
-        """Call back at ``when`` in the world's name, whoever asks: the asker may be gone by then."""
+        """Schedule a callback owned by the world, so that it runs even if the caller has crashed."""
         self._set_timer(Handle(callback, args, self.world, when))
 
     def _set_timer(self, handle: Handle) -> Handle:
-        # A timer that is due would run before what is ready already: asyncio rounds so too.
+        # An overdue timer is set for now, so that it does not overtake the timers that are already due.
         self._timers_set += 1
         when = handle.moment if handle.moment > self.now else self.now
         heapq.heappush(self._timers, (when, self._timers_set, handle))
         return handle
 
     def spawn(self, owner: Incarnation, work: Coroutine[Any, Any, T], name: str) -> "asyncio.Task[T]":
-        """Start ``work`` as a task of ``owner``."""
+        """Start ``work`` as a task owned by ``owner``."""
         context = copy_context()
         context.run(OWNER.set, owner)
         return self.create_task(work, name=name, context=context)
@@ -189,7 +191,7 @@ class SimLoop(asyncio.BaseEventLoop):
     def create_task(  # type: ignore[override]
         self, coro: Coroutine[Any, Any, T], *, name: str | None = None, context: Context | None = None
     ) -> "asyncio.Task[T]":
-        """Start a task, and remember whose it is: it is never collected before ``bury``."""
+        """Start a task and register it with its owner, which keeps it referenced until ``close_tasks``."""
         task = asyncio.Task(coro, loop=self, name=name, context=context)
         owner = OWNER.get() if context is None else context.get(OWNER)
         if owner is not None:
@@ -197,16 +199,16 @@ class SimLoop(asyncio.BaseEventLoop):
         return task
 
     def end(self, owner: Incarnation) -> None:
-        """Let nothing of ``owner`` run again."""
+        """Stop ``owner`` permanently: none of its callbacks runs again."""
         owner.alive = False
         owner.parked.clear()
 
     def pause(self, owner: Incarnation) -> None:
-        """Let nothing of ``owner`` run until ``resume``."""
+        """Hold back the callbacks of ``owner`` until ``resume``."""
         owner.paused = True
 
     def resume(self, owner: Incarnation) -> None:
-        """Let ``owner`` go on with what came meanwhile, timers included."""
+        """Run the callbacks and timers of ``owner`` that came due during its pause."""
         owner.paused = False
         self._ready.extend(owner.parked)
         owner.parked.clear()
@@ -226,16 +228,16 @@ class SimLoop(asyncio.BaseEventLoop):
                     handle.context.run(handle.callback, *handle.args)
                 except (SystemExit, KeyboardInterrupt):
                     raise
-                except BaseException as error:  # noqa: BLE001 - somebody's callback; kept for the checks
+                except BaseException as error:  # noqa: BLE001 - recorded for the run's checks
                     self.failures.append((owner, {"message": "a callback failed", "exception": error}))
             elif owner.alive:
                 owner.parked.append(handle)
         self._same_instant += 1
         if self._same_instant > MAX_CALLBACKS_AN_INSTANT:
-            raise Livelock(f"{self._same_instant} rounds of callbacks at {self.now:.6f} s")
+            raise Livelock(f"livelock at {self.now:.6f} s: {self._same_instant} rounds of callbacks")
 
     def _pass_time(self) -> None:
-        """Move to the next instant for which a timer is set, and make its timers ready."""
+        """Advance the clock to the next timer, and make all timers of that instant ready."""
         timers = self._timers
         while timers:
             when, _, handle = heapq.heappop(timers)
@@ -244,7 +246,7 @@ class SimLoop(asyncio.BaseEventLoop):
         else:
             if self._stopping:
                 return
-            raise Deadlock(f"nothing will ever happen after {self.now:.6f} s")
+            raise Deadlock(f"deadlock at {self.now:.6f} s: no callback is ready and no timer is set")
         if when > self.now:
             self.now = when
             self._same_instant = 0
@@ -253,26 +255,27 @@ class SimLoop(asyncio.BaseEventLoop):
             self._ready.append(heapq.heappop(timers)[2])
 
     def close(self) -> None:
-        """Forget all callbacks."""
+        """Discard all timers and callbacks."""
         self._timers.clear()
         super().close()
 
     def _write_to_self(self) -> None:
-        """Nobody sleeps in a selector."""
+        """Do nothing; there is no selector to wake."""
 
     def _process_events(self, event_list: object) -> None:
-        raise AssertionError("there are no sockets here")
+        raise AssertionError("the simulator has no sockets")
 
     def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> Any:  # type: ignore[override]
-        """Refuse: there are no threads here."""
-        raise AssertionError(f"{func} was to run in a thread")
+        """Fail; the simulator has no threads."""
+        raise AssertionError(f"cannot run {func}: the simulator has no threads")
 
 
 def bury(owner: Incarnation) -> None:
-    """Let the tasks of an incarnation that has ended be collected, after the loop has stopped for good.
+    """Close the tasks of a stopped incarnation, after the loop has stopped.
 
-    To collect a coroutine runs its ``finally`` blocks; whatever they want, its disk and network are gone.
-    What they raise is told nobody: a generator can't be closed while what it awaits is being closed.
+    Closing a coroutine runs its ``finally`` blocks, which is harmless now that its disk and network are gone.
+    Their errors are suppressed, because a generator cannot be closed while something it awaits is being
+    closed.
     """
     told, sys.unraisablehook = sys.unraisablehook, _nothing_of
     try:
@@ -282,7 +285,7 @@ def bury(owner: Incarnation) -> None:
 
 
 def _nothing_of(_told: object) -> None:
-    """Do nothing about an error that could be raised nowhere."""
+    """Ignore an unraisable exception."""
 
 
 def _close_all(owner: Incarnation) -> None:
@@ -293,8 +296,8 @@ def _close_all(owner: Incarnation) -> None:
             try:
                 coroutine.close()
             except RuntimeError:
-                continue  # it awaits something in a finally block; the next one, then
-            except BaseException:  # noqa: BLE001 - a dead member's last words
+                continue  # it awaited in a finally block; close it again
+            except BaseException:  # noqa: BLE001 - errors of a crashed member do not matter
                 break
             break
     owner.tasks.clear()

@@ -53,13 +53,13 @@ class LostData:
         return False
 
     def _check_shut_out(self, message: Message) -> None:
-        """Fail the run if a member that was there at the wipe takes a message from the wiped one."""
+        """Fail the run if a member that existed at the wipe accepts a message from the wiped one."""
         wiped = self._wiped
         if wiped is None or message.source != wiped.number:
             return
         if self._is_of_this_start(wiped, message) and message.target in self._with_record:
             self._world.fail(
-                CHECK, f"n{message.target} took {message} from {wiped.name}, whose disk was wiped"
+                CHECK, f"n{message.target} accepted {message} from {wiped.name}, whose disk was wiped"
             )
 
     def copy(self, member: Member) -> None:
@@ -69,7 +69,7 @@ class LostData:
             self._copies[member.number] = member.disk.power_loss(Outcome.ALL), record.disk_state()
 
     def roll_back(self, member: Member, further: Iterable[tuple[int, ...]]) -> None:
-        """Give a follower that is down the last copy of its disk; ``further``: pending sets of voters."""
+        """Restore a stopped follower's disk from its last copy. ``further`` lists in-flight voter sets."""
         if member.running is not None or member.rotten or self._wiped or member.number not in self._copies:
             return
         disk, earlier = self._copies.pop(member.number)
@@ -90,7 +90,7 @@ class LostData:
             self._world.network.on_arrival.append(partial(self._note_restart, member, member.starts))
 
     def _note_restart(self, member: Member, starts: int, message: Message) -> None:
-        """Tell the observer when a message from a start after the rollback arrives."""
+        """Inform the invariant observer when a message sent after the rollback arrives."""
         if (
             message.source == member.number
             and member.starts > starts

@@ -26,29 +26,30 @@ from raftkv.trace import Emit
 
 CLUSTER_ID = 0x51
 SEGMENT_BYTES = 16 << 10
-"""Small, so that a run fills some and releases some."""
+"""WAL segment size in bytes; small, so that a run fills and deletes several segments."""
 
 SLICE_PAUSE = 0.001
 """Seconds that a tiny slice of a command takes, so that messages, reads and faults arrive in the middle."""
 
-LEFT_TO_ROT = "left to rot"
-"""Why a member is gone that was not healed."""
+LEFT_TO_ROT = "not healed"
+"""The value of ``Member.gone`` for a member that healing abandoned."""
 
 LOG = "data/wal"
 SNAPSHOTS = "data/snap"
 
 SIZES = ("append-entries", "append-bytes", "chunk-bytes", "tiny-slices", "lockstep")
-"""Options of a scenario that are no member's to choose: how small the pieces are in which it works."""
+"""The scenario options that set ``Sizes``. They are not server flags."""
 
 
 class Sizes(NamedTuple):
-    """Pieces smaller than usual, so that little data has many; 0 = as usual.
+    """Reduced batch and chunk sizes, so that a short run crosses many boundaries. 0 keeps the default.
 
-    ``append_entries``, ``append_bytes``: most in one AppendEntries, the latter also in what is applied at
-    once. ``chunk_bytes``: of a snapshot on its way. ``tiny_slices``: others run after each entry applied,
-    and after each key of a txn, a deletion or a revocation.
-    ``lockstep``: time, too, comes in the same pieces for all. Members begin at a whole heartbeat interval, so
-    they tick together; else one is nearly always ahead by more than a message takes, and no vote is split.
+    ``append_entries`` and ``append_bytes`` limit one AppendEntries; the latter also limits one batch of
+    applied entries. ``chunk_bytes`` is the chunk size of a snapshot transfer. ``tiny_slices`` yields to other
+    tasks after each applied entry, and after each key of a transaction, deletion or lease revocation.
+
+    ``lockstep`` starts members at multiples of the heartbeat interval, so that they tick together. Otherwise
+    one member is nearly always ahead by more than the message delay, and votes are never split.
     """
 
     append_entries: int = 0
@@ -59,12 +60,12 @@ class Sizes(NamedTuple):
 
     @staticmethod
     def of(options: Mapping[str, str]) -> "Sizes":
-        """Return the sizes in a scenario's options."""
+        """Read the sizes from a scenario's options."""
         entries, size, chunk = (int(options.get(name, "0")) for name in SIZES[:3])
         return Sizes(entries, size, chunk, *(options.get(name) == "true" for name in SIZES[3:]))
 
     def set_core(self, core: Consensus) -> None:
-        """Let a core send and hand out no more; a core that has no such bounds stays as it is."""
+        """Apply the AppendEntries limits to a core, if it has such limits."""
         for name, value in (
             ("max_append_entries", self.append_entries),
             ("max_append_bytes", self.append_bytes),
@@ -73,7 +74,7 @@ class Sizes(NamedTuple):
                 setattr(core, name, value)
 
     def set_node(self, node: Node, restored: Restored) -> None:
-        """Let a node work in small pieces."""
+        """Apply the chunk and slice sizes to a node."""
         if self.chunk_bytes:
             restored.store.chunk_bytes = self.chunk_bytes
         if self.tiny_slices:
@@ -84,12 +85,12 @@ class Sizes(NamedTuple):
 USUAL = Sizes()
 
 CoreFactory = Callable[..., Consensus]
-"""Makes a core, as ``raftkv.raft.make_core`` does."""
+"""A function that creates a core, like ``raftkv.raft.make_core``."""
 
 
 @dataclass(slots=True)
 class Running:
-    """One start of a member."""
+    """The state of a member's current process."""
 
     incarnation: Incarnation
     node: Node | None = None
@@ -101,10 +102,10 @@ class Running:
 
 @dataclass(slots=True)
 class Member:
-    """A member: its disk, which outlives its starts, and its current start, if it is up.
+    """A member: its disk, which survives restarts, and its process, if it is running.
 
-    ``gone`` says why it can't be started any more ("" = it can). ``wiped``: its disk was replaced by an empty
-    one. ``hung_until``: the world's time before which no sync of its disk returns.
+    ``gone`` is the reason why it cannot be restarted, or "". ``wiped`` means that its disk was replaced with
+    an empty one. No fsync returns before the loop's time reaches ``hung_until``.
     """
 
     number: int
@@ -121,17 +122,17 @@ class Member:
 
     @property
     def name(self) -> str:
-        """Its name in scenarios."""
+        """The member's name in scenarios, such as ``n1``."""
         return f"n{self.number}"
 
     @property
     def node(self) -> Node | None:
-        """The node, once it has been put together."""
+        """The node, or None while the member is stopped or still starting."""
         return self.running.node if self.running is not None else None
 
 
 class Assembly:
-    """Puts members together as ``raftkv.server.main`` does, from simulated parts."""
+    """Builds members from simulated parts, in the same way as ``raftkv.server.main`` does from real ones."""
 
     def __init__(
         self,
@@ -150,7 +151,7 @@ class Assembly:
     async def life(
         self, member: Member, running: Running, transport: Transport, seed: str, emit: Emit
     ) -> None:
-        """Run one start of a member to its end. Raises what ends it."""
+        """Start a member and run it until it stops. Raises the error that stopped it."""
         async with AsyncExitStack() as resources:
             disk = member.disk
             wal, recovered = await self._open_log(member, disk)
@@ -209,17 +210,17 @@ class Assembly:
 
 
 def peer_url(number: int) -> str:
-    """Return the peer URL of a member: nobody connects to it."""
+    """Return a member's peer URL. Nothing connects to it."""
     return f"http://n{number}:2380"
 
 
 def reasons(error: BaseException) -> list[BaseException]:
-    """Return the errors in a group of groups."""
+    """Flatten nested exception groups into a list of errors."""
     if isinstance(error, BaseExceptionGroup):
         return [leaf for inner in error.exceptions for leaf in reasons(inner)]
     return [error]
 
 
 def is_expected(error: BaseException) -> bool:
-    """Whether a member may end by this at all: a fault that was put in, told by its type."""
+    """Return whether an injected fault can explain an error of this type. Any other error is a bug."""
     return isinstance(error, RaftKvError) and not isinstance(error, AssertionError)

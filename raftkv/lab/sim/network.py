@@ -1,10 +1,9 @@
-"""The simulated network: directed links that delay, lose, double and cut.
+"""Simulated network: directed links that delay, drop and duplicate messages, and can be cut.
 
-Messages travel as frames of the real codec. A link keeps their order, as a stream does, unless the
-conditions say that it may not. What is sent into a cut link, or to a member that is down, is lost; the
-sender is told so now and then, as a broken stream would tell it.
-
-A link begins with the nodes' own handshake, again after each start of either end.
+Messages are encoded with the real codec. A link preserves their order, like a TCP stream, unless reordering
+is enabled. A message on a cut link or to a stopped member is lost, and the sender is notified once per
+outage, as by a broken connection. Each link starts with the nodes' real handshake, which is repeated when
+either end restarts.
 """
 
 import asyncio
@@ -22,23 +21,24 @@ from raftkv.server.peer.codec import decode_message, encode_message
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 
 Serve = Callable[[int, int, int, int], Awaitable[SnapshotChunk | None]]
-"""Lets a member serve a piece of a snapshot: member, index, term, offset. Raises PeerUnavailable."""
+"""Reads a snapshot chunk from a member, given member, index, term and offset. Raises PeerUnavailable."""
 
 Answer = Callable[[int, bytes], Awaitable[bytes]]
-"""Lets a member answer another one's question. Raises PeerUnavailable."""
+"""Has a member handle a peer RPC. Raises PeerUnavailable."""
 
 ANSWER_SECONDS = 1.0
-"""How long the link that a message came by can carry an answer."""
+"""Seconds after receiving a message during which a member can reply to a sender that is not its peer."""
 
 RECONNECT_SECONDS = 0.05
-"""How long after a link is whole again its stream is up."""
+"""Seconds from the restoration of a link until its stream is connected."""
 
 
 @dataclass(frozen=True, slots=True)
 class Conditions:
-    """The weather on every link. Delays in seconds; ``loss``, ``duplication``: chance for a message.
+    """The network conditions on every link.
 
-    ``reordering``: whether a message may overtake another on the same link.
+    Delays are uniform between ``shortest`` and ``longest`` seconds. ``loss`` and ``duplication`` are
+    probabilities per message. With ``reordering``, a message may overtake another on the same link.
     """
 
     shortest: float = 0.001
@@ -52,7 +52,7 @@ CALM = Conditions()
 
 
 class SimNetwork:
-    """Every link between the members of one cluster."""
+    """All links between the members of one cluster."""
 
     def __init__(
         self,
@@ -61,7 +61,7 @@ class SimNetwork:
         witness: Callable[[int, int, bytes], None],
         watcher: Watcher = NOBODY,
     ) -> None:
-        """``witness(source, target, frame)`` sees every frame when it arrives."""
+        """Create the network. ``on_frame(source, target, frame)`` is called for every delivered frame."""
         self.conditions = CALM
         self.serve: Serve = _nobody_serves
         self.answer: Answer = _nobody_answers
@@ -81,16 +81,16 @@ class SimNetwork:
         self._down: dict[Link, None] = {}
         self._last_arrival: dict[Link, float] = {}
 
-    # ---------------------------------------------------------------- for the members' transports
+    # ---------------------------------------------------------------- used by SimTransport
 
     def attach(self, member: int, receiver: Receiver) -> None:
-        """Let a member that has started receive."""
+        """Connect a member that has just started."""
         self._receivers[member] = receiver
         self._introductions[member] = receiver.handshake.introduction
         self._streams = {link: sender for link, sender in self._streams.items() if link[1] != member}
 
     def detach(self, member: int) -> None:
-        """Take a member that has ended off the net; who can reach its host soon finds nobody there."""
+        """Disconnect a stopped member. Peers that can reach its host soon get "connection refused"."""
         self._receivers.pop(member, None)
         self._peers.pop(member, None)
         for other in self._receivers:
@@ -99,13 +99,13 @@ class SimNetwork:
             )
 
     def set_peers(self, member: int, peers: Sequence[int]) -> None:
-        """Connect a member's streams."""
+        """Open streams from a member to its peers."""
         self._peers[member] = tuple(peers)
         for peer in peers:
             self._connect((member, peer))
 
     def send(self, source: int, message: Message) -> None:
-        """Send a message; the conditions decide when and whether it arrives."""
+        """Send a message. The network conditions decide whether and when it arrives."""
         link = (source, message.target)
         self.counts["sent"] += 1
         for listener in self.on_send:
@@ -114,7 +114,7 @@ class SimNetwork:
             self.counts["to no peer"] += 1
             return
         if self.is_cut(link) or message.target not in self._receivers:
-            self._watcher.lost(self._loop.now, self._watcher.sent(self._loop.now, message), "no way")
+            self._watcher.lost(self._loop.now, self._watcher.sent(self._loop.now, message), "unreachable")
             self._lose(link)
             return
         weather, random = self.conditions, self._random
@@ -134,7 +134,7 @@ class SimNetwork:
         return bool(self._cut or self._cut_for_good)
 
     def _may_answer(self, link: Link) -> bool:
-        """Whether the target was heard a moment ago: an answer needs no address of its own."""
+        """Return whether the target sent a message recently, so that a reply can use its connection."""
         return self._loop.now - self._last_arrival.get(link[::-1], -1.0) < ANSWER_SECONDS
 
     def sender_on(self, link: Link) -> Introduction | None:
@@ -142,11 +142,11 @@ class SimNetwork:
         return self._streams.get(link)
 
     def is_cut(self, link: Link) -> bool:
-        """Whether nothing passes a link."""
+        """Return whether a link is cut."""
         return link in self._cut or link in self._cut_for_good
 
     async def fetch(self, link: Link, index: int, term: int, offset: int) -> SnapshotChunk:
-        """Bring a piece of the second member's snapshot to the first; see ``Transport.fetch_snapshot``."""
+        """Fetch a snapshot chunk from the link's target; see ``Transport.fetch_snapshot``."""
         await self._request_passes(link)
         chunk = await self.serve(link[1], index, term, offset)
         await self._answer_passes(link)
@@ -157,7 +157,7 @@ class SimNetwork:
         return chunk
 
     async def ask(self, link: Link, question: bytes) -> bytes:
-        """Bring the second member's answer to a question of the first; see ``Transport.ask``."""
+        """Send a peer RPC to the link's target and return the response."""
         await self._request_passes(link)
         self._witness(*link, question)
         self.counts["questions"] += 1
@@ -167,7 +167,7 @@ class SimNetwork:
         return answer
 
     def connection(self, link: Link) -> Connection | None:
-        """See ``Transport.connection``; a link that is whole has always been."""
+        """Describe the link's connection, or return None if it is down. Its age is not modelled."""
         is_up = not self.is_cut(link) and link not in self._down and link[1] in self._receivers
         return Connection(since=0.0, level=SUPPORTED_LEVEL) if is_up and link in self._streams else None
 
@@ -181,24 +181,24 @@ class SimNetwork:
         if self.is_cut(link[::-1]):
             raise PeerUnavailable(f"no way from {link[1]} to {link[0]}")
 
-    # ---------------------------------------------------------------- for the faults
+    # ---------------------------------------------------------------- used by faults
 
     def cut(self, links: Iterable[Link]) -> None:
-        """Cut links; cut twice, a link has to be mended twice."""
+        """Cut links. Cuts are counted: a link cut twice must be restored twice."""
         for link in links:
             if link not in self._cut:
                 self._watcher.cut(self._loop.now, link)
             self._cut[link] = self._cut.get(link, 0) + 1
 
     def cut_for_good(self, links: Iterable[Link]) -> None:
-        """Cut links that nothing mends any more."""
+        """Cut links permanently."""
         for link in links:
             if not self.is_cut(link):
                 self._watcher.cut(self._loop.now, link)
             self._cut_for_good[link] = None
 
     def mend(self, links: Iterable[Link]) -> None:
-        """Take back one ``cut`` of each link."""
+        """Undo one ``cut`` of each link."""
         for link in links:
             left = self._cut.get(link, 0) - 1
             if left > 0:
@@ -208,7 +208,7 @@ class SimNetwork:
                 self._mended(link)
 
     def mend_all(self) -> None:
-        """Take back every cut."""
+        """Undo all cuts except the permanent ones."""
         links, self._cut = list(self._cut), {}
         for link in links:
             self._mended(link)
@@ -218,7 +218,7 @@ class SimNetwork:
             self._watcher.mended(self._loop.now, link)
             self._connect(link)
 
-    # ---------------------------------------------------------------- inside
+    # ---------------------------------------------------------------- delivery
 
     def _carry(self, link: Link, frame: bytes, number: int) -> None:
         weather = self.conditions
@@ -232,11 +232,11 @@ class SimNetwork:
         self._loop.call_world_at(arrival, self._arrive, link, frame, number, self._introductions[link[0]])
 
     def _open_stream(self, link: Link, sender: Introduction) -> bool:
-        """Return whether a link to a running member carries messages of this start of its source."""
+        """Perform the handshake if needed, and return whether the link accepts this sender."""
         source, target = link
         known = self._streams.get(link)
         if known is not None and known.started >= sender.started:
-            return known == sender  # else its stream was replaced by that of a later start
+            return known == sender  # otherwise a later incarnation has replaced the stream
         receiver = self._receivers[target]
         refusal = receiver.handshake.check_storage(source, sender.storage_id)
         if source in self._receivers and sender == self._introductions[source]:
@@ -254,11 +254,13 @@ class SimNetwork:
     def _arrive(self, link: Link, frame: bytes, number: int, sender: Introduction) -> None:
         receiver = self._receivers.get(link[1])
         if receiver is None or self.is_cut(link):
-            self._watcher.lost(self._loop.now, number, "nobody is there" if receiver is None else "no way")
+            self._watcher.lost(
+                self._loop.now, number, "member is down" if receiver is None else "unreachable"
+            )
             self._lose(link)
             return
         if not self._open_stream(link, sender):
-            self._watcher.lost(self._loop.now, number, "no stream")
+            self._watcher.lost(self._loop.now, number, "handshake failed")
             return
         self._watcher.arrived(self._loop.now, number)
         self.counts["arrived"] += 1
@@ -269,7 +271,7 @@ class SimNetwork:
         receiver.receive(message)
 
     def _lose(self, link: Link) -> None:
-        """Drop a message, and tell its sender once an outage."""
+        """Drop a message, and notify its sender once per outage."""
         self.counts["cut off"] += 1
         if link not in self._down:
             self._down[link] = None
@@ -307,35 +309,35 @@ async def _nobody_answers(member: int, question: bytes) -> bytes:
 
 
 class SimTransport:
-    """One member's side of the network; see ``raftkv.server.node.transport.Transport``."""
+    """One member's ``Transport`` on the simulated network."""
 
     def __init__(self, member: int, network: SimNetwork) -> None:
         self._member = member
         self._network = network
 
     def start(self, receiver: Receiver) -> None:
-        """See the port."""
+        """Start delivering messages to ``receiver``."""
         self._network.attach(self._member, receiver)
 
     def set_peers(self, peers: Mapping[int, Sequence[str]]) -> None:
-        """See the port."""
+        """Connect to the given peers. Their URLs are ignored."""
         self._network.set_peers(self._member, tuple(peers))
 
     def send(self, messages: Sequence[Message]) -> None:
-        """See the port."""
+        """Send messages without waiting."""
         for message in messages:
             self._network.send(self._member, message)
 
     async def fetch_snapshot(self, peer: int, index: int, term: int, offset: int) -> SnapshotChunk:
-        """See the port."""
+        """Fetch one snapshot chunk from a peer."""
         return await self._network.fetch((self._member, peer), index, term, offset)
 
     def connection(self, peer: int) -> Connection | None:
-        """See the port."""
+        """Describe the connection to a peer, or return None if it is down."""
         return self._network.connection((self._member, peer))
 
     async def ask(self, peer: int, question: bytes, seconds: float) -> bytes:
-        """See the port."""
+        """Send a peer RPC. Raises PeerUnavailable if it fails or times out."""
         try:
             async with asyncio.timeout(seconds):
                 return await self._network.ask((self._member, peer), question)
@@ -343,5 +345,5 @@ class SimTransport:
             raise PeerUnavailable(f"no answer of {peer} within {seconds} s") from None
 
     async def close(self) -> None:
-        """See the port."""
+        """Disconnect from the network."""
         self._network.detach(self._member)

@@ -1,4 +1,4 @@
-"""What can be seen of a run from outside, for pictures of it. Watching changes nothing in the run."""
+"""Hooks for recording a run, as the timeline does. Tracing never changes the run."""
 
 from collections.abc import Callable
 
@@ -7,66 +7,69 @@ from raftkv.raft import Message
 from raftkv.trace import Event
 
 Link = tuple[int, int]
-"""From a member to a member."""
+"""A directed link: (source, target)."""
 
 
 class Watcher:
-    """Sees nothing; who wants to see something overrides what it wants to see.
+    """Base class whose hooks do nothing. Override those you need.
 
-    ``now`` is the simulated time in seconds, ``name`` a member's name. ``sent`` and ``asked`` return a number
-    by which the end of the same message or request is told.
+    ``now`` is the simulated time in seconds, and ``name`` is a member's name. ``sent`` and ``requested``
+    return a number that identifies the message or request in later calls.
     """
 
     def observer(self, clock: Callable[[], float]) -> TimedObserver:
-        """Return the observer of the run, which sees every step of every core; ``clock`` tells the time."""
+        """Return the run's invariant observer, which sees every step of every core."""
         return TimedObserver()
 
     def sent(self, now: float, message: Message) -> int:
-        """See one copy of a message leave."""
+        """Trace that one copy of a message was sent."""
         return 0
 
     def arrived(self, now: float, number: int) -> None:
-        """See a message arrive, right before its target takes it."""
+        """Trace a message's arrival, just before it is handed to its target."""
 
     def lost(self, now: float, number: int, why: str) -> None:
-        """See a message get lost."""
+        """Trace a message's loss."""
 
     def cut(self, now: float, link: Link) -> None:
-        """See a whole link being cut."""
+        """Trace that a working link was cut."""
 
     def mended(self, now: float, link: Link) -> None:
-        """See a link become whole."""
+        """Trace that a link was restored."""
 
     def happened(self, now: float, name: str, event: Event) -> None:
-        """See an event that a member tells of."""
+        """Trace an event that a member emitted."""
 
     def started(self, now: float, name: str) -> None:
-        """See a member start."""
+        """Trace a member's start."""
 
     def crashed(self, now: float, name: str, outcome: str) -> None:
-        """See a member end by a fault; ``outcome``: what a power loss left, "" = only the process ended."""
+        """Trace a crash.
+
+        ``outcome`` names the kind of power loss, or is "" if only the process was killed.
+        """
 
     def ended(self, now: float, name: str, reasons: list[BaseException]) -> None:
-        """See a member end by itself."""
+        """Trace that a member stopped with an error of its own."""
 
     def paused(self, now: float, name: str) -> None:
-        """See a member stand still."""
+        """Trace that a member was paused."""
 
     def resumed(self, now: float, name: str) -> None:
-        """See a member go on, if it still stands still."""
+        """Trace that a member was resumed. This may be called again for the same pause."""
 
     def fault(self, now: float, kind: str, words: tuple[str, ...], seconds: float) -> None:
-        """See a fault of the scenario happen; 0 ``seconds``: it lasts until something ends it."""
+        """Trace an injected fault. ``seconds`` is 0 if it has no scheduled end."""
 
     def healed(self, now: float, core: list[str]) -> None:
-        """See the members of the core being healed for good."""
+        """Trace the healing of these members."""
 
     def asked(self, now: float, client: str, via: str, words: tuple[str, ...]) -> int:
-        """See a client ask a member."""
+        """Trace a client's request to member ``via``."""
         return 0
 
     def answered(self, now: float, number: int, outcome: str, answer: object) -> None:
-        """See what a client knows in the end: ok, fail or unknown; ``answer`` as in its history."""
+        """Trace a request's outcome (ok, fail or unknown); ``answer`` is the value in the client's history."""
 
 
 NOBODY = Watcher()

@@ -1,4 +1,4 @@
-"""Draws a run: collects what happens into a document of ``raftkv.viewer``, and writes the page."""
+"""Timeline of a run: records what happens as a ``raftkv.viewer`` document and writes it as a web page."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -11,8 +11,9 @@ from raftkv.lab.sim.lane import Lane
 from raftkv.lab.sim.members import CoreFactory
 from raftkv.lab.sim.observer import Link, Watcher
 from raftkv.lab.sim.run import Result, run_scenario
-from raftkv.lab.sim.scenario import Scenario
-from raftkv.lab.sim.wording import CRASHES, answer_text, fault_text, member_name
+from raftkv.lab.sim.scenario import Scenario, member_name
+from raftkv.lab.sim.wording import CRASHES, answer_text, fault_text
+from raftkv.lab.sim.world import describe_error
 from raftkv.raft import Entry, Message, make_core
 from raftkv.server.api.debug.wording import entry_row, event_weight, message_text, message_weight, shortened
 from raftkv.trace import (
@@ -26,16 +27,16 @@ from raftkv.trace import (
 from raftkv.viewer import FORMAT, Document, render
 
 CORE_EVENTS = RoleChanged | LeaderChanged | VoteCast | LogTruncated
-"""Events that a core tells of within a call, so that they belong to that call's step."""
+"""Events that a core emits during a call. They are shown as part of that call's step."""
 
 TOLD_OTHERWISE = ("crash", "kill", "start", "pause", "cut")
-"""Faults of which a watcher hears in another way."""
+"""Faults that reach the timeline through their own ``Tracer`` methods."""
 
 
 def write_page(scenario: Scenario, path: Path, make: CoreFactory = make_core) -> Result:
-    """Run a scenario and write the page that shows it; return what came of the run.
+    """Run a scenario, write its timeline page to ``path``, and return the result.
 
-    Raises OSError when the file can't be written, ConfigError when the scenario makes no sense.
+    Raises OSError if the file cannot be written, and ConfigError if the scenario is invalid.
     """
     result, document = draw(scenario, make)
     path.write_text(render(document), encoding="ascii")
@@ -43,14 +44,14 @@ def write_page(scenario: Scenario, path: Path, make: CoreFactory = make_core) ->
 
 
 def draw(scenario: Scenario, make: CoreFactory = make_core) -> tuple[Result, Document]:
-    """Run a scenario; return what came of it and the document that ``raftkv.viewer`` draws."""
+    """Run a scenario and return its result and its ``raftkv.viewer`` document."""
     picture = Picture()
     result = run_scenario(scenario, make, watcher=picture)
     return result, picture.document(scenario, result)
 
 
 class _Observer(TimedObserver):
-    """Shows every step to the picture before the rules are checked."""
+    """Invariant observer that adds every step to the timeline before checking it."""
 
     def __init__(self, picture: "Picture", clock: Callable[[], float]) -> None:
         super().__init__()
@@ -58,7 +59,7 @@ class _Observer(TimedObserver):
         self._clock = clock
 
     def observe(self, step: Step) -> None:
-        """See ``Observer``."""
+        """Record the step, check it, and record any violation."""
         self._picture.stepped(self._clock(), step)
         try:
             super().observe(step)
@@ -68,7 +69,7 @@ class _Observer(TimedObserver):
 
 
 class Picture(Watcher):
-    """Collects a document; see ``Watcher`` for what each method hears of."""
+    """Tracer that builds a ``raftkv.viewer`` document."""
 
     def __init__(self) -> None:
         self._lanes: dict[str, Lane] = {}
@@ -83,30 +84,30 @@ class Picture(Watcher):
         self._violations: list[tuple[int, Violation]] = []
         self._stops: list[int] = []
 
-    # ---------------------------------------------------------------- steps of the members
+    # ---------------------------------------------------------------- members
 
     def observer(self, clock: Callable[[], float]) -> TimedObserver:
-        """See ``Watcher``."""
+        """Return an invariant observer that also records each step here."""
         return _Observer(self, clock)
 
     def stepped(self, now: float, step: Step) -> None:
-        """Take in a step of a core."""
+        """Record one step of a core."""
         lane = self._lane(member_name(step.node_id))
         found = lane.taken(step, lambda entry: self._entries.setdefault(entry, len(self._entries)))
         if found is not None:
             self._steps.append({"t": _rounded(now), **found})
 
     def violated(self, now: float, step: Step, violation: Violation) -> None:
-        """Take note that a rule was broken: a step of its own, behind the one that did it."""
+        """Record an invariant violation as an extra step after the one that caused it."""
         last = self._steps[-1]
-        self._add(now, member_name(step.node_id), f"breaks a rule: {violation.detail}", weight=2)
+        self._add(now, member_name(step.node_id), f"violates an invariant: {violation.detail}", weight=2)
         broken = self._steps[-1]
         if "message" in last and (last["t"], last["lane"]) == (broken["t"], broken["lane"]):
             broken["message"] = last["message"]
         self._violations.append((len(self._steps) - 1, violation))
 
     def happened(self, now: float, name: str, event: Event) -> None:
-        """See ``Watcher``."""
+        """Record an event, as its own step or as part of the core's next one."""
         text = describe(event, member_name)
         if isinstance(event, CORE_EVENTS):
             self._lane(name).told.append(text)
@@ -114,34 +115,34 @@ class Picture(Watcher):
             self._add(now, name, text, weight=event_weight(event))
 
     def started(self, now: float, name: str) -> None:
-        """See ``Watcher``."""
+        """Record that a member started."""
         self._add(now, name, "starts", weight=2, state="up", role="")
 
     def crashed(self, now: float, name: str, outcome: str) -> None:
-        """See ``Watcher``."""
+        """Record that a member crashed."""
         self._add(now, name, CRASHES[outcome], weight=2, state="down")
         self._lane(name).ended()
 
     def ended(self, now: float, name: str, reasons: list[BaseException]) -> None:
-        """See ``Watcher``."""
-        why = "; ".join(f"{type(one).__name__}: {one}" for one in reasons) or "no reason"
-        self._add(now, name, f"stops by itself: {shortened(why, 500)}", weight=2, state="down")
+        """Record that a member stopped with an error."""
+        why = "; ".join(describe_error(one, located=False) for one in reasons) or "no error"
+        self._add(now, name, f"stops: {shortened(why, 500)}", weight=2, state="down")
         self._lane(name).ended()
         self._stops.append(len(self._steps) - 1)
 
     def paused(self, now: float, name: str) -> None:
-        """See ``Watcher``."""
-        self._add(now, name, "stands still", weight=2, state="paused")
+        """Record that a member was paused."""
+        self._add(now, name, "is paused", weight=2, state="paused")
 
     def resumed(self, now: float, name: str) -> None:
-        """See ``Watcher``."""
+        """Record that a member was resumed, if it was paused."""
         if self._lane(name).known.get("state") == "paused":
-            self._add(now, name, "goes on", weight=2, state="up")
+            self._add(now, name, "resumes", weight=2, state="up")
 
     # ---------------------------------------------------------------- the network
 
     def sent(self, now: float, message: Message) -> int:
-        """See ``Watcher``."""
+        """Record a sent message and return its number."""
         number = len(self._messages)
         self._under_way[number] = message
         found = {
@@ -157,30 +158,30 @@ class Picture(Watcher):
         return number
 
     def arrived(self, now: float, number: int) -> None:
-        """See ``Watcher``."""
+        """Record a message's arrival."""
         self._messages[number]["arrived"] = _rounded(now)
         message = self._under_way.pop(number)
         self._lane(member_name(message.target)).arrived(message, number)
 
     def lost(self, now: float, number: int, why: str) -> None:
-        """See ``Watcher``."""
+        """Record a message's loss."""
         self._messages[number] |= {"lost": _rounded(now), "why": why}
         del self._under_way[number]
 
     def cut(self, now: float, link: Link) -> None:
-        """See ``Watcher``."""
+        """Record the start of a cut."""
         source, target = (self._lane(member_name(one)).number for one in link)
         self._open_cuts[link] = {"from": source, "to": target, "begin": _rounded(now), "end": None}
         self._cuts.append(self._open_cuts[link])
 
     def mended(self, now: float, link: Link) -> None:
-        """See ``Watcher``."""
+        """Record the end of a cut."""
         self._open_cuts.pop(link)["end"] = _rounded(now)
 
     # ---------------------------------------------------------------- faults and clients
 
     def fault(self, now: float, kind: str, words: tuple[str, ...], seconds: float) -> None:
-        """See ``Watcher``."""
+        """Record a fault, with a time span if it has a duration."""
         if kind in TOLD_OTHERWISE:
             if kind == "cut":
                 self._add(now, "", fault_text(kind, words, seconds), weight=2)
@@ -193,28 +194,28 @@ class Picture(Watcher):
             self._spans.append({**span, "begin": _rounded(now), "end": _rounded(now + seconds)})
 
     def healed(self, now: float, core: list[str]) -> None:
-        """See ``Watcher``."""
-        text = f"{' '.join(core)} are healed for good" if core else "nobody can be healed"
+        """Record the healing, which ends all fault spans."""
+        text = f"{' '.join(core)} are healed" if core else "no member can be healed"
         self._add(now, "", text, weight=2)
         for span in self._spans:
             span["end"] = min(span["end"], _rounded(now))
 
     def asked(self, now: float, client: str, via: str, words: tuple[str, ...]) -> int:
-        """See ``Watcher``."""
+        """Record a client's request and return its number."""
         found = {"client": client, "lane": self._lane(via).number, "text": " ".join(words)}
         found |= {"begin": _rounded(now), "end": None, "outcome": "", "answer": ""}
         self._operations.append(found)
         return len(self._operations) - 1
 
     def answered(self, now: float, number: int, outcome: str, answer: object) -> None:
-        """See ``Watcher``."""
+        """Record a request's outcome."""
         found = {"end": _rounded(now), "outcome": outcome, "answer": answer_text(answer)}
         self._operations[number] |= found
 
     # ---------------------------------------------------------------- the document
 
     def document(self, scenario: Scenario, result: Result) -> Document:
-        """Return what was collected, after the run."""
+        """Return the document of a finished run."""
         failure = self._failure(result) if result.check else None
         title = f"raftkv simulation, seed {scenario.seed}"
         return self.drawn(title, _facts(scenario, result), result.simulated, failure)
@@ -222,7 +223,7 @@ class Picture(Watcher):
     def drawn(
         self, title: str, facts: list[list[str]], seconds: float, failure: dict[str, Any] | None
     ) -> Document:
-        """Return what was collected in ``seconds``, under a title; see ``raftkv.viewer`` for the rest."""
+        """Return the document of a recording that lasted ``seconds``; ``raftkv.viewer`` defines the fields."""
         end = _rounded(seconds)
         return {
             "format": FORMAT,
@@ -242,7 +243,7 @@ class Picture(Watcher):
         }
 
     def _failure(self, result: Result) -> dict[str, Any]:
-        """Return what failed and where it shows: at a rule, at a member that stopped, or at the end."""
+        """Describe the failure and locate it: at a violation, at a member's stop, or at the end."""
         found = {"check": result.check, "rule": "", "source": "", "detail": result.detail}
         for step, violation in self._violations:
             if str(violation) in result.detail:
@@ -255,7 +256,7 @@ class Picture(Watcher):
         return {"step": len(self._steps) - 1, **found}
 
     def noted(self, now: float, name: str, text: str) -> int:
-        """Add a remark as a step of a member, or of nobody (""); return its number."""
+        """Add a note to a member's lane, or to none if ``name`` is "". Return its step number."""
         self._add(now, name, text, weight=2)
         return len(self._steps) - 1
 
@@ -289,5 +290,5 @@ def _facts(scenario: Scenario, result: Result) -> list[list[str]]:
 
 
 def _rounded(now: float) -> float:
-    """Return a time with microseconds, which is enough to tell what was first."""
+    """Round a time to microseconds, which is enough to order events."""
     return round(now, 6)

@@ -1,4 +1,4 @@
-"""A client's way to a member of the simulated world."""
+"""Connects a workload client to a simulated member."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -12,9 +12,9 @@ from raftkv.schema.watch import WatchCreateRequest, WatchResponse
 
 
 class SimPort:
-    """See ``raftkv.lab.workloads.port.Port``; the clock is the world's true one.
+    """The workloads' interface to one simulated member, on the loop's own clock.
 
-    ``asked`` counts calls and streams.
+    ``asked`` counts the calls and streams.
     """
 
     def __init__(self, world: World, member: Member) -> None:
@@ -23,24 +23,24 @@ class SimPort:
         self.asked = 0
 
     def now(self) -> float:
-        """See ``Port``."""
+        """Return the simulated time in seconds."""
         return self._world.loop.now
 
     async def sleep(self, seconds: float) -> None:
-        """See ``Port``."""
+        """Wait for ``seconds`` of simulated time."""
         await asyncio.sleep(seconds)
 
     async def call(self, message: Any) -> Any:
-        """See ``Port``."""
+        """Send a request and return its response."""
         self.asked += 1
         return await self._world.ask(self._member, message)
 
     def watch(self, request: WatchCreateRequest) -> AbstractAsyncContextManager[AsyncIterator[WatchResponse]]:
-        """See ``Port``."""
+        """Open a watch stream."""
         self.asked += 1
         return self._world.watch(self._member, request)
 
     def observe(self, request: LeaderRequest) -> AbstractAsyncContextManager[AsyncIterator[LeaderResponse]]:
-        """See ``Port``."""
+        """Open a stream of an election's leaders."""
         self.asked += 1
         return self._world.watch(self._member, request)

@@ -1,7 +1,8 @@
-"""One run: a scenario, from the first start to the last check.
+"""Runs one scenario, from the first start to the last check.
 
-Safety phase: faults and clients. Then the core members are healed for good, the others are left to rot, and
-the core has to elect, agree and serve within a bound: what works only when everybody is back does not work.
+In the *safety phase*, faults are injected while clients run. Then a majority is healed and the other members
+are abandoned. In the *liveness phase*, that majority must elect a leader, converge and serve within a time
+limit. Healing only a majority exposes bugs that the return of every member would hide.
 """
 
 import asyncio
@@ -23,8 +24,8 @@ from raftkv.lab.sim.durability import Claims
 from raftkv.lab.sim.loop import Deadlock, Incarnation, Livelock, SimLoop, bury
 from raftkv.lab.sim.members import CoreFactory, Member
 from raftkv.lab.sim.observer import NOBODY, Watcher
-from raftkv.lab.sim.scenario import OFF, SAFETY_END, Operation, Scenario, member_number
-from raftkv.lab.sim.world import Broken, Told, World
+from raftkv.lab.sim.scenario import OFF, SAFETY_END, Operation, Scenario, member_name, member_number
+from raftkv.lab.sim.world import Broken, Told, World, describe_error
 from raftkv.lab.workloads.port import Finding, Truth
 from raftkv.raft import Role, make_core
 from raftkv.text.values import plain
@@ -32,33 +33,37 @@ from raftkv.text.values import plain
 T = TypeVar("T")
 
 LIVENESS_SECONDS = 20.0
-"""How long the healed core may take to elect, catch up, install what is missing and serve."""
+"""Seconds that the healed members get to elect a leader, catch up and serve. After that the run fails."""
 
 LAST_SECONDS = 60.0
-"""How long clients may take for their last words, in which they wait for leases to end."""
+"""Seconds that clients get for their final operations, which include waiting for leases to expire."""
 
 LAST_PATIENCE = 15.0
-"""How long a client waits for an answer when no fault is left: longer than for a watch to catch up."""
+"""Timeout in seconds of a final operation; longer than a watch needs to catch up."""
 
 CALM_SECONDS = 4.0
-"""How long leader and term have to stay, at the end: twice the longest election time-out."""
+"""Seconds for which leader and term must stay unchanged at the end: twice the longest election timeout."""
 
 EARLIEST_HEALING = 0.05
-"""Seconds without which no member has begun, so that nobody could be healed."""
+"""Seconds that members need to start. A scenario that heals earlier is rejected."""
 
 POLL_SECONDS = 0.05
 
 LONGEST_POLL_SECONDS = 2.0
-"""How long a client pauses at most that is refused at once again and again: all of them together are many."""
+"""Maximum back-off in seconds between retries of a final operation; it bounds the load of many clients."""
 
 
 @dataclass(slots=True)
 class Result:
-    """What came of a run. ``check``: the first check that failed, "" = none; ``detail``: what it saw.
+    """The result of one run.
 
-    ``note``: what else there is to know of it, "" = nothing. ``failed_at``: when it failed; all times in
-    seconds on the simulated clock, but for ``seconds``. ``early``: the check failed before the healing.
-    ``safety_seconds``: until the healing, or until a check failed; ``fault_seconds``: with a fault, of these.
+    ``check`` names the first check that failed ("" if none), ``detail`` describes the failure and
+    ``failed_at`` is its time. ``early`` means that it happened before healing. ``note`` is set if too few
+    members could be healed to serve.
+
+    ``seconds`` and ``check_seconds`` are wall-clock times; all others are simulated seconds.
+    ``safety_seconds`` runs until healing or the failure, and ``fault_seconds`` is the part of it with an
+    active fault.
     """
 
     seed: int
@@ -81,7 +86,7 @@ class Result:
 
     @property
     def passed(self) -> bool:
-        """Whether every check held."""
+        """Whether all checks passed."""
         return not self.check
 
 
@@ -93,18 +98,18 @@ def run_scenario(
     *,
     safety_only: bool = False,
 ) -> Result:
-    """Run a scenario in this thread. Raises ConfigError when it makes no sense.
+    """Run a scenario in this thread. Raises ConfigError if it is invalid.
 
-    ``safety_only`` ends it at the healing: who looks for a failure before that need not wait for the rest.
+    ``safety_only`` stops before healing, which saves time when looking for a failure in the safety phase.
     """
     begun = time.perf_counter()
     collecting = gc.isenabled()
-    gc.disable()  # finalizers would run at other places in another run
+    gc.disable()  # finalizers must not run at points that differ between runs
     try:
         result = _play(scenario, make, listener, watcher, safety_only=safety_only)
     finally:
         if collecting:
-            gc.collect(0)  # nothing was collected during the run, so what it has made is young
+            gc.collect(0)  # all of the run's objects are still in the youngest generation
             gc.enable()
     result.seconds = time.perf_counter() - begun
     return result
@@ -124,7 +129,7 @@ def _play(
     try:
         asyncio.set_event_loop(loop)
         loop.run_until_complete(run.play(safety_only=safety_only))
-    except (Deadlock, Livelock) as error:  # raised by the loop itself: no task sees it
+    except (Deadlock, Livelock) as error:  # raised by the loop itself, outside any task
         run.fail("progress", str(error), loop.now)
     finally:
         run.bury()
@@ -156,12 +161,12 @@ class _Run:
 
     @property
     def core(self) -> list[Member]:
-        """The healed members that still vote: the removal of one may have been under way."""
+        """The healed members that are still voters; a removal may have been in flight at healing."""
         voters = self.world.voters()
         return [member for member in self._healed if member.number in voters]
 
     async def play(self, *, safety_only: bool) -> None:
-        """Play all phases; stop at the first check that fails."""
+        """Run all phases, stopping at the first failed check."""
         try:
             await self._safety_phase()
             self._stop_if_broken()
@@ -181,7 +186,7 @@ class _Run:
         self._final_checks()
 
     def fail(self, check: str, detail: str, at: float) -> None:
-        """End the run with a check that failed."""
+        """Record a failed check as the run's result."""
         self.result.check, self.result.detail, self.result.failed_at = check, detail, at
         self.result.early = self.driver.healed_at is None
         self._sum_up()
@@ -207,7 +212,7 @@ class _Run:
         self._tasks = tasks
 
     async def _until(self, at: float) -> None:
-        """Let time pass, looking now and then whether a check has failed."""
+        """Sleep until ``at``, looking for a failed check once per simulated second."""
         while self.loop.now < at:
             await asyncio.sleep(min(1.0, at - self.loop.now))
             self._stop_if_broken()
@@ -218,8 +223,9 @@ class _Run:
         for owner, context in self.loop.failures:
             error = context.get("exception")
             if not isinstance(error, RaftKvError):
-                whose = owner.name if owner is not None else "the world"
-                raise Broken("callback", f"{whose}: {context['message']}: {type(error).__name__}: {error}")
+                name = owner.name if owner is not None else "the world"
+                cause = f": {describe_error(error)}" if error is not None else ""
+                raise Broken("callback", f"{name}: {context['message']}{cause}")
         for owner, context in self.loop.failures:
             who = owner.name if owner is not None else "the world"
             raise Broken("loose end", f"{who}: {context.get('message')}: {plain(context.get('exception'))}")
@@ -227,7 +233,7 @@ class _Run:
     # ---------------------------------------------------------------- healing
 
     async def _heal(self) -> bool:
-        """Heal a core that can go on, and end all others for good; False: too few members can be healed."""
+        """Heal a majority and abandon the other members. Return False if no majority can be healed."""
         world = self.world
         world.note("heal")
         self.driver.healed_at = self.loop.now
@@ -241,10 +247,10 @@ class _Run:
         return goes_on
 
     async def _refusal_phase(self) -> None:
-        """Let those that are up be asked, though they are too few: no answer is right, a wrong one is not."""
+        """Send requests to members that lack a majority. They may fail to respond, but must not be wrong."""
         self.coverage.nobody_serves()
-        self.result.note = f"too few disks are sound to serve: {healing.gone(self.world)}"
-        self.driver.serving = list  # what clients still have to ask would take their patience each time
+        self.result.note = f"too few disks are intact to serve: {healing.gone(self.world)}"
+        self.driver.serving = list  # skip the remaining operations, which would all time out
         await self._in_time("clients", asyncio.gather(*self._tasks))
         for member in self._healed:
             for client, words in self._last_requests(member.number):
@@ -254,7 +260,7 @@ class _Run:
     # ---------------------------------------------------------------- liveness
 
     async def _liveness_phase(self) -> None:
-        """Wait until the core agrees and serves; then let the clients end."""
+        """Check that the healed members elect a leader, serve all clients, converge and stay stable."""
         deadline = self.loop.now + LIVENESS_SECONDS
         self.driver.serving = lambda: self.core
         while not self._agrees():
@@ -276,15 +282,16 @@ class _Run:
                 raise Broken("liveness of replication", self._why_not())
             await asyncio.sleep(POLL_SECONDS)
         await self._stays_calm()
-        while not self._idle():  # a lease may end at any time
+        while not self._idle():  # a lease may expire at any time
             self._stop_if_broken()
             await asyncio.sleep(POLL_SECONDS)
 
     async def _clients_end(self) -> None:
-        """Wait for the clients; beyond the bound only if all was answered that they asked in its second half.
+        """Wait for the clients to finish.
 
-        A watch lasts as long as its client likes, and it may have many to come. Before that half an outcome
-        may still be unknown: a member that catches up gets a snapshot in the place of the entry, say.
+        Long watches can exceed ``LIVENESS_SECONDS``, so the wait is extended as long as every request that
+        began in the second half of that period or later has a known outcome. Earlier outcomes may be unknown,
+        for example when a member that catches up receives a snapshot in place of the request's entry.
         """
         settled_at, clients = self.loop.now + LIVENESS_SECONDS / 2, asyncio.gather(*self._tasks)
 
@@ -303,13 +310,14 @@ class _Run:
         self._stop_if_broken()
 
     async def _stays_calm(self) -> None:
-        """See that nobody disturbs a leader that all of a healed core follow."""
+        """Check that leader and term stay unchanged while there are no faults."""
         before = self._leadership()
         await asyncio.sleep(CALM_SECONDS)
         self._stop_if_broken()
         if (after := self._leadership()) != before:
             raise Broken(
-                "disruption", f"leader and term {plain(before)} became {plain(after)} without a fault"
+                "disruption",
+                f"leader and term changed from {plain(before)} to {plain(after)} without a fault",
             )
 
     def _leadership(self) -> list[tuple[int, int]]:
@@ -326,9 +334,9 @@ class _Run:
         self._stop_if_broken()
 
     async def _probe(self) -> None:
-        """Write at each core member, and read everything at each: what was lost shows in the history.
+        """Write and then read all keys at each healed member, so that lost writes show in the history.
 
-        A request may still be lost or end with an unknown outcome, when a snapshot stands for its entry, say.
+        Requests are retried: an outcome may still be unknown, for example when a snapshot replaces the entry.
         """
         for number, member in enumerate(self.core):
             for client, words in self._last_requests(number):
@@ -340,7 +348,7 @@ class _Run:
         yield from zip(PROBES, self.driver.probes.last_words(number), strict=True)
 
     async def _last_words(self) -> None:
-        """Let all clients say what they have to say at last, at the members of the core."""
+        """Run every client's final operations against the healed members."""
         clients = [name for name in self.driver.sessions if name not in PROBES]
         await asyncio.gather(*map(self._end_client, clients))
 
@@ -359,7 +367,7 @@ class _Run:
         return await self.driver.request(session, operation, patience)
 
     def _agrees(self) -> bool:
-        """Whether one member leads and all of the core follow it."""
+        """Return whether exactly one healed member is leader and the others follow it."""
         nodes = [member.node for member in self.core]
         if any(node is None for node in nodes):
             return False
@@ -368,7 +376,7 @@ class _Run:
         return len(leaders) == 1 and all(state.leader == leaders[0] for state in states)
 
     def _idle(self) -> bool:
-        """Whether all of the core have applied the same log to its end."""
+        """Return whether all healed members have committed and applied the same whole log."""
         states = [member.node.status() for member in self.core if member.node is not None]
         marks = {(state.log.last_index, state.commit_index, state.applied_index) for state in states}
         return len(marks) == 1 and len(set(next(iter(marks)))) == 1
@@ -377,12 +385,13 @@ class _Run:
         parts = []
         for member in self.core:
             if member.node is None:
-                parts.append(f"{member.name} is not up {member.gone}")
+                parts.append(f"{member.name} is down" + (f" ({member.gone})" if member.gone else ""))
                 continue
             state = member.node.status()
             parts.append(
-                f"{member.name} is {state.role.value} of n{state.leader} in term {state.term}, log to "
-                f"{state.log.last_index}, commit {state.commit_index}, applied {state.applied_index}"
+                f"{member.name} is {state.role.value} in term {state.term} with leader "
+                f"{member_name(state.leader) or 'unknown'}, last index {state.log.last_index}, "
+                f"commit index {state.commit_index}, applied index {state.applied_index}"
             )
         return "; ".join(parts)
 
@@ -407,7 +416,7 @@ class _Run:
         return replay
 
     def _wrong_answers(self, replay: checks.Replay) -> Broken | None:
-        """Return what contradicts what clients were told."""
+        """Return the first anomaly in the clients' histories, or None."""
         for finding in self._timed("answers", lambda: self._findings(replay.truth)):
             if (found := checks.contradiction(finding)) is not None:
                 check, seen = found
@@ -415,7 +424,7 @@ class _Run:
         return None
 
     def _findings(self, truth: Truth) -> list[Finding]:
-        """Check what clients were told; where too few members serve, nobody may have been told anything."""
+        """Check the clients' histories. Without a majority, a history may be too empty for a verdict."""
         known = truth._replace(slack=slack_of(self.scenario))
         found = self.workload.check(known)
         if self.driver.probes is not self.workload:
@@ -424,11 +433,11 @@ class _Run:
         return [one for one in found if not (silent and one.verdict.validity is Validity.UNKNOWN)]
 
     def _last_up(self) -> list[Member]:
-        """Return whose content has to be right: the core, or all that are up where they are too few."""
+        """Return the members to check: the healed voters, or all healed members if they lack a majority."""
         return self._healed if self.result.note else self.core
 
     def _replay_to(self, index: int) -> checks.Replay:
-        """Return the content at ``index``: where nobody leads, each member is as far as it was."""
+        """Replay the log up to ``index``. Without a leader, each member stays at its own applied index."""
         ledger = self.world.observer.ledger
         replay = checks.Replay(ledger.committed[:index], ledger.configuration_at)
         self._timed("replay", replay.run)
@@ -448,7 +457,7 @@ class _Run:
         if found is not None:
             raise Broken(check, found)
 
-    # ---------------------------------------------------------------- the end
+    # ---------------------------------------------------------------- finishing
 
     def _sum_up(self) -> None:
         for member in self.world.members.values():
@@ -468,13 +477,13 @@ class _Run:
         result.check_seconds["rules"] = self.world.observer.seconds
 
     def bury(self) -> None:
-        """End what still runs, so that nothing of it is left and no ``finally`` block does anything."""
+        """Stop all members and close all tasks, in such a way that their ``finally`` blocks have no effect."""
         for member in self.world.members.values():
             member.disk.crash()
             if member.running is not None:
                 self.loop.end(member.running.incarnation)
                 self.world.graveyard.append(member.running.incarnation)
-        clients = Incarnation("clients")  # whoever was in the middle of something when a check failed
+        clients = Incarnation("clients")  # tasks that were still running when a check failed
         clients.tasks.update(dict.fromkeys(asyncio.all_tasks(self.loop)))
         for incarnation in (*self.world.graveyard, clients):
             bury(incarnation)

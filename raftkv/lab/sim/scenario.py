@@ -1,4 +1,4 @@
-"""A scenario: everything about a run that is not left to chance, as data and as text.
+"""Scenarios: the faults, operations and settings of a run, as data and as text.
 
 ::
 
@@ -16,18 +16,17 @@
     at 5.5 c2 via n1 get k1
     heal at 24 with n1 n2 others deaf
 
-``beyond repair`` lets disks be damaged on any number of members: where too few of them can start, nobody has
-to serve; whoever serves must still not be wrong. Without the line a majority always keeps a whole disk.
+A line ``at TIME ...`` is a client's operation if it continues with a client name, and a fault otherwise.
+Times and durations are simulated seconds unless they have a unit (``500ms``, ``1m30s``). Letter case matters
+only in the keys and values of operations. A line such as ``workload bank`` selects the workload; the default
+is ``kv``.
 
-A line ``workload bank`` says what clients are about; without one it is keys and revisions (``kv``).
+``beyond repair`` allows disk corruption on any number of members. If too few can start, the cluster need not
+serve, but must still never return a wrong result. Without that line, a majority always keeps intact disks.
 
-A line ``at TIME WHAT...`` is a fault, or an operation of a client when it begins with one. Times are
-seconds on the simulated clock, durations too, unless they have a unit (``500ms``, ``1m30s``). Letter case
-matters only in the keys and values of operations.
-
-The seed feeds the draws that are left (election timeouts, delays within their bounds, which sectors
-survive); two runs of one scenario are the same, bit for bit.
-``raftkv.lab.sim.search.generate`` makes a scenario from a seed, ``raftkv.lab.sim.search.shrink`` makes it shorter.
+The seed determines the remaining random choices (election timeouts, delays within their bounds, which sectors
+survive a crash), so two runs of a scenario are identical. ``search/generate.py`` generates a scenario from a
+seed, and ``search/shrink.py`` minimizes a failing one.
 """
 
 import math
@@ -45,17 +44,20 @@ from raftkv.text.durations import parse_duration
 FORMAT = "# raftkv scenario 1"
 
 SAFETY_END = 24.0
-"""When the safety phase of a scenario without a ``heal`` line ends."""
+"""Length of the safety phase in seconds, unless the scenario has a ``heal`` line."""
 
 USUAL_WORKLOAD = "kv"
-"""What clients do in a scenario without a line that says it."""
+"""The workload of a scenario that has no ``workload`` line."""
 
 _CLIENT = re.compile(r"c[1-9][0-9]*")
 _MEMBER = re.compile(r"n[1-9][0-9]*")
 
 
 class Fault(NamedTuple):
-    """One fault. ``words`` are its arguments; ``seconds`` how long it lasts, 0 = until something ends it."""
+    """One fault.
+
+    ``words`` are its arguments; ``seconds`` is its duration, or 0 if it has no scheduled end.
+    """
 
     at: float
     kind: str
@@ -64,7 +66,7 @@ class Fault(NamedTuple):
 
 
 class Operation(NamedTuple):
-    """One request of a client: ``words`` is what to do, ``via`` the member that is asked."""
+    """One client operation. ``words`` are its name and arguments, and ``via`` is the member it is sent to."""
 
     at: float
     client: str
@@ -73,15 +75,15 @@ class Operation(NamedTuple):
 
 
 OTHERS = ("off", "cut", "deaf", "mute")
-"""What becomes of who is not healed: switched off, or up and cut off; nothing reaches a deaf one."""
+"""The fates of unhealed members: stopped, isolated, unable to receive, or unable to send."""
 
 OFF = OTHERS[0]
 
 
 class Heal(NamedTuple):
-    """The end of the safety phase: the core members are healed for good, all others are left to rot.
+    """The end of the safety phase: the members named in ``core`` are repaired permanently.
 
-    ``others``: how, one of ``OTHERS``.
+    ``others`` is the fate of the remaining members, one of ``OTHERS``.
     """
 
     at: float
@@ -90,7 +92,7 @@ class Heal(NamedTuple):
 
 
 class DiskSpeed(NamedTuple):
-    """Seconds that a sync takes, drawn between the two."""
+    """The bounds of the fsync latency, in seconds."""
 
     shortest: float = 0.001
     longest: float = 0.001
@@ -101,12 +103,11 @@ FAST = DiskSpeed()
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """A run; see the module's text. ``options`` go to every member's configuration.
+    """The complete description of a run. ``options`` apply to every member.
 
-    ``partitions``: which kind of partition a cut begins, "" = it is a further one of the same. It is for who
-    counts what happened; the text of a scenario does not have it, and there a cut is a cut.
-
-    ``lines``: for error messages, the line of each fault, operation and setting that was parsed from text.
+    ``partitions`` maps the first cut of each generated partition to the name of its shape, and its other cuts
+    to "". It is only used for statistics and is not part of the text form. ``lines`` holds the line number of
+    each parsed fault, operation and setting, for error messages.
     """
 
     nodes: int = 3
@@ -123,39 +124,44 @@ class Scenario:
     lines: Mapping[object, int] = field(default_factory=dict, compare=False, repr=False)
 
     def error_at(self, item: object, cause: str) -> ConfigError:
-        """Return an error about a fault, an operation or a setting that names its line, if it has one."""
+        """Return an error about a fault, operation or setting, with its line number if known."""
         return ConfigError(f"line {self.lines[item]}: {cause}" if item in self.lines else cause)
 
     @property
     def members(self) -> tuple[str, ...]:
-        """Names of the members the cluster begins with."""
+        """The names of the initial members."""
         return tuple(f"n{number}" for number in range(1, self.nodes + 1))
+
+
+def member_name(node_id: int) -> str:
+    """Return a member's name in scenarios, or "" for id 0."""
+    return f"n{node_id}" if node_id else ""
 
 
 @cache
 def member_number(name: str) -> int:
-    """Return 3 for ``n3``; raises ConfigError."""
+    """Return 3 for ``n3``. Raises ConfigError."""
     if not _MEMBER.fullmatch(name):
-        raise ConfigError(f"{name!r} is no member: use n1, n2 ...")
+        raise ConfigError(f"{name!r} is not a member name; use n1, n2 ...")
     return int(name[1:])
 
 
 def parse_links(words: tuple[str, ...]) -> list[tuple[int, int]]:
-    """Return the links in ``n1>n2 n2>n1``; raises ConfigError."""
+    """Parse links such as ``n1>n2 n2>n1``. Raises ConfigError."""
     links = []
     for word in words:
         source, arrow, target = word.partition(">")
         if not arrow:
-            raise ConfigError(f"{word!r} is no link: use n1>n2")
+            raise ConfigError(f"{word!r} is not a link; use n1>n2")
         links.append((member_number(source), member_number(target)))
     return links
 
 
-# ---------------------------------------------------------------- to text
+# ---------------------------------------------------------------- formatting
 
 
 def format_scenario(scenario: Scenario) -> str:
-    """Return the text of a scenario; ``parse_scenario`` reads it back."""
+    """Return a scenario's text form, which ``parse_scenario`` reads."""
     lines = [FORMAT, f"nodes {scenario.nodes}", f"seed {scenario.seed}"]
     if scenario.workload != USUAL_WORKLOAD:
         lines.append(f"workload {scenario.workload}")
@@ -202,19 +208,19 @@ def _milliseconds(shortest: float, longest: float) -> str:
 
 
 def _number(value: float) -> str:
-    """Return a number with at most six decimals: draws are rounded to that, so nothing is lost."""
+    """Format a number with at most six decimals. Generated values have no more, so nothing is lost."""
     return f"{value:.6f}".rstrip("0").rstrip(".")
 
 
-# ---------------------------------------------------------------- from text
+# ---------------------------------------------------------------- parsing
 
 
 def parse_scenario(text: str) -> Scenario:
-    """Read a scenario. Raises ConfigError with the line that makes no sense."""
+    """Parse a scenario's text form. Raises ConfigError with the number of the invalid line."""
     lines = text.splitlines()
     top = takewhile(lambda line: line.lstrip()[:1] in ("", "#"), lines)
     if not any(line.lower().replace("#", "# ").split() == FORMAT.split() for line in top):
-        raise ConfigError(f"not a scenario: the first line has to be {FORMAT!r}")
+        raise ConfigError(f"not a scenario: the first line must be {FORMAT!r}")
     scenario = Scenario()
     operations: list[Operation] = []
     faults: list[Fault] = []
@@ -264,7 +270,7 @@ def _take_line(scenario: Scenario, words: list[str]) -> Scenario:
         case ["heal", "at", at, "with", *who]:
             return replace(scenario, heal=_heal_of(seconds_in(at), who))
     raise ConfigError(
-        "no such line; use nodes N, seed N, workload NAME, option NAME VALUE, network 1ms..30ms, "
+        "unknown line; use nodes N, seed N, workload NAME, option NAME VALUE, network 1ms..30ms, "
         "disk 1ms..4ms, beyond repair, at TIME ..., or heal at TIME with MEMBERS"
     )
 
@@ -273,7 +279,7 @@ def _heal_of(at: float, who: list[str]) -> Heal:
     match who:
         case [*core, "others", others]:
             if others not in OTHERS:
-                raise ConfigError(f"others are {', '.join(OTHERS)}")
+                raise ConfigError(f"others must be one of {', '.join(OTHERS)}")
             return Heal(at, tuple(core), others)
     return Heal(at, tuple(who))
 
@@ -289,14 +295,14 @@ def _timed(words: list[str]) -> Operation | Fault:
                 place = arguments.index("for")
                 seconds = seconds_in(" ".join(arguments[place + 1 :]))
                 del arguments[place:]
-            if kind == "jump" and len(arguments) > 1:  # the simulator reads its distance as seconds
+            if kind == "jump" and len(arguments) > 1:  # the driver expects plain seconds
                 arguments[1:] = [_in_seconds(" ".join(arguments[1:]))]
             return Fault(seconds_in(at), kind, tuple(arguments), seconds)
-    raise ConfigError("no such line; use at TIME FAULT ..., or at TIME c1 via n1 OPERATION ...")
+    raise ConfigError("unknown line; use at TIME FAULT ..., or at TIME c1 via n1 OPERATION ...")
 
 
 def seconds_in(text: str) -> float:
-    """Return the seconds in ``2.5``, ``500ms`` or ``1m30s``; raises ConfigError."""
+    """Parse ``2.5``, ``500ms`` or ``1m30s`` as seconds. Raises ConfigError."""
     seconds = math.inf if text == "inf" else parse_duration(text, signed=True)
     if seconds is None:
         raise ConfigError(f"{text!r} is not a time: use 2.5, 500ms or 1m30s")
@@ -304,7 +310,7 @@ def seconds_in(text: str) -> float:
 
 
 def _in_seconds(text: str) -> str:
-    """Return a duration as a bare number of seconds; one that has no unit stays as it is written."""
+    """Convert a duration to a bare number of seconds. One without a unit is returned unchanged."""
     seconds = seconds_in(text)
     return text if re.fullmatch(r"[-+.\de_]+", text) else _number(seconds)
 
@@ -317,7 +323,7 @@ def _whole_number(text: str) -> int:
 
 
 def conditions_in(words: Sequence[str]) -> Conditions:
-    """Return the conditions in ``1ms..30ms loss 2% duplicate 1% reorder``; raises ConfigError."""
+    """Parse network conditions such as ``1ms..30ms loss 2% duplicate 1% reorder``. Raises ConfigError."""
     bounds, *rest = words
     shortest, longest = _parse_milliseconds(bounds)
     network = Conditions(shortest, longest)
@@ -331,7 +337,7 @@ def conditions_in(words: Sequence[str]) -> Conditions:
             case "reorder":
                 network = replace(network, reordering=True)
             case _:
-                raise ConfigError(f"{word!r} says nothing about a network")
+                raise ConfigError(f"unknown network condition {word!r}; use loss, duplicate or reorder")
     return network
 
 
@@ -343,10 +349,10 @@ def _parse_milliseconds(bounds: str) -> tuple[float, float]:
 
 
 def milliseconds(text: str) -> float:
-    """Return the seconds in ``30ms`` or ``1s``; a bare number is milliseconds. Raises ConfigError."""
+    """Parse ``30ms``, ``1s`` or a bare number of milliseconds, and return seconds. Raises ConfigError."""
     seconds = parse_duration(text, bare="ms")
     if seconds is None:
-        raise ConfigError(f"{text!r}: use milliseconds, as 30ms")
+        raise ConfigError(f"{text!r} is not a duration such as 30ms")
     return _rounded(seconds)
 
 
@@ -356,7 +362,7 @@ def _parse_percent(text: str) -> float:
     except ValueError:
         percent = math.nan
     if math.isnan(percent):
-        raise ConfigError(f"{text!r}: use a percentage, as 2%")
+        raise ConfigError(f"{text!r} is not a percentage such as 2%")
     return _rounded(percent / 100)
 
 

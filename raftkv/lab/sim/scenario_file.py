@@ -1,4 +1,4 @@
-"""Reader for scenario files. It checks what people get wrong by hand, before the run starts."""
+"""Reads scenario files, and validates them before the run starts."""
 
 import math
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -26,10 +26,10 @@ from raftkv.text import TextError, decode
 from raftkv.text.durations import whole_duration
 
 MAX_BYTES = 64 * 1024 * 1024
-"""A larger file is refused."""
+"""Maximum size of a scenario file in bytes. A larger file is rejected."""
 
 MAX_NODES = 100
-"""A scenario that starts with more members is refused."""
+"""Maximum number of initial members. A scenario with more is rejected."""
 
 _SWITCH_VALUES = {
     **dict.fromkeys(("true", "yes", "on", "1"), "true"),
@@ -132,14 +132,14 @@ def _check_fault(fault: Fault) -> None:
 def _option_value(name: str, value: str) -> str:
     """Return the value of an option in the form that the simulator reads."""
     if name not in OPTIONS and name not in SIZES:
-        raise ConfigError(f"there is no option {name!r}; there are {', '.join([*OPTIONS, *SIZES])}")
+        raise ConfigError(f"unknown option {name!r}; use one of {', '.join([*OPTIONS, *SIZES])}")
     if OPTIONS.get(name) is bool or name in SIZES[3:]:
         if value not in _SWITCH_VALUES:
             raise ConfigError(f"option {name} must be true or false")
         return _SWITCH_VALUES[value]
     if name in ("heartbeat-interval", "election-timeout"):
         if not (duration := whole_duration(value, "ms")):
-            raise ConfigError(f"option {name} must be whole milliseconds above 0, as 100, 100ms or 1s")
+            raise ConfigError(f"option {name} must be whole milliseconds above 0, such as 100, 100ms or 1s")
         return str(duration)
     try:
         return str(int(value))

@@ -1,4 +1,4 @@
-"""What a simulated member serves to clients: its services, called as an adapter would call them."""
+"""A simulated member's client API: its services, called directly in place of HTTP or gRPC."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing
@@ -22,17 +22,17 @@ from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
 from raftkv.server.state.mvcc.store import Store
 
 Streamed = WatchCreateRequest | LeaderRequest
-"""Requests that are answered by a stream."""
+"""The requests that open a response stream."""
 
 FRAGMENT_BYTES = 200
-"""Small, so that little data comes in several pieces."""
+"""Size in bytes above which a watch response is fragmented; small, so that short runs fragment."""
 
 WAITING = (LockRequest, CampaignRequest)
-"""Requests that wait for others: who asked and is gone takes them back, as a lost connection does."""
+"""Requests that block on other clients. They are cancelled when the client gives up, as on a disconnect."""
 
 
 class Services:
-    """The services of one start of a member."""
+    """The services of one incarnation of a member."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -60,7 +60,7 @@ class Services:
         }
 
     async def serve(self, message: Any) -> Any:
-        """Answer a request."""
+        """Handle a unary request."""
         return await self._methods[type(message)](message)
 
     async def _keep_alive(self, request: LeaseKeepAliveRequest) -> Any:
@@ -68,7 +68,7 @@ class Services:
             return await anext(answers)
 
     async def feed(self, request: Streamed, send: Callable[[Any], Awaitable[None]]) -> None:
-        """Send what a stream brings, for as long as it lasts."""
+        """Handle a streaming request, passing each response to ``send`` until the stream ends."""
         if isinstance(request, LeaderRequest):
             async with aclosing(self._elections.observe(request)) as leaders:
                 async for leader in leaders:
@@ -83,7 +83,7 @@ class Services:
 
 
 def _pieces(reply: WatchReply, store: Store) -> Iterator[WatchResponse]:
-    """Yield a reply whole or, where its watch allows that, cut as a larger one would be."""
+    """Yield a watch response, split into fragments if the watch allows that."""
     response = reply.message(store)
     if reply.fragment and response.events:
         events = response.events

@@ -1,4 +1,4 @@
-"""A connection of the simulated world on which a member sends and a client reads."""
+"""A simulated response stream from a member to a client."""
 
 import asyncio
 from collections import deque
@@ -8,13 +8,13 @@ from typing import Any
 from raftkv.lab.sim.loop import SimLoop
 
 WINDOW = 8
-"""Responses that a member may send before the client has taken the first of them."""
+"""Responses that a member may send ahead of the client's reads. Beyond that, ``send`` blocks."""
 
 
 class Stream:
-    """Responses on their way, in order. ``over`` is done when no more come: with the error, if there is one.
+    """An ordered stream of responses from a member to a client, each delayed by ``seconds``.
 
-    ``seconds``: how long each is under way.
+    The future ``over`` completes when the stream ends, with its error if there is one.
     """
 
     def __init__(self, loop: SimLoop, seconds: float) -> None:
@@ -28,7 +28,7 @@ class Stream:
         self.over.add_done_callback(self._ended)
 
     async def send(self, response: Any) -> None:
-        """Let a response leave, in the member's name, and wait while too many wait for the client."""
+        """Send a response from the member, and wait while the window is full."""
         self._sent += 1
         self._loop.call_world_at(self._loop.now + self._seconds, self._arrive, response)
         while self._sent >= WINDOW and not self.over.done():
@@ -47,7 +47,7 @@ class Stream:
 
     def _ended(self, over: "asyncio.Future[Any]") -> None:
         if not over.cancelled():
-            over.exception()  # seen, although perhaps nobody reads any more
+            over.exception()  # mark it as retrieved, since the client may be gone
         self._wake_reader()
 
     def _wake_reader(self) -> None:
@@ -55,7 +55,7 @@ class Stream:
             self._reader.set_result(None)
 
     async def responses(self) -> AsyncGenerator[Any, None]:
-        """Yield what arrives. Raises what the stream ended with."""
+        """Yield the responses, then raise the stream's error if it has one."""
         while True:
             while self._arrived:
                 response = self._arrived.popleft()

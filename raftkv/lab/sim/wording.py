@@ -1,4 +1,4 @@
-"""Short texts for what happens in a run: clients' requests and faults."""
+"""Short descriptions of requests and faults."""
 
 from collections.abc import Mapping
 
@@ -6,16 +6,8 @@ from raftkv.lab.checkers.linearizability.mvcc_kv import Kv
 from raftkv.server.api.debug.wording import shortened
 
 
-def member_name(node_id: int) -> str:
-    """Return the name of a member in scenarios; "" for nobody."""
-    return f"n{node_id}" if node_id else ""
-
-
-# ---------------------------------------------------------------- clients and faults
-
-
 def answer_text(answer: object) -> str:
-    """Return the answer to a request, in short; (revision, result) as in a history."""
+    """Summarize a response, given as (revision, result) as in a history."""
     match answer:
         case (int(revision), result):
             found = _result(result)
@@ -38,17 +30,17 @@ def _result(result: object) -> str:
 
 
 def fault_text(kind: str, words: tuple[str, ...], seconds: float) -> str:
-    """Return a fault as its line in a scenario has it, without the time."""
+    """Describe a fault like its scenario line, without the time."""
     lasting = f" for {seconds:g} s" if seconds else ""
     return f"{kind} {' '.join(words)}".strip() + lasting
 
 
 CRASHES: Mapping[str, str] = {
-    "": "killed: what was written stays",
-    "nothing": "power lost: nothing that was not synced stays",
-    "all": "power lost: all that was written stays",
-    "prefix": "power lost: a part of what was not synced stays",
-    "torn": "power lost: what was not synced stays up to some byte",
-    "sectors": "power lost: some sectors of what was not synced stay",
+    "": "killed: written data survives",
+    "nothing": "power loss: unsynced data is lost",
+    "all": "power loss: all written data survives",
+    "prefix": "power loss: the first unsynced writes survive",
+    "torn": "power loss: unsynced data survives up to some byte",
+    "sectors": "power loss: some unsynced sectors survive",
 }
-"""What the ways to crash mean."""
+"""The description of each crash outcome."""

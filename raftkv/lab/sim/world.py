@@ -1,6 +1,7 @@
-"""A simulated world: members, clients, network and time, put together from a scenario.
+"""The simulated world of one run: its members, their network, and the clients' connections.
 
-The world knows what is true: what is cut, who is down and why. Members know only what reaches them.
+The world knows the global state, such as which links are cut and why a member is down. Members know only what
+their messages say.
 """
 
 import asyncio
@@ -59,26 +60,29 @@ OUTCOMES = {
 }
 
 DAMAGE = (StorageCorrupt, SnapshotDamaged, FormatTooNew, PeerProtocolError)
-"""What a member may end by only when its disk has rotted: it finds what no correct member writes."""
+"""Errors that indicate corrupt data. They fail the run unless the member's disk was corrupted."""
 
 QUICK = 0.1
-"""A change that is not synced takes this share of the quickest sync: others have a turn meanwhile."""
+"""Latency of an unsynced write as a fraction of the fastest fsync. Other tasks can run meanwhile."""
 
 PROGRESS = "700ms"
-"""How often watches that want it are told how far they are: often enough for a short run."""
+"""The interval between watch progress notifications; short, so that a run has several."""
 
 CLIENT_SECONDS = 0.0005
-"""How long a request or an answer takes between a client and a member."""
+"""One-way latency between a client and a member, in seconds."""
 
 _ARRIVAL = Struct("<QQd")
-"""From whom, to whom and when a frame came, for the digest."""
+"""A frame's source, target and arrival time, as hashed into the digest."""
 
 OPTIONS = {"lease-reads": bool, "snapshot-count": int, "heartbeat-interval": int, "election-timeout": int}
-"""Flags of a member that a scenario may set, with their types."""
+"""The server flags that a scenario may set, with their types."""
 
 
 class Broken(Exception):
-    """A check failed. ``check`` is its name, ``detail`` what was seen, ``at`` when (None: now)."""
+    """A check failed.
+
+    ``check`` is its name, ``detail`` the description, and ``at`` the time (None for now).
+    """
 
     def __init__(self, check: str, detail: str, at: float | None = None) -> None:
         super().__init__(f"{check}: {detail}")
@@ -88,11 +92,11 @@ class Broken(Exception):
 
 
 Told = Callable[[float, str, Event], None]
-"""Hears of a member's event: time, the member's name, the event."""
+"""A callback for members' events, called with the time, the member's name and the event."""
 
 
 class World:
-    """The state of one run. Made inside a running ``SimLoop``, by nobody's incarnation."""
+    """The state of one run. Create it outside any incarnation."""
 
     def __init__(
         self,
@@ -126,28 +130,28 @@ class World:
 
     @property
     def digest(self) -> str:
-        """Stands for all that happened, in order, in hex."""
+        """A hash of everything that has happened so far, in hex. Equal digests mean identical runs."""
         return self._digest.hexdigest()
 
     def note(self, text: str) -> None:
-        """Let the digest depend on something that happened."""
+        """Add a line of text and the current time to the digest."""
         self._digest.update(f"{self.loop.now:.9f} {text}\n".encode())
 
     def fail(self, check: str, detail: str) -> None:
-        """Take note that a check failed."""
+        """Record a failed check."""
         self.broken.append(Broken(check, detail, self.loop.now))
 
     # ---------------------------------------------------------------- members
 
     def add_member(self, number: int) -> Member:
-        """Make a member that has never been started."""
+        """Create a member with an empty disk, without starting it."""
         member = Member(number, SimDisk(self._disk_random.getrandbits(32)))
         self.members[number] = member
         self._set_disk(member)
         return member
 
     def start(self, member: Member) -> None:
-        """Start a member that is down and can be started."""
+        """Start a member, unless it is running or cannot be restarted."""
         if member.running is not None or member.gone:
             return
         member.starts += 1
@@ -166,7 +170,10 @@ class World:
         task.add_done_callback(lambda task: self._ended(member, running, task), context=self.loop.world)
 
     def crash(self, member: Member, outcome: str) -> None:
-        """End a member at once; ``outcome`` says what becomes of what was not synced, "" = it stays."""
+        """Crash a member.
+
+        ``outcome`` is a key of ``OUTCOMES`` for a power loss, or "" to kill the process only.
+        """
         if member.running is None:
             return
         self.note(f"crash {member.name} {outcome}")
@@ -182,7 +189,7 @@ class World:
         self._set_disk(member)
 
     def replace_disk(self, member: Member, disk: SimDisk | None = None) -> None:
-        """Give a member that is down another disk, by default an empty one."""
+        """Replace a stopped member's disk, by default with an empty one."""
         assert member.running is None, f"{member.name} is running"
         member.disk = disk or SimDisk(self._disk_random.getrandbits(32))
         self._set_disk(member)
@@ -198,14 +205,14 @@ class World:
         self.graveyard.append(running.incarnation)
         self.network.detach(member.number)
         if (record := self.observer.ledger.members.get(member.number)) is not None:
-            record.leads = 0  # how much of what was under way reached the disk shows when it starts again
+            record.leads = 0  # the next start shows which in-flight writes reached the disk
         for answer in list(running.requests):
             if not answer.done():
-                answer.set_exception(OutcomeUnknown("the connection is lost"))
+                answer.set_exception(OutcomeUnknown("the connection was lost"))
         running.requests.clear()
 
     def _ended(self, member: Member, running: Running, task: "asyncio.Task[Any]") -> None:
-        """Note the end of a member that ended by itself."""
+        """Handle a member that stopped on its own, and fail the run unless an injected fault explains it."""
         if member.running is not running:
             return
         error = task.exception() if not task.cancelled() else None
@@ -214,19 +221,21 @@ class World:
         self.watcher.ended(self.loop.now, member.name, found)
         for one in found:
             if not is_expected(one):
-                self.fail(check_of(one), f"{member.name}: {in_words(one)}")
+                self.fail(check_of(one), f"{member.name}: {describe_error(one)}")
             elif isinstance(one, DAMAGE) and not member.rotten:
-                self.fail("refused start", f"{member.name}, whose disk never rotted: {one}")
+                self.fail("refused start", f"{member.name} reported corruption on an intact disk: {one}")
             elif isinstance(one, MemberRefused) and not member.wiped:
-                self.fail("refused start", f"{member.name}, whose disk was never wiped: {one}")
+                self.fail(
+                    "refused start", f"{member.name} was rejected although its disk was not wiped: {one}"
+                )
         self._going_down(member)
         self._bury(member)
-        # What was written is still there; the process is not.
+        # Only the process has exited, so its unsynced writes survive.
         member.disk = member.disk.kill()
         self._set_disk(member)
         refuses = running.node is None and any(isinstance(one, DAMAGE) for one in found)
         if refuses or any(isinstance(one, MemberRemoved) for one in found):
-            member.gone = str(found[0])  # anything else may be over at the next start
+            member.gone = str(found[0])  # other errors may be gone after a restart
 
     def _set_disk(self, member: Member) -> None:
         disk, random, speed = member.disk, self._disk_random, self.scenario.disk
@@ -253,19 +262,19 @@ class World:
             initial_advertise_peer_urls=(peer_url(int(name[1:])),),
             advertise_client_urls=(f"http://{name}:2379",),
             experimental_watch_progress_notify_interval=PROGRESS,
-            max_learners=100,  # how many there are is the scenario's choice
+            max_learners=100,  # the scenario decides how many learners there are
             **settings,
         )
 
     def voters(self) -> tuple[int, ...]:
-        """Return the voters as the committed log has them."""
+        """Return the voters of the latest committed configuration."""
         ledger = self.observer.ledger
         return ledger.configuration_at(len(ledger.committed)).voters
 
     def electorates(self, members: Iterable[int]) -> list[tuple[int, ...]]:
-        """Return the voters as the committed log has them, and as ``members`` have them in logs beyond it.
+        """Return the committed voter set, and every uncommitted one in the logs of ``members``.
 
-        A change is in force where it is appended (thesis §4.1), so one that is not committed counts as well.
+        A configuration takes effect as soon as it is appended (thesis §4.1), so uncommitted ones count too.
         """
         ledger = self.observer.ledger
         found = [self.voters()]
@@ -276,23 +285,24 @@ class World:
         return found
 
     def removed(self) -> tuple[int, ...]:
-        """Return who was removed for good, as the committed log has it."""
+        """Return the members whose removal is committed."""
         ledger = self.observer.ledger
         return ledger.configuration_at(len(ledger.committed)).removed
 
     # ---------------------------------------------------------------- clients
 
     async def ask(self, member: Member, message: Any) -> Any:
-        """Carry a request of the API to a member and its answer back.
+        """Send a client request to a member and return the response.
 
-        Raises NotSent (nobody listens), OutcomeUnknown (the connection is lost) and what the service raises.
+        Raises NotSent if the member is down, OutcomeUnknown if the connection is lost, or the service's
+        error.
         """
         answer: asyncio.Future[Any] = self.loop.create_future()
         self.loop.call_world_at(self.loop.now + CLIENT_SECONDS, self._deliver, member, message, answer)
         return await answer
 
     def _deliver(self, member: Member, message: Any, answer: "asyncio.Future[Any]") -> None:
-        """Let a request arrive; callbacks do what tasks could, as there are so many requests."""
+        """Deliver a request. This uses callbacks because a task per request would slow the run down."""
         running = member.running
         if answer.done():
             return
@@ -314,10 +324,10 @@ class World:
 
     @asynccontextmanager
     async def watch(self, member: Member, request: Streamed) -> AsyncIterator[AsyncIterator[Any]]:
-        """Carry a request for a stream to a member and what it brings back, while the context lasts.
+        """Open a response stream from a member for the duration of the context.
 
-        The iterator raises NotSent (nobody listens), OutcomeUnknown (the connection is lost) and what the
-        service raises.
+        The iterator raises NotSent if the member is down, OutcomeUnknown if the connection is lost, or the
+        service's error.
         """
         stream = Stream(self.loop, CLIENT_SECONDS)
         self.loop.call_world_at(self.loop.now + CLIENT_SECONDS, self._open_watch, member, request, stream)
@@ -344,7 +354,7 @@ class World:
         )
 
     async def _in(self, running: Running, work: Coroutine[Any, Any, Any]) -> Any:
-        """Let a member do something and await its end. Raises OutcomeUnknown when the member ends first."""
+        """Run ``work`` in a member and return its result. Raises OutcomeUnknown if the member stops first."""
         answer: asyncio.Future[Any] = self.loop.create_future()
         self._begin(running, work, answer, lambda task, error: _pass_on(task, error, answer))
         try:
@@ -359,7 +369,10 @@ class World:
         answer: "asyncio.Future[Any]",
         then: Callable[["asyncio.Task[Any]", BaseException | None], None],
     ) -> "asyncio.Task[Any]":
-        """Let a member do something, and then ``then``; its end meanwhile is an answer by itself."""
+        """Start ``work`` in a member and call ``then`` when it finishes.
+
+        If the member stops first, fail ``answer``.
+        """
         running.requests[answer] = None
         task = self.loop.spawn(running.incarnation, work, "request")
 
@@ -368,8 +381,8 @@ class World:
             running.incarnation.tasks.pop(task, None)
             error = None if task.cancelled() else task.exception()
             if error is not None and not is_expected(error):
-                self.fail(check_of(error), f"{running.incarnation.name}: {in_words(error)}")
-                error = OutcomeUnknown("an own bug")
+                self.fail(check_of(error), f"{running.incarnation.name}: {describe_error(error)}")
+                error = OutcomeUnknown("internal error")
             then(task, error)
 
         task.add_done_callback(done, context=self.loop.world)
@@ -386,7 +399,7 @@ class World:
         return answer
 
     async def _for_peer(self, member: int, work: Callable[[Node], Coroutine[Any, Any, Any]]) -> Any:
-        """Let a member do something for another one. Raises PeerUnavailable."""
+        """Run ``work`` in a member on behalf of a peer. Raises PeerUnavailable."""
         running = self.members[member].running
         if running is None or running.node is None:
             raise PeerUnavailable(f"member {member} is down")
@@ -396,26 +409,26 @@ class World:
             raise PeerUnavailable(f"member {member} went down") from error
 
     async def ask_node(self, member: Member, work: Coroutine[Any, Any, Any]) -> Any:
-        """Let a member that is up do something and await its end.
+        """Run ``work`` in a running member and return its result.
 
-        Raises OutcomeUnknown when the member ends first, and what the work raises.
+        Raises OutcomeUnknown if the member stops first, or the error of ``work``.
         """
         assert member.running is not None, f"{member.name} is down"
         return await self._in(member.running, work)
 
     def run_in(self, member: Member, work: Callable[[], Coroutine[Any, Any, Any]], name: str) -> None:
-        """Let a member that is up do something of which nobody awaits the end."""
+        """Start ``work`` in a running member without waiting for it."""
         assert member.running is not None, f"{member.name} is down"
         task = self.loop.spawn(member.running.incarnation, _quietly(work), name)
 
         def done(task: "asyncio.Task[None]") -> None:
             error = None if task.cancelled() else task.exception()
             if error is not None:
-                self.fail(check_of(error), f"{member.name}: {in_words(error)}")
+                self.fail(check_of(error), f"{member.name}: {describe_error(error)}")
 
         task.add_done_callback(done, context=self.loop.world)
 
-    # ---------------------------------------------------------------- witnesses
+    # ---------------------------------------------------------------- digest and events
 
     def _witness(self, source: int, target: int, frame: bytes) -> None:
         self._digest.update(_ARRIVAL.pack(source, target, self.loop.now) + frame)
@@ -429,7 +442,7 @@ class World:
 
 
 def check_of(error: BaseException) -> str:
-    """Return the name of the check that an unexpected end of a member fails, the same for the same bug."""
+    """Name the check that an unexpected error fails. The same bug always gives the same name."""
     if isinstance(error, RuleViolated):
         return f"rule {error.violation.rule.name}"
     place = error.__traceback__
@@ -440,8 +453,23 @@ def check_of(error: BaseException) -> str:
     return f"{kind.__name__}{where}"
 
 
+def describe_error(error: BaseException, *, located: bool = True) -> str:
+    """Describe an error in one line that starts with a plain sentence.
+
+    Only an unexpected exception is named by its type, which is needed to find the bug. With ``located``, such
+    an exception or a failed assertion also gets the line of the user's own code that it came from, if any.
+    """
+    if isinstance(error, RuleViolated | RaftKvError):
+        return str(error)
+    name = type(error).__name__
+    text = in_words(error) if located else f"{name}: {error}".removesuffix(": ")
+    if isinstance(error, AssertionError):
+        return "an assertion failed" + text.removeprefix(name)
+    return f"unexpected exception {text}"
+
+
 async def _quietly(work: Callable[[], Coroutine[Any, Any, Any]]) -> None:
-    """Await work that may fail by a fault that was put in."""
+    """Await ``work``, ignoring errors that injected faults can cause."""
     try:
         await work()
     except RaftKvError:
@@ -452,7 +480,7 @@ def _pass_on(task: "asyncio.Task[Any]", error: BaseException | None, answer: "as
     if answer.done():
         return
     if task.cancelled():
-        answer.set_exception(OutcomeUnknown("the member gave the request up"))
+        answer.set_exception(OutcomeUnknown("the member cancelled the request"))
     elif error is not None:
         answer.set_exception(error)
     else:

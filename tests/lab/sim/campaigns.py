@@ -1,8 +1,8 @@
-"""Many seeds of the program as it is: ``python -m tests.lab.sim.campaigns [--seeds N] [--minutes M] [--jobs N]``.
+"""Long campaign: ``python -m tests.lab.sim.campaigns [--seeds N] [--minutes M] [--jobs N]``.
 
-Goes on where docs/campaigns.md ends for the same sources, until that has ``--seeds`` runs or the time is up,
-and enters each two hundred as soon as they are done. A run that fails is named there and does not end the
-campaign. The exit code is 1 if there was one.
+Continues from the last seed that docs/campaigns.md records for the current sources, until the page has
+``--seeds`` runs or the time is up. The page is updated after every 200 seeds. A failed run is listed there
+and does not stop the campaign, but makes the exit code 1.
 """
 
 import argparse
@@ -18,14 +18,14 @@ from tests.sources import digest
 
 PAGE = Path(__file__).parents[3] / "docs" / "campaigns.md"
 FIRST = 10_000_000
-"""The first seed; no other run that is on the page had one of these."""
+"""The first seed. No other campaign on the page used seeds from this range."""
 
 AT_ONCE = 200
 _TABLE = re.compile(r"(\n## One state\n.*?\n\|[-|]+\|\n)((?:\|[^\n]*\n)*)", re.S)
 
 
 class Row(NamedTuple):
-    """What came of the seeds from ``FIRST`` on with some sources; ``hours``: of a core."""
+    """The results of the seeds from ``FIRST`` onwards for one version of the sources, with CPU ``hours``."""
 
     sources: str
     runs: int = 0
@@ -34,7 +34,7 @@ class Row(NamedTuple):
     failed: str = "none"
 
     def after(self, totals: Totals) -> "Row":
-        """Return the row with what came of more seeds."""
+        """Return the row with more results added."""
         failed = [f"{seed}: {check}" for seed, check in sorted(totals.failed.items())]
         before = [] if self.failed == "none" else [self.failed]
         return Row(
@@ -46,15 +46,15 @@ class Row(NamedTuple):
         )
 
     def __str__(self) -> str:
-        """Return the line of the table."""
+        """Format the row as a table line."""
         numbers = f"{self.runs:,} | {self.operations:,} | {self.hours:.2f}"
         return f"| `{self.sources}` | {numbers} | {self.failed} |\n"
 
 
 def rows_of(page: str) -> list[Row]:
-    """Return what the page has."""
+    """Parse the rows of the page's table."""
     table = _TABLE.search(page)
-    assert table is not None, f"{PAGE.name} has no table of one state"
+    assert table is not None, f"{PAGE.name} has no results table"
     rows = []
     for line in table[2].splitlines():
         sources, runs, operations, hours, failed = (cell.strip("` ") for cell in line.split("|")[1:-1])
@@ -65,13 +65,13 @@ def rows_of(page: str) -> list[Row]:
 
 
 def entered(row: Row, page: str) -> str:
-    """Return the page with a row, in the place of what it had of the same sources."""
+    """Return the page with this row, replacing any row for the same sources."""
     rows = {one.sources: one for one in (*rows_of(page), row)}
     return _TABLE.sub(lambda table: table[1] + "".join(map(str, rows.values())), page)
 
 
 def sources_of_a_run() -> str:
-    """Run a seed, and return the digest of all of raftkv that was loaded for that."""
+    """Run one seed, and return a digest of all raftkv modules that it loaded."""
     run_seed(Job(), 0)
     modules = [module for name, module in sys.modules.items() if name.partition(".")[0] == "raftkv"]
     return digest({str(module.__file__) for module in modules})
@@ -82,7 +82,9 @@ def main(words: list[str]) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.lab.sim.campaigns", description=__doc__)
     parser.add_argument("--seeds", type=int, default=20_000, metavar="N", help="in all (default: 20000)")
     parser.add_argument("--minutes", type=float, default=60.0, metavar="M", help="at most (default: 60)")
-    parser.add_argument("--jobs", type=int, default=os.cpu_count(), metavar="N", help="seeds run at once")
+    parser.add_argument(
+        "--jobs", type=int, default=os.cpu_count(), metavar="N", help="seeds to run in parallel"
+    )
     arguments = parser.parse_args(words)
     end = time.monotonic() + 60 * arguments.minutes
     sources = sources_of_a_run()

@@ -1,4 +1,4 @@
-"""What tests of the simulator share."""
+"""Fixtures for the simulator's tests."""
 
 from collections.abc import Iterator
 
@@ -9,7 +9,7 @@ from tests.lab.sim.stage import Stage
 
 @pytest.fixture
 def stage() -> Iterator[Stage]:
-    """Three members, one of whom leads."""
+    """A running cluster of three members with a leader."""
     one = Stage()
     one.leader()
     yield one

@@ -1,9 +1,9 @@
-"""The same seed gives the same run, in every process: digests of many seeds, and two lists of them compared.
+"""Prints the digests of a range of seeds, or compares them between processes and Python versions.
 
-``python -m tests.lab.sim.digests 0..1000`` prints a line a seed. With ``--with PYTHON`` (once for each other
-interpreter; the packages have to be there) it runs them here and there, each process with a hash seed of
-its own, and names every seed that differs; the exit code is 1 then. ``--installed`` compares with a second
-process of this Python and with each other one that is installed, and brings the packages.
+``python -m tests.lab.sim.digests 0..1000`` prints one line per seed. With ``--with PYTHON`` (repeatable; that
+interpreter needs the dependencies) it runs the seeds under each interpreter with a different hash seed, lists
+every seed that differs, and exits with 1 if any does. ``--installed`` compares with a second process of this
+Python and with every other installed version, and installs their dependencies itself.
 """
 
 import argparse
@@ -26,11 +26,11 @@ from tests.lab.sim.pythons import Python, installed_pythons, this_python, versio
 ROOT = Path(__file__).parents[3]
 
 SHORT_SECONDS = 4.0
-"""When a short run heals."""
+"""The time in seconds at which a shortened run heals."""
 
 
 def scenario_of(seed: int, *, short: bool) -> Scenario:
-    """Return the scenario of a seed, or its first seconds."""
+    """Return a seed's scenario, optionally shortened to ``SHORT_SECONDS``."""
     scenario = draw_scenario(seed, profile_named("default"))
     if not short or scenario.heal is None:
         return scenario
@@ -43,13 +43,13 @@ def scenario_of(seed: int, *, short: bool) -> Scenario:
 
 
 def digest_of(seed: int, *, short: bool = True) -> str:
-    """Run a seed and return what stands for all that happened, and what came of it."""
+    """Run a seed and return a line with its digest and verdict."""
     result = run_scenario(scenario_of(seed, short=short))
     return f"{seed} {result.digest} {result.check or 'passed'}"
 
 
 def digests_elsewhere(python: Python, seeds: range, hash_seed: int, *, short: bool = True) -> list[str]:
-    """Return the lines of another process."""
+    """Run the seeds in a subprocess and return its lines."""
     command = [python.executable, "-m", "tests.lab.sim.digests", f"{seeds.start}..{seeds.stop}"]
     environment = {**python.environment(), "PYTHONHASHSEED": str(hash_seed)}
     done = subprocess.run(
@@ -66,7 +66,7 @@ def digests_elsewhere(python: Python, seeds: range, hash_seed: int, *, short: bo
 
 
 def compare(seeds: range, pythons: Sequence[Python], *, short: bool = True) -> list[str]:
-    """Return what differs from the first interpreter; each has a hash seed of its own: 1, 2, and so on."""
+    """Return the differences from the first interpreter. Each process gets its own hash seed."""
     with ThreadPoolExecutor(os.cpu_count()) as workers:
         run = partial(digests_elsewhere, short=short)
         numbers = range(1, len(pythons) + 1)
@@ -80,7 +80,7 @@ def compare(seeds: range, pythons: Sequence[Python], *, short: bool = True) -> l
 
 
 def differences(some: Sequence[str], others: Sequence[str]) -> list[str]:
-    """Return what differs between two lists of lines."""
+    """Describe the lines that differ between two lists."""
     assert len(some) == len(others), f"{len(some)} seeds and {len(others)}"
     return [f"{one}, and then {other}" for one, other in zip(some, others, strict=True) if one != other]
 

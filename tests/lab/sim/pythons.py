@@ -1,7 +1,8 @@
-"""The other Pythons of this computer that raftkv supports, and what the simulator needs under them.
+"""Finds the other supported Python versions on this machine and prepares them to run the simulator.
 
-One is found as ``python3.X`` on PATH, or among pyenv's versions. What is not installed is left out; what is
-there and does not work raises ``BrokenPython``, so that no comparison is lost unnoticed.
+Interpreters are looked up as ``python3.X`` on PATH and among pyenv's versions. A version that is not
+installed is left out. One that is installed but broken raises ``BrokenPython``, so that no comparison is
+skipped silently.
 """
 
 import os
@@ -16,52 +17,52 @@ from typing import NamedTuple
 
 SUPPORTED = ("3.11", "3.12", "3.13", "3.14")
 NEEDED = ("msgpack",)
-"""What ``raftkv.lab.sim`` imports that is not of the standard library: no web server, no event loop in C."""
+"""The simulator's only third-party dependencies."""
 
 STARTUP_SECONDS = 60
 INSTALL_SECONDS = 300
 
 
 class BrokenPython(Exception):
-    """An interpreter is installed and can't be used."""
+    """An interpreter is installed but cannot be used."""
 
 
 class Python(NamedTuple):
-    """An interpreter, and the folder that holds packages for it (None: it has them)."""
+    """An interpreter, and the directory with its dependencies (None if it already has them)."""
 
     version: str
     executable: str
     packages: Path | None = None
 
     def environment(self) -> dict[str, str]:
-        """Return this process's environment, with the packages."""
+        """Return the environment in which to run this interpreter."""
         return {**os.environ, **({"PYTHONPATH": str(self.packages)} if self.packages else {})}
 
 
 def this_python() -> Python:
-    """Return the interpreter that runs."""
+    """Return the current interpreter."""
     return Python(".".join(map(str, sys.version_info[:3])), sys.executable)
 
 
 def installed_pythons(folder: Path) -> list[Python]:
-    """Return one interpreter of each other supported version, made ready with packages in that folder."""
+    """Return one interpreter per other supported version, with dependencies installed under ``folder``."""
     return [with_packages(python, folder / python.version) for python in other_pythons()]
 
 
 def other_pythons() -> list[Python]:
-    """Return one installed interpreter of each supported version, without that of this process."""
+    """Return one installed interpreter per supported version, except the current version."""
     own = ".".join(map(str, sys.version_info[:2]))
     found = [installed(minor) for minor in SUPPORTED if minor != own]
     return [python for python in found if python is not None]
 
 
 def versions(pythons: Iterable[Python]) -> str:
-    """Return the versions as a list to read."""
+    """Format the versions as a comma-separated list."""
     return ", ".join(python.version for python in pythons)
 
 
 def installed(minor: str) -> Python | None:
-    """Return the first interpreter of a version such as ``3.12`` that starts; None when there is none."""
+    """Return the first working interpreter of a version such as ``3.12``, or None if none is installed."""
     broken: list[str] = []
     for path in [*on_path(f"python{minor}"), *of_pyenv(minor)]:
         program = "import sys; print('.'.join(map(str, sys.version_info[:3])))"
@@ -69,22 +70,22 @@ def installed(minor: str) -> Python | None:
         found = done.stdout.strip()
         if done.returncode == 0 and found.startswith(minor + "."):
             return Python(found, str(path))
-        # A version manager puts a script for every name that any of its versions has into this folder.
+        # A version manager creates shims for all its versions, including inactive ones.
         if path.parent.name != "shims":
-            broken.append(f"{path} is there and does not work as Python {minor}: {told(done)}")
+            broken.append(f"{path} exists but does not work as Python {minor}: {told(done)}")
     if broken:
         raise BrokenPython("\n".join(broken))
     return None
 
 
 def on_path(name: str) -> list[Path]:
-    """Return every program of that name, in the order of PATH."""
+    """Return every executable with this name, in PATH order."""
     folders = [Path(folder) for folder in os.environ.get("PATH", "").split(os.pathsep) if folder]
     return [folder / name for folder in folders if os.access(folder / name, os.X_OK)]
 
 
 def of_pyenv(minor: str) -> list[Path]:
-    """Return pyenv's releases of a version, the newest first."""
+    """Return pyenv's releases of a version, newest first."""
     if shutil.which("pyenv") is None:
         return []
     done = run(["pyenv", "root"], STARTUP_SECONDS)
@@ -97,9 +98,9 @@ def of_pyenv(minor: str) -> list[Path]:
 
 
 def with_packages(python: Python, folder: Path) -> Python:
-    """Install what the simulator needs into a new folder, for that interpreter, in the versions used here.
+    """Install the simulator's dependencies for an interpreter into a new directory, in the same versions.
 
-    pip works for the other interpreter but is this one's: many a system's Python has neither pip nor venv.
+    This uses the current interpreter's pip, because many system Pythons have neither pip nor venv.
     """
     wanted = [f"{name}=={version(name)}" for name in NEEDED]
     pip = [sys.executable, "-m", "pip", "--python", python.executable, "install", "--target", str(folder)]
@@ -114,7 +115,7 @@ def with_packages(python: Python, folder: Path) -> Python:
 
 
 def run(command: list[str], seconds: float, **settings: str) -> subprocess.CompletedProcess[str]:
-    """Run a command; one that can't be run or takes too long ends with -1."""
+    """Run a command. If it cannot start or times out, the return code is -1."""
     environment = {**os.environ, **settings}
     try:
         return subprocess.run(
@@ -131,5 +132,5 @@ def run(command: list[str], seconds: float, **settings: str) -> subprocess.Compl
 
 
 def told(done: subprocess.CompletedProcess[str]) -> str:
-    """Return how a command ended and the end of what it said."""
+    """Return a command's exit code and the end of its output."""
     return f"exit code {done.returncode}\n{(done.stdout + done.stderr).strip()[-1500:]}"

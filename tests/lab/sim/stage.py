@@ -1,4 +1,4 @@
-"""A simulated world whose faults a test plays one by one."""
+"""A simulated cluster into which a test injects faults one at a time."""
 
 import asyncio
 from collections.abc import Callable
@@ -12,7 +12,7 @@ from raftkv.raft import Role
 
 
 class Stage:
-    """Members that run, and a driver: ``play`` is one line of a scenario, now."""
+    """Running members and a driver. ``play`` executes scenario lines immediately."""
 
     def __init__(self, scenario: Scenario | None = None) -> None:
         self.loop = SimLoop()

@@ -1,4 +1,4 @@
-"""Beyond repair: who can't serve refuses, who can serves, and nobody is wrong."""
+"""``beyond repair`` scenarios: the cluster serves if a majority can start, and is never wrong."""
 
 from dataclasses import replace
 
@@ -48,28 +48,30 @@ def hit(result: Result) -> dict[str, int]:
     return {mark: count for mark, count in result.coverage.items() if "disk" in mark}
 
 
-def test_where_all_disks_are_damaged_the_cluster_refuses_and_the_run_passes() -> None:
+def test_run_passes_when_all_members_reject_their_corrupt_disks() -> None:
     result = run_scenario(scenario(*damaged(1, 2, 3)))
     assert result.passed, result.detail
     assert hit(result) == {"damaged disk refused": 3, "too few sound disks": 1}
-    assert result.note.startswith("too few disks are sound to serve: n1: data/wal/") and "n3: " in result.note
+    assert (
+        result.note.startswith("too few disks are intact to serve: n1: data/wal/") and "n3: " in result.note
+    )
 
 
-def test_who_is_left_is_asked_and_does_not_serve() -> None:
+def test_remaining_minority_gets_requests_and_does_not_serve() -> None:
     result = run_scenario(scenario(*damaged(1, 2)))
     assert result.passed, result.detail
     assert hit(result) == {"damaged disk refused": 2, "too few sound disks": 1}
     assert result.operations > result.completed > 0
 
 
-def test_where_a_majority_can_start_it_has_to_serve() -> None:
+def test_majority_that_can_start_must_serve() -> None:
     result = run_scenario(scenario(*damaged(2)))
     assert result.passed, result.detail
     assert hit(result) == {"damaged disk refused": 1} and result.note == ""
 
 
-def test_a_damaged_member_that_was_not_started_again_is_tried_at_the_end() -> None:
-    """Its spare snapshot is no loss: with it there is a majority, which must serve."""
+def test_stopped_member_with_a_corrupt_disk_is_started_at_healing() -> None:
+    """Only a spare snapshot is corrupt, so the member completes a majority, which must serve."""
     down = [line for line in damaged(1) if "start" not in line]
     spare = ["at 2 snapshot n2", "at 3.5 crash n2 all", "at 3.6 damage n2 snapshot flip"]
     result = run_scenario(scenario(*down, *spare))
@@ -77,19 +79,18 @@ def test_a_damaged_member_that_was_not_started_again_is_tried_at_the_end() -> No
     assert hit(result) == {"damaged disk refused": 1, "damaged disk survived": 1} and result.note == ""
 
 
-def test_without_the_line_a_majority_is_spared() -> None:
+def test_majority_is_spared_without_beyond_repair() -> None:
     result = run_scenario(scenario(*damaged(1, 2, 3), beyond=False))
     assert result.passed and hit(result) == {"damaged disk refused": 1}
 
 
-def test_a_scenario_beyond_repair_is_replayed_from_its_text() -> None:
+def test_beyond_repair_scenario_replays_from_its_text() -> None:
     one = draw_scenario(1, profile_named("beyond"))
     first, again = run_scenario(one), run_scenario(parse_scenario(format_scenario(one)))
     assert (first.digest, first.note) == (again.digest, again.note)
 
 
-def test_those_that_can_not_go_on_must_lack_the_damaged_ones() -> None:
-    """Only damage excuses standing still."""
+def test_only_corruption_excuses_a_missing_majority() -> None:
     stage = Stage(Scenario(beyond_repair=True))
     stage.leader()
     members = [stage.member(number) for number in (1, 2, 3)]
@@ -103,14 +104,15 @@ def test_those_that_can_not_go_on_must_lack_the_damaged_ones() -> None:
     stage.close()
 
 
-def test_a_member_that_neither_comes_up_nor_refuses_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_member_that_hangs_at_startup_fails_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(healing, "START_SECONDS", -1.0)
     result = run_scenario(scenario("at 3.5 crash n1 all"))
-    assert result.check == "liveness of members" and result.detail == "n1 neither came up nor refused"
+    assert (
+        result.check == "liveness of members" and result.detail == "n1 neither started nor reported an error"
+    )
 
 
-def test_who_is_left_must_have_the_right_content(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A member that nobody can ask any more is still looked at."""
+def test_state_of_a_remaining_minority_is_checked(monkeypatch: pytest.MonkeyPatch) -> None:
     honest = Machine.digest
     seen: list[Machine] = []
 
@@ -120,10 +122,10 @@ def test_who_is_left_must_have_the_right_content(monkeypatch: pytest.MonkeyPatch
 
     monkeypatch.setattr(Machine, "digest", digest)
     result = run_scenario(scenario(*damaged(1, 2)))
-    assert result.check == "equal content" and result.detail.startswith("the content of n3 at ")
+    assert result.check == "equal content" and result.detail.startswith("the state of n3 at ")
 
 
-def test_shrinking_keeps_the_mode_only_where_it_is_needed() -> None:
+def test_shrinking_drops_beyond_repair_when_it_is_not_needed() -> None:
     """The bug needs one damaged disk, not several."""
     with installed(mutant_named("W2")):
         failing = scenario("at 3.5 crash n1 all", "at 3.6 damage n1 wal flip", "at 4 start n1")

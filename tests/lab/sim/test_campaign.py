@@ -1,4 +1,4 @@
-"""Campaigns: every seed once, bounded, stopped by a failure, the same wherever they run."""
+"""Campaigns: scheduling of seeds, executors, totals, and custom cores."""
 
 from collections.abc import Callable, Iterator
 from concurrent.futures import BrokenExecutor, Executor, Future
@@ -37,7 +37,7 @@ FAST = Job("calm", core=BROKEN)
 
 
 class Delayed(Executor):
-    """Gives results only when it is told to, in the order it is told."""
+    """Executor that completes the newest of its futures whenever three are pending."""
 
     def __init__(self, outcome: Callable[[int], Result]) -> None:
         self.outcome = outcome
@@ -47,7 +47,7 @@ class Delayed(Executor):
         future: Future[Any] = Future()
         self.submitted.append((args[1], future))
         under_way = sum(not future.done() for _, future in self.submitted)
-        if under_way == 3:  # as many as the tests allow: the last one is done first
+        if under_way == 3:  # the tests' in-flight limit
             self.finish()
         return future
 
@@ -60,14 +60,14 @@ def seeds_of(results: Iterator[Result]) -> list[int]:
     return [result.seed for result in results]
 
 
-def test_results_come_as_they_are_done_and_no_more_are_under_way_than_allowed() -> None:
+def test_results_arrive_in_completion_order_within_the_in_flight_limit() -> None:
     executor = Delayed(Result)
     results = run_seeds(FAST, count(), executor, 3)
     assert next(results).seed == 2
     assert [seed for seed, _ in executor.submitted] == [0, 1, 2]
     assert [next(results).seed for _ in range(2)] == [3, 4]
     results.close()  # type: ignore[attr-defined]
-    assert all(future.done() for _, future in executor.submitted), "what was not begun is called off"
+    assert all(future.done() for _, future in executor.submitted), "pending seeds are cancelled"
 
 
 def test_every_seed_is_run_once() -> None:
@@ -78,20 +78,20 @@ def test_the_first_failure_ends_the_campaign() -> None:
     assert seeds_of(run_seeds(FAST, count(7), InThisThread(), 1)) == [7]
 
 
-def test_a_campaign_that_keeps_going_tells_every_failure() -> None:
+def test_keep_going_reports_every_failure() -> None:
     results = list(run_seeds(FAST, iter(range(3)), InThisThread(), 1, keep_going=True))
     assert [result.check for result in results] == ["rule sent_term_is_durable"] * 3
 
 
-def test_a_run_that_raises_is_a_failure_of_its_seed() -> None:
-    """An own bug of the simulator must not hide which seed shows it."""
+def test_exception_in_a_run_is_a_failure_of_its_seed() -> None:
+    """A bug in the simulator must not hide which seed triggers it."""
     broken = Job("calm", core="tests.raft.overrides:OVERRIDES_THAT_ARE_NOT")
     (result,) = run_seeds(broken, iter([4]), InThisThread(), 1)
     assert (result.seed, result.check) == (4, "simulator")
-    assert result.detail.startswith("ConfigError: --core ")
+    assert result.detail.startswith("--core ")
 
 
-def test_workers_that_are_lost_end_the_campaign() -> None:
+def test_dead_workers_end_the_campaign() -> None:
     class Lost(Executor):
         def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> "Future[Any]":
             future: Future[Any] = Future()
@@ -102,8 +102,8 @@ def test_workers_that_are_lost_end_the_campaign() -> None:
         next(run_seeds(FAST, count(), Lost(), 1))
 
 
-def test_other_processes_come_to_the_same_results() -> None:
-    """Each has a hash seed of its own."""
+def test_worker_processes_give_the_same_digests() -> None:
+    """Each process has its own hash seed."""
     here = {one.seed: one.digest for one in run_seeds(Job(), iter(range(2)), InThisThread(), 1)}
     with local_executor(2) as pool:
         there = {one.seed: one.digest for one in run_seeds(Job(), iter(range(2)), pool, 3)}
@@ -111,8 +111,7 @@ def test_other_processes_come_to_the_same_results() -> None:
     assert len(set(here.values())) == 2
 
 
-def test_a_dask_cluster_comes_to_the_same_results() -> None:
-    """Two workers, each a process of its own."""
+def test_dask_cluster_gives_the_same_digests() -> None:
     here = {
         one.seed: one.digest for one in run_seeds(FAST, iter(range(4)), InThisThread(), 1, keep_going=True)
     }
@@ -127,7 +126,7 @@ def test_a_dask_cluster_comes_to_the_same_results() -> None:
         assert {one.seed: one.digest for one in results} == here
 
 
-def test_a_dask_cluster_that_is_not_there_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unreachable_dask_scheduler_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftkv.lab.sim.search.dask.CONNECT_SECONDS", 1)
     with (
         pytest.raises(ConfigError, match=r"--dask tcp://127\.0\.0\.1:1"),
@@ -170,8 +169,8 @@ def test_totals_are_sums() -> None:
     }
 
 
-def test_kinds_of_faults_that_never_came_are_named() -> None:
-    """Each that a scenario may have is known, with partitions by their names."""
+def test_fault_kinds_that_never_fired_are_listed() -> None:
+    """``FAULTS`` covers every scenario fault and every partition shape."""
     driver = Driver(World(Scenario(), loop := SimLoop()))
     assert {*FAULTS} == {*driver._verbs, *PARTITIONS.values()} - {RECOVERY}
     loop.close()
@@ -180,7 +179,7 @@ def test_kinds_of_faults_that_never_came_are_named() -> None:
     assert totals.never_fired == [kind for kind in FAULTS if kind not in ("ring", "crash")]
 
 
-def test_a_mark_that_was_never_hit_is_named() -> None:
+def test_coverage_marks_that_were_never_hit_are_listed() -> None:
     totals = Totals()
     totals.add(Result(1, coverage={"torn tail cut": 1}))
     assert "torn tail cut" not in totals.never_hit
@@ -196,12 +195,12 @@ def test_a_mark_that_was_never_hit_is_named() -> None:
         ("raftkv.raft.core:Fart", "there is no class Fart"),
     ],
 )
-def test_a_core_that_can_not_be_found_is_named(name: str, reason: str) -> None:
+def test_missing_core_is_reported_with_the_reason(name: str, reason: str) -> None:
     with pytest.raises(ConfigError, match=f"--core {name}: .*{reason}"):
         core_named(name)
 
 
-def test_a_core_that_does_not_load_or_breaks_is_told_with_the_line(tmp_path: Path) -> None:
+def test_error_in_a_custom_core_is_reported_with_its_line(tmp_path: Path) -> None:
     file = tmp_path / "mine.py"
     file.write_text("class Mine(\n", encoding="utf-8")
     with pytest.raises(ConfigError, match=r"SyntaxError: .* \(mine.py, line 1\)$"):
@@ -214,8 +213,8 @@ def test_a_core_that_does_not_load_or_breaks_is_told_with_the_line(tmp_path: Pat
     assert in_words(KeyError()) == "KeyError"
 
 
-def test_a_core_is_not_asked_for_what_it_does_without() -> None:
-    """The right answer to exercise 14 has no snapshots, and its members stay the same."""
+def test_core_is_spared_faults_that_it_does_not_support() -> None:
+    """The solution of exercise 14 has neither snapshots nor membership changes."""
     whole, job = Job(), Job(core="raftkv.classroom.exercises.ex14_cluster.solution:MyRaft")
     drawn = [{fault.kind for seed in range(9) for fault in one.scenario(seed).faults} for one in (whole, job)]
     assert {"snapshot", "transfer"} <= drawn[0]
@@ -224,6 +223,6 @@ def test_a_core_is_not_asked_for_what_it_does_without() -> None:
     assert result.passed, result.detail
 
 
-def test_a_job_says_itself_on_the_command_line() -> None:
+def test_job_converts_to_command_line_options() -> None:
     assert Job("calm", 5, "x.py:C").options() == ["--profile", "calm", "--nodes", "5", "--core", "x.py:C"]
     assert campaign.Job().options() == ["--profile", "default", "--nodes", "3"]

@@ -1,4 +1,4 @@
-"""What the page of campaigns keeps."""
+"""The results table in docs/campaigns.md."""
 
 from raftkv.lab.sim.search.campaign import Totals
 from tests.lab.sim.campaigns import PAGE, Row, entered, rows_of

@@ -1,4 +1,4 @@
-"""What leaves a member is held against the log on its disk, and the rules learn of votes that go ahead."""
+"""The check that compares outgoing messages with the sender's WAL."""
 
 from collections.abc import Callable
 
@@ -36,7 +36,7 @@ CLAIMS: list[tuple[Callable[[int, int, int], Message], bool]] = [
 
 
 @pytest.mark.parametrize("number", range(len(CLAIMS)))
-def test_a_message_may_claim_what_is_on_the_disk_and_no_more(stage: Stage, number: int) -> None:
+def test_message_may_claim_only_what_is_on_disk(stage: Stage, number: int) -> None:
     node = stage.member(1).node
     assert node is not None
     message, is_true = CLAIMS[number]
@@ -52,8 +52,8 @@ def test_a_node_that_sends_before_it_saves_is_caught() -> None:
         assert run_scenario(scenario).check == CHECK
 
 
-def test_a_vote_that_goes_ahead_of_entries_without_room_counts(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The core hears of its Write only when the entries before it have room; the vote has left by then."""
+def test_vote_saved_ahead_of_entries_on_a_full_disk_counts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The vote is sent before the core learns that it is durable, which waits for the earlier entries."""
     gone_ahead = []
     go_ahead = Writer._go_ahead
 

@@ -1,4 +1,4 @@
-"""``raftkv sim``: what it prints, what it exits with, and that its advice works."""
+"""``raftkv sim``: output, exit codes, and the commands that it suggests."""
 
 import json
 import re
@@ -30,7 +30,7 @@ CHECK = "rule sent_term_is_durable"
 
 @pytest.fixture(autouse=True)
 def _signals() -> Iterator[None]:
-    """Take back what the command does to this process."""
+    """Restore the signal handler that the command installs."""
     before = signal.getsignal(signal.SIGTERM)
     yield
     signal.signal(signal.SIGTERM, before)
@@ -50,10 +50,10 @@ def test_a_campaign_that_passes_prints_a_summary(capsys: pytest.CaptureFixture[s
     for part in ("seeds/s", "x real time", "operations  ", "faults      none", "messages    ", "rules "):
         assert part in output
     assert re.search(r"^never hit   .*torn tail cut", output, re.M)
-    assert errors == "", "no bar where there is no terminal"
+    assert errors == "", "no progress bar without a terminal"
 
 
-def test_a_failing_seed_ends_the_campaign_and_its_commands_work(
+def test_failing_seed_ends_the_campaign_and_suggested_commands_work(
     capsys: pytest.CaptureFixture[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert main(["sim", "run", "--core", BROKEN, "--profile", "calm", "--seeds", "5..9"]) == 1
@@ -74,7 +74,7 @@ def test_a_failing_seed_ends_the_campaign_and_its_commands_work(
     assert "passed: digest " in capsys.readouterr().out
 
 
-def test_json_has_an_object_a_seed_and_the_summary_last(capsys: pytest.CaptureFixture[str]) -> None:
+def test_json_has_one_object_per_seed_and_the_summary_last(capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["sim", "run", "--core", BROKEN, "--profile", "calm", "--seeds", "0..3", "--keep-going"]
     assert main([*arguments, "--json"]) == 1
     *seeds, summary = lines_of(capsys.readouterr().out)
@@ -99,7 +99,7 @@ def test_time_without_seeds_begins_with_seed_0(capsys: pytest.CaptureFixture[str
 
 
 @pytest.mark.parametrize("as_json", [False, True])
-def test_who_ends_a_campaign_is_told_what_it_came_to(
+def test_interrupted_campaign_prints_its_summary(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, *, as_json: bool
 ) -> None:
     def interrupted(*_: object, **__: object) -> Iterator[Result]:
@@ -131,7 +131,7 @@ def test_a_seed_is_replayed_with_its_digest(capsys: pytest.CaptureFixture[str]) 
 
 
 def record(path: Path) -> None:
-    """Write the record of a member that hears nobody."""
+    """Write the core record of a member that receives no messages."""
     with path.open("xb") as stream:
         log, state = [bootstrap_entry((1, 2, 3), b"")], HardState(1, 0, 1)
         core = RecordedCore(make_core, RecordFile(stream, discard), 1, log, state, rng=Random(1))
@@ -140,14 +140,14 @@ def record(path: Path) -> None:
             core.ready()
 
 
-def test_a_run_in_which_nobody_could_serve_says_why(
+def test_run_without_an_intact_majority_prints_a_note(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     damage = [f"at 2 kill n{number}\nat 2.1 damage n{number} wal gone" for number in (1, 2)]
     script = tmp_path / "lost.txt"
     script.write_text("\n".join(("# raftkv scenario 1", "beyond repair", *damage, "heal at 3 with n1 n2 n3")))
     assert main(["sim", "replay", str(script)]) == 0
-    assert re.search(r"^  too few disks are sound to serve: n1: .*, n2: ", capsys.readouterr().out, re.M)
+    assert re.search(r"^  too few disks are intact to serve: n1: .*, n2: ", capsys.readouterr().out, re.M)
     assert main(["sim", "replay", str(script), "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["note"].startswith("too few disks")
 
@@ -160,7 +160,7 @@ def test_a_record_of_a_live_core_is_replayed_bit_for_bit(
     assert capsys.readouterr().out.endswith("all 101 calls replayed, bit for bit as recorded\n")
 
 
-def test_a_record_that_was_cut_short_is_told(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_truncated_record_is_reported(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     file = tmp_path / "n1.record"
     record(file)
     whole = file.read_bytes()
@@ -173,7 +173,7 @@ def test_a_record_that_was_cut_short_is_told(capsys: pytest.CaptureFixture[str],
     assert f"of which it has {verdict['incomplete_bytes']} bytes" in told
 
 
-def test_a_record_is_not_drawn(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_html_is_rejected_for_a_record(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     record(tmp_path / "n1.record")
     page = tmp_path / "page.html"
     assert main(["sim", "replay", "--record", str(tmp_path / "n1.record"), "--html", str(page)]) == 2
@@ -193,7 +193,7 @@ def test_the_first_call_that_differs_is_named(capsys: pytest.CaptureFixture[str]
 # ---------------------------------------------------------------- sim shrink
 
 
-def test_a_script_is_printed_where_no_file_is_named(capsys: pytest.CaptureFixture[str]) -> None:
+def test_shrunk_scenario_is_printed_without_an_output_file(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["sim", "shrink", "1", "--profile", "calm", "--core", BROKEN]) == 0
     output, errors = capsys.readouterr()
     assert output.startswith(f"# raftkv scenario 1\n# {CHECK}: ")
@@ -201,7 +201,7 @@ def test_a_script_is_printed_where_no_file_is_named(capsys: pytest.CaptureFixtur
     assert errors.startswith(f"{CHECK}: {len(output.splitlines())} lines after ")
 
 
-def test_a_limit_that_ended_the_search_is_told(capsys: pytest.CaptureFixture[str]) -> None:
+def test_reaching_the_shrink_limit_is_reported(capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["sim", "shrink", "1", "--profile", "calm", "--core", BROKEN, "--runs", "2"]
     assert main(arguments) == 0
     assert "a limit was reached" in capsys.readouterr().err
@@ -220,7 +220,7 @@ def test_a_limit_that_ended_the_search_is_told(capsys: pytest.CaptureFixture[str
         (["run", "--seeds", "5..2"], "there are none"),
         (["run", "--seeds", "a..b"], "use A..B"),
         (["run", "--time", "soon"], "use a time as 60s"),
-        (["run", "--profile", "odd"], "there are default"),
+        (["run", "--profile", "odd"], "use one of default"),
         (["run", "--core", "nowhere.py:C"], "there is no file"),
         (["replay"], "name a seed, a script, or --record FILE"),
         (["replay", "1", "--record", "x"], "name a seed, a script, or --record FILE"),
@@ -229,14 +229,14 @@ def test_a_limit_that_ended_the_search_is_told(capsys: pytest.CaptureFixture[str
         (["shrink", "0", "--profile", "calm"], "there is nothing to shrink"),
     ],
 )
-def test_wrong_usage_is_named_and_exits_with_two(
+def test_usage_error_gives_the_reason_and_exit_code_2(
     capsys: pytest.CaptureFixture[str], arguments: list[str], reason: str
 ) -> None:
     assert main(["sim", *arguments]) == 2
     assert reason in capsys.readouterr().err
 
 
-def test_a_file_that_is_no_script_is_told_with_its_line(
+def test_invalid_scenario_file_is_reported_with_its_line(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     (tmp_path / "a.txt").write_text("# raftkv scenario 1\nnodes 3\nat noon crash n1 all\n", encoding="utf-8")
@@ -245,7 +245,7 @@ def test_a_file_that_is_no_script_is_told_with_its_line(
 
 
 @pytest.mark.parametrize("text", ["0", "-1", "many", ""])
-def test_numbers_of_jobs_are_checked(capsys: pytest.CaptureFixture[str], text: str) -> None:
+def test_invalid_job_count_is_rejected(capsys: pytest.CaptureFixture[str], text: str) -> None:
     with pytest.raises(SystemExit) as ended:
         main(["sim", "run", "--jobs", text])
     assert ended.value.code == 2
@@ -255,17 +255,17 @@ def test_numbers_of_jobs_are_checked(capsys: pytest.CaptureFixture[str], text: s
 @pytest.mark.parametrize(
     ("text", "seconds"), [("60s", 60), ("5m", 300), ("1h", 3600), ("90", 90), ("1.5s", 1.5)]
 )
-def test_times_are_read(text: str, seconds: float) -> None:
+def test_durations_are_parsed(text: str, seconds: float) -> None:
     assert times.parse_seconds(text) == seconds
 
 
 @pytest.mark.parametrize("text", ["nan", "inf", "0", "s", "1y", "-1s"])
-def test_what_is_no_time_is_refused(text: str) -> None:
+def test_invalid_duration_is_rejected(text: str) -> None:
     with pytest.raises(ConfigError, match="use a time as"):
         times.parse_seconds(text)
 
 
-# ---------------------------------------------------------------- the bar
+# ---------------------------------------------------------------- the progress bar
 
 
 class Terminal(StringIO):
@@ -273,7 +273,7 @@ class Terminal(StringIO):
         return True
 
 
-def test_a_terminal_shows_how_far_it_is_and_is_left_clean() -> None:
+def test_progress_bar_is_shown_and_cleared_on_a_terminal() -> None:
     stream = Terminal()
     with Progress(stream, 10, None) as bar:
         bar.show(5, "0 failed")

@@ -1,4 +1,4 @@
-"""Damage to what was durable: each way does what it says, and none of it can pass for a crash."""
+"""Disk corruption: the effect of each kind, and that none can be mistaken for a torn tail."""
 
 import asyncio
 from collections import Counter
@@ -26,7 +26,7 @@ OUTCOMES = ("", "nothing", "all", "sectors", "torn")
 
 
 def disks_of(seed: int, puts: int, snapshot_count: int, outcome: str) -> list[SimDisk]:
-    """Return the disks of a cluster that went down in the middle of writing."""
+    """Return the disks of a cluster that crashed in the middle of a write."""
     stage = Stage(Scenario(seed=seed, options={"snapshot-count": str(snapshot_count)}))
     stage.leader()
     stage.run(0.5)
@@ -51,15 +51,13 @@ def files(disk: SimDisk, folder: str) -> dict[str, bytes]:
     return {name: bytes(inode.live) for name, inode in disk.names.items() if name.startswith(folder)}
 
 
-def test_the_disk_is_worth_damaging(disk: SimDisk) -> None:
+def test_fixture_disk_has_several_segments_and_snapshots(disk: SimDisk) -> None:
     assert len(files(disk, LOG)) > 4 and len(files(disk, SNAPSHOTS)) >= 3
 
 
 @pytest.mark.parametrize("where", ["wal", "snapshot"])
 @pytest.mark.parametrize("way", WAYS)
-def test_one_file_is_damaged_durably_in_the_way_that_was_asked_for(
-    disk: SimDisk, where: str, way: str
-) -> None:
+def test_exactly_one_file_is_corrupted_durably_as_requested(disk: SimDisk, where: str, way: str) -> None:
     folder = LOG if where == "wal" else SNAPSHOTS
     for seed in range(30):
         after = disk.kill()
@@ -84,8 +82,8 @@ def test_one_file_is_damaged_durably_in_the_way_that_was_asked_for(
 
 
 @pytest.mark.parametrize("way", ["flip", "zero", "gone"])
-def test_the_last_save_stays_as_it_is(disk: SimDisk, way: str) -> None:
-    """Without it no store could tell damage from a save that the crash interrupted."""
+def test_last_wal_batch_is_never_corrupted(disk: SimDisk, way: str) -> None:
+    """Without that batch, no store could distinguish corruption from a torn tail."""
     segments = sorted(name for name in disk.names if name.endswith(".wal"))
     number, start = last_save(disk, segments)
     path = segments[number]
@@ -100,8 +98,8 @@ def test_the_last_save_stays_as_it_is(disk: SimDisk, way: str) -> None:
             assert bytes(after.content(path))[start:] == saved
 
 
-def test_rot_stays_before_the_last_save_even_if_a_torn_one_is_longer(disk: SimDisk) -> None:
-    """Seed 3000016 with lease reads and mutant R7: the bit was in the last vote that was saved."""
+def test_rot_stays_before_the_last_batch_even_if_a_torn_one_is_longer(disk: SimDisk) -> None:
+    """Regression: with seed 3000016, lease reads and mutant R7, the flip hit the last saved vote."""
     after = disk.kill()
     segments = sorted(name for name in after.names if name.endswith(".wal"))
     number, start = last_save(after, segments)
@@ -116,7 +114,7 @@ def test_rot_stays_before_the_last_save_even_if_a_torn_one_is_longer(disk: SimDi
     assert bytes(content[start:]) == saved and bytes(content[:start]) != before
 
 
-def test_one_snapshot_alone_is_damaged_where_it_is_named(disk: SimDisk) -> None:
+def test_only_the_named_snapshot_is_corrupted(disk: SimDisk) -> None:
     chosen, *others = sorted(files(disk, SNAPSHOTS))
     after = disk.kill()
     for seed in range(20):
@@ -125,23 +123,23 @@ def test_one_snapshot_alone_is_damaged_where_it_is_named(disk: SimDisk) -> None:
     assert after.content(chosen) != disk.content(chosen)
 
 
-def test_where_there_is_nothing_nothing_is_damaged() -> None:
+def test_empty_disk_is_left_alone() -> None:
     assert {damage(SimDisk(), where, way, Random(1)) for where in ("wal", "snapshot") for way in WAYS} == {""}
 
 
 @pytest.mark.parametrize(("where", "way"), [("wal", "burn"), ("lock", "flip")])
-def test_damage_that_does_not_exist_is_named(disk: SimDisk, where: str, way: str) -> None:
+def test_unknown_kind_of_damage_is_rejected(disk: SimDisk, where: str, way: str) -> None:
     with pytest.raises(
-        ConfigError, match=f"'({where}|{way})'.*(wal or snapshot|there are flip, zero, cut, gone)"
+        ConfigError, match=f"'({where}|{way})'.*(wal or snapshot|one of flip, zero, cut, gone)"
     ):
         damage(disk.kill(), where, way, Random(1))
 
 
-# ---------------------------------------------------------------- what a start makes of it
+# ---------------------------------------------------------------- recovery
 
 
 class Content(NamedTuple):
-    """What a member starts from."""
+    """The state that a member recovers from its disk."""
 
     term_and_vote: tuple[int, int]
     last_index: int
@@ -149,7 +147,7 @@ class Content(NamedTuple):
 
 
 async def read(disk: SimDisk) -> Content:
-    """Start from a disk as a member does, and apply all that is there."""
+    """Recover from a disk as a member does, and apply the whole log."""
     wal, recovered = await Wal.open(disk, LOG, segment_bytes=SEGMENT_BYTES)
     folder = SnapshotFolder(disk, SNAPSHOTS)
     try:
@@ -166,7 +164,7 @@ async def read(disk: SimDisk) -> Content:
 
 
 async def judged(seeds: range, trials: int) -> AsyncIterator[str]:
-    """Damage disks in many ways, several at once; yield what starts make of them."""
+    """Corrupt disks with random combinations of faults, and yield the outcome of each recovery."""
     for seed in seeds:
         random = Random(seed)
         shape = random.choice((20, 150, 300)), random.choice((15, 40, 100, 10_000)), random.choice(OUTCOMES)
@@ -185,13 +183,13 @@ async def _judge_one(disk: SimDisk, sound: Content, random: Random) -> str:
         return "refused"
 
 
-async def test_a_damaged_disk_is_refused_or_everything_is_still_there() -> None:
+async def test_corrupt_disk_is_rejected_or_recovered_completely() -> None:
     metrics = Counter([outcome async for outcome in judged(range(8), 40)])
     assert metrics["wrong"] == 0 and metrics["refused"] > 500 and metrics["right"] > 100
 
 
 @pytest.mark.parametrize("blind", ["_proves_durable", "_check_size"])
-async def test_a_reader_that_looks_less_closely_takes_damage_for_the_truth(
+async def test_recovery_with_a_check_disabled_returns_wrong_data(
     monkeypatch: pytest.MonkeyPatch, blind: str
 ) -> None:
     monkeypatch.setattr(recovery, blind, lambda *_: False)
@@ -199,4 +197,4 @@ async def test_a_reader_that_looks_less_closely_takes_damage_for_the_truth(
         async for outcome in outcomes:
             if outcome == "wrong":
                 return
-    raise AssertionError("nothing was taken for the truth")
+    raise AssertionError("no corruption went undetected")

@@ -1,6 +1,6 @@
-"""A seed is a whole run: the same bits in every process, and in every Python that is installed.
+"""Determinism: a seed gives the same run in every process and under every installed Python.
 
-``--long`` takes 1,000 whole runs for the 50 shortened ones.
+The default is 50 shortened runs; ``--long`` uses 1,000 complete ones.
 """
 
 import random
@@ -22,10 +22,10 @@ from tests.lab.sim.pythons import (
 )
 
 
-def test_seeds_give_the_same_digests_in_two_processes_and_in_every_python(
+def test_digests_are_equal_across_processes_and_python_versions(
     long: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Each process has a hash seed of its own."""
+    """Each process has its own hash seed."""
     seeds, short = (range(1000), False) if long else (range(50), True)
     pythons = [this_python(), this_python(), *installed_pythons(tmp_path)]
     found = compare(seeds, pythons, short=short)
@@ -40,15 +40,15 @@ def test_different_seeds_give_different_digests() -> None:
     assert digest_of(1).split()[1] != digest_of(2).split()[1]
 
 
-def test_seeds_give_the_same_digests_where_msgpack_is_pure_python(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is where nobody has compiled it; members understand each other there as well."""
+def test_digests_are_equal_with_pure_python_msgpack(monkeypatch: pytest.MonkeyPatch) -> None:
+    """msgpack falls back to pure Python on platforms without its C extension."""
     here = [digest_of(seed) for seed in range(3)]
     monkeypatch.setenv("MSGPACK_PUREPYTHON", "1")
     assert digests_elsewhere(this_python(), range(3), 1) == here
 
 
-def test_a_run_that_depends_on_more_than_its_seed_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Chance that is not drawn from the seed shows in the digest, though every check holds."""
+def test_nondeterminism_changes_the_digest(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Randomness that does not come from the seed shows in the digest, although all checks pass."""
     honest = SimNetwork._carry
 
     def carry(self: SimNetwork, *arguments: object) -> None:
@@ -64,7 +64,7 @@ def test_a_run_that_depends_on_more_than_its_seed_is_told(monkeypatch: pytest.Mo
 
 @pytest.fixture
 def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The only folder on PATH, beside that of the shell."""
+    """A directory that is alone on PATH, apart from /bin."""
     folder = tmp_path / "bin"
     folder.mkdir()
     monkeypatch.setenv("PATH", f"{folder}:/bin")
@@ -88,16 +88,16 @@ def test_a_python_on_the_path_is_found(place: Path) -> None:
     assert (found.version, found.executable) == ("3.99.4", str(place / "python3.99"))
 
 
-def test_a_python_that_does_not_start_is_told(place: Path) -> None:
+def test_python_that_does_not_start_is_reported(place: Path) -> None:
     put_program(place / "python3.99", "echo no library; exit 4")
     with pytest.raises(BrokenPython, match=r"(?s)python3\.99 .*exit code 4.*no library"):
         installed("3.99")
 
 
-def test_the_script_of_a_version_manager_is_no_python(
+def test_version_manager_shim_is_not_an_interpreter(
     tmp_path: Path, place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It is there for any version, and refuses when that one is not chosen."""
+    """A shim exists for every version, and fails if that version is not selected."""
     put_program(tmp_path / "shims" / "python3.99", "exit 127")
     monkeypatch.setenv("PATH", f"{tmp_path / 'shims'}:{place}:/bin")
     assert installed("3.99") is None
@@ -108,7 +108,7 @@ def test_the_script_of_a_version_manager_is_no_python(
     assert found is not None and found.version == "3.99.10"
 
 
-def test_a_python_that_packages_cannot_be_installed_for_is_told(tmp_path: Path, place: Path) -> None:
+def test_failed_dependency_installation_is_reported(tmp_path: Path, place: Path) -> None:
     put_program(place / "python3.99", "echo 3.99.4")
     python = installed("3.99")
     assert python is not None
@@ -124,7 +124,7 @@ def test_a_digest_that_differs_names_the_python_and_the_seed(place: Path) -> Non
     assert one.startswith("Python 3.99.4: 0 ") and one.endswith(", and then 0 0123456789abcdef passed")
 
 
-def test_a_process_that_fails_is_told(place: Path) -> None:
+def test_failing_subprocess_is_reported(place: Path) -> None:
     put_program(place / "other", "echo broken >&2; exit 3")
     with pytest.raises(RuntimeError, match=r"(?s)Python 3\.99\.4 .*broken"):
         compare(range(1), [this_python(), Python("3.99.4", str(place / "other"))])

@@ -1,4 +1,4 @@
-"""Drawing scenarios: each seed another mix, the same each time, and never more than a cluster survives."""
+"""Scenario generation: deterministic, varied, and within what a correct cluster survives."""
 
 from collections import Counter
 from dataclasses import replace
@@ -20,12 +20,12 @@ from raftkv.lab.sim.world import World
 DEFAULT = profile_named("default")
 BEYOND = profile_named("beyond")
 QUIET = replace(DEFAULT, pause_seconds=60.0)
-"""Clients ask next to nothing, which is drawn soon; it changes no fault."""
+"""A profile with almost no operations. It generates quickly and has the same faults."""
 
 
 @cache
 def drawn() -> list[Scenario]:
-    """Return some hundred scenarios, which take a while to draw."""
+    """Return 200 scenarios, cached because generating them is slow."""
     return [draw_scenario(seed, DEFAULT, nodes) for seed in range(100) for nodes in (3, 5)]
 
 
@@ -33,12 +33,12 @@ def kinds_of(scenario: Scenario) -> frozenset[str]:
     return frozenset(fault.kind for fault in scenario.faults)
 
 
-def test_a_seed_gives_the_same_scenario_each_time_and_another_seed_another() -> None:
+def test_same_seed_gives_the_same_scenario_and_other_seeds_differ() -> None:
     assert draw_scenario(7, DEFAULT) == draw_scenario(7, DEFAULT)
     assert len({format_scenario(scenario) for scenario in drawn()}) == len(drawn())
 
 
-def test_every_scenario_can_be_written_down_and_played_again() -> None:
+def test_every_scenario_round_trips_through_text() -> None:
     driver = Driver(World(Scenario(), loop := SimLoop()))
     for scenario in drawn():
         driver.check(scenario.faults)
@@ -46,22 +46,22 @@ def test_every_scenario_can_be_written_down_and_played_again() -> None:
     loop.close()
 
 
-def test_each_seed_has_a_mix_of_its_own_in_which_many_kinds_are_off() -> None:
+def test_each_seed_enables_its_own_subset_of_fault_kinds() -> None:
     count = Counter(kind for scenario in drawn() for kind in kinds_of(scenario))
     assert all(0.05 < found / len(drawn()) < 0.95 for found in count.values()), count
     assert len({kinds_of(scenario) for scenario in drawn()}) > len(drawn()) / 4
 
 
 @pytest.mark.parametrize("kind", DEFAULT_KINDS)
-def test_each_kind_can_be_drawn_alone_and_happens(kind: str) -> None:
-    """A kind that never gives a fault would be a hole in every campaign."""
+def test_each_kind_generates_faults_on_its_own(kind: str) -> None:
+    """A kind that never produced a fault would be a gap in every campaign."""
     alone = replace(QUIET, kinds={kind: 1.0})
     faults = [fault for seed in range(20) for fault in draw_scenario(seed, alone).faults]
     assert faults and all(fault.at < SAFETY_END for fault in faults)
 
 
-def test_each_partition_is_counted_once_and_by_its_kind() -> None:
-    """However many cuts it is made of, as one that comes and goes."""
+def test_each_partition_is_counted_once_by_its_shape() -> None:
+    """This holds even for a partition with many cuts, such as a flapping one."""
     alone = replace(DEFAULT, kinds={"partition": 1.0})
     scenarios = [draw_scenario(seed, alone) for seed in range(10)]
     kinds = Counter(kind for one in scenarios for kind in one.partitions.values() if kind)
@@ -80,8 +80,8 @@ def test_without_kinds_there_are_no_faults() -> None:
     assert all(draw_scenario(seed, profile_named("calm")).faults == () for seed in range(20))
 
 
-def test_a_kind_that_is_off_changes_nothing_but_the_faults() -> None:
-    """Each aspect draws from a stream of its own."""
+def test_disabling_fault_kinds_changes_only_the_faults() -> None:
+    """Each aspect has its own random stream."""
     calm, faulty = (draw_scenario(5, profile_named(name)) for name in ("calm", "default"))
     assert (calm.operations, calm.network, calm.disk, calm.heal) == (
         faulty.operations,
@@ -91,14 +91,14 @@ def test_a_kind_that_is_off_changes_nothing_but_the_faults() -> None:
     )
 
 
-def test_what_rots_is_always_the_same_minority() -> None:
+def test_bit_rot_hits_only_a_fixed_minority() -> None:
     for scenario in drawn():
         rotten = {fault.words[0] for fault in scenario.faults if fault.kind == "rot"}
         assert len(rotten) <= (scenario.nodes - 1) // 2
 
 
-def test_beyond_damages_any_number_of_disks_in_every_way_and_says_so() -> None:
-    """On top of a share of the usual faults, which are drawn as ever."""
+def test_beyond_profile_corrupts_any_number_of_disks_in_every_way() -> None:
+    """The usual faults are generated as well, less often."""
     scenarios = [draw_scenario(seed, BEYOND, nodes) for seed in range(60) for nodes in (3, 5)]
     damages = [[fault for fault in one.faults if fault.kind == "damage"] for one in scenarios]
     most = Counter(
@@ -115,20 +115,20 @@ def test_beyond_damages_any_number_of_disks_in_every_way_and_says_so() -> None:
     assert not any(scenario.beyond_repair for scenario in drawn())
 
 
-def test_who_is_healed_is_a_majority() -> None:
+def test_healed_members_are_a_majority() -> None:
     for scenario in drawn():
         assert scenario.heal is not None
         core = scenario.heal.core
         assert len(set(core)) == len(core) > scenario.nodes // 2 and set(core) <= set(scenario.members)
 
 
-def test_who_is_not_healed_is_left_to_rot_in_every_way() -> None:
+def test_every_fate_of_unhealed_members_occurs() -> None:
     count = Counter(one.heal.others for one in drawn() if one.heal and len(one.heal.core) < one.nodes)
     assert set(count) == set(OTHERS) and min(count.values()) > 10
     assert {one.heal.others for one in drawn() if one.heal and len(one.heal.core) == one.nodes} == {OFF}
 
 
-def test_faults_and_requests_are_in_order_and_enough() -> None:
+def test_events_are_sorted_and_operations_are_numerous() -> None:
     for scenario in drawn():
         assert list(scenario.faults) == sorted(scenario.faults, key=lambda fault: fault.at)
         assert list(scenario.operations) == sorted(scenario.operations, key=lambda one: one.at)
@@ -140,16 +140,16 @@ def test_clients_come_in_bursts_in_some_runs() -> None:
     assert min(moments) < 60 and max(moments) > 1000
 
 
-def test_clients_only_read_at_times_in_some_runs_also_beyond_the_healing() -> None:
-    """Where nobody writes for a while, a member that was cut off lacks nothing and may lead."""
+def test_some_runs_have_read_only_periods_even_past_healing() -> None:
+    """While nobody writes, an isolated member stays up to date and can become leader."""
     scenarios = [draw_scenario(seed, profile_named("kv")) for seed in range(100)]
     writes = [[one.at for one in found.operations if one.words[0] not in READS] for found in scenarios]
     longest = [max(end - begin for begin, end in pairwise(times)) for times in writes]
     assert 10 < sum(length > 2.0 for length in longest) < 40
     assert 2 < sum(times[-1] < SAFETY_END for times in writes) < 20
-    assert all(len(found.operations) > 500 for found in scenarios), "they ask as much as ever"
+    assert all(len(found.operations) > 500 for found in scenarios), "the request rate is unchanged"
 
 
-def test_a_profile_that_does_not_exist_is_named() -> None:
-    with pytest.raises(ConfigError, match="there are default, calm"):
+def test_unknown_profile_is_rejected() -> None:
+    with pytest.raises(ConfigError, match="use one of default, calm"):
         profile_named("wild")

@@ -1,4 +1,4 @@
-"""The committed log and what clients were told fit together, change by change."""
+"""The "exactly once" check, which matches the committed log against the clients' histories."""
 
 from typing import Any
 
@@ -42,7 +42,7 @@ def judged(history: list[Operation], writes: Writes) -> str:
         ([done(2, "put", "probe", "p"), unknown("put", "probe", "p")], {n: {("probe", "p")} for n in (2, 3)}),
     ],
 )
-def test_what_was_asked_for_and_told_is_right(history: list[Operation], writes: Writes) -> None:
+def test_log_that_matches_the_history_passes(history: list[Operation], writes: Writes) -> None:
     assert judged(history, writes) == ""
 
 
@@ -58,5 +58,7 @@ def test_what_was_asked_for_and_told_is_right(history: list[Operation], writes: 
         ([done(2, "delete", "k", result=1)], {2: {("l", None)}}, "told: k=nothing"),
     ],
 )
-def test_what_does_not_fit_is_told(history: list[Operation], writes: Writes, why: str) -> None:
+def test_mismatch_between_log_and_history_is_reported(
+    history: list[Operation], writes: Writes, why: str
+) -> None:
     assert why in judged(history, writes)

@@ -1,4 +1,4 @@
-"""Bugs of the simulator itself: each is told by a test (rows H of the catalogue)."""
+"""Mutants of the simulator itself (rows H in docs/mutants.md), and the tests that catch them."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -12,22 +12,22 @@ from raftkv.lab.sim.driver import Driver
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Fault
 from raftkv.lab.sim.search.generate import DEFAULT_KINDS, _Faults, draw_scenario, profile_named
-from tests.lab.sim.test_draw import test_each_kind_can_be_drawn_alone_and_happens as each_kind_happens
+from tests.lab.sim.test_draw import test_each_kind_generates_faults_on_its_own as each_kind_happens
 
 ROOT = Path(__file__).parents[3]
 SOME = {kind: 1.0 for kind in DEFAULT_KINDS if kind in ("weather", "pause", "slow disk", "clock")}
 
 
 def every_fault_that_is_drawn_is_fired() -> None:
-    """No client is needed for that, and 1,500 requests take ten times as long."""
+    """Check the fault counters of a run. It has no clients, which would make it ten times slower."""
     scenario = draw_scenario(1, replace(profile_named("default"), kinds=SOME))
     result = run_scenario(replace(scenario, operations=()))
     fired = {name: count for name, count in result.marks.items() if name.startswith("fault ")}
     assert fired == Counter(f"fault {fault.kind}" for fault in scenario.faults)
 
 
-def test_a_kind_of_fault_that_is_never_drawn_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    """H3: the scheduler has nothing to say for a kind."""
+def test_fault_kind_that_is_never_generated_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
+    """H3: the generator yields nothing for one kind."""
 
     def nothing(_: _Faults, _at: float) -> Iterator[Fault]:
         return iter(())
@@ -38,8 +38,8 @@ def test_a_kind_of_fault_that_is_never_drawn_is_told(monkeypatch: pytest.MonkeyP
         each_kind_happens("weather")
 
 
-def test_a_fault_that_is_drawn_and_never_fired_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    """H3: the scheduler loses what was drawn; the marks that it leaves tell."""
+def test_generated_fault_that_is_never_injected_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
+    """H3: the driver drops one kind, which shows in the fault counters."""
     let_happen = Driver.let_happen
 
     def but_no_weather(self: Driver, fault: Fault) -> None:
@@ -52,7 +52,7 @@ def test_a_fault_that_is_drawn_and_never_fired_is_told(monkeypatch: pytest.Monke
         every_fault_that_is_drawn_is_fired()
 
 
-def test_the_page_names_tests_that_are_there() -> None:
+def test_tests_named_on_the_page_exist() -> None:
     assert [row.id for row in HARNESS] == ["H1", "H2", "H3", "H4"]
     for row in HARNESS:
         for place in row.tests:

@@ -1,4 +1,4 @@
-"""What is healed, and how: nothing that struck before the healing ends a member after it."""
+"""Healing: which members are chosen, and that no earlier fault stops them afterwards."""
 
 import pytest
 
@@ -8,8 +8,8 @@ from raftkv.lab.sim.scenario import Heal, Scenario
 from tests.lab.sim.stage import Stage
 
 
-def test_a_member_whose_disk_has_failed_without_its_notice_is_started_anew(stage: Stage) -> None:
-    """A sync that failed in the background ends a member at its next save: a false alarm of seed 210349."""
+def test_member_with_an_unnoticed_disk_error_is_restarted(stage: Stage) -> None:
+    """Regression (seed 210349): a failed background fsync stops the member only at its next write."""
     member = stage.member(2)
     before = member.running
     member.disk.fail_next("sync", StorageError("Input/output error"), "background")
@@ -26,14 +26,14 @@ def test_a_member_whose_disk_has_failed_without_its_notice_is_started_anew(stage
     stage.wait_for(lambda: member.node)
 
 
-def test_a_sound_member_goes_on(stage: Stage) -> None:
+def test_healthy_member_keeps_running(stage: Stage) -> None:
     before = [member.running for member in stage.world.members.values()]
     heal(stage.world, list(stage.world.members.values()))
     assert [member.running for member in stage.world.members.values()] == before
 
 
-def test_who_reads_a_damaged_disk_at_the_healing_is_not_counted_on(stage: Stage) -> None:
-    """It was taken for one that is up, and refused what it read: a false alarm of seed 402796."""
+def test_member_still_reading_a_corrupt_disk_is_not_chosen(stage: Stage) -> None:
+    """Regression (seed 402796): it was counted as running, and then rejected its disk."""
     member = stage.member(2)
     stage.world.crash(member, "all")
     member.rotten = True
@@ -44,8 +44,8 @@ def test_who_reads_a_damaged_disk_at_the_healing_is_not_counted_on(stage: Stage)
     assert [one.number for one in choose_core(stage.world, Scenario(), ())] == [1, 2, 3]
 
 
-def test_a_change_that_leaves_nobody_hides_no_other(stage: Stage) -> None:
-    """The last voter was to be removed, and another promoted meanwhile: a false alarm of seed 601338."""
+def test_change_that_leaves_no_voters_does_not_hide_another_change(stage: Stage) -> None:
+    """Regression (seed 601338): the last voter's removal was requested during a promotion."""
     scenario = Scenario(heal=Heal(1.0, ("n1",)))
     assert [one.number for one in choose_core(stage.world, scenario, [()])] == [1, 2]
     assert [one.number for one in choose_core(stage.world, scenario, [(), (3,)])] == [1, 2, 3]
@@ -59,8 +59,10 @@ def test_a_change_that_leaves_nobody_hides_no_other(stage: Stage) -> None:
         ("mute", {(3, 1), (3, 2)}),
     ],
 )
-def test_who_is_left_up_is_cut_off_for_good(stage: Stage, others: str, cut: set[tuple[int, int]]) -> None:
-    """Whatever ends later, and whoever leads: the rest goes on without it."""
+def test_unhealed_running_member_is_isolated_permanently(
+    stage: Stage, others: str, cut: set[tuple[int, int]]
+) -> None:
+    """The end of an earlier cut does not reconnect it, and the others keep a stable leader."""
     stage.wait_for(stage.driver._leader)
     stage.play("cut n1>n3 n3>n1 n2>n3 n3>n2 for 2")
     heal(stage.world, [stage.member(1), stage.member(2)], others)
@@ -73,6 +75,6 @@ def test_who_is_left_up_is_cut_off_for_good(stage: Stage, others: str, cut: set[
     assert [stage.member(number).node.term for number in (1, 2)] == terms  # type: ignore[union-attr]
 
 
-def test_who_is_not_healed_is_switched_off_if_nothing_else_is_said(stage: Stage) -> None:
+def test_unhealed_member_is_stopped_by_default(stage: Stage) -> None:
     heal(stage.world, [stage.member(1), stage.member(2)])
     assert stage.member(3).running is None and not stage.world.network.is_cut((1, 3))

@@ -1,4 +1,4 @@
-"""What a lane makes of the steps of one core: only what has changed, and every message once."""
+"""Swimlanes: each core step shows only what changed, and each message appears once."""
 
 from random import Random
 from typing import Any
@@ -14,7 +14,7 @@ FIRST = bootstrap_entry((1, 2, 3), b"")
 
 
 class Member:
-    """A follower, its lane and the entries that were named so far."""
+    """A follower, its swimlane, and the entries listed in the document so far."""
 
     def __init__(self) -> None:
         self.core = make_core(1, [FIRST], HardState(term=1, commit=1), rng=Random(1))
@@ -22,7 +22,7 @@ class Member:
         self.entries: list[Entry] = []
 
     def show(self, event: Event) -> dict[str, Any] | None:
-        """Return what the lane makes of an event that the core has taken."""
+        """Return the document step for an event that the core has processed."""
         return self.lane.taken(Step(1, None, event, self.core.status(), (), ()), self.place)
 
     def place(self, entry: Entry) -> int:
@@ -31,7 +31,7 @@ class Member:
         return self.entries.index(entry)
 
     def take(self, message: Message, number: int) -> dict[str, Any] | None:
-        """Let a message arrive and be taken."""
+        """Deliver a message to the core and return its document step."""
         self.lane.arrived(message, number)
         self.core.step(message)
         return self.show(Received(message))
@@ -42,7 +42,7 @@ def member() -> Member:
     member = Member()
     assert member.show(Started(HardState(term=1, commit=1), [FIRST])) == {
         "lane": 0,
-        "text": "starts with its log to 1 and term 1",
+        "text": "starts in term 1 with last index 1",
         "weight": 2,
         "set": {
             "role": "follower",
@@ -68,10 +68,10 @@ def append(source: int, term: int, prev: tuple[int, int], *terms: int) -> Append
     return AppendEntries(source, 1, term, prev[0], prev[1], entries, 1)
 
 
-def test_new_entries_and_what_else_has_changed_are_told(member: Member) -> None:
+def test_step_lists_new_entries_and_changed_fields(member: Member) -> None:
     assert member.take(append(2, 2, (1, 1), 2, 2), 7) == {
         "lane": 0,
-        "text": "takes AppendEntries of n2",
+        "text": "receives AppendEntries from n2",
         "weight": 2,
         "message": 7,
         "set": {"term": 2, "leader": "n2", "last": 3},
@@ -79,7 +79,7 @@ def test_new_entries_and_what_else_has_changed_are_told(member: Member) -> None:
     }
 
 
-def test_entries_that_replace_others_are_told_and_the_rest_is_not(member: Member) -> None:
+def test_step_lists_only_the_replaced_entries(member: Member) -> None:
     member.take(append(2, 2, (1, 1), 2, 2, 2), 0)
     found = member.take(append(3, 3, (2, 2), 3), 1)
     assert found is not None
@@ -87,7 +87,7 @@ def test_entries_that_replace_others_are_told_and_the_rest_is_not(member: Member
     assert [member.entries[place] for place in found["add"]] == [Entry(3, 3, EntryKind.NOOP, b"")]
 
 
-def test_an_entry_that_came_back_after_a_truncation_is_told_again(member: Member) -> None:
+def test_entry_that_returns_after_truncation_is_listed_again(member: Member) -> None:
     member.take(append(2, 2, (1, 1), 2, 2, 2), 0)
     member.take(append(3, 3, (1, 1), 3), 1)
     found = member.take(append(3, 3, (2, 3), 2, 2), 2)
@@ -95,13 +95,18 @@ def test_an_entry_that_came_back_after_a_truncation_is_told_again(member: Member
     assert [member.entries[place].index for place in found["add"]] == [3, 4]
 
 
-def test_a_heartbeat_that_changes_nothing_matters_least(member: Member) -> None:
+def test_heartbeat_without_changes_has_the_lowest_weight(member: Member) -> None:
     beat = Heartbeat(2, 1, 1, 1, 1)
     member.take(beat, 0)
-    assert member.take(beat, 1) == {"lane": 0, "text": "takes Heartbeat of n2", "weight": 0, "message": 1}
+    assert member.take(beat, 1) == {
+        "lane": 0,
+        "text": "receives Heartbeat from n2",
+        "weight": 0,
+        "message": 1,
+    }
 
 
-def test_effects_of_the_same_call_that_change_nothing_are_no_step(member: Member) -> None:
+def test_repeated_event_without_changes_is_not_a_step(member: Member) -> None:
     beat = Heartbeat(2, 1, 1, 1, 1)
     member.core.step(beat)
     event = Received(beat)
@@ -109,23 +114,23 @@ def test_effects_of_the_same_call_that_change_nothing_are_no_step(member: Member
     assert member.show(event) is None
 
 
-def test_time_that_changes_nothing_is_no_step(member: Member) -> None:
+def test_tick_without_changes_is_not_a_step(member: Member) -> None:
     member.core.tick()
     assert member.show(Ticked()) is None
 
 
-def test_what_the_core_told_is_part_of_its_next_step(member: Member) -> None:
+def test_core_events_are_part_of_the_next_step(member: Member) -> None:
     member.lane.told.append("became leader")
     assert member.show(Ticked()) == {"lane": 0, "text": "time passes: became leader"}
     assert member.show(Ticked()) is None
 
 
-def test_a_member_that_went_down_takes_nothing_that_came_before(member: Member) -> None:
+def test_stop_discards_pending_messages_and_events(member: Member) -> None:
     beat = Heartbeat(2, 1, 1, 1, 1)
     member.lane.arrived(beat, 3)
-    member.lane.told.append("was about to say")
+    member.lane.told.append("an unreported event")
     member.lane.ended()
     found = member.show(Received(beat))
     assert found is not None
     assert "message" not in found
-    assert found["text"] == "takes Heartbeat of n2"
+    assert found["text"] == "receives Heartbeat from n2"

@@ -1,4 +1,4 @@
-"""The loop on a virtual clock: order, clocks, pauses, and members that end at any instant."""
+"""The virtual-time loop: callback order, clocks, pauses and crashes."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterator
@@ -29,7 +29,7 @@ def clock_of(loop: SimLoop, seen: list[Any], name: str, *waits: float) -> Corout
     return work()
 
 
-def test_time_passes_only_when_nobody_has_anything_to_do(loop: SimLoop) -> None:
+def test_time_advances_only_when_no_callback_is_ready(loop: SimLoop) -> None:
     seen: list[Any] = []
 
     async def busy() -> None:
@@ -43,7 +43,7 @@ def test_time_passes_only_when_nobody_has_anything_to_do(loop: SimLoop) -> None:
     assert seen == [0.0, 86_400.0]
 
 
-def test_callbacks_run_in_order_and_timers_by_time_and_then_in_the_order_they_were_set(loop: SimLoop) -> None:
+def test_callbacks_run_in_order_and_equal_timers_in_creation_order(loop: SimLoop) -> None:
     seen: list[str] = []
     loop.call_later(2, seen.append, "later")
     loop.call_later(1, seen.append, "first of two")
@@ -54,7 +54,7 @@ def test_callbacks_run_in_order_and_timers_by_time_and_then_in_the_order_they_we
     assert seen == ["at once", "then", "first of two", "second of two", "later"]
 
 
-def test_a_timer_in_the_past_runs_after_what_is_due_already(loop: SimLoop) -> None:
+def test_overdue_timer_runs_after_ready_callbacks(loop: SimLoop) -> None:
     seen: list[str] = []
 
     async def work() -> None:
@@ -68,7 +68,7 @@ def test_a_timer_in_the_past_runs_after_what_is_due_already(loop: SimLoop) -> No
     assert seen == ["due", "late"]
 
 
-def test_what_is_cancelled_does_not_run(loop: SimLoop) -> None:
+def test_cancelled_callback_does_not_run(loop: SimLoop) -> None:
     seen: list[str] = []
     timer, soon = loop.call_later(1, seen.append, "timer"), loop.call_soon(seen.append, "soon")
     assert timer.when() == 1.0 and not timer.cancelled()
@@ -102,7 +102,7 @@ def test_a_member_has_a_clock_that_drifts_and_an_offset(loop: SimLoop) -> None:
     assert seen == [("fast", 104.0), ("world", 3.0), ("fast", 108.0), ("world", 5.0)]
 
 
-def test_a_drift_changes_the_pace_and_not_the_time_shown(loop: SimLoop) -> None:
+def test_changing_drift_does_not_make_the_clock_jump(loop: SimLoop) -> None:
     one = Incarnation("one", drift=1.1, offset=3.0)
     shown = one.local(10.0)
     one.set_drift(0.5, 10.0)
@@ -111,7 +111,7 @@ def test_a_drift_changes_the_pace_and_not_the_time_shown(loop: SimLoop) -> None:
     assert one.true(one.local(17.0)) == pytest.approx(17.0)
 
 
-def test_no_timer_goes_off_before_the_clock_shows_its_moment() -> None:
+def test_timer_never_fires_early_on_a_drifting_clock() -> None:
     rng = Random(1)
     for _ in range(1000):
         member = Incarnation("n1", drift=rng.uniform(0.5, 2.0), offset=rng.uniform(-10.0, 10.0))
@@ -120,7 +120,7 @@ def test_no_timer_goes_off_before_the_clock_shows_its_moment() -> None:
         assert 0 <= early < 1e-9
 
 
-def test_a_paused_member_does_nothing_and_then_everything_that_came_meanwhile(loop: SimLoop) -> None:
+def test_paused_member_runs_its_callbacks_after_resume(loop: SimLoop) -> None:
     seen: list[Any] = []
     one = Incarnation("one")
     loop.spawn(one, clock_of(loop, seen, "one", 1, 1, 1), "work")
@@ -138,7 +138,7 @@ def test_a_paused_member_does_nothing_and_then_everything_that_came_meanwhile(lo
 
 
 @pytest.mark.parametrize("end", ["end", "pause then end"])
-def test_of_a_member_that_ended_nothing_runs_any_more_not_even_finally(loop: SimLoop, end: str) -> None:
+def test_stopped_member_runs_nothing_not_even_finally_blocks(loop: SimLoop, end: str) -> None:
     seen: list[Any] = []
     one = Incarnation("one")
 
@@ -154,7 +154,7 @@ def test_of_a_member_that_ended_nothing_runs_any_more_not_even_finally(loop: Sim
         await asyncio.sleep(1)
         if end != "end":
             loop.pause(one)
-            await asyncio.sleep(5)  # its timer came, and waits for it to be resumed
+            await asyncio.sleep(5)  # its timer fires during the pause
         loop.end(one)
         loop.resume(one)
         await asyncio.sleep(5)
@@ -162,12 +162,12 @@ def test_of_a_member_that_ended_nothing_runs_any_more_not_even_finally(loop: Sim
     loop.run_until_complete(world())
     assert seen == []
     bury(one)
-    assert seen == ["finally"], "its last words, when nothing listens any more"
+    assert seen == ["finally"], "finally blocks run only when the tasks are closed"
     assert one.tasks == {}
 
 
-def test_the_end_of_a_member_takes_back_what_it_was_about_to_do(loop: SimLoop) -> None:
-    """Callbacks that were due in the same round are its too, and the world's timers are not."""
+def test_stop_discards_callbacks_that_were_already_ready(loop: SimLoop) -> None:
+    """Timers owned by the world still run."""
     seen: list[str] = []
     one = Incarnation("one")
 
@@ -185,7 +185,7 @@ def test_the_end_of_a_member_takes_back_what_it_was_about_to_do(loop: SimLoop) -
     bury(one)
 
 
-def test_to_bury_ends_coroutines_that_do_not_want_to(loop: SimLoop) -> None:
+def test_close_tasks_ends_a_coroutine_that_awaits_in_finally(loop: SimLoop) -> None:
     one = Incarnation("one")
     seen: list[str] = []
 
@@ -204,7 +204,7 @@ def test_to_bury_ends_coroutines_that_do_not_want_to(loop: SimLoop) -> None:
     assert seen == ["begins to clean up"]
 
 
-def test_tasks_and_callbacks_inherit_whose_they_are(loop: SimLoop) -> None:
+def test_tasks_and_callbacks_inherit_their_owner(loop: SimLoop) -> None:
     seen: list[float] = []
     one = Incarnation("one", offset=50.0)
 
@@ -221,14 +221,12 @@ def test_tasks_and_callbacks_inherit_whose_they_are(loop: SimLoop) -> None:
     assert len(one.tasks) == 2
 
 
-def test_to_wait_for_what_cannot_happen_is_told(loop: SimLoop) -> None:
-    with pytest.raises(Deadlock, match=r"after 2\.0"):
+def test_deadlock_is_detected(loop: SimLoop) -> None:
+    with pytest.raises(Deadlock, match=r"at 2\.0"):
         loop.run_until_complete(after(2.0, lambda: asyncio.Event().wait()))
 
 
-def test_to_keep_busy_without_letting_time_pass_is_told(
-    loop: SimLoop, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_livelock_is_detected(loop: SimLoop, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(loop_module, "MAX_CALLBACKS_AN_INSTANT", 100)
 
     async def forever() -> None:
@@ -250,7 +248,7 @@ def after(seconds: float, work: Callable[[], Coroutine[Any, Any, Any]]) -> Corou
     return first()
 
 
-def test_an_error_in_a_callback_is_kept_with_whose_it_was(loop: SimLoop) -> None:
+def test_callback_error_is_recorded_with_its_owner(loop: SimLoop) -> None:
     one = Incarnation("one")
 
     async def work() -> None:

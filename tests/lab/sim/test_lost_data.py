@@ -18,7 +18,7 @@ from tests.lab.sim.stage import Stage
 
 
 class Cluster(Stage):
-    """A stage that has elected a leader, with the events of its members."""
+    """A stage with an elected leader that records its members' events."""
 
     def __init__(self, scenario=None):
         super().__init__(scenario)

@@ -1,4 +1,4 @@
-"""Coverage marks: what hits each of them, what does not, and that looking changes nothing."""
+"""Coverage marks: the situations that hit each mark, and similar ones that do not."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -42,7 +42,7 @@ SNAPSHOT = Snapshot(5, 1, Configuration((1, 2, 3)))
 
 
 class Scene:
-    """A world in which nothing runs: what happens in it is told to the marks."""
+    """A world in which nothing runs. Tests feed events and messages to its listeners."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -210,12 +210,14 @@ def fetched_before_the_crash(scene: Scene) -> None:
         (lambda scene: scene.send(ForwardProposals(1, 2, 3, (b"a",))), []),
     ],
 )
-def test_what_is_usual_hits_no_more(scene: Scene, happens: Callable[[Scene], None], marks: list[str]) -> None:
+def test_ordinary_situations_hit_no_rare_mark(
+    scene: Scene, happens: Callable[[Scene], None], marks: list[str]
+) -> None:
     happens(scene)
     assert scene.hit == marks
 
 
-def test_a_paused_leader_that_is_replaced_is_told_from_a_slow_one(scene: Scene) -> None:
+def test_replacing_a_paused_leader_has_its_own_mark(scene: Scene) -> None:
     running = scene.world.members[1].running
     assert running is not None
     running.incarnation.paused = True
@@ -223,7 +225,7 @@ def test_a_paused_leader_that_is_replaced_is_told_from_a_slow_one(scene: Scene) 
     assert scene.hit == ["paused leader replaced", "two leaders at once"]
 
 
-async def test_bytes_that_were_not_synced_are_at_stake_in_a_crash(scene: Scene) -> None:
+async def test_crash_with_unsynced_bytes_hits_a_mark(scene: Scene) -> None:
     file = await scene.world.members[1].disk.create("data/wal/x")
     await file.write(0, b"one", sync=True)
     scene.go_down(1)
@@ -241,10 +243,10 @@ async def test_bytes_that_were_not_synced_are_at_stake_in_a_crash(scene: Scene) 
         (None, 3, []),
     ],
 )
-def test_a_vote_that_the_core_does_not_know_to_be_saved_went_ahead(
+def test_vote_saved_ahead_on_a_full_disk_hits_a_mark(
     scene: Scene, capacity: int | None, saved_term: int, marks: list[str]
 ) -> None:
-    """The log on the disk knows a term that the core, whose Writes wait for room, has not heard of."""
+    """The WAL holds a term that the core does not know to be durable, because its writes await space."""
     member = scene.world.members[1]
     member.disk.capacity = capacity
     assert member.running is not None
@@ -265,14 +267,16 @@ def test_a_vote_that_the_core_does_not_know_to_be_saved_went_ahead(
         (False, "removed", []),
     ],
 )
-def test_what_became_of_a_damaged_disk(scene: Scene, rotten: bool, gone: str, marks: list[str]) -> None:
+def test_final_state_of_a_corrupted_member_selects_the_mark(
+    scene: Scene, rotten: bool, gone: str, marks: list[str]
+) -> None:
     member = scene.world.members[1]
     member.running, member.rotten, member.gone = None, rotten, gone
     scene.coverage.look_back(member)
     assert scene.hit == marks
 
 
-def test_every_mark_has_a_sentence() -> None:
+def test_every_mark_has_a_description() -> None:
     assert all(text and text[0].islower() and not text.endswith(".") for text in MARKS.values())
 
 
@@ -291,4 +295,4 @@ def test_the_page_lists_every_mark_and_every_fault(scene: Scene) -> None:
         driver.check((Fault(1.0, name),))
     with pytest.raises(ConfigError) as refused:
         driver.check((Fault(1.0, "plague"),))
-    assert set(str(refused.value).partition("there are ")[2].split(", ")) == named
+    assert set(str(refused.value).partition("use one of ")[2].split(", ")) == named

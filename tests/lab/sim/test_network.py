@@ -1,4 +1,4 @@
-"""The simulated network: each condition does what it says, and a cut is told of as a broken stream is."""
+"""The simulated network: delays, loss, cuts, peer events, snapshot chunks and RPCs."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
@@ -19,7 +19,7 @@ CHUNK = SnapshotChunk(3, b"sum", 0, b"abc")
 
 
 class Host:
-    """A member that writes down what it is told, with the time."""
+    """A receiver that records its messages, with their times, and its peer events."""
 
     def __init__(self, loop: SimLoop) -> None:
         self._loop = loop
@@ -43,7 +43,7 @@ class Host:
         raise AssertionError("the world serves snapshots")
 
     async def answer(self, question: bytes) -> bytes:
-        raise AssertionError("the world lets members answer")
+        raise AssertionError("the world handles RPCs")
 
     @property
     def rounds(self) -> list[int]:
@@ -86,7 +86,7 @@ def net() -> Iterator[Net]:
     one.loop.close()
 
 
-def test_what_is_sent_arrives_after_the_delay_as_the_frame_of_the_real_codec(net: Net) -> None:
+def test_message_arrives_after_the_delay_encoded_by_the_real_codec(net: Net) -> None:
     net.network.conditions = Conditions(0.25, 0.25)
     net.send(1, 2, 7)
     net.run(1)
@@ -103,7 +103,7 @@ def test_delays_lie_between_the_two_bounds(net: Net) -> None:
     assert 0.1 <= min(times) < 0.11 and 0.19 < max(times) <= 0.2
 
 
-def test_a_link_keeps_the_order_unless_messages_may_overtake(net: Net) -> None:
+def test_link_preserves_order_unless_reordering_is_on(net: Net) -> None:
     net.network.conditions = Conditions(0.001, 0.4)
     net.send(1, 2, *range(50))
     net.run(1)
@@ -114,7 +114,7 @@ def test_a_link_keeps_the_order_unless_messages_may_overtake(net: Net) -> None:
     assert net.hosts[3].rounds != list(range(50)) and sorted(net.hosts[3].rounds) == list(range(50))
 
 
-def test_messages_are_lost_and_doubled_by_chance(net: Net) -> None:
+def test_messages_are_lost_and_duplicated_at_the_given_rates(net: Net) -> None:
     net.network.conditions = Conditions(loss=0.2, duplication=0.1)
     net.send(1, 2, *range(1000))
     net.run(1)
@@ -124,7 +124,7 @@ def test_messages_are_lost_and_doubled_by_chance(net: Net) -> None:
     assert len(set(rounds)) == 1000 - counts["lost"]
 
 
-def test_nothing_passes_a_cut_link_and_the_other_way_stays_open(net: Net) -> None:
+def test_cut_blocks_one_direction_only(net: Net) -> None:
     net.network.cut([(1, 2)])
     net.send(1, 2, 1)
     net.send(2, 1, 2)
@@ -133,7 +133,7 @@ def test_nothing_passes_a_cut_link_and_the_other_way_stays_open(net: Net) -> Non
     assert net.network.counts["cut off"] == 1
 
 
-def test_a_cut_takes_what_is_under_way(net: Net) -> None:
+def test_cut_drops_messages_in_flight(net: Net) -> None:
     net.network.conditions = Conditions(0.5, 0.5)
     net.send(1, 2, 1)
     net.run(0.1)
@@ -142,27 +142,27 @@ def test_a_cut_takes_what_is_under_way(net: Net) -> None:
     assert net.hosts[2].rounds == []
 
 
-def test_a_link_that_was_cut_twice_has_to_be_mended_twice(net: Net) -> None:
+def test_link_cut_twice_must_be_restored_twice(net: Net) -> None:
     net.network.cut([(1, 2), (1, 3)])
     net.network.cut([(1, 2)])
     net.network.mend([(1, 2), (1, 3)])
     assert net.network.is_cut((1, 2)) and not net.network.is_cut((1, 3))
     net.network.mend([(1, 2)])
     assert not net.network.is_partitioned
-    net.network.mend([(1, 2)])  # once too often: nothing happens
+    net.network.mend([(1, 2)])  # an extra restore has no effect
     net.send(1, 2, 1)
     net.run(1)
     assert net.hosts[2].rounds == [1]
 
 
-def test_all_cuts_can_be_mended_at_once(net: Net) -> None:
+def test_restore_all_undoes_every_cut(net: Net) -> None:
     net.network.cut([(1, 2), (2, 3)])
     net.network.cut([(1, 2)])
     net.network.mend_all()
     assert not net.network.is_partitioned
 
 
-def test_a_sender_hears_once_of_an_outage_and_again_when_it_is_over(net: Net) -> None:
+def test_sender_is_notified_once_per_outage_and_on_reconnect(net: Net) -> None:
     net.network.cut([(1, 2)])
     net.send(1, 2, 1, 2, 3)
     net.run(1)
@@ -173,10 +173,10 @@ def test_a_sender_hears_once_of_an_outage_and_again_when_it_is_over(net: Net) ->
     net.network.cut([(1, 2)])
     net.send(1, 2, 4)
     net.run(1)
-    assert net.hosts[1].events[2:] == [(2, PeerEvent.UNREACHABLE)], "a new outage is told again"
+    assert net.hosts[1].events[2:] == [(2, PeerEvent.UNREACHABLE)], "a new outage is reported again"
 
 
-def test_a_member_that_is_down_gets_nothing_and_hears_nothing(net: Net) -> None:
+def test_stopped_member_gets_no_messages_or_events(net: Net) -> None:
     net.loop.run_until_complete(net.transports[2].close())
     net.send(1, 2, 1)
     net.run(1)
@@ -184,14 +184,14 @@ def test_a_member_that_is_down_gets_nothing_and_hears_nothing(net: Net) -> None:
     assert net.hosts[1].events == [(2, PeerEvent.GONE), (2, PeerEvent.UNREACHABLE)]
 
 
-def test_who_is_cut_off_is_not_told_that_a_member_has_ended(net: Net) -> None:
+def test_isolated_member_does_not_learn_that_a_peer_stopped(net: Net) -> None:
     net.network.cut([(2, 1)])
     net.loop.run_until_complete(net.transports[2].close())
     net.run(1)
     assert (net.hosts[1].events, net.hosts[3].events) == ([], [(2, PeerEvent.GONE)])
 
 
-def test_only_peers_have_an_address_but_who_was_heard_a_moment_ago_gets_an_answer(net: Net) -> None:
+def test_non_peer_can_be_reached_only_shortly_after_its_message(net: Net) -> None:
     net.transports[2].set_peers({3: ["http://peer"]})
     net.send(2, 1, 1)
     net.run(0.1)
@@ -231,13 +231,13 @@ async def fetched(fetch: Fetch) -> SnapshotChunk:
     return await fetch()
 
 
-def test_a_piece_of_a_snapshot_travels_there_and_back(net: Net) -> None:
+def test_snapshot_chunk_takes_one_round_trip(net: Net) -> None:
     net.network.conditions = Conditions(0.1, 0.3)
     assert net.loop.run_until_complete(fetched(serve(net, CHUNK))) == CHUNK
     assert net.loop.now == pytest.approx(1.6) and net.network.counts["chunks"] == 1
 
 
-def test_a_snapshot_that_is_gone_is_told_to_both(net: Net) -> None:
+def test_missing_snapshot_is_reported_to_both_members(net: Net) -> None:
     with pytest.raises(SnapshotGone):
         net.loop.run_until_complete(fetched(serve(net, None)))
     net.run(0.1)
@@ -251,7 +251,7 @@ def test_no_snapshot_comes_over_a_cut_link(net: Net, link: tuple[int, int]) -> N
         net.loop.run_until_complete(fetched(serve(net, CHUNK)))
 
 
-def test_a_cut_on_the_way_back_loses_the_piece(net: Net) -> None:
+def test_cut_during_the_response_loses_the_chunk(net: Net) -> None:
     net.network.conditions = Conditions(0.1, 0.1)
     fetch = serve(net, CHUNK)
     net.loop.call_later(0.15, net.network.cut, [(2, 1)])
@@ -271,7 +271,7 @@ def let_answer(net: Net, after: float = 0.0) -> list[tuple[int, bytes]]:
     return heard
 
 
-def test_a_question_travels_there_and_its_answer_back(net: Net) -> None:
+def test_rpc_takes_one_round_trip(net: Net) -> None:
     net.network.conditions = Conditions(0.1, 0.3)
     heard = let_answer(net)
     assert net.loop.run_until_complete(net.transports[1].ask(2, b"well?", 5.0)) == b"yes"
@@ -280,7 +280,7 @@ def test_a_question_travels_there_and_its_answer_back(net: Net) -> None:
 
 
 @pytest.mark.parametrize(("cut_at", "is_heard"), [(0.0, False), (0.15, True)])
-def test_a_question_over_a_cut_link_may_have_been_heard(net: Net, cut_at: float, is_heard: bool) -> None:
+def test_rpc_that_fails_on_a_cut_may_have_been_delivered(net: Net, cut_at: float, is_heard: bool) -> None:
     net.network.conditions = Conditions(0.1, 0.1)
     heard = let_answer(net)
     net.loop.call_later(cut_at, net.network.cut, [(2, 1)])
@@ -289,7 +289,7 @@ def test_a_question_over_a_cut_link_may_have_been_heard(net: Net, cut_at: float,
     assert bool(heard) is is_heard
 
 
-def test_an_answer_that_takes_too_long_is_given_up(net: Net) -> None:
+def test_slow_rpc_times_out(net: Net) -> None:
     let_answer(net, after=10.0)
     began = net.loop.now
     with pytest.raises(PeerUnavailable, match=r"within 5\.0 s"):

@@ -1,4 +1,4 @@
-"""Pictures of simulated runs: the document of a scripted scenario, and what watching must not do."""
+"""Timelines of simulated runs: the document's content, and that recording does not change the run."""
 
 from pathlib import Path
 from typing import Any
@@ -38,7 +38,7 @@ def document() -> dict[str, Any]:
 
 
 class GivesEveryVote(Raft):
-    """Votes for whoever asks."""
+    """A core that grants every vote."""
 
     def grant_vote(self, message: RequestVote) -> bool:
         return True
@@ -49,48 +49,48 @@ def make_lax(*arguments: Any, **options: Any) -> Consensus:
 
 
 def failing_run() -> tuple[Scenario, Any, dict[str, Any]]:
-    """Return a drawn scenario in which a vote too many breaks a rule, and its picture."""
-    for seed in range(1, 30):  # 0 does not
+    """Return a scenario in which that core violates an invariant, with its result and document."""
+    for seed in range(1, 30):  # seed 0 passes
         scenario = draw_scenario(seed, profile_named("default"))
         result, document = draw(scenario, make_lax)
-        if "RuleViolated" in result.detail:
+        if result.check.startswith("rule "):
             return scenario, result, document
-    raise AssertionError("no seed breaks a rule")
+    raise AssertionError("no seed violates an invariant")
 
 
-def test_a_picture_changes_nothing_in_the_run() -> None:
+def test_recording_a_timeline_does_not_change_the_run() -> None:
     scenario = draw_scenario(3, profile_named("default"))
     assert draw(scenario)[0].digest == run_scenario(scenario).digest
 
 
-def test_two_pictures_of_one_scenario_are_equal(document: dict[str, Any]) -> None:
+def test_two_timelines_of_one_scenario_are_equal(document: dict[str, Any]) -> None:
     assert draw(parse_scenario(SCRIPT))[1] == document
 
 
 # ---------------------------------------------------------------- the scripted scenario
 
 
-def test_a_run_in_which_nobody_could_serve_says_so_in_its_picture() -> None:
+def test_timeline_notes_that_no_majority_could_be_healed() -> None:
     lines = [f"at 2 kill n{number}\nat 2.1 damage n{number} wal gone" for number in (1, 2, 3)]
     text = "\n".join(("# raftkv scenario 1", "beyond repair", *lines, "heal at 3 with n1 n2 n3"))
     result, document = draw(parse_scenario(text))
     assert result.passed and ["note", result.note] in document["facts"]
     texts = [one["text"] for one in document["steps"]]
-    assert "damage n1 wal gone" in texts and "nobody can be healed" in texts
+    assert "damage n1 wal gone" in texts and "no member can be healed" in texts
 
 
-def test_faults_are_at_their_times(document: dict[str, Any]) -> None:
-    faults = ("power", "starts", "cut", "stands", "goes", "slow-disk", "n1 n2 n3")
+def test_faults_appear_at_their_times(document: dict[str, Any]) -> None:
+    faults = ("power", "starts", "cut", "is paused", "resumes", "slow-disk", "n1 n2 n3")
     steps = [one for one in document["steps"] if one["t"] > 3 and one["text"].startswith(faults)]
     found = [(one["t"], one["lane"], one["text"], one.get("set", {}).get("state")) for one in steps]
-    assert [one for one in found if not one[2].startswith("starts with")] == [
-        (3.1, 1, "power lost: nothing that was not synced stays", "down"),
+    assert [one for one in found if not one[2].startswith("starts in")] == [
+        (3.1, 1, "power loss: unsynced data is lost", "down"),
         (3.5, 1, "starts", "up"),
         (4.0, None, "cut n1>n3 n3>n1 for 0.5 s", None),
-        (5.0, 2, "stands still", "paused"),
-        (5.2, 2, "goes on", "up"),
+        (5.0, 2, "is paused", "paused"),
+        (5.2, 2, "resumes", "up"),
         (5.5, 0, "slow-disk n1 10 for 0.25 s", None),
-        (7.0, None, "n1 n2 n3 are healed for good", None),
+        (7.0, None, "n1 n2 n3 are healed", None),
     ]
 
 
@@ -116,7 +116,7 @@ def test_requests_have_an_outcome_and_an_answer(document: dict[str, Any]) -> Non
     assert all(one["end"] > one["begin"] for one in document["operations"])
 
 
-def test_the_document_says_what_ran_and_that_it_passed(document: dict[str, Any]) -> None:
+def test_document_describes_the_run_and_has_no_failure(document: dict[str, Any]) -> None:
     assert document["format"] == 1
     assert document["title"] == "raftkv simulation, seed 7"
     assert document["lanes"] == ["n1", "n2", "n3"]
@@ -124,7 +124,7 @@ def test_the_document_says_what_ran_and_that_it_passed(document: dict[str, Any])
     assert ["members", "3"] in document["facts"]
 
 
-def test_entries_are_told_in_words(document: dict[str, Any]) -> None:
+def test_entries_have_readable_descriptions(document: dict[str, Any]) -> None:
     assert document["entries"][0] == [1, 1, "configuration", "voters n1 n2 n3"]
     told = [(kind, text) for _, _, kind, text in document["entries"]]
     assert ("no-op", "") in told
@@ -136,14 +136,14 @@ def test_nothing_reaches_a_member_while_it_is_down_or_cut_off(document: dict[str
     assert not [one for one in arrived if one["to"] == 1 and 3.1 < one["arrived"] < 3.5]
     assert not [one for one in arrived if {one["from"], one["to"]} == {0, 2} and 4 < one["arrived"] < 4.5]
     lost = [(one["to"], one["why"]) for one in document["messages"] if "lost" in one]
-    assert (1, "nobody is there") in lost or (1, "no way") in lost
+    assert (1, "member is down") in lost or (1, "unreachable") in lost
 
 
 def test_a_paused_member_takes_no_step(document: dict[str, Any]) -> None:
     assert not [step for step in document["steps"] if step["lane"] == 2 and 5 < step["t"] < 5.2]
 
 
-def test_a_member_that_is_still_paused_when_all_are_healed_goes_on_then() -> None:
+def test_member_still_paused_at_healing_is_resumed() -> None:
     script = "# raftkv scenario 1\nseed 7\nat 2.5 pause n3 for 9\nheal at 3 with n1 n2 n3"
     steps = draw(parse_scenario(script))[1]["steps"]
     states = [
@@ -152,11 +152,11 @@ def test_a_member_that_is_still_paused_when_all_are_healed_goes_on_then() -> Non
     assert states == [(0.0, "up"), (2.5, "paused"), (3.0, "up")]
 
 
-# ---------------------------------------------------------------- drawn scenarios
+# ---------------------------------------------------------------- generated scenarios
 
 
-def test_the_last_states_are_those_of_the_cores() -> None:
-    """Crashes, installs and truncations included, the steps add up to what each core holds in the end."""
+def test_steps_add_up_to_the_final_state_of_each_core() -> None:
+    """The run includes crashes, snapshot installations and truncations."""
     cores: dict[int, Consensus] = {}
 
     def make(node_id: int, *arguments: Any, **options: Any) -> Consensus:
@@ -176,7 +176,7 @@ def test_the_last_states_are_those_of_the_cores() -> None:
         assert state["commit"] == status.commit_index
 
 
-def test_every_message_is_told_once_with_its_fate() -> None:
+def test_every_message_is_listed_once_as_arrived_or_lost() -> None:
     result, document = draw(draw_scenario(3, profile_named("default")))
     messages = document["messages"]
     assert sum("arrived" in one for one in messages) == result.messages["arrived"]
@@ -185,7 +185,7 @@ def test_every_message_is_told_once_with_its_fate() -> None:
     assert [one["sent"] for one in messages] == sorted(one["sent"] for one in messages)
 
 
-def test_steps_are_in_order_and_take_messages_that_have_arrived() -> None:
+def test_steps_are_ordered_and_receive_only_delivered_messages() -> None:
     document = draw(draw_scenario(5, profile_named("default")))[1]
     times = [step["t"] for step in document["steps"]]
     assert times == sorted(times)
@@ -201,17 +201,17 @@ def test_steps_are_in_order_and_take_messages_that_have_arrived() -> None:
 # ---------------------------------------------------------------- failures
 
 
-def test_a_broken_rule_is_marked_at_its_step_and_member(tmp_path: Path) -> None:
+def test_violation_is_marked_at_its_step_and_member(tmp_path: Path) -> None:
     scenario, result, document = failing_run()
     failure = document["failure"]
     step = document["steps"][failure["step"]]
     name = document["lanes"][step["lane"]]
-    assert result.detail.startswith(f"{name}: RuleViolated: {failure['source']}: {failure['rule']}")
+    assert result.detail.startswith(f"{name}: {failure['source']}: {failure['rule']}")
     assert result.detail.endswith(failure["detail"])
-    assert step["text"] == f"breaks a rule: {failure['detail']}"
+    assert step["text"] == f"violates an invariant: {failure['detail']}"
     before = document["steps"][failure["step"] - 1]
     assert (before["t"], before["lane"]) == (step["t"], step["lane"])
-    stop = next(s for s in document["steps"][failure["step"] :] if s["text"].startswith("stops by itself"))
+    stop = next(s for s in document["steps"][failure["step"] :] if s["text"].startswith("stops: "))
     assert stop["lane"] == step["lane"]
     path = tmp_path / "page.html"
     assert write_page(scenario, path, make_lax).detail == result.detail
@@ -220,13 +220,13 @@ def test_a_broken_rule_is_marked_at_its_step_and_member(tmp_path: Path) -> None:
 
 
 class ForgetsToApply(Raft):
-    """Never says that an entry is committed."""
+    """A core that never commits."""
 
     def advance_commit(self) -> None:
         """Do nothing."""
 
 
-def test_a_check_that_fails_in_the_end_is_a_step_of_no_member() -> None:
+def test_failed_final_check_is_a_step_without_a_member() -> None:
     result, document = draw(
         parse_scenario("# raftkv scenario 1\nseed 2\nheal at 3 with n1 n2 n3"), ForgetsToApply
     )
@@ -243,16 +243,16 @@ def test_a_check_that_fails_in_the_end_is_a_step_of_no_member() -> None:
 
 
 class Stumbles(Raft):
-    """Has a bug of its own."""
+    """A core that fails an assertion when it becomes leader."""
 
     def become_leader(self) -> None:
         """Fail."""
         raise AssertionError("stumbled")
 
 
-def test_a_member_that_stops_by_itself_is_the_failing_step() -> None:
+def test_member_that_stops_with_an_error_is_the_failing_step() -> None:
     result, document = draw(parse_scenario(SCRIPT), Stumbles)
     step = document["steps"][document["failure"]["step"]]
     assert result.check == "AssertionError in Stumbles.become_leader"
-    assert step["text"] == "stops by itself: AssertionError: stumbled"
+    assert step["text"] == "stops: an assertion failed: stumbled"
     assert result.detail.startswith(document["lanes"][step["lane"]])

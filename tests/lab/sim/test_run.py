@@ -1,4 +1,4 @@
-"""Each check is failed by a run that deserves it, and named; a run without a fault of ours passes all."""
+"""Whole runs: a correct cluster passes, and each check catches the bug that it is meant for."""
 
 import asyncio
 import gc
@@ -41,7 +41,7 @@ def failed(result: Result, check: str) -> bool:
     return not result.passed and result.check.startswith(check) and bool(result.detail)
 
 
-def test_a_calm_run_passes_and_counts_what_happened() -> None:
+def test_run_without_faults_passes_and_has_statistics() -> None:
     result = run_scenario(CALM)
     assert result.passed and result.detail == ""
     assert result.completed >= 20 and result.operations >= result.completed
@@ -50,12 +50,12 @@ def test_a_calm_run_passes_and_counts_what_happened() -> None:
     assert {"rules", "replay", "answers", "equal content", "bounds"} <= set(result.check_seconds)
 
 
-def test_a_run_leaves_nothing_behind() -> None:
+def test_run_leaves_no_event_loop_running() -> None:
     run_scenario(scenario_of(4, short=True))
     assert asyncio._get_running_loop() is None
 
 
-def test_a_client_whose_watch_a_failure_cuts_short_ends_without_a_word(
+def test_failure_during_a_watch_raises_no_unraisable_exception(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     class Tired(Raft):
@@ -76,8 +76,8 @@ def test_a_client_whose_watch_a_failure_cuts_short_ends_without_a_word(
     assert told == []
 
 
-def test_nothing_of_a_run_is_left_for_a_later_collection() -> None:
-    """Its members load snapshots; what they set aside for good would stay in a campaign's memory."""
+def test_run_leaves_no_frozen_objects() -> None:
+    """Loading a snapshot can freeze objects for the GC, which would leak memory over a campaign."""
     text = "at 1.5 snapshot n3\nat 2 crash n3 all"
     scenario = parse_scenario(f"# raftkv scenario 1\nnodes 3\nseed 5\n{text}\nheal at 3 with n1 n2 n3\n")
     gc.collect()
@@ -87,7 +87,7 @@ def test_nothing_of_a_run_is_left_for_a_later_collection() -> None:
     assert not [one for one in gc.get_objects() if isinstance(one, World) and one.scenario is scenario]
 
 
-def test_a_client_that_watches_on_and_on_after_the_healing_is_not_late() -> None:
+def test_long_watches_after_healing_do_not_fail_liveness() -> None:
     watches = "at 2.5 c1 via n1 watch w1 now 2.5\n" * 9
     text = f"# raftkv scenario 1\nnodes 1\nworkload watch\n{watches}heal at 2 with n1\n"
     result = run_scenario(parse_scenario(text))
@@ -96,7 +96,7 @@ def test_a_client_that_watches_on_and_on_after_the_healing_is_not_late() -> None
 
 
 @pytest.mark.parametrize(("lost_at", "check"), [(3, ""), (13, "liveness of clients")])
-def test_a_lost_request_makes_such_a_client_late_unless_it_was_soon_after_the_healing(
+def test_lost_request_fails_liveness_unless_sent_soon_after_healing(
     monkeypatch: pytest.MonkeyPatch, lost_at: int, check: str
 ) -> None:
     call = SimPort.call
@@ -122,7 +122,7 @@ def test_a_faulty_run_counts_its_faults() -> None:
     assert result.marks["fault cut"] == 1 and result.marks["fault crash"] == 1
 
 
-def test_a_broken_rule_of_raft_is_named_by_the_rule() -> None:
+def test_invariant_violation_is_reported_under_its_name() -> None:
     class CommitsAlone(Raft):
         def advance_commit(self) -> None:
             self.commit_index = self.log.durable_index
@@ -149,14 +149,13 @@ def test_a_stale_read_fails_linearizability() -> None:
     assert failed(run_scenario(scenario, ServesAtOnce, watcher=Lenient()), "linearizability")
 
 
-def test_a_write_that_no_member_does_fails_durability(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It was acknowledged at a revision at which the committed log has something else."""
+def test_acknowledged_write_missing_from_the_log_fails_durability(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(checks.Replay, "_apply", lambda self, entry: None)
     history_only = run_scenario(CALM)
     assert failed(history_only, "durability")
 
 
-def test_content_that_differs_on_one_member_fails_equal_content(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_diverged_member_fails_equal_content(monkeypatch: pytest.MonkeyPatch) -> None:
     honest = Machine.digest
     seen: list[Machine] = []
 
@@ -167,7 +166,7 @@ def test_content_that_differs_on_one_member_fails_equal_content(monkeypatch: pyt
 
     monkeypatch.setattr(Machine, "digest", digest)
     result = run_scenario(CALM)
-    assert failed(result, "equal content") and "the content of n" in result.detail
+    assert failed(result, "equal content") and "the state of n" in result.detail
 
 
 def test_members_that_never_elect_fail_liveness() -> None:
@@ -196,7 +195,7 @@ def test_a_log_that_is_never_compacted_fails_the_bounds(monkeypatch: pytest.Monk
 
     monkeypatch.setattr(checks, "MAX_HELD", 5)
     result = run_scenario(replace(CALM, options={"snapshot-count": "1"}), NeverCompacts)
-    assert failed(result, "bounds") and "entries are held" in result.detail
+    assert failed(result, "bounds") and "the log holds" in result.detail
 
 
 def test_an_error_in_a_callback_fails_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -208,7 +207,7 @@ def test_an_error_in_a_callback_fails_the_run(monkeypatch: pytest.MonkeyPatch) -
     assert failed(result, "callback") and "ValueError" in result.detail
 
 
-def test_waiting_for_nothing_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_livelock_fails_the_progress_check(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(run, "POLL_SECONDS", 0.0)
     monkeypatch.setattr("raftkv.lab.sim.loop.MAX_CALLBACKS_AN_INSTANT", 300)
 
@@ -220,7 +219,7 @@ def test_waiting_for_nothing_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
     assert failed(run_scenario(CALM), "progress")
 
 
-def test_a_sync_that_does_nothing_is_found_by_a_crash(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_crash_exposes_an_fsync_that_does_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     async def sync(self: SimFile) -> None:
         await self._step("sync")
         self.syncs += 1
@@ -231,8 +230,8 @@ def test_a_sync_that_does_nothing_is_found_by_a_crash(monkeypatch: pytest.Monkey
     assert not run_scenario(replace(parse_scenario(text), operations=CALM.operations)).passed
 
 
-def test_coups_end_with_the_healing() -> None:
-    """They follow the leadership, which is sure to change once more: a false alarm of seed 100015."""
+def test_leader_churn_ends_at_healing() -> None:
+    """Regression (seed 100015): it isolated the leader that was elected after healing."""
     text = """\
 # raftkv scenario 1
 nodes 3
@@ -248,13 +247,13 @@ heal at 2.7 with n1 n3
     assert result.passed, f"{result.check}: {result.detail}"
 
 
-def test_a_healing_before_anybody_has_begun_makes_no_sense() -> None:
+def test_healing_before_members_have_started_is_rejected() -> None:
     for at in (-1.0, 0.0, 0.001):
         with pytest.raises(ConfigError, match="to start"):
             run_scenario(replace(CALM, heal=Heal(at, ("n1", "n2"))))
 
 
-def test_a_value_can_be_filled_up_to_a_size() -> None:
+def test_value_can_be_padded_to_a_size() -> None:
     text = "nodes 3\nat 1 c1 via n1 put k1 v1*900\nat 1.5 c1 via n2 get k1\nheal at 3 with n1 n2 n3\n"
     result = run_scenario(parse_scenario(f"# raftkv scenario 1\n{text}"))
     assert result.passed, f"{result.check}: {result.detail}"

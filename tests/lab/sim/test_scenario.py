@@ -1,4 +1,4 @@
-"""Scenarios as text: what is written is read back, and what makes no sense is refused with its line."""
+"""The text form of scenarios: round trips and parse errors."""
 
 import pytest
 from hypothesis import given, settings
@@ -57,11 +57,11 @@ SCENARIOS = st.builds(
 
 @given(SCENARIOS)
 @settings(max_examples=150, deadline=None)
-def test_what_is_written_is_read_back(scenario: Scenario) -> None:
+def test_format_and_parse_round_trip(scenario: Scenario) -> None:
     assert parse_scenario(format_scenario(scenario)) == scenario
 
 
-def test_the_example_says_what_it_says() -> None:
+def test_example_is_parsed_correctly() -> None:
     text = f"""{FORMAT}
         nodes 5
         seed 42   # a comment
@@ -92,26 +92,26 @@ def test_the_example_says_what_it_says() -> None:
     ("line", "says"),
     [
         ("nodes many", "'many' is not a whole number"),
-        ("node 3", "no such line"),
+        ("node 3", "unknown line"),
         ("network fast", "use 1ms..30ms"),
-        ("network 1ms..2ms loss 2", "use a percentage"),
-        ("network 1ms..2ms rain", "'rain' says nothing"),
+        ("network 1ms..2ms loss 2", "is not a percentage"),
+        ("network 1ms..2ms rain", "unknown network condition 'rain'"),
         ("disk 1..2", "use 1ms..30ms"),
         ("at noon crash n1", "'noon' is not a time"),
-        ("at 1 c1 via m2 get k1", "'m2' is no member"),
+        ("at 1 c1 via m2 get k1", "'m2' is not a member name"),
         ("at 1 cut n1>n2 for long", "'long' is not a time"),
-        ("heal at 3", "no such line"),
-        ("heal at 3 with n1 n2 others blind", "others are off, cut, deaf, mute"),
-        ("beyond hope", "no such line"),
+        ("heal at 3", "unknown line"),
+        ("heal at 3 with n1 n2 others blind", "others must be one of off, cut, deaf, mute"),
+        ("beyond hope", "unknown line"),
     ],
 )
-def test_a_line_that_makes_no_sense_is_named(line: str, says: str) -> None:
+def test_invalid_line_is_reported_with_its_number(line: str, says: str) -> None:
     with pytest.raises(ConfigError, match=r"line 3: '.*': ") as caught:
         parse_scenario(f"{FORMAT}\nnodes 3\n{line}\n")
     assert says in str(caught.value) and line in str(caught.value)
 
 
 @pytest.mark.parametrize("text", ["", "nodes 3\n", "# raftkv scenario 2\n"])
-def test_what_is_no_scenario_is_refused(text: str) -> None:
+def test_text_without_the_header_is_rejected(text: str) -> None:
     with pytest.raises(ConfigError, match="not a scenario"):
         parse_scenario(text)

@@ -1,4 +1,4 @@
-"""Scenario files as people write them, and the text of the simulator's failures."""
+"""Scenario files as users write them, and the text of the simulator's failures."""
 
 import pytest
 
@@ -41,7 +41,7 @@ heal at 1m30s with n1 n2
 
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
-def test_a_scenario_is_read_however_it_was_typed_and_saved(encoding, end, tmp_path):
+def test_scenario_is_read_in_any_case_encoding_and_line_ending(encoding, end, tmp_path):
     (tmp_path / "s").write_bytes(TYPED.replace("\n", end).encode(encoding))
     assert read_scenario(tmp_path / "s") == parse_scenario(PLAIN)
 
@@ -59,15 +59,15 @@ def test_generated_scenarios_are_valid_files(profile, tmp_path):
     [
         ("nodes 0", "nodes must be from 1"),
         ("workload chess", "there is no workload 'chess'"),
-        ("option colour red", "there is no option 'colour'"),
+        ("option colour red", "unknown option 'colour'"),
         ("option snapshot-count many", "must be a whole number"),
         ("option lease-reads maybe", "must be true or false"),
-        ("network 1ms..2ms loss x%", "use a percentage"),
+        ("network 1ms..2ms loss x%", "is not a percentage"),
         ("at nan kill n1", "'nan' is not a time"),
-        ("at 0.1 explode n1", "there is no fault 'explode'"),
+        ("at 0.1 explode n1", "unknown fault 'explode'"),
         ("at 0.1 crash n1", "use: at TIME crash MEMBER nothing|all|"),
         ("at 0.1 crash n1 badly", "'badly' is not one of nothing, all"),
-        ("at 0.1 kill n9", "n9 is no member yet"),
+        ("at 0.1 kill n9", "n9 is not a member yet"),
         ("at 0.1 kill n1 for", "is not a time"),
         ("at 0.1 slow-disk n1 very", "'very' is not a factor"),
         ("at 0.1 cut n1-n2", "use n1>n2"),
@@ -75,10 +75,10 @@ def test_generated_scenarios_are_valid_files(profile, tmp_path):
         ("at 0.1 c1 via n1 fly k1", "unknown operation 'fly k1'"),
         ("at 0.1 c1 via n1 past", "is missing or not a number"),
         ("heal at 0 with n1", "to start"),
-        ("heal at 1 with n1,n2", "'n1,n2' is no member"),
+        ("heal at 1 with n1,n2", "'n1,n2' is not a member name"),
     ],
 )
-def test_a_refusal_names_the_file_the_line_and_the_cause(line, cause, tmp_path, capsys):
+def test_error_names_the_file_the_line_and_the_cause(line, cause, tmp_path, capsys):
     file = tmp_path / "s.txt"
     file.write_text(f"{FORMAT}\nheal at 1 with n1 n2 n3\n{line}\n")
     assert main(["sim", "replay", str(file)]) == Exit.USAGE
@@ -91,4 +91,4 @@ def test_a_history_that_is_not_linearizable_is_reported_in_words():
     read = Operation(3, 1.0, 2.0, ("get", "k1"), (7, None))
     verdict = Verdict(Validity.INVALID, 9, "no order fits", placed=(read,), refused=(read,))
     _, seen = contradiction(Finding(MvccKv.name, verdict, 1))
-    assert seen.text == "invalid: no order fits; could not be placed: process 3: get k1 -> [7, nothing] (ok)"
+    assert seen.text == "invalid: no order fits; cannot be linearized: process 3: get k1 -> [7, nothing] (ok)"

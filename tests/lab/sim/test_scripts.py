@@ -1,7 +1,6 @@
-"""Scripts that were made of failures by ``raftkv sim shrink``: each still tells a bug from its absence.
+"""Regression scenarios produced by ``raftkv sim shrink``: each fails with its bug and passes without.
 
-The third line of a script names the core with the bug, the second the check that found it. raftkv's own core
-passes the same script.
+The second line of a script names the check that fails, and the third names the faulty core.
 """
 
 import re
@@ -19,7 +18,7 @@ HEADER = re.compile(r"# raftkv scenario 1\n# (?P<check>[^:]+): .*\n# from .*--co
 
 
 class Script(NamedTuple):
-    """A script with the bug it was made of."""
+    """A scenario, the faulty core that it exposes, and the check that fails."""
 
     check: str
     core: str
@@ -29,7 +28,7 @@ class Script(NamedTuple):
 def read(path: Path) -> Script:
     text = path.read_text(encoding="utf-8")
     header = HEADER.match(text)
-    assert header is not None, f"{path.name} does not say which core it was made of"
+    assert header is not None, f"{path.name} does not name its faulty core"
     return Script(header["check"], header["core"], parse_scenario(text))
 
 
@@ -38,7 +37,7 @@ def by_name(path: Path) -> str:
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=by_name)
-def test_a_script_finds_the_bug_it_was_made_of(path: Path) -> None:
+def test_script_catches_its_bug(path: Path) -> None:
     script = read(path)
     result = run_scenario(script.scenario, core_named(script.core))
     assert result.check == script.check, result.detail
@@ -51,7 +50,7 @@ def test_a_script_passes_without_the_bug(path: Path) -> None:
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=by_name)
-def test_a_script_is_short_and_written_as_scenarios_are(path: Path) -> None:
+def test_script_is_short_and_in_canonical_form(path: Path) -> None:
     text = path.read_text(encoding="utf-8")
     assert len(text.splitlines()) <= 25
     kept = [line for number, line in enumerate(text.splitlines()) if number not in (1, 2)]

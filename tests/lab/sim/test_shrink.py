@@ -1,4 +1,4 @@
-"""Shrinking: what fails stays, everything else goes, and the same check fails all along."""
+"""Shrinking keeps what the failure needs, removes the rest, and preserves the failing check."""
 
 from collections.abc import Callable
 from functools import partial
@@ -19,7 +19,7 @@ NEEDED_OPERATION = Operation(9.456, "c2", "n1", ("put", "k3", "c2.7"))
 
 
 def large() -> Scenario:
-    """Return a scenario with much in it, the needed fault and operation among the rest."""
+    """Return a large scenario that includes the needed fault and operation."""
     scenario = draw_scenario(3, profile_named("default"), 5)
     faults = (*scenario.faults, NEEDED_FAULT)
     operations = (*scenario.operations, NEEDED_OPERATION)
@@ -29,14 +29,14 @@ def large() -> Scenario:
 
 
 def needs(scenario: Scenario) -> bool:
-    """Whether the scenario holds what the made-up bug needs: a crash of n2, then a put."""
+    """Return whether the scenario triggers the imaginary bug: a crash of n2 followed by a put."""
     crashes = [fault.at for fault in scenario.faults if fault.words == NEEDED_FAULT.words]
     puts = [one.at for one in scenario.operations if one.words[0] == "put"]
     return any(crash < put for crash in crashes for put in puts) and scenario.nodes >= 2
 
 
 def judged(scenario: Scenario) -> Result:
-    """Fail as the made-up bug does."""
+    """Stand in for a run, failing if the scenario triggers the imaginary bug."""
     result = Result(scenario.seed, failed_at=24.0)
     if needs(scenario):
         result.check = "made up"
@@ -60,7 +60,7 @@ def test_times_become_short_numbers() -> None:
 
 
 def failing(bug: Callable[[Scenario], bool]) -> Run:
-    """Return a run that fails when the scenario has what the bug needs."""
+    """Return a stand-in for a run that fails when ``bug`` holds for the scenario."""
     return lambda scenario: Result(scenario.seed, "made up" if bug(scenario) else "", failed_at=24.0)
 
 
@@ -76,7 +76,7 @@ def test_a_time_keeps_the_digits_it_needs() -> None:
     assert 7.1 < at < 7.2 and round(at, 2) == at
 
 
-def test_the_last_seconds_begin_anew_and_what_lasts_into_them_stays() -> None:
+def test_last_seconds_are_shifted_and_keep_active_faults() -> None:
     cut, over = (Fault(at, "cut", ("n1>n2",), 5.0) for at in (6.0, 3.0))
     asked = tuple(Operation(at, "c1", "n1", ("get", "k1")) for at in (8.0, 9.5, 12.0))
     scenario = Scenario(faults=(over, cut), operations=asked, heal=Heal(11, ("n1", "n2")))
@@ -86,8 +86,8 @@ def test_the_last_seconds_begin_anew_and_what_lasts_into_them_stays() -> None:
     assert last.heal == Heal(3.0, ("n1", "n2"))
 
 
-def test_a_failure_after_the_healing_is_looked_for_before_it() -> None:
-    """No candidate heals before anybody has begun: a right core fails there too."""
+def test_cause_of_a_failure_after_healing_is_sought_before_healing() -> None:
+    """No candidate may heal before the members have started, because even a correct core fails that."""
     healings = []
 
     def run(scenario: Scenario) -> Result:
@@ -99,7 +99,7 @@ def test_a_failure_after_the_healing_is_looked_for_before_it() -> None:
     assert len(shrunk.scenario.operations) == 4 and min(healings) > 0.0
 
 
-def test_a_cause_near_the_failure_is_found_without_what_was_before() -> None:
+def test_cause_near_the_failure_is_found_in_few_runs() -> None:
     """The number of runs does not depend on how much happened before."""
     shrunk = shrink(large(), failing(lambda one: bool(one.operations)))
     assert len(shrunk.scenario.operations) == 1 and shrunk.runs < 100
@@ -112,8 +112,8 @@ def test_a_cut_keeps_the_links_it_needs() -> None:
     assert [fault.words for fault in shrunk.scenario.faults] == [("n3>n1",)]
 
 
-def test_a_candidate_that_makes_no_sense_is_left() -> None:
-    """A start of a member that was never added, say."""
+def test_invalid_candidate_is_skipped() -> None:
+    """An example is the start of a member that was never added."""
 
     def run(scenario: Scenario) -> Result:
         if not any(one.client == "c1" for one in scenario.operations):
@@ -123,8 +123,8 @@ def test_a_candidate_that_makes_no_sense_is_left() -> None:
     assert "c1" in {one.client for one in shrink(large(), run).scenario.operations}
 
 
-def test_a_candidate_that_fails_another_check_is_not_taken() -> None:
-    """Everything fails, but only what holds the needed fault and operation fails as the first did."""
+def test_candidate_that_fails_another_check_is_rejected() -> None:
+    """Every candidate fails, but only those with the needed events fail the original check."""
 
     def run(scenario: Scenario) -> Result:
         return Result(scenario.seed, "made up" if needs(scenario) else "another", failed_at=24.0)
@@ -134,13 +134,13 @@ def test_a_candidate_that_fails_another_check_is_not_taken() -> None:
     assert needs(shrunk.scenario)
 
 
-def test_a_name_of_a_rule_is_part_of_the_check() -> None:
+def test_check_name_includes_the_invariant_name() -> None:
     result = run_scenario(draw_scenario(0, profile_named("calm")), AnswersAtOnce)
     assert result.check == "rule sent_term_is_durable"
 
 
-def test_the_search_is_the_same_every_time() -> None:
-    """The runs asked for, in order, and not only the result."""
+def test_search_is_deterministic() -> None:
+    """The whole sequence of candidates is the same, not only the result."""
     asked: list[list[str]] = [[], []]
 
     def noting(texts: list[str]) -> Run:
@@ -174,13 +174,12 @@ def test_the_time_is_bounded() -> None:
     assert (shrunk.runs, shrunk.complete) == (1, False)
 
 
-def test_what_passes_is_not_shrunk() -> None:
+def test_passing_scenario_cannot_be_shrunk() -> None:
     with pytest.raises(NothingToShrink, match="seed 3 passes"):
         shrink(large(), lambda scenario: Result(scenario.seed))
 
 
-def test_another_seed_is_tried_where_a_large_part_can_not_go_otherwise() -> None:
-    """The story is kept, and not the number it came from."""
+def test_other_seeds_are_tried_to_remove_a_large_part() -> None:
 
     def run(scenario: Scenario) -> Result:
         quiet = not scenario.operations
@@ -203,7 +202,7 @@ def test_a_planted_bug_becomes_a_script_that_replays_bit_for_bit() -> None:
     assert run_scenario(parse_scenario(script)).passed
 
 
-def test_fewer_nodes_take_their_faults_clients_and_links_along() -> None:
+def test_dropping_nodes_removes_their_faults_and_moves_their_clients() -> None:
     scenario = Scenario(
         nodes=3,
         faults=(
@@ -230,7 +229,7 @@ def test_fewer_nodes_take_their_faults_clients_and_links_along() -> None:
         (("compact",), ("compact",)),
     ],
 )
-def test_requests_stay_possible_when_keys_are_renamed(
+def test_operations_stay_valid_when_keys_are_renamed(
     words: tuple[str, ...], renamed: tuple[str, ...]
 ) -> None:
     scenario = Scenario(operations=(Operation(1, "c1", "n1", words),))

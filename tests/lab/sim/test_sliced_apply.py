@@ -1,4 +1,4 @@
-"""With the option ``tiny-slices`` the simulator's clients meet commands that are half applied."""
+"""With the option ``tiny-slices``, reads run while a command is partly applied."""
 
 from dataclasses import replace
 
@@ -8,11 +8,11 @@ from raftkv.server.state.mvcc.store import Store
 
 KEYS = ("k1", "k2", "k3")
 STEP = 0.0005
-"""Seconds between two reads: less than a slice takes."""
+"""Seconds between two reads; shorter than a slice."""
 
 
 def scenario():
-    """Delete each key while other clients read it again and again."""
+    """Delete each key while other clients read it repeatedly."""
     operations = []
     for number, key in enumerate(KEYS):
         at = 3.0 + number

@@ -1,4 +1,4 @@
-"""Streams of the simulated world: nothing is lost on the way, and their end is told."""
+"""Response streams from simulated members: ordering, flow control and termination."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
@@ -32,7 +32,7 @@ def port(stage: Stage, number: int = 1) -> SimPort:
     return SimPort(stage.world, stage.member(number))
 
 
-def test_a_client_that_reads_nothing_for_a_while_gets_everything_in_order(stage: Stage) -> None:
+def test_slow_reader_gets_all_events_in_order(stage: Stage) -> None:
     async def story() -> list[bytes]:
         async with port(stage).watch(WatchCreateRequest(b"a", b"b")) as responses:
             assert (await anext(responses)).created
@@ -54,7 +54,7 @@ async def _first(responses: AsyncIterator[WatchResponse], count: int) -> AsyncIt
             return
 
 
-def test_a_large_response_may_come_in_pieces(stage: Stage) -> None:
+def test_large_response_is_fragmented(stage: Stage) -> None:
     async def story() -> list[WatchResponse]:
         for number in range(10):
             await port(stage).call(PutRequest(b"a%d" % number, b"x" * 50))
@@ -71,7 +71,7 @@ def test_a_large_response_may_come_in_pieces(stage: Stage) -> None:
     assert pieces and all(one.fragment for one in pieces) and not last.fragment
 
 
-def test_a_stream_of_a_member_that_is_down_says_so(stage: Stage) -> None:
+def test_stream_to_a_stopped_member_raises_not_sent(stage: Stage) -> None:
     stage.play("kill n1")
 
     async def story() -> None:
@@ -83,7 +83,9 @@ def test_a_stream_of_a_member_that_is_down_says_so(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize("request_", [WatchCreateRequest(b"a"), LeaderRequest(b"e")])
-def test_a_stream_ends_with_its_member(stage: Stage, request_: WatchCreateRequest | LeaderRequest) -> None:
+def test_stream_ends_when_its_member_stops(
+    stage: Stage, request_: WatchCreateRequest | LeaderRequest
+) -> None:
     async def story() -> None:
         async with stage.world.watch(stage.member(1), request_) as responses:
             asyncio.get_running_loop().call_later(0.3, stage.play, "kill n1")
@@ -107,8 +109,8 @@ def test_leaders_are_observed(stage: Stage) -> None:
     assert stage.loop.run_until_complete(story()) == b"me"
 
 
-def test_who_is_gone_waits_for_no_lock(stage: Stage) -> None:
-    """Its key goes, as over a real connection."""
+def test_cancelled_lock_request_stops_waiting(stage: Stage) -> None:
+    """Its key is deleted, as after a real disconnect."""
 
     async def story() -> None:
         for lease in (1, 2, 3):

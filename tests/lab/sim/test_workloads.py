@@ -1,4 +1,4 @@
-"""The simulator's clients do all that the workloads have, and what is wrong with it is seen."""
+"""Every workload runs in the simulator, and its checker catches the matching bugs."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -23,7 +23,7 @@ from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.sections import pack_block
 
 SHORT = 5.0
-"""When a short run heals."""
+"""The time in seconds at which a shortened run heals."""
 
 
 def short(seed: int, name: str, *, faults: bool = True) -> Scenario:
@@ -42,15 +42,15 @@ def run(seed: int, name: str, *, faults: bool = True) -> Result:
     return run_scenario(short(seed, name, faults=faults))
 
 
-def test_half_of_the_default_seeds_are_about_keys_and_all_others_have_their_share() -> None:
+def test_half_of_the_default_seeds_use_kv_and_the_rest_cover_all_workloads() -> None:
     assert WORKLOADS.count("kv") * 2 == len(WORKLOADS)
     assert set(WORKLOADS) == set(NAMES) - {"unfenced"}
-    quiet = replace(profile_named("default"), pause_seconds=60.0)  # few requests, which are drawn soon
+    quiet = replace(profile_named("default"), pause_seconds=60.0)  # few operations, to generate quickly
     drawn = {draw_scenario(seed, quiet).workload for seed in range(150)}
     assert drawn == set(WORKLOADS)
 
 
-def test_the_usual_workload_draws_as_if_there_were_no_others() -> None:
+def test_kv_seeds_are_the_same_in_the_default_and_kv_profiles() -> None:
     seeds = [seed for seed in range(12) if draw_scenario(seed, profile_named("default")).workload == "kv"]
     assert len(seeds) > 3
     for seed in seeds:
@@ -59,7 +59,7 @@ def test_the_usual_workload_draws_as_if_there_were_no_others() -> None:
 
 
 @pytest.mark.parametrize("name", OTHER_WORKLOADS)
-def test_a_workload_passes_and_is_the_same_each_time(name: str) -> None:
+def test_workload_passes_and_is_deterministic(name: str) -> None:
     one, other = run(2, name), run(2, name)
     assert one.check == "", one.detail
     assert (one.digest, one.completed) == (other.digest, other.completed)
@@ -67,7 +67,7 @@ def test_a_workload_passes_and_is_the_same_each_time(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_a_scenario_with_its_workload_can_be_written_down(name: str) -> None:
+def test_workload_round_trips_through_the_scenario_text(name: str) -> None:
     scenario = short(3, name)
     assert scenario.workload == name
     assert parse_scenario(format_scenario(scenario)) == scenario
@@ -75,12 +75,12 @@ def test_a_scenario_with_its_workload_can_be_written_down(name: str) -> None:
     assert workload_of(scenario).name == name
 
 
-def test_a_lock_without_fencing_fails_and_says_so() -> None:
+def test_lock_without_fencing_fails_its_check() -> None:
     found = [run(seed, "unfenced") for seed in range(4)]
     assert any(one.check in ("overlap", "lost-update") for one in found), [one.detail for one in found]
 
 
-def test_a_run_nobody_can_prepare_for_ends_all_the_same() -> None:
+def test_run_finishes_when_the_workload_cannot_be_prepared() -> None:
     """The clients of a bank without accounts do nothing."""
     operations = (Operation(1.0, "c1", "n1", ("read",)),)
     faults = tuple(Fault(0.06, "crash", (f"n{number}", "all")) for number in (1, 2, 3))
@@ -88,14 +88,14 @@ def test_a_run_nobody_can_prepare_for_ends_all_the_same() -> None:
     assert run_scenario(scenario).check == ""
 
 
-def test_names_are_changed_behind_the_name_of_the_part() -> None:
+def test_renaming_keys_keeps_the_workload_prefix_of_mixed_operations() -> None:
     operation = Operation(1.0, "c1", "n1", ("kv", "scan", "k1", "k2"))
     mixed = Scenario(workload="mixed", operations=(operation,))
     (renamed,) = edits.with_names(mixed, {"k2": "k1", "kv": "odd"}).operations
     assert renamed.words == ("kv", "scan", "k1")
 
 
-def test_the_clocks_of_a_scenario_bound_how_early_a_lease_may_end() -> None:
+def test_clock_faults_bound_how_early_a_lease_may_expire() -> None:
     def with_faults(*faults: Fault) -> float:
         return slack_of(Scenario(faults=faults))
 
@@ -109,12 +109,12 @@ def test_the_clocks_of_a_scenario_bound_how_early_a_lease_may_end() -> None:
 
 
 def is_seen(name: str, *checks: str) -> bool:
-    """Whether one of three runs fails a check; one of ``checks``, if any are named."""
+    """Return whether one of three runs fails a check, which must be among ``checks`` if any are given."""
     found = (run(seed, name, faults=False).check for seed in range(3))
     return any(check in checks if checks else check for check in found)
 
 
-def test_a_watch_that_loses_an_event_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_lost_watch_event_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     take: Callable[..., bool] = WatchStream.take
 
     def forgetful(self: WatchStream, watch: Any, changes: Any) -> bool:
@@ -125,7 +125,7 @@ def test_a_watch_that_loses_an_event_is_seen(monkeypatch: pytest.MonkeyPatch) ->
     assert is_seen("mixed")
 
 
-def test_guards_that_are_ignored_are_seen(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ignored_compares_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     txn = KvService.txn
 
     async def unguarded(self: KvService, request: TxnRequest) -> Any:
@@ -136,7 +136,7 @@ def test_guards_that_are_ignored_are_seen(monkeypatch: pytest.MonkeyPatch) -> No
         assert is_seen(name)
 
 
-def test_a_lock_for_everybody_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_lock_granted_to_everyone_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     async def first_of_all(self: WaitQueue, place: Any) -> Any:
         return (await self._look(place))._replace(older=None)
 
@@ -145,20 +145,20 @@ def test_a_lock_for_everybody_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
     assert is_seen("election")
 
 
-def test_leases_that_never_end_are_seen(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_leases_that_never_expire_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     start = Expiry._start
     monkeypatch.setattr(Expiry, "_start", lambda self, lease, seconds: start(self, lease, seconds + 100))
     assert is_seen("lease")
 
 
-def test_leases_that_end_too_early_are_seen(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_leases_that_expire_early_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     start = Expiry._start
     monkeypatch.setattr(Expiry, "_start", lambda self, lease, seconds: start(self, lease, seconds * 0.3))
     assert is_seen("lease")
 
 
-def test_a_snapshot_is_what_it_holds_however_its_blocks_were_cut() -> None:
-    """Keys that come while the store is dumped take room in a step, so that its blocks end elsewhere."""
+def test_snapshot_digest_ignores_block_boundaries() -> None:
+    """Keys written during the dump move the boundaries between blocks."""
 
     def digest(*blocks: bytes) -> bytes:
         return snapshot_digest(None, [(Store.name, 1, block) for block in blocks])

@@ -1,7 +1,7 @@
-"""Many seeds, on whatever runs functions: this process, a pool of processes, or a cluster of machines.
+"""Campaigns: run many seeds on an executor (this thread, a process pool or a Dask cluster).
 
-A seed is a job of its own: its scenario is drawn where it runs, so a job is four short words and its result
-some numbers. Results come in the order in which they are done.
+Each worker generates the scenario from the seed itself, so only a small ``Job`` and a ``Result`` cross
+process boundaries. Results arrive in order of completion.
 """
 
 import multiprocessing
@@ -13,19 +13,20 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.core_loader import core_named, in_words
+from raftkv.lab.core_loader import core_named
 from raftkv.lab.partitions import PARTITIONS
 from raftkv.lab.sim.coverage import MARKS
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import OFF, Scenario
 from raftkv.lab.sim.search.generate import draw_scenario, profile_named
+from raftkv.lab.sim.world import describe_error
 from raftkv.raft import Part
 
 FAULT = "fault "
-"""What the marks of faults begin with in ``Result.marks``."""
+"""Prefix of the fault counters in ``Result.marks``."""
 
 RECOVERY = "start"
-"""What ends a fault, and is none."""
+"""The one scenario command that ends a fault; it is not counted as a fault."""
 
 FAULTS = (
     *PARTITIONS.values(),
@@ -55,11 +56,15 @@ FAULTS = (
     "promote",
     "remove",
 )
-"""All kinds of faults. Partitions have names of their own; ``cut`` is who lags, or is removed unreachable."""
+"""Every fault kind that a campaign counts.
+
+Partitions are counted by shape. ``cut`` counts the remaining cuts: those that make a member lag, or
+unreachable while it is removed.
+"""
 
 
 class WorkersLost(RaftKvError):
-    """What ran the seeds has ended."""
+    """The worker processes of a campaign died."""
 
 
 ASKS_FOR = {
@@ -72,7 +77,7 @@ ASKS_FOR = {
     "copy-disk": Part.PEER_RESTARTS,
     "rollback": Part.PEER_RESTARTS,
 }
-"""Which part of a core it is that a fault needs; none may be blamed for what it never said it has."""
+"""The optional part of a core that each fault needs. A core that lacks the part is spared the fault."""
 
 PARTIAL_LINKS = frozenset({Part.PRE_VOTE, Part.CHECK_QUORUM})
 """The parts that keep a member which can only send, or only receive, from disrupting the others."""
@@ -80,13 +85,14 @@ PARTIAL_LINKS = frozenset({Part.PRE_VOTE, Part.CHECK_QUORUM})
 ASKED = frozenset(ASKS_FOR.values()) | PARTIAL_LINKS
 
 NEVER = "1000000000"
-"""Entries before the first snapshot of a core that can do nothing with one."""
+"""A ``snapshot-count`` that is never reached, for cores that do not implement snapshots."""
 
 
 class Job(NamedTuple):
-    """How a seed becomes a run; ``core`` as ``--core`` has it, "" = raftkv's own.
+    """The settings that turn a seed into a run.
 
-    ``mutant``: the bug that is in the program meanwhile, for who is told how to see it again.
+    ``core`` is the value of ``--core``; "" selects raftkv's core. ``mutant`` names the installed mutant and
+    is only used to print the replay command.
     """
 
     profile: str = "default"
@@ -95,20 +101,20 @@ class Job(NamedTuple):
     mutant: str = ""
 
     def scenario(self, seed: int) -> Scenario:
-        """Return the scenario of a seed, without what the core can't do; raises ConfigError."""
+        """Return the seed's scenario, without faults that the core does not support. Raises ConfigError."""
         drawn = draw_scenario(seed, profile_named(self.profile), self.nodes)
         parts = getattr(core_named(self.core), "parts", frozenset(Part))
         return drawn if parts >= ASKED else _without(drawn, ASKED - parts)
 
     def options(self) -> list[str]:
-        """Return the options of the command line that say the same."""
+        """Return the equivalent command-line options."""
         core = ["--core", self.core] if self.core else []
         mutant = ["--mutant", self.mutant] if self.mutant else []
         return ["--profile", self.profile, "--nodes", str(self.nodes), *core, *mutant]
 
 
 def _without(scenario: Scenario, missing: frozenset[Part]) -> Scenario:
-    """Return a scenario that asks for none of these parts."""
+    """Return the scenario without anything that needs one of the ``missing`` parts."""
     faults = tuple(fault for fault in scenario.faults if ASKS_FOR.get(fault.kind) not in missing)
     never = {"snapshot-count": NEVER} if Part.SNAPSHOTS in missing else {}
     heal = scenario.heal._replace(others=OFF) if scenario.heal and missing & PARTIAL_LINKS else scenario.heal
@@ -116,15 +122,15 @@ def _without(scenario: Scenario, missing: frozenset[Part]) -> Scenario:
 
 
 def run_seed(job: Job, seed: int) -> Result:
-    """Run one seed here."""
+    """Run one seed in this process."""
     return run_scenario(job.scenario(seed), core_named(job.core))
 
 
 class InThisThread(Executor):
-    """Runs each function at once, so that one job needs no other process."""
+    """Executor that runs each function in the calling thread, so that ``--jobs 1`` needs no subprocess."""
 
     def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> "Future[Any]":
-        """See ``Executor``."""
+        """Run ``fn`` immediately and return a completed future."""
         future: Future[Any] = Future()
         try:
             future.set_result(fn(*args, **kwargs))
@@ -134,7 +140,7 @@ class InThisThread(Executor):
 
 
 def local_executor(jobs: int) -> Executor:
-    """Return what runs ``jobs`` seeds at once on this machine."""
+    """Return an executor that runs ``jobs`` seeds in parallel on this machine."""
     if jobs == 1:
         return InThisThread()
     context = multiprocessing.get_context("spawn")
@@ -153,10 +159,10 @@ def run_seeds(
     *,
     keep_going: bool = False,
 ) -> Iterator[Result]:
-    """Yield the results of seeds as they are done; at most ``in_flight`` are under way.
+    """Yield the result of each seed as it completes, with at most ``in_flight`` seeds submitted.
 
-    Stops after the first failure, unless ``keep_going``. A seed whose run raises is a failure of the check
-    "simulator". Raises WorkersLost.
+    Stops after the first failure unless ``keep_going`` is set. A run that raises an exception counts as a
+    failure of the check "simulator". Raises WorkersLost.
     """
     pending: dict[Future[Result], int] = {}
     try:
@@ -181,15 +187,16 @@ def _result_of(future: "Future[Result]", seed: int) -> Result:
     if error is None:
         return future.result()
     if isinstance(error, BrokenExecutor):
-        raise WorkersLost(f"what runs the seeds has ended: {error}") from error
-    return Result(seed, check="simulator", detail=in_words(error))
+        raise WorkersLost(f"a worker process died: {error}") from error
+    return Result(seed, check="simulator", detail=describe_error(error))
 
 
 @dataclass(slots=True)
 class Totals:
-    """Sums over the results of a campaign. All times in seconds; ``elapsed`` is that of the wall.
+    """Totals over the results of a campaign.
 
-    ``fault_seconds`` are those with a fault, of the ``safety_seconds``: after the healing there is none.
+    All times are in seconds. ``elapsed`` is wall-clock time. ``fault_seconds`` is the part of
+    ``safety_seconds`` during which a fault was active.
     """
 
     seeds: int = 0
@@ -208,7 +215,7 @@ class Totals:
     check_seconds: Counter[str] = field(default_factory=Counter)
 
     def add(self, result: Result) -> None:
-        """Take in one result."""
+        """Add one result to the totals."""
         self.seeds += 1
         if not result.passed:
             self.failed[result.seed] = result.check
@@ -231,24 +238,25 @@ class Totals:
 
     @property
     def never_hit(self) -> list[str]:
-        """Names of the marks that no run hit."""
+        """The coverage marks that no run hit."""
         return [mark for mark in MARKS if not self.coverage[mark]]
 
     @property
     def never_fired(self) -> list[str]:
-        """Kinds of faults that no run had."""
+        """The fault kinds that no run injected."""
         return [kind for kind in FAULTS if not self.faults[kind]]
 
     @property
     def check_shares(self) -> dict[str, float]:
-        """Share of the time of the runs that each check took, largest first; 0 to 1."""
+        """The fraction of run time spent in each check, largest first."""
         whole = self.run_seconds or 1.0
         return {check: seconds / whole for check, seconds in self.check_seconds.most_common()}
 
     def rates(self) -> dict[str, float]:
-        """Return seeds a second, and simulated seconds a second, both of the wall; operations a seed.
+        """Return the campaign's throughput figures.
 
-        ``fault_share``: of the safety phase, with a fault; 0 to 1.
+        The first two are per wall-clock second. ``fault_share`` is the fraction of the safety phase during
+        which a fault was active.
         """
         elapsed, seeds = self.elapsed or 1.0, self.seeds or 1
         return {

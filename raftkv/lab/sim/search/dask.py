@@ -1,4 +1,4 @@
-"""Seeds on a cluster of machines, by Dask; needs the extra ``dask``."""
+"""Runs campaigns on a Dask cluster. Requires the ``dask`` extra."""
 
 from collections.abc import Iterator
 from concurrent.futures import Executor
@@ -11,10 +11,10 @@ CONNECT_SECONDS = 10
 
 @contextmanager
 def cluster_executor(address: str) -> Iterator[tuple[Executor, int]]:
-    """Give the executor of the scheduler at ``address``, and how many seeds to have under way there.
+    """Yield an executor for the Dask scheduler at ``address``, and the number of seeds to keep in flight.
 
-    The workers need raftkv in the same version, and the file of ``--core`` at the same place.
-    Raises ConfigError when Dask is not installed or nobody answers.
+    The workers need the same version of raftkv, and the ``--core`` file at the same path. Raises ConfigError
+    if Dask is not installed or the scheduler is unreachable.
     """
     try:
         from distributed import Client

@@ -1,4 +1,4 @@
-"""Changes of a scenario that make it shorter or easier to read; each returns another scenario."""
+"""Edits that simplify a scenario. Each returns a new scenario."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -8,20 +8,20 @@ from raftkv.lab.workloads.mixed import MixedWorkload
 
 
 def with_fault(scenario: Scenario, number: int, fault: Fault) -> Scenario:
-    """Put another fault in the place of one."""
+    """Replace the fault at position ``number``."""
     faults = scenario.faults
     return in_order(replace(scenario, faults=(*faults[:number], fault, *faults[number + 1 :])))
 
 
 def with_operation(scenario: Scenario, number: int, operation: Operation) -> Scenario:
-    """Put another operation in the place of one."""
+    """Replace the operation at position ``number``."""
     operations = scenario.operations
     changed = (*operations[:number], operation, *operations[number + 1 :])
     return in_order(replace(scenario, operations=changed))
 
 
 def in_order(scenario: Scenario) -> Scenario:
-    """Order the events by time, as the text does."""
+    """Sort faults and operations by time, as in the text form."""
     return replace(
         scenario,
         faults=tuple(sorted(scenario.faults, key=lambda fault: fault.at)),
@@ -30,9 +30,9 @@ def in_order(scenario: Scenario) -> Scenario:
 
 
 def with_nodes(scenario: Scenario, nodes: int) -> Scenario:
-    """Let there be fewer members at the beginning.
+    """Reduce the initial cluster to ``nodes`` members.
 
-    Faults of the others go, links to them are not cut, and clients who asked them ask n1.
+    Faults and links of the dropped members are removed, and their clients use n1.
     """
     gone = [f"n{number}" for number in range(nodes + 1, scenario.nodes + 1)]
     faults = []
@@ -48,10 +48,10 @@ def with_nodes(scenario: Scenario, nodes: int) -> Scenario:
 
 
 def with_names(scenario: Scenario, names: Mapping[str, str]) -> Scenario:
-    """Let requests speak of other keys and values."""
+    """Rename keys and values in all operations."""
 
     def renamed(one: Operation) -> Operation:
-        at = int(scenario.workload == MixedWorkload.name)  # then the part's name comes first
+        at = int(scenario.workload == MixedWorkload.name)  # `mixed` operations start with a workload name
         head, (verb, *rest) = one.words[:at], one.words[at:]
         words = (verb, *(names.get(word, word) for word in rest))
         if words[0] in ("scan", "list"):
@@ -64,13 +64,13 @@ def with_names(scenario: Scenario, names: Mapping[str, str]) -> Scenario:
 
 
 def times_of(scenario: Scenario) -> list[float]:
-    """Return when something happens, in order."""
+    """Return the distinct times of all faults and operations, in order."""
     events: list[Fault | Operation] = [*scenario.faults, *scenario.operations]
     return sorted({event.at for event in events})
 
 
 def sooner(scenario: Scenario, begin: float, seconds: float) -> Scenario:
-    """Let everything from ``begin`` on happen ``seconds`` earlier, the healing too."""
+    """Move all events from ``begin`` onwards, including the healing, ``seconds`` earlier."""
 
     def moved(at: float) -> float:
         return round(at - seconds, 3) if at >= begin else at
@@ -85,9 +85,9 @@ def sooner(scenario: Scenario, begin: float, seconds: float) -> Scenario:
 
 
 def last_seconds(scenario: Scenario, end: float, seconds: float, begin: float) -> Scenario:
-    """Keep what happens in the ``seconds`` before ``end``, as if it began at ``begin``.
+    """Keep only the events in the ``seconds`` before ``end``, shifted to start at ``begin``.
 
-    A fault that began earlier and is not over begins with the rest. There may be a healing meanwhile.
+    A fault that started earlier and is still active starts at ``begin``. The healing is shifted too.
     """
     start = end - seconds
 
@@ -109,7 +109,7 @@ def last_seconds(scenario: Scenario, end: float, seconds: float, begin: float) -
 
 
 def rounded(scenario: Scenario, digits: int) -> Scenario:
-    """Write all times and durations with so many digits behind the point."""
+    """Round all times and durations to ``digits`` decimal places."""
     heal = scenario.heal
     return in_order(
         replace(
@@ -122,7 +122,7 @@ def rounded(scenario: Scenario, digits: int) -> Scenario:
 
 
 def rounder_faults(fault: Fault) -> Iterator[Fault]:
-    """Yield a fault with fewer digits, the fewest first."""
+    """Yield the fault with its times rounded to 0, 1 and 2 decimal places."""
     for digits in (0, 1, 2):
         yield _rounded_fault(fault, digits)
 
@@ -134,5 +134,5 @@ def _rounded_fault(fault: Fault, digits: int) -> Fault:
 
 
 def rounded_up(at: float) -> float:
-    """Return the next tenth of a second."""
+    """Round a time up to a tenth of a second."""
     return int(at * 10 + 0.999) / 10

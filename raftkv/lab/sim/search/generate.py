@@ -1,14 +1,13 @@
-"""From a seed to a scenario: which faults, how many, when; which requests.
+"""Generates a scenario from a seed: the faults, their timing, and the clients' operations.
 
-*Swarm*: each seed draws first which kinds of faults it has at all, many of them off, because all kinds at
-once find less than each seed's own mix. Every aspect draws from a stream of its own, so that a change of
-one does not reshuffle the others.
+Each seed first chooses which fault kinds it uses at all (swarm testing), because varied subsets find more
+bugs than all kinds together. Each aspect has its own random stream, so changing one does not reshuffle the
+others.
 
-The *fault atlas*: members whose disk rots or is wiped, and removed members, are at most a minority;
-a crash may lose what was not synced, on all members at once. So a correct cluster survives all of it.
-
-The profile ``beyond`` goes beyond that on purpose: any number of disks is damaged, in any way. A correct
-cluster may stand still then, and must not be wrong.
+The faults stay within what a correct cluster must survive: corrupted, wiped and removed members are at most a
+minority, while crashes may lose unsynced data on all members simultaneously. The ``beyond`` profile
+deliberately exceeds this and corrupts any number of disks. A correct cluster may then become unavailable, but
+must never return a wrong result.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -27,24 +26,24 @@ from raftkv.lab.workloads.lock import UNFENCED
 from raftkv.lab.workloads.mixed import MixedWorkload
 
 OTHERS = (OFF, OFF, "cut", "deaf", "mute")
-"""How who is not healed is left to rot."""
+"""Weighted choices for the fate of members that are not healed."""
 
 WARM_UP_SECONDS = 2.0
-"""Before the first fault, so that there is a leader to disturb."""
+"""Seconds before the first fault, so that a leader has been elected."""
 
 BLACKOUT = "blackout"
-"""The kind of fault that comes once, at the end."""
+"""The fault kind that happens only once, just before healing."""
 
 BLACKOUT_SECONDS = 0.3
 
 BEATS = (0.0, 0.25, 0.5, 0.5)
-"""Seconds between the moments at which all clients begin; 0: each begins when it likes."""
+"""Choices for the interval in seconds at which all clients send together; 0 means independently."""
 
 QUIET_SHARE = 0.25
-"""Of the seeds about keys and revisions: those in which clients only read at times."""
+"""The fraction of ``kv`` seeds that have read-only periods."""
 
 LONGEST_QUIET = 10.0
-"""Seconds in which clients only read."""
+"""The maximum length of a read-only period, in seconds."""
 
 READS = ("get", "past", "scan", "list")
 
@@ -56,15 +55,16 @@ DEFAULT_SIZES = {
     "tiny-slices": ("", "", "true"),
     "lockstep": ("", "true"),
 }
-"""What may be smaller than usual, as options of a scenario; "" = as usual."""
+"""Weighted choices for the scenario options in ``Sizes``; "" keeps the default."""
 
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """How a campaign draws. ``kinds``: chance of each kind of fault to be part of a seed's mix.
+    """The distributions from which a campaign generates scenarios.
 
-    ``pause_seconds`` between two requests of all clients together; the tuples are choices. ``damage``: how
-    often disks are damaged beyond repair. ``workloads``: what clients may do.
+    ``kinds`` gives the probability that a seed uses each fault kind. ``pause_seconds`` is the mean interval
+    between requests, over all clients. Each seed picks one value from ``clients``, ``snapshot_count``,
+    ``election_timeout``, ``workloads`` and ``damage`` (the number of rounds of unrestricted disk corruption).
     """
 
     name: str
@@ -81,13 +81,13 @@ class Profile:
 
 
 OTHER_WORKLOADS = tuple(name for name in NAMES if name not in (KvWorkload.name, UNFENCED))
-"""All that a correct cluster survives, besides the usual one."""
+"""All other workloads that a correct cluster passes."""
 
 WORKLOADS = (KvWorkload.name,) * (len(OTHER_WORKLOADS) + 1) + (MixedWorkload.name,) + OTHER_WORKLOADS
-"""Half of the seeds are about keys and revisions, of which the rules of the others are made."""
+"""Weighted choices: half of the seeds use ``kv``, on whose guarantees the other workloads build."""
 
 DISK_KINDS = {"wipe": 0.15, "rollback": 0.3, "hung disk": 0.25}
-"""Faults that come a few times in a run at most, and so are drawn apart from the others."""
+"""Faults that happen at most a few times per run, and so are generated separately."""
 
 DEFAULT_KINDS = {
     "partition": 0.6,
@@ -115,7 +115,7 @@ DEFAULT_KINDS = {
 BEYOND_KINDS = {
     kind: chance / 2 for kind, chance in DEFAULT_KINDS.items() if kind not in ("rot", *DISK_KINDS)
 }
-"""A share of the usual faults: what is done to the disks is drawn apart from them."""
+"""The default faults at half their probability. ``beyond`` generates its disk faults separately."""
 
 PROFILES: dict[str, Profile] = {
     profile.name: profile
@@ -130,14 +130,14 @@ PROFILES: dict[str, Profile] = {
 
 
 def profile_named(name: str) -> Profile:
-    """Return a profile; raises ConfigError."""
+    """Return the profile with this name. Raises ConfigError."""
     if name not in PROFILES:
-        raise ConfigError(f"--profile {name!r}: there are {', '.join(PROFILES)}")
+        raise ConfigError(f"unknown profile {name!r}; use one of {', '.join(PROFILES)}")
     return PROFILES[name]
 
 
 def draw_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
-    """Return the scenario of a seed."""
+    """Generate the scenario of a seed."""
     mix = Random(f"{seed}:mix")
     kinds = [
         kind for kind, chance in profile.kinds.items() if kind not in DISK_KINDS and mix.random() < chance
@@ -192,7 +192,7 @@ def _draw_core(random: Random, nodes: int, others: Sequence[str]) -> Heal:
 
 
 def _draw_disk_faults(random: Random, profile: Profile, nodes: int) -> Iterator[Fault]:
-    """Hang disks, roll followers back, and wipe one member; all of it ends within the safety phase."""
+    """Yield hung disks, follower rollbacks and at most one wipe, all within the safety phase."""
     kinds = [
         kind for kind, chance in profile.kinds.items() if kind in DISK_KINDS and random.random() < chance
     ]
@@ -213,9 +213,9 @@ def _draw_disk_faults(random: Random, profile: Profile, nodes: int) -> Iterator[
 
 
 def _draw_damage(random: Random, profile: Profile, nodes: int) -> list[Fault]:
-    """Damage the disks of one member, of some or of all, now and then: late rather than soon.
+    """Generate rounds of disk corruption on any number of members, preferably late in the run.
 
-    Most members go down for it, and find the damage when they start.
+    In most rounds the members are stopped first, and find the corruption when they restart.
     """
     found: list[Fault] = []
     for _ in range(random.choice(profile.damage)):
@@ -230,14 +230,14 @@ def _draw_damage(random: Random, profile: Profile, nodes: int) -> list[Fault]:
             found.append(Fault(at, "crash", (member, outcome)) if outcome else Fault(at, "kill", (member,)))
             for _ in range(random.choice((1, 1, 2, 4))):
                 where = random.choice(("wal", "wal", "snapshot"))
-                way = random.choice(("flip", *WAYS))  # the one that is hardest to see is the most frequent
+                way = random.choice(("flip", *WAYS))  # favour flips, the hardest to detect
                 found.append(Fault(at, "damage", (member, where, way)))
             found.append(Fault(_round(at + random.uniform(0.05, 2)), "start", (member,)))
     return sorted((fault for fault in found if fault.at < SAFETY_END), key=lambda fault: fault.at)
 
 
 def _damaged_senders(random: Random, about: float, nodes: int) -> Iterator[Fault]:
-    """Cut one member off until it needs a snapshot, and damage those of the others, who stay up."""
+    """Isolate one member until it needs a snapshot, and corrupt the snapshots of the running others."""
     lags = random.randint(1, nodes)
     length = random.uniform(2, 6)
     about = min(about, SAFETY_END - 7)
@@ -250,7 +250,7 @@ def _damaged_senders(random: Random, about: float, nodes: int) -> Iterator[Fault
 
 
 class _Faults:
-    """Draws the faults of one seed."""
+    """Generates the faults of one seed."""
 
     def __init__(self, random: Random, nodes: int, kinds: list[str]) -> None:
         self._random = random
@@ -281,7 +281,7 @@ class _Faults:
         }
 
     def draw(self) -> tuple[Fault, ...]:
-        """Return the faults, by time. Without a kind there are none."""
+        """Return the faults in time order; none if no kind is enabled."""
         found: list[Fault] = []
         at = WARM_UP_SECONDS
         pace = self._random.choice((0.3, 0.6, 1.2, 2.0))
@@ -321,7 +321,7 @@ class _Faults:
             yield from self._crash(at, f"n{number}")
 
     def _blackout(self) -> Iterator[Fault]:
-        """Let all lose power right before the healing, which starts them at once, without a memory."""
+        """Cut the power of all members just before healing, which restarts them immediately."""
         for number in self._numbers:
             at = SAFETY_END - self._random.uniform(0.001, BLACKOUT_SECONDS)
             outcome = self._random.choice(("nothing", "all", "prefix", "torn", "sectors"))
@@ -336,11 +336,11 @@ class _Faults:
         yield Fault(at, "leader-cut", (way,), self._length(5))
 
     def _coups(self, at: float) -> Iterator[Fault]:
-        """Cut off one leader after the other, before the last one is back: their logs come apart."""
+        """Isolate successive leaders with overlapping cuts, so that their logs diverge."""
         if self._random.random() < 0.6:
             way = self._random.choice(("out", "both", "both"))
             longest = self._random.choice((5, 50, 300))
-            # Of more than three a party may fall, and what it had shows some leaders later.
+            # With more than three members, companions are isolated too and return several leaders later.
             length = self._length(8 if len(self._numbers) <= 3 else 20)
             yield Fault(at, "coups", (way, f"{longest}ms"), length)
             return
@@ -388,7 +388,7 @@ class _Faults:
         yield Fault(_round(at + self._length(3)), "start", (member,))
 
     def _rot(self, at: float) -> Iterator[Fault]:
-        """Let a crashed member find a flipped bit; only ever a minority, and always the same."""
+        """Flip a bit on a crashed member. The victims come from one fixed minority."""
         if not self._rotten:
             most = (len(self._numbers) - 1) // 2
             self._rotten = self._random.sample(self._numbers, most)
@@ -408,7 +408,7 @@ class _Faults:
         yield Fault(at, "transfer", (self._name(),))
 
     def _members(self, at: float) -> Iterator[Fault]:
-        """Change who is a member: somebody new joins, catches up and votes; somebody goes for good."""
+        """Change the membership: add and promote a new member, or remove a member."""
         joiner = f"n{self._random.randint(len(self._numbers) + 1, len(self._numbers) + 3)}"
         what = self._random.random()
         if what < 0.45:
@@ -424,7 +424,7 @@ class _Faults:
             yield from self._remove_the_unreachable(at)
 
     def _remove_the_unreachable(self, at: float) -> Iterator[Fault]:
-        """Remove a member that is cut off, as operators do, and let it come back: nobody told it."""
+        """Remove an isolated member, as an operator would, and reconnect it unaware of its removal."""
         member, length = self._name(), self._length(4)
         others = [f"n{other}" for other in self._numbers if f"n{other}" != member]
         links = [f"{member}>{other}" for other in others] + [f"{other}>{member}" for other in others]
@@ -435,7 +435,7 @@ class _Faults:
         yield Fault(at, "snapshot", (self._name(),))
 
     def _lag(self, at: float) -> Iterator[Fault]:
-        """Cut one member off while the others give up the log it would need."""
+        """Isolate one member while the others compact away the log that it needs."""
         member = self._name()
         length = self._length(8)
         for other in self._numbers:
@@ -446,7 +446,7 @@ class _Faults:
 
 
 def _draw_operations(seed: int, profile: Profile, nodes: int, name: str) -> tuple[Operation, ...]:
-    """Return what the clients ask: each one thing after the other, at times of its own."""
+    """Generate the operations of all clients. Each client runs its own sequentially."""
     found = _draw_keys_asked(Random(f"{seed}:clients"), profile, nodes)
     if name == KvWorkload.name:
         return _quiet_at_times(Random(f"{seed}:quiet"), found)
@@ -456,14 +456,14 @@ def _draw_operations(seed: int, profile: Profile, nodes: int, name: str) -> tupl
 
 
 def _draw_keys_asked(random: Random, profile: Profile, nodes: int) -> tuple[Operation, ...]:
-    """Return what the clients of the usual workload ask."""
+    """Generate the operations of the ``kv`` workload."""
     found: list[Operation] = []
     size, style = random.choice(SIZES), random.choice(STYLES)
     beat = random.choice(BEATS)
     keys = key_names(random.randint(1, profile.keys))
     clients = random.choice(profile.clients)
     workload = KvWorkload(clients, keys=keys, style=style, size=size)
-    pause = profile.pause_seconds * clients  # many clients leave more under way, not more in all
+    pause = profile.pause_seconds * clients  # more clients raise concurrency, not the total rate
     for number in range(1, clients + 1):
         client = f"c{number}"
         home = f"n{random.randint(1, nodes)}"
@@ -478,9 +478,10 @@ def _draw_keys_asked(random: Random, profile: Profile, nodes: int) -> tuple[Oper
 
 
 def _quiet_at_times(random: Random, operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
-    """Let clients only read at times: a log that stands still lets others stand for election, and win.
+    """Turn the writes of a few periods into reads.
 
-    Often that lasts beyond the healing, where a new leader has to serve though nobody writes.
+    While the log does not grow, a disconnected member stays up to date and can win an election. A period
+    often extends past healing, so that a new leader must serve reads although nobody writes.
     """
     if random.random() >= QUIET_SHARE:
         return operations
@@ -494,7 +495,7 @@ def _quiet_at_times(random: Random, operations: tuple[Operation, ...]) -> tuple[
 
 
 def _as_read(operation: Operation) -> Operation:
-    """Return a read of the key that a client would change."""
+    """Replace a write with a read of the same key."""
     words = operation.words
     if words[0] in READS:
         return operation
@@ -502,7 +503,7 @@ def _as_read(operation: Operation) -> Operation:
 
 
 def _on_beat(at: float, beat: float) -> float:
-    """Return the next beat, if there are beats."""
+    """Round a time up to a multiple of ``beat``, unless ``beat`` is 0."""
     return ceil(at / beat) * beat if beat else at
 
 

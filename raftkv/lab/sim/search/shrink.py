@@ -1,12 +1,12 @@
-"""Makes a failing scenario shorter, as long as the same check fails.
+"""Shrinks a failing scenario to a short one that fails the same check.
 
-The way is delta debugging (Zeller and Hildebrandt 2002): leave out large parts first, then smaller ones.
-What makes a run noisy goes first (the end after the failure, the weather, the disks' delays), because every
-draw that is left in ties the rest together: without it, a request can be left out and the others arrive as
-before. Where a large part can't be left out, the same scenario with another seed is tried as well: it is the
-story that is to be kept, not the number it came from.
+Faults and operations are removed by delta debugging (``raftkv.lab.ddmin``). Sources of noise go first: events
+after the failure, network jitter and disk latency. Each random draw couples the events to one another;
+without those draws, removing one request leaves the timing of the others unchanged. When a large part cannot
+be removed, the candidate is also tried with other seeds, since the sequence of events matters and the seed
+does not.
 
-The search depends on the scenario and the core alone, unless ``Limits.seconds`` ends it.
+The result depends only on the scenario and the core, unless ``Limits.seconds`` ends the search.
 """
 
 import time
@@ -23,39 +23,39 @@ from raftkv.lab.sim.search import edits
 T = TypeVar("T")
 
 Run = Callable[[Scenario], Result]
-"""Runs a scenario: ``run_scenario``, with the core that is asked."""
+"""A function that runs a scenario, usually ``run_scenario`` with the core under test."""
 
 FRESH_SEEDS = 3
-"""Other seeds to try for a part that can't be left out otherwise."""
+"""The number of other seeds to try when a candidate passes with its own."""
 
 MORE_SEEDS = 7
-"""So many for a small part of the operations, which takes little time to run."""
+"""The number of other seeds to try for a small sample of the operations, which runs quickly."""
 
 THINNER = (32, 16, 8, 4, 2)
-"""Of so many operations one is kept, fewest first."""
+"""Sampling steps: keep every nth operation, sparsest first."""
 
 LARGE_PART = 8
-"""Faults or operations from which on a part is worth other seeds."""
+"""Removing at least this many faults or operations is worth trying with other seeds."""
 
 SNAPSHOT_COUNTS = (1, 3, 10)
-"""Small ones, so that fewer requests lead to a snapshot."""
+"""Small values of ``snapshot-count`` to try, so that fewer requests trigger a snapshot."""
 
 DIGITS = (0, 1, 2)
-"""Digits behind the point to try for a time, fewest first."""
+"""Decimal places to try when rounding times, fewest first."""
 
 GAPS_SECONDS = (0.5, 1.0, 2.0)
-"""What to leave of a longer time without events; the next thing to try is its half."""
+"""Lengths in seconds to try for a gap between events. Half of the gap is tried last."""
 
 
 LAST_SECONDS = (1.0, 2.0, 4.0, 8.0, 12.0)
-"""How much before a failure to try to keep alone, least first."""
+"""Lengths in seconds of the period before the failure to try on its own, shortest first."""
 
 BEGIN = 1.0
-"""When what is kept then begins: somebody leads by that time."""
+"""The time in seconds at which that period is made to start; a leader exists by then."""
 
 
 class Limits(NamedTuple):
-    """When to stop: after so many runs, or so many seconds of real time."""
+    """The search stops after this many runs or wall-clock seconds."""
 
     runs: int = 600
     seconds: float = 300.0
@@ -66,9 +66,9 @@ LIMITS = Limits()
 
 @dataclass(slots=True)
 class Shrunk:
-    """A scenario that fails as the first one did, ``result`` its run.
+    """A shrunk scenario and the result of running it.
 
-    ``runs``, ``seconds``: what it took. ``complete``: nothing more can be left out; else a limit was reached.
+    ``runs`` and ``seconds`` are the cost of the search. ``complete`` is False if a limit stopped it.
     """
 
     scenario: Scenario
@@ -79,11 +79,11 @@ class Shrunk:
 
 
 class NothingToShrink(ConfigError):
-    """The scenario passes."""
+    """The scenario does not fail."""
 
 
 class LimitReached(Exception):
-    """No more runs are allowed."""
+    """The search has used up its runs or its time."""
 
 
 def shrink(
@@ -93,11 +93,11 @@ def shrink(
     progress: Callable[[int, int], None] = lambda runs, lines: None,
     early: Run | None = None,
 ) -> Shrunk:
-    """Return a shorter scenario that fails the same check when it is ``run``.
+    """Return a shorter scenario that fails the same check under ``run``.
 
-    ``early`` runs one up to its healing: enough where the failure comes before that, and much quicker.
-    ``progress`` hears after each run how many there were, and how many lines the scenario has.
-    Raises NothingToShrink.
+    ``early`` runs only the safety phase; it is much faster, and is used if the failure precedes healing.
+    ``progress`` is called after each improvement with the number of runs and of lines. Raises
+    NothingToShrink.
     """
     result = run(scenario)
     if result.passed:
@@ -106,21 +106,21 @@ def shrink(
     complete = True
     try:
         search.to_the_end()
-        search.run_whole(run)  # of what is left, more may go: it may fail as well after an earlier healing
+        search.run_whole(run)  # more may go if the check also fails after an earlier healing
     except LimitReached:
         complete = False
     return Shrunk(search.best, search.result, search.runs, search.spent, complete)
 
 
 def script_of(shrunk: Shrunk, origin: str) -> str:
-    """Return a shrunk scenario as a script that says what it shows; ``origin`` is where it came from."""
+    """Return a shrunk scenario's text, with comments on its failure and its ``origin``."""
     first, _, rest = format_scenario(shrunk.scenario).partition("\n")
     detail = " ".join(shrunk.result.detail.split())
     return f"{first}\n# {shrunk.result.check}: {detail:.300}\n# from {origin}\n{rest}"
 
 
 class _Search:
-    """The shortest failing scenario so far, and the ways to a shorter one."""
+    """The shortest failing scenario so far, and the passes that try to shorten it."""
 
     def __init__(
         self,
@@ -141,11 +141,11 @@ class _Search:
 
     @property
     def spent(self) -> float:
-        """Seconds of real time since the beginning."""
+        """Wall-clock seconds since the search began."""
         return time.perf_counter() - self._begun
 
     def to_the_end(self) -> None:
-        """Try everything, until nothing helps any more. Raises LimitReached."""
+        """Run all passes until none makes progress. Raises LimitReached."""
         self._end_sooner()
         self._begin_later()
         self._quieten()
@@ -166,14 +166,14 @@ class _Search:
         self._end_sooner()
 
     def run_whole(self, run: Run) -> None:
-        """Try everything again with another way to run, if it is another one. Raises LimitReached."""
+        """Repeat all passes with ``run``, unless that is the function already in use. Raises LimitReached."""
         if run is not self._run:
             self._run = run
             self._tried.clear()
             self.to_the_end()
 
     def _try(self, candidate: Scenario, seeds: int = 0) -> bool:
-        """Take a candidate if it fails as it should, perhaps with another seed."""
+        """Accept a candidate if it fails the same check with its own seed or one of the next ``seeds``."""
         if candidate == self.best:
             return False
         for offset in range(seeds + 1):
@@ -182,7 +182,7 @@ class _Search:
         return False
 
     def _first_of(self, candidates: Iterable[Scenario]) -> bool:
-        """Take the first candidate that fails as it should."""
+        """Accept the first candidate that fails the same check."""
         return any(self._try(candidate) for candidate in candidates)
 
     def _fails(self, candidate: Scenario) -> bool:
@@ -196,17 +196,17 @@ class _Search:
         try:
             result = self._run(candidate)
         except ConfigError:
-            return False  # a fault whose member has been left out
+            return False  # e.g. a fault whose member has been removed
         if result.check != self.result.check:
             return False
         self.best, self.result = candidate, result
         self._progress(self.runs, len(text.splitlines()))
         return True
 
-    # ---------------------------------------------------------------- what is around the events
+    # ---------------------------------------------------------------- start, end and settings
 
     def _end_sooner(self) -> None:
-        """Leave out what comes after the failure, and heal there."""
+        """Remove the events after the failure, and heal at that point."""
         best = self.best
         heal = best.heal or Heal(SAFETY_END, best.members)
         last = max(edits.times_of(best), default=0.0)
@@ -222,18 +222,18 @@ class _Search:
         self._first_of(replace(self.best, heal=one) for one in (whole, heal._replace(others=OFF)))
 
     def _begin_later(self) -> None:
-        """Leave out all but the last seconds before the failure: most of them have their cause nearby."""
+        """Keep only the last seconds before the failure, where its cause usually is."""
         best = self.best
         end = edits.rounded_up(self.result.failed_at) + 0.1
         if best.heal is not None:
-            end = min(end, best.heal.at)  # what fails later began before the healing, too
+            end = min(end, best.heal.at)  # a failure after healing has its cause before it
         for seconds in LAST_SECONDS:
             if seconds < end and self._try(edits.last_seconds(best, end, seconds, BEGIN), FRESH_SEEDS):
                 self._end_sooner()
                 return
 
     def _quieten(self) -> None:
-        """Let the network, the disks and the options be as they are without being told."""
+        """Reset the network, the disk latency and the options to their defaults."""
         best = self.best
         self._try(replace(best, network=CALM, disk=FAST, options={}), FRESH_SEEDS)
         self._try(replace(self.best, beyond_repair=False))
@@ -248,7 +248,7 @@ class _Search:
                 counts = [str(count) for count in SNAPSHOT_COUNTS if count < int(self.best.options[name])]
                 self._first_of(replace(self.best, options={**options, name: count}) for count in counts)
 
-    # ---------------------------------------------------------------- the events
+    # ---------------------------------------------------------------- faults and operations
 
     def _leave_out_faults(self) -> None:
         for kind in sorted({fault.kind for fault in self.best.faults}):
@@ -259,7 +259,7 @@ class _Search:
             self._take_links_off(number)
 
     def _take_links_off(self, number: int) -> None:
-        """Cut fewer links."""
+        """Remove links from a ``cut`` fault."""
         position = 0
         while True:
             fault = self.best.faults[number]
@@ -277,7 +277,7 @@ class _Search:
         self._minimize(lambda: self.best.operations, lambda kept: replace(self.best, operations=kept))
 
     def _thin_out(self) -> None:
-        """Keep one operation of so many: load is often needed, and which one is a matter of chance."""
+        """Keep every nth operation: a failure often needs some load, but no particular request."""
         for one_of in THINNER:
             for first in (0, 1):
                 kept = self.best.operations[first::one_of]
@@ -289,7 +289,7 @@ class _Search:
     def _minimize(
         self, items: Callable[[], tuple[T, ...]], with_items: Callable[[tuple[T, ...]], Scenario]
     ) -> None:
-        """Leave out halves, quarters ... single items, as long as that helps."""
+        """Remove as many of the items as possible by delta debugging."""
         size = len(items()) // 2
         while size >= 1:
             start, helped = 0, False
@@ -310,7 +310,7 @@ class _Search:
                 return
 
     def _use_fewer_keys(self) -> None:
-        """Let requests for one key go to another one, and give values short names."""
+        """Merge keys into one, and give values short names."""
         keys = sorted({word for one in self.best.operations for word in one.words[1:] if word[0] == "k"})
         for old in keys[1:]:
             if self._try(edits.with_names(self.best, {old: keys[0]})):
@@ -323,7 +323,7 @@ class _Search:
     # ---------------------------------------------------------------- times
 
     def _close_gaps(self) -> None:
-        """Let the later events follow the earlier ones sooner."""
+        """Shorten the gaps between events."""
         position = 0
         while position < len(times := edits.times_of(self.best)):
             gap = times[position] - (times[position - 1] if position else 0.0)
@@ -333,7 +333,7 @@ class _Search:
             position += 1
 
     def _round_times(self) -> None:
-        """Write times and durations in few digits."""
+        """Round times and durations to as few digits as possible."""
         if self._first_of(edits.rounded(self.best, digits) for digits in DIGITS):
             return
         for number in range(len(self.best.faults)):
