@@ -17,10 +17,10 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from raftkv.lab.sim.checks import TimedObserver
-from raftkv.lab.sim.observer import NOBODY, Watcher
+from raftkv.lab.sim.observer import NO_TRACER, Tracer
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import SAFETY_END, Scenario
-from raftkv.lab.sim.search.generate import draw_scenario, profile_named
+from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 
 
 class Measured(NamedTuple):
@@ -33,17 +33,17 @@ class Measured(NamedTuple):
     failed: list[int]
 
 
-class NoRules(Watcher):
+class NoRules(Tracer):
     """Lets the ledger follow every step, and asks no rule."""
 
     def observer(self, clock: Callable[[], float]) -> TimedObserver:
-        """See ``Watcher``."""
+        """See ``Tracer``."""
         observer = TimedObserver()
         observer.rules = ()
         return observer
 
 
-def measure(scenarios: Sequence[Scenario], repeat: int, watcher: Watcher = NOBODY) -> Measured:
+def measure(scenarios: Sequence[Scenario], repeat: int, tracer: Tracer = NO_TRACER) -> Measured:
     """Run each scenario ``repeat`` times; the fastest counts."""
     seconds, completed, faults, messages = 0.0, 0, 0.0, 0
     failed = []
@@ -51,7 +51,7 @@ def measure(scenarios: Sequence[Scenario], repeat: int, watcher: Watcher = NOBOD
         times = []
         for _ in range(repeat):
             begun = time.process_time()
-            result = run_scenario(scenario, watcher=watcher)
+            result = run_scenario(scenario, tracer=tracer)
             times.append(time.process_time() - begun)
         seconds += min(times)
         completed += result.completed
@@ -82,7 +82,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parser.parse_args(arguments)
     begin, end = map(int, options.seeds.split(".."))
     profile = profile_named(options.profile)
-    scenarios = [draw_scenario(seed, profile) for seed in range(begin, end)]
+    scenarios = [generate_scenario(seed, profile) for seed in range(begin, end)]
     sys.stdout.write(line("all checks", measure(scenarios, options.repeat)))
     if options.ablation:
         sys.stdout.write(line("no rule asked", measure(scenarios, options.repeat, NoRules())))

@@ -14,7 +14,7 @@ from raftkv.classroom.script_check import checks_of
 from raftkv.lab.invariants.ledger import Started, Step
 from raftkv.lab.rafttest.group import Impossible
 from raftkv.lab.rafttest.tape import Tape
-from raftkv.lab.sim.picture import Picture
+from raftkv.lab.sim.picture import Timeline
 from raftkv.lab.sim.scenario import member_name
 from raftkv.raft import Message
 from raftkv.trace import Event
@@ -28,7 +28,7 @@ class _DrawingTape(Tape):
     """Adds the events of a run to a timeline. ``now`` is the current position on its time axis."""
 
     def __init__(self) -> None:
-        self.picture = Picture()
+        self.picture = Timeline()
         self.now = 0.0
         self._numbers: defaultdict[Message, deque[int]] = defaultdict(deque)
 

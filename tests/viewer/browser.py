@@ -22,7 +22,7 @@ from typing import Any
 import aiohttp
 
 from raftkv.lab.sim.picture import write_page
-from raftkv.lab.sim.search.generate import draw_scenario, profile_named
+from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.raft import Consensus
 from raftkv.viewer import render
 from tests.raft.overrides import AnyLogWins
@@ -298,7 +298,7 @@ def example_pages(folder: Path) -> list[Path]:
         pages[-1].write_text(render(document), encoding="ascii")
     for seed in range(20):
         pages_of_run = folder / "failing.html"
-        result = write_page(draw_scenario(seed, profile_named("default")), pages_of_run, _lax)
+        result = write_page(generate_scenario(seed, profile_named("default")), pages_of_run, _lax)
         if "RuleViolated" in result.detail:
             return [*pages, pages_of_run]
     raise SystemExit("no seed fails")

@@ -9,7 +9,7 @@ from raftkv.cli.exits import Exit
 from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.mutants import report, search
-from raftkv.lab.mutants.catalogue import BLIND, CATALOGUE, mutant_named
+from raftkv.lab.mutants.catalogue import CATALOGUE, HELD_OUT, mutant_named
 from raftkv.lab.sim.search.campaign import local_executor
 
 
@@ -54,10 +54,10 @@ def _try_again(arguments: argparse.Namespace, seconds: float) -> int:
     for name in _names(arguments) if arguments.only else seeds:
         if name not in seeds:
             raise ConfigError(f"{page} has no seed of {name}: hunt for it")
-        most = arguments.most or 2 * mutant_named(name).hardness.value
+        most = arguments.most or 2 * mutant_named(name).difficulty.value
         found = search.search(search.Search(name, seeds[name], most, seconds))
         missed += not found.check
-        print(f"{name:4} {seeds[name]} {report.became_of(found)}", flush=True)
+        print(f"{name:4} {seeds[name]} {report.describe_replay(found)}", flush=True)
         page.write_text(report.with_seed(found, page.read_text(encoding="utf-8")), encoding="utf-8")
     return Exit.FAILED if missed else Exit.OK
 
@@ -65,7 +65,7 @@ def _try_again(arguments: argparse.Namespace, seconds: float) -> int:
 def _names(arguments: argparse.Namespace) -> list[str]:
     if arguments.only:
         return [mutant_named(name).id for name in arguments.only.split(",")]
-    return [mutant.id for mutant in (BLIND if arguments.blind else CATALOGUE)]
+    return [mutant.id for mutant in (HELD_OUT if arguments.blind else CATALOGUE)]
 
 
 def _write_table(arguments: argparse.Namespace) -> int:

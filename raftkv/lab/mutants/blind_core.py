@@ -1,6 +1,6 @@
 """Held-out mutants of the core."""
 
-from raftkv.lab.mutants.mutant import Hardness, Mutant, Patch
+from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.raft.core import Raft
 from raftkv.raft.log import RaftLog
 from raftkv.raft.membership import ConfigurationHistory
@@ -22,12 +22,12 @@ def b1_no_empty_entry(patch: Patch) -> None:
     patch.set(Raft, "become_leader", lead)
 
 
-def b2_leads_alone(patch: Patch) -> None:
+def b2_no_check_quorum(patch: Patch) -> None:
     """Disable CheckQuorum: stay leader without hearing from a majority."""
     patch.set(Raft, "check_quorum", lambda _: None)
 
 
-def b3_snapshot_waited_for_ever(patch: Patch) -> None:
+def b3_snapshot_never_resent(patch: Patch) -> None:
     """Never resend a snapshot that was lost."""
     patch.set(Progress, "lost_patience", lambda _: False)
 
@@ -72,37 +72,39 @@ MUTANTS = (
         "B1",
         "no no-op entry at the start of a term",
         b1_no_empty_entry,
-        Hardness.HARD,
+        Difficulty.HARD,
         remark="Shows only if clients are just reading when a new leader is elected: their reads never return. "
         "A property test in `tests/raft` also catches it",
     ),
     Mutant(
         "B2",
         "leader without a quorum does not step down",
-        b2_leads_alone,
-        Hardness.HARD,
+        b2_no_check_quorum,
+        Difficulty.HARD,
         remark="Safe: its reads and writes wait for a quorum, and the next leader's term deposes it. "
         "A property test in `tests/raft` catches it",
     ),
     Mutant(
         "B3",
         "lost snapshot is never resent",
-        b3_snapshot_waited_for_ever,
-        Hardness.HARD,
+        b3_snapshot_never_resent,
+        Difficulty.HARD,
         remark="A new leader sends another snapshot, so the offer must be lost and its leader must stay until the "
         "end: about 1 run in 170. A property test in `tests/raft` also catches it",
     ),
     Mutant(
-        "B4", "wrong term before the first entry after compaction", b4_base_term_of_the_next, Hardness.HARD
+        "B4", "wrong term before the first entry after compaction", b4_base_term_of_the_next, Difficulty.HARD
     ),
-    Mutant("B5", "in-flight writes count for truncated entries", b5_truncated_stays_durable, Hardness.HARD),
+    Mutant("B5", "in-flight writes count for truncated entries", b5_truncated_stays_durable, Difficulty.HARD),
     Mutant(
         "B6",
         "configuration not rolled back",
         b6_configuration_not_rolled_back,
-        Hardness.HARD,
+        Difficulty.HARD,
         remark="The leader must be isolated right after appending a membership change, and the entry must be "
         "overwritten (a coverage mark counts this): about 1 run in 80",
     ),
-    Mutant("B7", "heartbeat commits entries that the peer may lack", b7_commit_of_a_heartbeat, Hardness.HARD),
+    Mutant(
+        "B7", "heartbeat commits entries that the peer may lack", b7_commit_of_a_heartbeat, Difficulty.HARD
+    ),
 )

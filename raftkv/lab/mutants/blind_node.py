@@ -3,7 +3,7 @@
 import asyncio
 from typing import Any
 
-from raftkv.lab.mutants.mutant import Hardness, Mutant, Patch
+from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.schema.kv import Compare, PutRequest
 from raftkv.server.node import writer
 from raftkv.server.node.proposals import Proposals
@@ -25,7 +25,7 @@ from raftkv.server.storage.recovery import RecoveredLog
 from raftkv.server.storage.wal import Wal
 
 
-def b8_joins_the_round_under_way(patch: Patch) -> None:
+def b8_joins_in_flight_round(patch: Patch) -> None:
     """Let a read join a ReadIndex round that began before the read arrived."""
     passed = ReadBarrier.passed
 
@@ -76,7 +76,7 @@ def b12_not_proposed_again(patch: Patch) -> None:
     patch.set(Proposals, "give_late_ones_again", lambda _, *, leads: None)
 
 
-def b13_files_go_before_the_mark(patch: Patch) -> None:
+def b13_snapshots_deleted_early(patch: Patch) -> None:
     """Delete all older snapshots before the new one is registered in the WAL."""
     patch.set(SnapshotStore, "kept_with", lambda _, ref: (ref,))
     publish = SnapshotStore.publish
@@ -154,7 +154,7 @@ def b19_skipped_numbers_applied(patch: Patch) -> None:
     patch.set(_Boot, "_clear", skip)
 
 
-def b20_version_of_the_deleted(patch: Patch) -> None:
+def b20_put_after_delete_uncounted(patch: Patch) -> None:
     """Do not count a put as a change if the previous revision deleted its key."""
     write = WriteTxn.write
 
@@ -171,29 +171,29 @@ def b20_version_of_the_deleted(patch: Patch) -> None:
 
 
 MUTANTS = (
-    Mutant("B8", "read joins the in-flight ReadIndex round", b8_joins_the_round_under_way, Hardness.HARD),
-    Mutant("B9", "messages sent before the WAL write is durable", b9_sends_before_it_saves, Hardness.HARD),
-    Mutant("B10", "entries acknowledged on a full disk", b10_acknowledges_on_a_full_disk, Hardness.HARD),
-    Mutant("B11", "request ids reused after a restart", b11_same_ids_after_a_restart, Hardness.HARD),
+    Mutant("B8", "read joins the in-flight ReadIndex round", b8_joins_in_flight_round, Difficulty.HARD),
+    Mutant("B9", "messages sent before the WAL write is durable", b9_sends_before_it_saves, Difficulty.HARD),
+    Mutant("B10", "entries acknowledged on a full disk", b10_acknowledges_on_a_full_disk, Difficulty.HARD),
+    Mutant("B11", "request ids reused after a restart", b11_same_ids_after_a_restart, Difficulty.HARD),
     Mutant(
         "B12",
         "proposals not resubmitted to a new leader",
         b12_not_proposed_again,
-        Hardness.HARD,
+        Difficulty.HARD,
         remark="Safe: the client gets a timeout, as with etcd, which never resubmits",
     ),
     Mutant(
         "B13",
         "old snapshots deleted before the new one is registered",
-        b13_files_go_before_the_mark,
-        Hardness.HARD,
+        b13_snapshots_deleted_early,
+        Difficulty.HARD,
     ),
-    Mutant("B14", "WAL deleted beyond the oldest snapshot", b14_log_released_too_far, Hardness.HARD),
+    Mutant("B14", "WAL deleted beyond the oldest snapshot", b14_log_released_too_far, Difficulty.HARD),
     Mutant(
         "B15",
         "torn tail not truncated",
         b15_torn_tail_left,
-        Hardness.HARD,
+        Difficulty.HARD,
         remark="The next batch overwrites it, so only a longer torn tail stays visible. "
         "The power-loss table in `tests/server/storage` catches it",
     ),
@@ -201,21 +201,24 @@ MUTANTS = (
         "B16",
         "whole log treated as committed after a restart",
         b16_commit_hint_ahead,
-        Hardness.HARD,
+        Difficulty.HARD,
         remark="A vote is saved ahead of entries on a full disk in about 3 runs in 100 (a coverage mark counts "
         "this), and a restart must follow. `tests/server/node` catches it",
     ),
-    Mutant("B17", "compares on a missing key succeed", b17_missing_key_compares_equal, Hardness.HARD),
-    Mutant("B18", "reads see one revision too far", b18_seen_too_early, Hardness.HARD),
+    Mutant("B17", "compares on a missing key succeed", b17_missing_key_compares_equal, Difficulty.HARD),
+    Mutant("B18", "reads see one revision too far", b18_seen_too_early, Difficulty.HARD),
     Mutant(
         "B19",
         "skipped request numbers treated as applied",
         b19_skipped_numbers_applied,
-        Hardness.HARD,
+        Difficulty.HARD,
         remark="Safe: a late request has no effect and its client gets an unknown outcome. "
         "`tests/server/state` catches it",
     ),
     Mutant(
-        "B20", "put after a delete does not advance the revision", b20_version_of_the_deleted, Hardness.HARD
+        "B20",
+        "put after a delete does not advance the revision",
+        b20_put_after_delete_uncounted,
+        Difficulty.HARD,
     ),
 )

@@ -1,6 +1,6 @@
 """The list of all mutants.
 
-``CATALOGUE`` holds typical Raft and storage bugs, each with the checks that should catch it. ``BLIND`` and
+``CATALOGUE`` holds typical Raft and storage bugs, each with the checks that should catch it. ``HELD_OUT`` and
 ``REVIEW`` are the held-out mutants of ``holdout.py``.
 """
 
@@ -33,11 +33,11 @@ CATALOGUE: tuple[Mutant, ...] = (
     *links.MUTANTS,
 )
 
-BLIND: tuple[Mutant, ...] = (*blind_core.MUTANTS, *blind_node.MUTANTS)
+HELD_OUT: tuple[Mutant, ...] = (*blind_core.MUTANTS, *blind_node.MUTANTS)
 
 REVIEW: tuple[Mutant, ...] = review.MUTANTS
 
-BY_ID: dict[str, Mutant] = {mutant.id: mutant for mutant in (*CATALOGUE, *BLIND, *REVIEW)}
+BY_ID: dict[str, Mutant] = {mutant.id: mutant for mutant in (*CATALOGUE, *HELD_OUT, *REVIEW)}
 
 
 def mutant_named(name: str) -> Mutant:

@@ -11,9 +11,9 @@ from raftkv.lab.mutants.families import (
     REFUSED_START,
     SNAPSHOT,
     STATE_MACHINE_SAFETY,
-    WATCHED,
+    WATCH_ANOMALIES,
 )
-from raftkv.lab.mutants.mutant import Hardness, Mutant, Patch
+from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.raft.types import Entry, EntryKind, Role
 from raftkv.schema.kv import DeleteRangeRequest, RangeRequest, TxnRequest, TxnResponse
 from raftkv.server.node.node import Node
@@ -55,7 +55,7 @@ def s7_revision_not_restored(patch: Patch) -> None:
     patch.set(Store, "finish_load", forget)
 
 
-def s9_cut_while_applying(patch: Patch) -> None:
+def s9_snapshot_of_live_state(patch: Patch) -> None:
     """Dump each snapshot section from the live state, not from a point-in-time view."""
     blocks = StoreDump.blocks
 
@@ -125,7 +125,7 @@ def a5_waiter_by_index(patch: Patch) -> None:
     patch.set(Waiters, "resolve", answer)
 
 
-def a6_time_out_is_a_failure(patch: Patch) -> None:
+def a6_timeout_is_a_failure(patch: Patch) -> None:
     """Report a timed-out proposal as definitely failed."""
 
     def expire(self: Waiters) -> None:
@@ -193,7 +193,7 @@ def k4_newer_than_asked(patch: Patch) -> None:
     patch.set(Store, "open_range", newest)
 
 
-def k5_compacts_what_lives(patch: Patch) -> None:
+def k5_compacts_live_version(patch: Patch) -> None:
     """Let compaction remove a key's live version if it is older than the compact revision."""
     prune = VersionTable.prune
 
@@ -212,65 +212,65 @@ MUTANTS = (
         "S5",
         "snapshot without the deduplication table",
         s5_sessions_left_out,
-        Hardness.MEDIUM,
+        Difficulty.MEDIUM,
         (*SNAPSHOT, "linearizability"),  # a retried request is applied twice
     ),
     Mutant(
         "S6",
         "snapshot without the compact revision",
         s6_compact_revision_left_out,
-        Hardness.MEDIUM,
-        (*SNAPSHOT, *WATCHED),
+        Difficulty.MEDIUM,
+        (*SNAPSHOT, *WATCH_ANOMALIES),
         "watch",
     ),
     Mutant(
         "S7",
         "revision not restored",
         s7_revision_not_restored,
-        Hardness.EASY,
+        Difficulty.EASY,
         (*SNAPSHOT, *REFUSED_START, "linearizability", "durability"),
     ),
     Mutant(
         "S9",
         "snapshot taken while applying",
-        s9_cut_while_applying,
-        Hardness.MEDIUM,
+        s9_snapshot_of_live_state,
+        Difficulty.MEDIUM,
         (*SNAPSHOT, "linearizability"),
     ),
     Mutant(
         "A2",
         "apply depends on the local clock",
         a2_local_clock,
-        Hardness.MEDIUM,
+        Difficulty.MEDIUM,
         (*STATE_MACHINE_SAFETY, *SNAPSHOT, "linearizability"),
     ),
-    Mutant("A4", "retry applied twice", a4_retry_applied_twice, Hardness.MEDIUM, LOST_WRITE),
+    Mutant("A4", "retry applied twice", a4_retry_applied_twice, Difficulty.MEDIUM, LOST_WRITE),
     Mutant(
         "A5",
         "proposal answered with the result of another entry at its index",
         a5_waiter_by_index,
-        Hardness.MEDIUM,
+        Difficulty.MEDIUM,
         (*LOST_WRITE, "TypeError in KvService"),
         remark="If the result is of another request type, the service fails before a client sees it",
     ),
-    Mutant("A6", "timeout reported as a failure", a6_time_out_is_a_failure, Hardness.EASY, LOST_WRITE),
-    Mutant("K1", "compare evaluated outside apply", k1_compare_outside_apply, Hardness.EASY, LOST_WRITE),
-    Mutant("K3", "version continues after a delete", k3_version_after_delete, Hardness.EASY, FRESH_READS),
+    Mutant("A6", "timeout reported as a failure", a6_timeout_is_a_failure, Difficulty.EASY, LOST_WRITE),
+    Mutant("K1", "compare evaluated outside apply", k1_compare_outside_apply, Difficulty.EASY, LOST_WRITE),
+    Mutant("K3", "version continues after a delete", k3_version_after_delete, Difficulty.EASY, FRESH_READS),
     Mutant(
         "K3b",
         "delete of a missing key advances the revision",
         k3_delete_of_nothing,
-        Hardness.EASY,
+        Difficulty.EASY,
         FRESH_READS,
     ),
     Mutant(
-        "K4", "range at a revision returns newer data", k4_newer_than_asked, Hardness.EASY, ("past reads",)
+        "K4", "range at a revision returns newer data", k4_newer_than_asked, Difficulty.EASY, ("past reads",)
     ),
     Mutant(
         "K5",
         "compaction removes the live version",
-        k5_compacts_what_lives,
-        Hardness.MEDIUM,
+        k5_compacts_live_version,
+        Difficulty.MEDIUM,
         (*FRESH_READS, "past reads", "equal content"),
     ),
 )

@@ -15,7 +15,7 @@ from raftkv.lab.mutants.families import (
     SNAPSHOT,
     STATE_MACHINE_SAFETY,
 )
-from raftkv.lab.mutants.mutant import Hardness, Mutant, Patch
+from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import InstallSnapshot
 from raftkv.raft.types import Entry, EntryKind, Status
@@ -31,7 +31,7 @@ from raftkv.server.storage.snapshots import UnpublishedSnapshot
 from raftkv.server.storage.wal import Wal
 
 
-def w1_checksum_unread(patch: Patch) -> None:
+def w1_checksum_ignored(patch: Patch) -> None:
     """Accept a WAL batch without verifying its checksum."""
 
     def believe(data: bytes, offset: int, marker: bytes) -> Batch:
@@ -43,17 +43,17 @@ def w1_checksum_unread(patch: Patch) -> None:
     patch.set(recovery, "decode_batch", believe)
 
 
-def w2_damage_is_a_torn_tail(patch: Patch) -> None:
+def w2_corruption_as_torn_tail(patch: Patch) -> None:
     """Treat every corrupt batch as a torn tail, and drop everything after it."""
     patch.set(recovery, "_proves_durable", lambda *_: False)
 
 
-def w3_torn_tail_is_damage(patch: Patch) -> None:
+def w3_torn_tail_as_corruption(patch: Patch) -> None:
     """Treat a torn tail as corruption, and refuse to start."""
     patch.set(recovery, "_proves_durable", lambda *_: True)
 
 
-def w4_name_not_synced(patch: Patch) -> None:
+def w4_directory_not_synced(patch: Patch) -> None:
     """Rename a new segment without syncing the directory."""
     publish = segments.publish_segment
 
@@ -143,7 +143,7 @@ def s8_snapshot_not_synced(patch: Patch) -> None:
     patch.set(UnpublishedSnapshot, "_sync", forget)
 
 
-def a1_index_before_the_content(patch: Patch) -> None:
+def a1_index_before_state(patch: Patch) -> None:
     """Record the applied index first, but capture the state only when the file is written."""
     dump = Snapshotter._dump
 
@@ -182,60 +182,60 @@ MUTANTS = (
     Mutant(
         "W1",
         "checksum not verified on read",
-        w1_checksum_unread,
-        Hardness.EASY,
+        w1_checksum_ignored,
+        Difficulty.EASY,
         # "refused start": a healthy member received corrupt entries from its peers.
         (*STATE_MACHINE_SAFETY, *LOG_MATCHING, *LOST_WRITE, *SNAPSHOT, "refused start"),
     ),
     Mutant(
         "W2",
         "corruption in the middle of the WAL treated as a torn tail",
-        w2_damage_is_a_torn_tail,
-        Hardness.MEDIUM,
+        w2_corruption_as_torn_tail,
+        Difficulty.MEDIUM,
         # "match_is_durable": the leader relies on entries that the member acknowledged and then dropped.
         (*LOST_WRITE, *SENT_IS_DURABLE, "rule match_is_durable"),
     ),
-    Mutant("W3", "a torn tail is fatal", w3_torn_tail_is_damage, Hardness.EASY, REFUSED_START),
+    Mutant("W3", "a torn tail is fatal", w3_torn_tail_as_corruption, Difficulty.EASY, REFUSED_START),
     Mutant(
         "W4",
         "directory not synced after a segment is renamed",
-        w4_name_not_synced,
-        Hardness.MEDIUM,
+        w4_directory_not_synced,
+        Difficulty.MEDIUM,
         (*LOST_WRITE, *SENT_IS_DURABLE, *REFUSED_START),
     ),
     Mutant(
         "W6",
         "fsync error ignored",
         w6_sync_error_ignored,
-        Hardness.MEDIUM,
+        Difficulty.MEDIUM,
         (*LOST_WRITE, *SENT_IS_DURABLE, *REFUSED_START),
     ),
     Mutant(
         "S1",
         "snapshot install discards newer entries",
         s1_snapshot_over_newer_log,
-        Hardness.MEDIUM,
+        Difficulty.MEDIUM,
         (*LEADER_COMPLETENESS, *QUORUM_DURABLE, *SENT_IS_DURABLE, *STATE_MACHINE_SAFETY),
     ),
     Mutant(
         "S4",
         "snapshot with a stale configuration",
         s4_stale_configuration,
-        Hardness.HARD,
+        Difficulty.HARD,
         (*ELECTION_SAFETY, *QUORUM_DURABLE, "rule snapshot_is_committed_prefix"),
     ),
     Mutant(
         "S8",
         "snapshot renamed and log compacted before the fsync",
         s8_snapshot_not_synced,
-        Hardness.MEDIUM,
+        Difficulty.MEDIUM,
         (*REFUSED_START, *LOST_WRITE),
     ),
     Mutant(
         "A1",
         "applied index not stored atomically with the data",
-        a1_index_before_the_content,
-        Hardness.HARD,
+        a1_index_before_state,
+        Difficulty.HARD,
         (*STATE_MACHINE_SAFETY, *SNAPSHOT),
     ),
 )

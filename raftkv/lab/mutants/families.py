@@ -65,7 +65,7 @@ FRESH_READS = (*_rules("read_is_fresh"), "linearizability")
 LOST_WRITE = ("durability", "exactly once", "wrong answer", "linearizability", *_rules("restart_recovers"))
 REFUSED_START = ("refused start", "liveness")
 LIVENESS = ("liveness", "progress", "disruption")
-WATCHED = (
+WATCH_ANOMALIES = (
     "reliable",
     "resumable",
     "bookmarkable",

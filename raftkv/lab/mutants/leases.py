@@ -7,7 +7,7 @@ from typing import Any
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.mutants.families import SNAPSHOT
-from raftkv.lab.mutants.mutant import Hardness, Mutant, Patch
+from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.schema.lock import LockRequest, LockResponse
 from raftkv.server.node.node import Node
 from raftkv.server.node.tasks.expiry import Expiry, OwnCommand
@@ -76,7 +76,7 @@ def z4_one_member_alone(patch: Patch) -> None:
     patch.set(Expiry, "_expire", revoke)
 
 
-def z5_lock_without_a_lease(patch: Patch) -> None:
+def z5_lock_after_lease_expiry(patch: Patch) -> None:
     """Grant a lock to the first waiter even though its own key has expired with its lease."""
 
     async def lock(self: LockService, request: LockRequest) -> LockResponse:
@@ -93,16 +93,16 @@ MUTANTS = (
         "S6b",
         "snapshot without the leases",
         s6_leases_left_out,
-        Hardness.MEDIUM,
+        Difficulty.MEDIUM,
         (*LEASES, "linearizability"),  # puts with a missing lease fail, so later revisions differ
         "lease",
     ),
-    Mutant("Z1", "new leader expires leases too early", z1_not_reset, Hardness.MEDIUM, ("early",), "lease"),
+    Mutant("Z1", "new leader expires leases too early", z1_not_reset, Difficulty.MEDIUM, ("early",), "lease"),
     Mutant(
         "Z2",
         "lease revoked by a deposed leader",
         z2_deposed_leader_revokes,
-        Hardness.HARD,
+        Difficulty.HARD,
         ("early",),
         "lease",
     ),
@@ -110,15 +110,15 @@ MUTANTS = (
         "Z4",
         "lease expires on one member only",
         z4_one_member_alone,
-        Hardness.EASY,
+        Difficulty.EASY,
         (*SNAPSHOT, *LEASES),
         "lease",
     ),
     Mutant(
         "Z5",
         "lock granted after the waiter's lease expired",
-        z5_lock_without_a_lease,
-        Hardness.MEDIUM,
+        z5_lock_after_lease_expiry,
+        Difficulty.MEDIUM,
         ("ghost", "exclusion", "fencing"),
         "lock",
     ),

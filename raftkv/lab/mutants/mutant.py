@@ -6,7 +6,7 @@ from enum import Enum
 from typing import Any, NamedTuple
 
 
-class Hardness(Enum):
+class Difficulty(Enum):
     """A mutant's seed budget: the number of seeds within which the median search should catch it."""
 
     EASY = 20
@@ -48,12 +48,12 @@ class Mutant(NamedTuple):
     id: str
     text: str
     apply: Callable[[Patch], None]
-    hardness: Hardness
+    difficulty: Difficulty
     caught_by: tuple[str, ...] = ()
     profile: str = "kv"
     remark: str = ""
 
-    def is_rightly_caught_by(self, check: str) -> bool:
+    def expects_check(self, check: str) -> bool:
         """Return whether ``check`` is expected to catch this mutant. With no ``caught_by``, any check is."""
         return not self.caught_by or any(check.startswith(name) for name in self.caught_by)
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from raftkv.lab.mutants.families import FRESH_READS
-from raftkv.lab.mutants.mutant import Hardness, Mutant, Patch
+from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.raft import ReadState
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import Message, RequestVote
@@ -69,13 +69,13 @@ def r7_lease_not_waited_out(patch: Patch) -> None:
 
     patch.set(Raft, "on_higher_term", obey)
     patch.set(Raft, "hears_leader", lambda _: False)
-    patch.set(Raft, "on_request_vote", _vote_whatever_was_promised(Raft.on_request_vote))
+    patch.set(Raft, "on_request_vote", _vote_despite_lease(Raft.on_request_vote))
 
 
 Handler = Callable[[Raft, RequestVote], None]
 
 
-def _vote_whatever_was_promised(on_request_vote: Handler) -> Handler:
+def _vote_despite_lease(on_request_vote: Handler) -> Handler:
     def vote(self: Raft, message: RequestVote) -> None:
         self._promised = False
         on_request_vote(self, message)
@@ -84,19 +84,28 @@ def _vote_whatever_was_promised(on_request_vote: Handler) -> Handler:
 
 
 MUTANTS = (
-    Mutant("R1", "reads without a quorum round", r1_no_round, Hardness.EASY, FRESH_READS),
+    Mutant("R1", "reads without a quorum round", r1_no_round, Difficulty.EASY, FRESH_READS),
     Mutant(
-        "R2", "read index before the term's first commit", r2_before_own_commit, Hardness.MEDIUM, FRESH_READS
+        "R2",
+        "read index before the term's first commit",
+        r2_before_own_commit,
+        Difficulty.MEDIUM,
+        FRESH_READS,
     ),
-    Mutant("R4", "read before its index is applied", r4_before_applied, Hardness.MEDIUM, FRESH_READS),
+    Mutant("R4", "read before its index is applied", r4_before_applied, Difficulty.MEDIUM, FRESH_READS),
     Mutant(
-        "R5", "lease outlives a pause", r5_lease_outlives_a_pause, Hardness.MEDIUM, FRESH_READS, "lease-reads"
+        "R5",
+        "lease outlives a pause",
+        r5_lease_outlives_a_pause,
+        Difficulty.MEDIUM,
+        FRESH_READS,
+        "lease-reads",
     ),
     Mutant(
         "R7",
         "new leader does not wait out the lease",
         r7_lease_not_waited_out,
-        Hardness.HARD,
+        Difficulty.HARD,
         FRESH_READS,
         "lease-reads",
         remark="A disconnected member soon lacks entries and is refused for that reason alone. It can win within "

@@ -7,11 +7,11 @@ from statistics import median
 from typing import Any, NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.lab.mutants.catalogue import BLIND, BY_ID, CATALOGUE, REVIEW
-from raftkv.lab.mutants.mutant import Hardness, Mutant
-from raftkv.lab.mutants.search import Found, Hunt
+from raftkv.lab.mutants.catalogue import BY_ID, CATALOGUE, HELD_OUT, REVIEW
+from raftkv.lab.mutants.mutant import Difficulty, Mutant
+from raftkv.lab.mutants.search import MutantResults, SearchResult
 
-_CLASS = {Hardness.EASY: "E", Hardness.MEDIUM: "M", Hardness.HARD: "H"}
+_CLASS = {Difficulty.EASY: "E", Difficulty.MEDIUM: "M", Difficulty.HARD: "H"}
 
 _INTRODUCTION = """\
 # Mutants: how quickly the simulator finds a deliberate bug
@@ -44,7 +44,7 @@ to raftkv can change what a seed does, so `raftkv sim mutants --again docs/mutan
 replaces any that no longer exposes its mutant with the next one that does.
 """
 
-_BLIND = """
+_HELD_OUT = """
 ## Held-out mutants
 
 A model wrote these twenty from common bugs in such systems, without looking at the simulator's checks. They
@@ -112,56 +112,56 @@ HARNESS = (
 )
 
 
-def as_object(hunt: Hunt) -> dict[str, Any]:
+def as_object(results: MutantResults) -> dict[str, Any]:
     """Return a mutant's results as a JSON object, which ``from_lines`` reads back.
 
     ``of_its_row`` says whether the failed checks were the expected ones; it is null if no check failed.
     """
     return {
-        "mutant": hunt.mutant,
-        "seeds": hunt.median_seeds,
-        "seconds": round(hunt.seconds, 1),
-        "found": hunt.is_found,
-        "checks": hunt.checks,
-        "of_its_row": hunt.is_right if hunt.checks else None,
-        "goal_reached": hunt.reaches_goal,
-        "lines": median(one.lines for one in hunt.shrunk) if hunt.shrunk else None,
-        "searches": [asdict(one) for one in hunt.found],
+        "mutant": results.mutant,
+        "seeds": results.median_seeds,
+        "seconds": round(results.seconds, 1),
+        "found": results.is_found,
+        "checks": results.checks,
+        "of_its_row": results.is_expected_check if results.checks else None,
+        "goal_reached": results.is_within_budget,
+        "lines": median(one.lines for one in results.shrunk) if results.shrunk else None,
+        "searches": [asdict(one) for one in results.found],
     }
 
 
-def from_lines(lines: Iterable[str]) -> dict[str, Hunt]:
+def from_lines(lines: Iterable[str]) -> dict[str, MutantResults]:
     """Parse JSON lines into results by mutant, merging lines about the same mutant. Raises ConfigError."""
-    hunts: dict[str, Hunt] = {}
+    by_mutant: dict[str, MutantResults] = {}
     for number, line in enumerate(lines, start=1):
         try:
-            searches = [Found(**one) for one in json.loads(line).get("searches", [])]
+            searches = [SearchResult(**one) for one in json.loads(line).get("searches", [])]
         except (ValueError, TypeError, AttributeError) as error:
             raise ConfigError(f"line {number} is not a result of `sim mutants --json`: {error}") from error
         for found in searches:
-            hunt = hunts.setdefault(found.mutant, Hunt(found.mutant, []))
-            hunt.found = [one for one in hunt.found if one.first != found.first] + [found]
-    return hunts
+            results = by_mutant.setdefault(found.mutant, MutantResults(found.mutant, []))
+            results.found = [one for one in results.found if one.first != found.first] + [found]
+    return by_mutant
 
 
-def line(hunt: Hunt) -> str:
+def line(results: MutantResults) -> str:
     """Return a one-line summary of a mutant's results."""
-    checks = ", ".join(hunt.checks) or "nothing failed"
-    right = "" if hunt.is_right else " (not an expected check)"
-    shrunk = "".join(f"; {one.lines} lines after {one.shrink_seconds:.0f} s" for one in hunt.shrunk)
-    return f"{hunt.mutant:4} {_seeds(hunt):>6} seeds {hunt.seconds:8.1f} s  {checks}{right}{shrunk}"
+    checks = ", ".join(results.checks) or "nothing failed"
+    right = "" if results.is_expected_check else " (not an expected check)"
+    shrunk = "".join(f"; {one.lines} lines after {one.shrink_seconds:.0f} s" for one in results.shrunk)
+    return f"{results.mutant:4} {_seeds(results):>6} seeds {results.seconds:8.1f} s  {checks}{right}{shrunk}"
 
 
-def became_of(found: Found) -> str:
+def describe_replay(found: SearchResult) -> str:
     """Describe whether a recorded seed still exposes its mutant, or which seed replaces it."""
     if not found.check:
         return f"no longer exposes the mutant, nor do the next {found.seeds - 1} seeds"
     return f"still fails: {found.check}" if found.seeds == 1 else f"replaced by {found.seed}: {found.check}"
 
 
-def page(hunts: dict[str, Hunt], before: str = "") -> str:
+def page(by_mutant: dict[str, MutantResults], before: str = "") -> str:
     """Render ``docs/mutants.md``. Mutants without new results keep their row from the page ``before``."""
-    return _page({**_rows_on(before), **{name: _row(hunt) for name, hunt in hunts.items()}})
+    return _page({**_rows_on(before), **{name: _row(results) for name, results in by_mutant.items()}})
 
 
 def seeds_on(text: str) -> dict[str, int]:
@@ -169,18 +169,18 @@ def seeds_on(text: str) -> dict[str, int]:
     return {name: int(row.seed) for name, row in _rows_on(text).items() if row.seed}
 
 
-def with_seed(found: Found, before: str) -> str:
+def with_seed(found: SearchResult, before: str) -> str:
     """Return the page with a mutant's seed replaced, or cleared if the search found none."""
     rows = _rows_on(before)
     row = rows[found.mutant]
-    checks = sorted({*row.checks.split(_AND), found.check} - {""})
-    row = row._replace(seed=str(found.seed) if found.check else "", checks=_AND.join(checks))
-    return _page({**rows, found.mutant: _judged_anew(BY_ID[found.mutant], row)})
+    checks = sorted({*row.checks.split(_SEPARATOR), found.check} - {""})
+    row = row._replace(seed=str(found.seed) if found.check else "", checks=_SEPARATOR.join(checks))
+    return _page({**rows, found.mutant: _rejudged(BY_ID[found.mutant], row)})
 
 
 def _page(rows: dict[str, "_Row"]) -> str:
-    parts = [_INTRODUCTION, *_table(CATALOGUE, rows), "", *_by_class(CATALOGUE, rows), _BLIND]
-    parts += [*_table(BLIND, rows), "", *_by_class(BLIND, rows), _REVIEW, *_table(REVIEW, rows)]
+    parts = [_INTRODUCTION, *_table(CATALOGUE, rows), "", *_by_class(CATALOGUE, rows), _HELD_OUT]
+    parts += [*_table(HELD_OUT, rows), "", *_by_class(HELD_OUT, rows), _REVIEW, *_table(REVIEW, rows)]
     return "\n".join(parts) + "\n" + _HARNESS + "".join(map(_harness_line, HARNESS))
 
 
@@ -208,12 +208,12 @@ class _Row(NamedTuple):
 _MORE = "> "
 """Prefix of the seed count when most searches did not catch the mutant."""
 
-_AND = ", "
+_SEPARATOR = ", "
 """Separator between the checks in a cell."""
 
 _YES, _NO = "yes", "no"
 
-_NOT_HUNTED = _Row("not searched yet", *[""] * 7)
+_NOT_SEARCHED = _Row("not searched yet", *[""] * 7)
 
 
 def _rows_on(text: str) -> dict[str, _Row]:
@@ -221,16 +221,16 @@ def _rows_on(text: str) -> dict[str, _Row]:
     found = {}
     for line in text.splitlines():
         name, *cells = [cell.strip() for cell in line.strip("|").split("|")]
-        if name in BY_ID and len(cells) == 2 + len(_NOT_HUNTED):
-            found[name] = _judged_anew(BY_ID[name], _Row(*cells[2:]))
-    return {name: row for name, row in found.items() if row != _NOT_HUNTED}
+        if name in BY_ID and len(cells) == 2 + len(_NOT_SEARCHED):
+            found[name] = _rejudged(BY_ID[name], _Row(*cells[2:]))
+    return {name: row for name, row in found.items() if row != _NOT_SEARCHED}
 
 
-def _judged_anew(mutant: Mutant, row: _Row) -> _Row:
+def _rejudged(mutant: Mutant, row: _Row) -> _Row:
     """Recompute a row's "expected check" cell from the current catalogue."""
     if not row.checks:
         return row
-    right = all(map(mutant.is_rightly_caught_by, row.checks.split(_AND)))
+    right = all(map(mutant.expects_check, row.checks.split(_SEPARATOR)))
     return row._replace(right=_YES if right else _NO)
 
 
@@ -243,9 +243,9 @@ def _by_class(mutants: Iterable[Mutant], rows: dict[str, _Row]) -> list[str]:
     """Return the lines of a table that summarizes the rows by difficulty."""
     lines = ["| class | mutants | caught | within budget | median seeds | median script lines |"]
     lines.append("|---" * 6 + "|")
-    known = [(mutant.hardness, rows[mutant.id]) for mutant in mutants if mutant.id in rows]
-    for hardness, name in _CLASS.items():
-        ours = [row for one, row in known if one is hardness]
+    known = [(mutant.difficulty, rows[mutant.id]) for mutant in mutants if mutant.id in rows]
+    for difficulty, name in _CLASS.items():
+        ours = [row for one, row in known if one is difficulty]
         if not ours:
             continue
         scripts = [float(row.lines) for row in ours if row.lines]
@@ -253,7 +253,7 @@ def _by_class(mutants: Iterable[Mutant], rows: dict[str, _Row]) -> list[str]:
             name,
             len(ours),
             sum(row.is_found for row in ours),
-            sum(row.is_found and row.median_seeds <= hardness.value for row in ours),
+            sum(row.is_found and row.median_seeds <= difficulty.value for row in ours),
             f"{median(row.median_seeds for row in ours):g}",
             f"{median(scripts):g}" if scripts else "",
         )
@@ -269,24 +269,24 @@ def _table(mutants: Iterable[Mutant], rows: dict[str, _Row]) -> list[str]:
     lines = [f"| {columns} |", "|---" * len(columns.split("|")) + "|"]
     for mutant in mutants:
         text = f"{mutant.text}. {mutant.remark}" if mutant.remark else mutant.text
-        cells = [mutant.id, text, _CLASS[mutant.hardness], *rows.get(mutant.id, _NOT_HUNTED)]
+        cells = [mutant.id, text, _CLASS[mutant.difficulty], *rows.get(mutant.id, _NOT_SEARCHED)]
         lines.append("| " + " | ".join(cells) + " |")
     return lines
 
 
-def _row(hunt: Hunt) -> _Row:
-    failed = [one for one in hunt.found if one.check]
+def _row(results: MutantResults) -> _Row:
+    failed = [one for one in results.found if one.check]
     return _Row(
-        _seeds(hunt),
-        f"{len(failed)} of {len(hunt.found)}",
-        f"{hunt.seconds:.0f}",
-        _AND.join(hunt.checks),
-        (_YES if hunt.is_right else _NO) if failed else "",
+        _seeds(results),
+        f"{len(failed)} of {len(results.found)}",
+        f"{results.seconds:.0f}",
+        _SEPARATOR.join(results.checks),
+        (_YES if results.is_expected_check else _NO) if failed else "",
         str(failed[0].seed) if failed else "",
-        f"{median(one.lines for one in hunt.shrunk):g}" if hunt.shrunk else "",
-        f"{median(one.shrink_seconds for one in hunt.shrunk):.0f}" if hunt.shrunk else "",
+        f"{median(one.lines for one in results.shrunk):g}" if results.shrunk else "",
+        f"{median(one.shrink_seconds for one in results.shrunk):.0f}" if results.shrunk else "",
     )
 
 
-def _seeds(hunt: Hunt) -> str:
-    return f"{'' if hunt.is_found else _MORE}{hunt.median_seeds:g}"
+def _seeds(results: MutantResults) -> str:
+    return f"{'' if results.is_found else _MORE}{results.median_seeds:g}"

@@ -4,7 +4,7 @@ import asyncio
 from typing import Any
 
 from raftkv.lab.mutants.families import LOST_WRITE, SENT_IS_DURABLE, SNAPSHOT, STATE_MACHINE_SAFETY
-from raftkv.lab.mutants.mutant import Hardness, Mutant, Patch
+from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.raft.log import RaftLog
 from raftkv.raft.types import Entry
 from raftkv.server.node.node import Node
@@ -89,35 +89,35 @@ MUTANTS = (
         "V1",
         "rest of an apply batch dropped after yielding",
         v1_rest_of_a_slice_forgotten,
-        Hardness.MEDIUM,
+        Difficulty.MEDIUM,
         (*STATE_MACHINE_SAFETY, *SNAPSHOT, *LOST_WRITE, "rule snapshot_is_committed_prefix", "liveness"),
     ),
     Mutant(
         "V2",
         "entry that does not fit is skipped in a message",
         v2_gap_at_the_bound,
-        Hardness.MEDIUM,
+        Difficulty.MEDIUM,
         (*STATE_MACHINE_SAFETY, "rule", "AssertionError", "PeerProtocolError", "loose end", "liveness"),
     ),
     Mutant(
         "V3",
         "every snapshot chunk is the first one",
         v3_first_chunk_again,
-        Hardness.MEDIUM,
+        Difficulty.MEDIUM,
         (*SNAPSHOT, "liveness", "refused start"),
     ),
     Mutant(
         "V4",
         "fsync started before the write counts for it",
         v4_sync_before_the_write,
-        Hardness.MEDIUM,
+        Difficulty.MEDIUM,
         (*LOST_WRITE, *SENT_IS_DURABLE, "refused start"),
     ),
     Mutant(
         "V5",
         "last key of a range omitted",
         v5_last_key_of_a_range_dropped,
-        Hardness.MEDIUM,
+        Difficulty.MEDIUM,
         LOST_WRITE,
     ),
 )

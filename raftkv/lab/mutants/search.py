@@ -12,14 +12,14 @@ from raftkv.lab.mutants.catalogue import mutant_named
 from raftkv.lab.mutants.mutant import installed
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Scenario, format_scenario
-from raftkv.lab.sim.search.generate import draw_scenario, profile_named
+from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.lab.sim.search.shrink import Limits, shrink
 
 BASE_SEEDS = (0, 1_000_000, 2_000_000, 3_000_000, 4_000_000)
 """The first seed of each independent search for a mutant."""
 
 
-MOST_SHRINK_RUNS = 5000
+MAX_SHRINK_RUNS = 5000
 
 NODES = (3, 3, 3, 5)
 """Cluster sizes, indexed by the seed modulo 4."""
@@ -40,7 +40,7 @@ class Search(NamedTuple):
 
 
 @dataclass(slots=True)
-class Found:
+class SearchResult:
     """The result of one search, which began at seed ``first``. The field names are JSON keys.
 
     ``seeds`` is the number of seeds run. ``check`` is the check that failed, or "". ``lines`` is the length
@@ -58,44 +58,46 @@ class Found:
     shrink_seconds: float = 0.0
 
     @property
-    def is_right(self) -> bool:
+    def is_expected_check(self) -> bool:
         """Whether the failed check is one that is expected to catch this mutant."""
-        return mutant_named(self.mutant).is_rightly_caught_by(self.check)
+        return mutant_named(self.mutant).expects_check(self.check)
 
 
-def search(order: Search) -> Found:
+def search(params: Search) -> SearchResult:
     """Install the mutant and run seeds until a check fails. Can run in a worker process."""
-    mutant = mutant_named(order.mutant)
+    mutant = mutant_named(params.mutant)
     begun = time.process_time()
     profile = profile_named(mutant.profile)
     done = 0
     with installed(mutant):
-        while done < order.most and (done == 0 or time.process_time() - begun < order.seconds):
-            seed = order.first + done
-            scenario = draw_scenario(seed, profile, NODES[seed % len(NODES)])
+        while done < params.most and (done == 0 or time.process_time() - begun < params.seconds):
+            seed = params.first + done
+            scenario = generate_scenario(seed, profile, NODES[seed % len(NODES)])
             result = run_scenario(scenario)
             done += 1
             if not result.passed:
                 spent = time.process_time() - begun
-                found = Found(mutant.id, order.first, done, spent, result.seed, result.check, result.detail)
-                return _shrunk(found, scenario, order.shrink) if order.shrink else found
-    return Found(mutant.id, order.first, done, time.process_time() - begun)
+                found = SearchResult(
+                    mutant.id, params.first, done, spent, result.seed, result.check, result.detail
+                )
+                return _shrunk(found, scenario, params.shrink) if params.shrink else found
+    return SearchResult(mutant.id, params.first, done, time.process_time() - begun)
 
 
-def _shrunk(found: Found, scenario: Scenario, seconds: float) -> Found:
+def _shrunk(found: SearchResult, scenario: Scenario, seconds: float) -> SearchResult:
     begun = time.process_time()
-    limits = Limits(runs=MOST_SHRINK_RUNS, seconds=seconds)
+    limits = Limits(runs=MAX_SHRINK_RUNS, seconds=seconds)
     shrunk = shrink(scenario, limits=limits, early=partial(run_scenario, safety_only=True))
     lines = len(format_scenario(shrunk.scenario).splitlines())
     return replace(found, lines=lines, shrink_seconds=time.process_time() - begun)
 
 
 @dataclass(slots=True)
-class Hunt:
+class MutantResults:
     """The results of all searches for one mutant."""
 
     mutant: str
-    found: list[Found]
+    found: list[SearchResult]
 
     @property
     def is_found(self) -> bool:
@@ -121,7 +123,7 @@ class Hunt:
         return sum(one.seconds for one in self.found)
 
     @property
-    def shrunk(self) -> list[Found]:
+    def shrunk(self) -> list[SearchResult]:
         """The searches whose failing scenario was shrunk."""
         return [one for one in self.found if one.lines]
 
@@ -132,14 +134,14 @@ class Hunt:
         return {name: names.count(name) for name in sorted(set(names))}
 
     @property
-    def is_right(self) -> bool:
+    def is_expected_check(self) -> bool:
         """Whether every failed check is one that is expected to catch this mutant."""
-        return all(one.is_right for one in self.found if one.check)
+        return all(one.is_expected_check for one in self.found if one.check)
 
     @property
-    def reaches_goal(self) -> bool:
+    def is_within_budget(self) -> bool:
         """Whether the mutant was caught within the seed budget of its difficulty."""
-        return self.is_found and self.median_seeds <= mutant_named(self.mutant).hardness.value
+        return self.is_found and self.median_seeds <= mutant_named(self.mutant).difficulty.value
 
 
 def run(
@@ -150,16 +152,16 @@ def run(
     most: int | None = None,
     seconds: float = 600.0,
     shrink_seconds: float = 0.0,
-) -> Iterator[Hunt]:
+) -> Iterator[MutantResults]:
     """Search for each named mutant in turn, for at most ``seconds`` of CPU time each.
 
     ``most`` limits the seeds per search; the default is twice the mutant's seed budget. ``shrink_seconds`` is
     the time for shrinking the failure of the first search, or 0 to skip that.
     """
     for name in names:
-        limit = most if most is not None else 2 * mutant_named(name).hardness.value
+        limit = most if most is not None else 2 * mutant_named(name).difficulty.value
         share = seconds / len(bases)
-        orders = [Search(name, base, limit, share, shrink_seconds * (base == bases[0])) for base in bases]
-        futures = [executor.submit(search, order) for order in orders]
+        searches = [Search(name, base, limit, share, shrink_seconds * (base == bases[0])) for base in bases]
+        futures = [executor.submit(search, params) for params in searches]
         wait(futures)
-        yield Hunt(name, [future.result() for future in futures])
+        yield MutantResults(name, [future.result() for future in futures])

@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Iterator
 
 from raftkv.errors import Compacted
-from raftkv.lab.mutants.families import WATCHED
-from raftkv.lab.mutants.mutant import Hardness, Mutant, Patch
+from raftkv.lab.mutants.families import WATCH_ANOMALIES
+from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.raft import Ready
 from raftkv.raft.types import Entry, EntryKind
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest, TxnRequest
@@ -21,7 +21,7 @@ FEW = 3
 """The number of revisions that T1 skips."""
 
 
-def t1_gap_before_live(patch: Patch) -> None:
+def t1_gap_before_synced(patch: Patch) -> None:
     """Treat a watcher as synced while it is still a few revisions behind."""
 
     def add(self: Watches, watcher: Watcher) -> None:
@@ -48,7 +48,7 @@ def t2_doubled_on_resume(patch: Patch) -> None:
     patch.set(Watch, "__init__", begin_before)
 
 
-def t4_note_ahead(patch: Patch) -> None:
+def t4_progress_ahead_of_events(patch: Patch) -> None:
     """Send a progress notification with the store's revision ahead of queued events."""
     at_present = WatchStream._is_up_to_date
 
@@ -63,7 +63,7 @@ def t4_note_ahead(patch: Patch) -> None:
     patch.set(WatchStream, "_tick", tick)
 
 
-def t5_future_gets_the_past(patch: Patch) -> None:
+def t5_start_revision_ignored(patch: Patch) -> None:
     """Send all events to synced watchers, ignoring their start revision."""
 
     def tell(self: Watches, watcher: Watcher, changes: EventBatch) -> None:
@@ -167,34 +167,46 @@ def _show(watches: Watches, versions: list[Version]) -> None:
 
 MUTANTS = (
     Mutant(
-        "T1", "events lost between unsynced and synced", t1_gap_before_live, Hardness.MEDIUM, WATCHED, "watch"
+        "T1",
+        "events lost between unsynced and synced",
+        t1_gap_before_synced,
+        Difficulty.MEDIUM,
+        WATCH_ANOMALIES,
+        "watch",
     ),
-    Mutant("T2", "events duplicated on resume", t2_doubled_on_resume, Hardness.EASY, WATCHED, "watch"),
     Mutant(
-        "T4", "progress notification ahead of queued events", t4_note_ahead, Hardness.HARD, WATCHED, "watch"
+        "T2", "events duplicated on resume", t2_doubled_on_resume, Difficulty.EASY, WATCH_ANOMALIES, "watch"
+    ),
+    Mutant(
+        "T4",
+        "progress notification ahead of queued events",
+        t4_progress_ahead_of_events,
+        Difficulty.HARD,
+        WATCH_ANOMALIES,
+        "watch",
     ),
     Mutant(
         "T5",
         "watch at a future revision gets earlier events",
-        t5_future_gets_the_past,
-        Hardness.MEDIUM,
-        WATCHED,
+        t5_start_revision_ignored,
+        Difficulty.MEDIUM,
+        WATCH_ANOMALIES,
         "watch",
     ),
     Mutant(
         "T7",
         "no error for a start below the compact revision",
         t7_silence_for_compacted,
-        Hardness.EASY,
-        WATCHED,
+        Difficulty.EASY,
+        WATCH_ANOMALIES,
         "watch",
     ),
     Mutant(
         "T8",
         "events sent to watchers before they are committed",
         t8_uncommitted_is_shown,
-        Hardness.MEDIUM,
-        WATCHED,
+        Difficulty.MEDIUM,
+        WATCH_ANOMALIES,
         "watch",
     ),
 )

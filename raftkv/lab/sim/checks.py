@@ -34,7 +34,7 @@ from raftkv.server.state.sections import unpack_block
 from raftkv.server.storage.snapshot_format import SnapshotDecoder, SnapshotMeta
 from raftkv.trace import Event, SnapshotTaken
 
-MAX_HELD = 5_500
+MAX_EXTRA_ENTRIES = 5_500
 """Entries that a log may hold beyond three times ``snapshot-count`` before the check "bounds" fails.
 
 This allows for the tail retained for slow followers, plus one batch.
@@ -74,7 +74,7 @@ class Replay:
         return Truth(self._changes, self.machine.store.compact_revision)
 
     def run(self, wanted: Iterable[int] = ()) -> None:
-        """Apply the remaining entries, and record the expected snapshot digest at each index in ``wanted``."""
+        """Apply the remaining entries, and record the snapshot digest at each index in ``wanted``."""
         wanted = set(wanted)
         for entry in self._entries[self._next :]:
             self._apply(entry)
@@ -108,28 +108,30 @@ def _change(version: Version) -> Change:
     return Change(revision, key, value if number else None, created, number, lease)
 
 
-class Seen(NamedTuple):
+class Anomaly(NamedTuple):
     """A description of an anomaly, and the simulated time in seconds at which a client observed it."""
 
     text: str
     at: float | None
 
 
-NAMES = {MvccKv.name: "linearizability", CasRegister.name: "linearizability"}
+CHECK_NAMES = {MvccKv.name: "linearizability", CasRegister.name: "linearizability"}
 """The check name for each model whose verdicts do not name an anomaly."""
 
 
-def contradiction(finding: Finding) -> tuple[str, Seen] | None:
+def anomaly_of(finding: Finding) -> tuple[str, Anomaly] | None:
     """Return the failed check's name and the anomaly, or None if the finding is valid."""
     model, verdict, _ = finding
     if verdict.validity is Validity.VALID:
         return None
     if verdict.anomalies:
-        name, told, operations = verdict.anomalies[0]
-        return name, Seen(told, max(map(_ended, operations), default=None))
+        name, description, operations = verdict.anomalies[0]
+        return name, Anomaly(description, max(map(_ended, operations), default=None))
     seen = max(map(_ended, verdict.refused), default=None)
     parts = [verdict.reason, *(f"cannot be linearized: {operation_text(one)}" for one in verdict.refused[:3])]
-    return NAMES.get(model, model), Seen(f"{verdict.validity.value}: {'; '.join(filter(None, parts))}", seen)
+    return CHECK_NAMES.get(model, model), Anomaly(
+        f"{verdict.validity.value}: {'; '.join(filter(None, parts))}", seen
+    )
 
 
 def _ended(operation: Operation) -> float:
@@ -154,7 +156,7 @@ def snapshot_digest(meta: SnapshotMeta | None, blocks: Iterable[tuple[str, int, 
     return hashed.digest()
 
 
-class SnapshotWitness:
+class SnapshotRecorder:
     """Records the digest of every snapshot that a member writes, for comparison with the replayed log."""
 
     def __init__(self, disk_of: Callable[[str], SimDisk]) -> None:
@@ -200,9 +202,9 @@ def bounded(node: Node, snapshot_count: int) -> str | None:
     """Describe a log or request queue that has outgrown its bound, or return None."""
     status = node.status()
     held = status.log.last_index - status.log.first_index + 1
-    most = 3 * snapshot_count + MAX_HELD
-    if held > most:
-        return f"the log holds {held} entries; the limit is {most}"
+    limit = 3 * snapshot_count + MAX_EXTRA_ENTRIES
+    if held > limit:
+        return f"the log holds {held} entries; the limit is {limit}"
     if node.waiting > 10_000:
         return f"{node.waiting} requests are still pending"
     return None

@@ -2,13 +2,13 @@
 
 from random import Random
 
-from raftkv.lab.sim.scenario import USUAL_WORKLOAD, Scenario
+from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, Scenario
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.kv import KvWorkload
 from raftkv.lab.workloads.lease import MAX_TTL_SECONDS
 from raftkv.lab.workloads.port import Workload
 
-PROBE = "alive"
+PROBE_KEY = "alive"
 """The key that the final probes write when the workload is not ``kv``."""
 
 
@@ -16,7 +16,7 @@ def workload_of(scenario: Scenario) -> Workload:
     """Return the workload that runs the scenario's operations. Raises ConfigError."""
     operations = scenario.operations
     clients = len({one.client for one in operations})
-    if scenario.workload != USUAL_WORKLOAD:
+    if scenario.workload != DEFAULT_WORKLOAD:
         return make(scenario.workload, clients=clients, random=Random(scenario.seed))
     keys = sorted({word for one in operations for word in one.words if word[0] == "k"})
     return KvWorkload(clients, keys=keys, alone=True)
@@ -24,10 +24,10 @@ def workload_of(scenario: Scenario) -> Workload:
 
 def probes_of(workload: Workload) -> Workload:
     """Return the workload of the probe clients, which check at the end that every member serves."""
-    return workload if workload.name == USUAL_WORKLOAD else KvWorkload(2, probe=PROBE, prefix="")
+    return workload if workload.name == DEFAULT_WORKLOAD else KvWorkload(2, probe=PROBE_KEY, prefix="")
 
 
-def slack_of(scenario: Scenario) -> float:
+def lease_slack_seconds(scenario: Scenario) -> float:
     """Return how many seconds early a lease may expire, given the scenario's clock faults.
 
     Leases expire by the leader's clock, which can be ahead by the sum of all jumps plus the drift over the

@@ -8,7 +8,7 @@ do not affect the run.
 from collections import Counter
 from collections.abc import Callable
 
-from raftkv.lab.sim.members import LEFT_TO_ROT, Member
+from raftkv.lab.sim.members import NOT_HEALED, Member
 from raftkv.lab.sim.scenario import member_number
 from raftkv.lab.sim.world import World
 from raftkv.raft import Message
@@ -101,7 +101,7 @@ class Coverage:
             RemovedNotice: lambda message: self._hit("removed member told"),
             TimeoutNow: self._handed_over,
         }
-        world.listeners.append(self._told)
+        world.listeners.append(self._handle_event)
         world.on_down.append(self.went_down)
         world.network.on_send.append(self._sent)
         world.network.on_arrival.append(self._arrived)
@@ -113,23 +113,23 @@ class Coverage:
             self._hit("unsynced bytes at stake")
         if self._offered.pop(member.name, 0):
             self._hit("crash during an install")
-        self.look_at_disk(member)
+        self.check_disk(member)
 
-    def look_at_disk(self, member: Member) -> None:
+    def check_disk(self, member: Member) -> None:
         """Count the marks that show in a member's disk operations."""
         if any(step.startswith("remove ") and step.endswith(".wal") for step in member.disk.steps):
             self._hit("segment released")
 
-    def look_back(self, member: Member) -> None:
+    def check_final_state(self, member: Member) -> None:
         """Count the marks for the final state of a member whose disk was corrupted or wiped."""
         if member.wiped and self._world.network.counts["refused"]:
             self._hit("wiped member refused")
-        if member.rotten and member.node is not None:
+        if member.corrupted and member.node is not None:
             self._hit("damaged disk survived")
-        elif member.rotten and member.gone not in ("", LEFT_TO_ROT):
+        elif member.corrupted and member.gone not in ("", NOT_HEALED):
             self._hit("damaged disk refused")
 
-    def nobody_serves(self) -> None:
+    def no_majority(self) -> None:
         """Count that the members able to start are not a majority."""
         self._hit("too few sound disks")
 
@@ -137,13 +137,13 @@ class Coverage:
         assert mark in MARKS, f"unknown coverage mark {mark!r}"
         self.counts[mark] += 1
 
-    def _told(self, now: float, name: str, event: Event) -> None:
-        if (look := self._on_event.get(type(event))) is not None:
-            look(name, event)
+    def _handle_event(self, now: float, name: str, event: Event) -> None:
+        if (handler := self._on_event.get(type(event))) is not None:
+            handler(name, event)
 
     def _sent(self, message: Message) -> None:
-        if (look := self._on_send.get(type(message))) is not None:
-            look(message)
+        if (handler := self._on_send.get(type(message))) is not None:
+            handler(message)
 
     # ---------------------------------------------------------------- leaders and logs
 

@@ -19,16 +19,16 @@ from collections.abc import Sequence
 from random import Random
 
 from raftkv.errors import ConfigError, FormatTooNew
-from raftkv.lab.sim.disk import SECTOR, Inode, SimDisk
+from raftkv.lab.sim.disk import SECTOR_BYTES, Inode, SimDisk
 from raftkv.lab.sim.members import LOG, SNAPSHOTS
 from raftkv.server.storage.records import MARKER_BYTES, BadFrame, decode_batch, decode_segment_header
 
-WAYS = ("flip", "zero", "cut", "gone")
+DAMAGE_KINDS = ("flip", "zero", "cut", "gone")
 
-MOST_SECTORS = 8
+MAX_ZEROED_SECTORS = 8
 """The maximum number of consecutive sectors that ``zero`` overwrites."""
 
-MIN_ROTTEN_BYTES = 4096
+MIN_ROT_SEGMENT_BYTES = 4096
 """``rot`` skips WAL segments with fewer used bytes than this, and flips a bit in the first half only."""
 
 
@@ -40,73 +40,75 @@ def rot(disk: SimDisk, where: str, random: Random) -> str:
         # A torn batch can be longer than everything before it, so half of the used bytes may be too far.
         ends = _ends_of_log(disk, names, "flip")
         used = {
-            name: min(size // 2, ends.get(name, 0)) for name, size in used.items() if size >= MIN_ROTTEN_BYTES
+            name: min(size // 2, ends.get(name, 0))
+            for name, size in used.items()
+            if size >= MIN_ROT_SEGMENT_BYTES
         }
     name, size = next(reversed(used.items()), ("", 0))
     if not size:
         return ""
-    place = random.randrange(size)
-    disk.content(name)[place] ^= 1 << random.randrange(8)
+    offset = random.randrange(size)
+    disk.content(name)[offset] ^= 1 << random.randrange(8)
     disk.settle()
-    return f"{name} {place}"
+    return f"{name} {offset}"
 
 
-def damage(disk: SimDisk, where: str, way: str, random: Random, only: str = "") -> str:
+def damage(disk: SimDisk, where: str, kind: str, random: Random, only: str = "") -> str:
     """Corrupt a WAL segment or a snapshot. Return a description, or "" if there is no suitable file.
 
     ``only`` restricts the choice to one snapshot file. Raises ConfigError for an unknown kind of corruption.
     """
-    if way not in WAYS:
-        raise ConfigError(f"unknown kind of damage {way!r}; use one of {', '.join(WAYS)}")
+    if kind not in DAMAGE_KINDS:
+        raise ConfigError(f"unknown kind of damage {kind!r}; use one of {', '.join(DAMAGE_KINDS)}")
     names = _files(disk, where)
     if where == "wal":
-        ends = _ends_of_log(disk, names, way)
+        ends = _ends_of_log(disk, names, kind)
     else:
         ends = {name: len(disk.content(name)) for name in names if only in ("", name)}
-    hit = [name for name, end in ends.items() if end >= (SECTOR if way == "zero" else 1)]
+    hit = [name for name, end in ends.items() if end >= (SECTOR_BYTES if kind == "zero" else 1)]
     if not hit:
         return ""
     name = random.choice(hit)
-    if way == "gone":
+    if kind == "gone":
         disk.lose(name)
         return f"gone {name}"
-    return f"{way} {name} {_change(disk.names[name], way, ends[name], random)}"
+    return f"{kind} {name} {_corrupt(disk.names[name], kind, ends[name], random)}"
 
 
-def _change(inode: Inode, way: str, end: int, random: Random) -> str:
+def _corrupt(inode: Inode, kind: str, end: int, random: Random) -> str:
     """Corrupt a file before offset ``end`` and return the offset."""
     content = inode.live
-    if way == "flip":
-        place = random.randrange(end)
-        content[place] ^= 1 << random.randrange(8)
-    elif way == "zero":
-        last = random.randrange(end // SECTOR) + 1
-        place = max(0, last - random.randint(1, MOST_SECTORS)) * SECTOR
-        content[place : last * SECTOR] = bytes(last * SECTOR - place)
+    if kind == "flip":
+        offset = random.randrange(end)
+        content[offset] ^= 1 << random.randrange(8)
+    elif kind == "zero":
+        last = random.randrange(end // SECTOR_BYTES) + 1
+        offset = max(0, last - random.randint(1, MAX_ZEROED_SECTORS)) * SECTOR_BYTES
+        content[offset : last * SECTOR_BYTES] = bytes(last * SECTOR_BYTES - offset)
     else:
         kept = content[: random.randrange(end)]
-        place = len(kept)
+        offset = len(kept)
         if any(content):
             used = len(kept.rstrip(b"\0"))
-            place = min(place, used + MARKER_BYTES - 1) if used else 0
-        del content[place:]
+            offset = min(offset, used + MARKER_BYTES - 1) if used else 0
+        del content[offset:]
     inode.settle()
-    return str(place)
+    return str(offset)
 
 
-def _ends_of_log(disk: SimDisk, segments: Sequence[str], way: str) -> dict[str, int]:
+def _ends_of_log(disk: SimDisk, segments: Sequence[str], kind: str) -> dict[str, int]:
     """Return, for each segment, the offset before which this kind of corruption is detectable."""
-    if way == "gone":
+    if kind == "gone":
         return dict.fromkeys(segments[:-1], 1)
-    if way == "cut":
+    if kind == "cut":
         return {name: _used(disk, name) or len(disk.content(name)) for name in segments}
-    last, start = last_save(disk, segments)
+    last, start = last_batch(disk, segments)
     return {name: _used(disk, name) for name in segments[:last]} | {
         name: start for name in segments[last : last + 1]
     }
 
 
-def last_save(disk: SimDisk, segments: Sequence[str]) -> tuple[int, int]:
+def last_batch(disk: SimDisk, segments: Sequence[str]) -> tuple[int, int]:
     """Return the segment position and the offset of the last intact batch, or (0, 0) if there is none."""
     for number in reversed(range(len(segments))):
         content = bytes(disk.content(segments[number]))
@@ -127,10 +129,10 @@ def last_save(disk: SimDisk, segments: Sequence[str]) -> tuple[int, int]:
 
 def _files(disk: SimDisk, where: str) -> list[str]:
     """Return the sorted paths of the WAL segments or of the snapshots."""
-    folder, suffix = {"wal": (LOG, ".wal"), "snapshot": (SNAPSHOTS, ".snap")}.get(where, ("", ""))
-    if not folder:
+    directory, suffix = {"wal": (LOG, ".wal"), "snapshot": (SNAPSHOTS, ".snap")}.get(where, ("", ""))
+    if not directory:
         raise ConfigError(f"cannot damage {where!r}; use wal or snapshot")
-    return sorted(name for name in disk.names if name.startswith(folder) and name.endswith(suffix))
+    return sorted(name for name in disk.names if name.startswith(directory) and name.endswith(suffix))
 
 
 def _used(disk: SimDisk, name: str) -> int:

@@ -22,12 +22,12 @@ from raftkv.errors import DataDirInUse, NoSpace, StorageError
 
 T = TypeVar("T")
 
-SECTOR = 512
+SECTOR_BYTES = 512
 
-CHANGES = ("create", "rename", "remove", "sync directory", "write", "preallocate", "sync")
+WRITE_CALLS = ("create", "rename", "remove", "sync directory", "write", "preallocate", "sync")
 """The I/O calls that change the disk's content or its durability."""
 
-LOOKS = ("list", "make folder", "open", "lock", "size", "read")
+READ_CALLS = ("list", "make folder", "open", "lock", "size", "read")
 """All other I/O calls. Directories are not modelled, so creating one changes nothing."""
 
 
@@ -269,7 +269,7 @@ class SimDisk:
         if waits:
             await asyncio.sleep(self.delay(action))
         if not self.fenced:
-            assert action in CHANGES + LOOKS
+            assert action in WRITE_CALLS + READ_CALLS
             self.steps.append(f"{action} {path}")
             self.fenced = len(self.steps) == self.crash_at
         if self.fenced:
@@ -282,7 +282,7 @@ class SimDisk:
                 self.has_failed = True
                 raise fault[2]
 
-    def take_room(self, size: int) -> None:
+    def check_space(self, size: int) -> None:
         """Raise NoSpace unless ``size`` more bytes fit."""
         if self.capacity is not None and size > 0 and self._used() + size > self.capacity:
             raise NoSpace("no room on the simulated disk")
@@ -321,7 +321,7 @@ class SimFile:
         """Write ``data`` at ``offset``, and fsync if ``sync`` is set."""
         # As on the real disk, a write with fsync is one call, and the fsync accounts for its latency.
         await self._step("write", waits=not sync)
-        self._disk.take_room(max(0, offset + len(data) - len(self._inode.live)))
+        self._disk.check_space(max(0, offset + len(data) - len(self._inode.live)))
         self._inode.write(offset, data)
         if sync:
             await self.sync()
@@ -330,7 +330,7 @@ class SimFile:
         """Extend the file with zeros to ``size`` bytes."""
         await self._step("preallocate")
         missing = max(0, size - len(self._inode.live))
-        self._disk.take_room(missing)
+        self._disk.check_space(missing)
         # Record the length even if no bytes are missing: it is not durable after a failed fsync.
         self._inode.write(size - missing, bytes(missing))
 
@@ -414,7 +414,7 @@ def _write_some_sectors(content: bytearray, offset: int, data: bytes, random: Ra
     end = offset + len(data)
     start = offset
     while start < end:
-        stop = min(end, start - start % SECTOR + SECTOR)
+        stop = min(end, start - start % SECTOR_BYTES + SECTOR_BYTES)
         if random.random() < 0.5:
             overwrite(content, start, data[start - offset : stop - offset])
         start = stop

@@ -9,7 +9,7 @@ from raftkv.errors import ChangeRefused, ConfigError, LeaderMoving, NotLeader, R
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.sim.clients import probes_of, workload_of
 from raftkv.lab.sim.damage import damage, rot
-from raftkv.lab.sim.leader_churn import Coups, links_between
+from raftkv.lab.sim.leader_churn import LeaderChurn, links_between
 from raftkv.lab.sim.lost_data import LostData
 from raftkv.lab.sim.members import LOG, SNAPSHOTS, Member, peer_url
 from raftkv.lab.sim.port import SimPort
@@ -17,9 +17,9 @@ from raftkv.lab.sim.scenario import (
     SAFETY_END,
     Fault,
     Operation,
-    conditions_in,
     member_number,
-    milliseconds,
+    parse_conditions,
+    parse_delay,
     parse_links,
 )
 from raftkv.lab.sim.world import World
@@ -31,7 +31,7 @@ from raftkv.server.node.node import Node
 from raftkv.server.state.membership import MemberInfo
 from raftkv.server.storage.snapshots import snapshot_name
 
-CLIENT_PATIENCE = (3.0, 3.0, 12.0)
+CLIENT_TIMEOUTS_SECONDS = (3.0, 3.0, 12.0)
 """Request timeouts in seconds, assigned to clients in rotation.
 
 The long one lets some clients wait for the member's own response.
@@ -46,12 +46,12 @@ WRITING_SECONDS = 0.1
 The scenario's ``start`` may come before that.
 """
 
-WRITING_EVERY = 0.0003
+WRITING_POLL_SECONDS = 0.0003
 
 CHANGE_SECONDS = 3.0
 """Seconds for which the simulated operator retries a membership change."""
 
-CHANGE_EVERY = 0.05
+RETRY_SECONDS = 0.05
 """Seconds between retries."""
 
 
@@ -78,14 +78,14 @@ class Driver:
         self.prepared: asyncio.Task[bool] | None = None
         self.serving: Callable[[], list[Member]] | None = None
         self._lost_data = LostData(world)
-        self._verbs: dict[str, Callable[[Fault], None]] = {
+        self._handlers: dict[str, Callable[[Fault], None]] = {
             "crash": self._crash,
             "kill": self._kill,
             "start": self._start,
             "leader-crash": self._leader_crash,
             "leader-cut": self._leader_cut,
             "leader-freeze": self._leader_freeze,
-            "coups": self._coups,
+            "coups": self._leader_churn,
             "pause": self._pause,
             "cut": self._cut,
             "weather": self._weather,
@@ -110,19 +110,19 @@ class Driver:
     def check(self, faults: tuple[Fault, ...]) -> None:
         """Raise ConfigError if a fault's kind is unknown."""
         for fault in faults:
-            if fault.kind not in self._verbs:
-                cause = f"unknown fault {fault.kind!r}; use one of {', '.join(self._verbs)}"
+            if fault.kind not in self._handlers:
+                cause = f"unknown fault {fault.kind!r}; use one of {', '.join(self._handlers)}"
                 raise self._world.scenario.error_at(fault, cause)
 
-    def let_happen(self, fault: Fault) -> None:
+    def inject(self, fault: Fault) -> None:
         """Inject a fault now."""
         self._world.note(f"{fault.kind} {fault.words} {fault.seconds}")
         if kind := self._world.scenario.partitions.get(fault, fault.kind):
             self._world.marks[f"fault {kind}"] += 1
-        self._world.watcher.fault(self._world.loop.now, fault.kind, fault.words, fault.seconds)
-        self._verbs[fault.kind](fault)
+        self._world.tracer.fault(self._world.loop.now, fault.kind, fault.words, fault.seconds)
+        self._handlers[fault.kind](fault)
 
-    def _lasting(self, fault: Fault, end: Callable[[], None]) -> None:
+    def _schedule_end(self, fault: Fault, end: Callable[[], None]) -> None:
         """Count the fault as active, and call ``end`` after its duration, if it has one."""
         self._began()
 
@@ -183,7 +183,7 @@ class Driver:
         if self.healed_at is not None or member.running is None:
             return
         if loop.now < until and not member.disk.is_writing:
-            loop.call_later(WRITING_EVERY, self._crash_writing, member, outcome, until)
+            loop.call_later(WRITING_POLL_SECONDS, self._crash_writing, member, outcome, until)
         else:
             self._goes_down(member)
             self._world.crash(member, outcome)
@@ -203,14 +203,14 @@ class Driver:
 
     def _leader(self) -> Member | None:
         """Return the leader with the highest term, if there is one."""
-        terms = [(m.node.term, m.number) for m in self._world.members.values() if m.node and leads(m)]
+        terms = [(m.node.term, m.number) for m in self._world.members.values() if m.node and is_leader(m)]
         return self._world.members[max(terms)[1]] if terms else None
 
     def _leader_crash(self, fault: Fault) -> None:
         """Cut the leader's power, and restart it when the fault ends."""
         if (member := self._leader()) is not None:
             self._world.crash(member, fault.words[0])
-            self._lasting(fault, lambda: self._world.start(member))
+            self._schedule_end(fault, lambda: self._world.start(member))
 
     def _leader_cut(self, fault: Fault) -> None:
         """Cut the leader's outgoing links (``out``), its incoming links (``in``) or ``both``.
@@ -220,19 +220,19 @@ class Driver:
         if (member := self._leader()) is None:
             return
         others = [other for other in self._world.members if other != member.number]
-        far, way = others, fault.words[0]
-        if way == "one":
+        far, direction = others, fault.words[0]
+        if direction == "one":
             voters = [other for other in others if other in self._world.voters()]
-            far, way = self._world.random.sample(voters, min(1, len(voters))), "both"
-        links = links_between([member.number], far, way)
+            far, direction = self._world.random.sample(voters, min(1, len(voters))), "both"
+        links = links_between([member.number], far, direction)
         self._world.network.cut(links)
-        self._lasting(fault, lambda: self._world.network.mend(links))
+        self._schedule_end(fault, lambda: self._world.network.restore_links(links))
 
-    def _coups(self, fault: Fault) -> None:
+    def _leader_churn(self, fault: Fault) -> None:
         """Isolate each new leader soon after its election."""
-        longest = milliseconds(fault.words[1])
-        coups = Coups(self._world, fault.words[0], longest, lambda: self.healed_at is not None)
-        self._lasting(fault, coups.over)
+        longest = parse_delay(fault.words[1])
+        churn = LeaderChurn(self._world, fault.words[0], longest, lambda: self.healed_at is not None)
+        self._schedule_end(fault, churn.stop)
 
     def _leader_freeze(self, fault: Fault) -> None:
         """Suspend the leader's machine. Unlike with a pause, messages sent to it meanwhile are lost."""
@@ -245,10 +245,10 @@ class Driver:
         loop.pause(incarnation)
 
         def thaw() -> None:
-            self._world.network.mend(links)
+            self._world.network.restore_links(links)
             loop.resume(incarnation)
 
-        self._lasting(fault, thaw)
+        self._schedule_end(fault, thaw)
 
     def _pause(self, fault: Fault) -> None:
         member = self._member(fault)
@@ -257,31 +257,31 @@ class Driver:
             return
         incarnation = running.incarnation
         self._world.loop.pause(incarnation)
-        self._world.watcher.paused(self._world.loop.now, member.name)
+        self._world.tracer.paused(self._world.loop.now, member.name)
 
         def resume() -> None:
             self._world.loop.resume(incarnation)
             if member.running is running:
-                self._world.watcher.resumed(self._world.loop.now, member.name)
+                self._world.tracer.resumed(self._world.loop.now, member.name)
 
-        self._lasting(fault, resume)
+        self._schedule_end(fault, resume)
 
     # ---------------------------------------------------------------- the network
 
     def _cut(self, fault: Fault) -> None:
         links = parse_links(fault.words)
         self._world.network.cut(links)
-        self._lasting(fault, lambda: self._world.network.mend(links))
+        self._schedule_end(fault, lambda: self._world.network.restore_links(links))
 
     def _weather(self, fault: Fault) -> None:
         network = self._world.network
-        network.conditions = conditions_in(fault.words)
+        network.conditions = parse_conditions(fault.words)
 
         def calm() -> None:
             if self.healed_at is None:  # after healing, the network stays reliable
                 network.conditions = self._world.scenario.network
 
-        self._lasting(fault, calm)
+        self._schedule_end(fault, calm)
 
     # ---------------------------------------------------------------- disks
 
@@ -292,7 +292,7 @@ class Driver:
         def fast() -> None:
             member.slowness = 1.0
 
-        self._lasting(fault, fast)
+        self._schedule_end(fault, fast)
 
     def _hung_disk(self, fault: Fault) -> None:
         """Block every fsync of a member, or of the leader, until the fault or the safety phase ends."""
@@ -301,18 +301,18 @@ class Driver:
             heal = self._world.scenario.heal
             end = self._world.loop.now + fault.seconds if fault.seconds else inf
             member.hung_until = min(end, SAFETY_END if heal is None else heal.at)
-            self._lasting(fault, lambda: None)
+            self._schedule_end(fault, lambda: None)
 
     def _wipe(self, fault: Fault) -> None:
         member = self._member(fault)
-        if self._survives(self.electorates_under_way(), without=member.number):
+        if self._survives(self.pending_voter_sets(), without=member.number):
             self._lost_data.wipe(member)
 
     def _copy_disk(self, fault: Fault) -> None:
         self._lost_data.copy(self._member(fault))
 
     def _rollback(self, fault: Fault) -> None:
-        self._lost_data.roll_back(self._member(fault), self.electorates_under_way())
+        self._lost_data.roll_back(self._member(fault), self.pending_voter_sets())
 
     def _full_disk(self, fault: Fault) -> None:
         member = self._member(fault)
@@ -321,7 +321,7 @@ class Driver:
         def empty() -> None:
             member.disk.empty()  # looked up now, because a crash replaces the disk object
 
-        self._lasting(fault, empty)
+        self._schedule_end(fault, empty)
 
     def _disk_error(self, fault: Fault) -> None:
         member = self._member(fault)
@@ -338,14 +338,14 @@ class Driver:
     def _damage(self, fault: Fault) -> None:
         """Corrupt a file of a stopped member, or the snapshot that a running member would send to peers."""
         member = self._member(fault)
-        where, way = fault.words[1:]
+        where, direction = fault.words[1:]
         only = ""
         if member.running is not None:
             if where == "wal" or member.node is None or (snapshot := member.node.status().snapshot) is None:
                 return
             only = f"{SNAPSHOTS}/{snapshot_name(snapshot)}"
         if self._may_damage(member):
-            hit = damage(member.disk, where, way, self._world.random, only)
+            hit = damage(member.disk, where, direction, self._world.random, only)
             self._damaged(member, "damage", hit)
 
     def _may_damage(self, member: Member) -> bool:
@@ -355,11 +355,11 @@ class Driver:
         """
         if self._world.scenario.beyond_repair:
             return True
-        return self._survives(self.electorates_under_way(), without=member.number)
+        return self._survives(self.pending_voter_sets(), without=member.number)
 
     def _damaged(self, member: Member, kind: str, hit: str) -> None:
         if hit:
-            member.rotten = True
+            member.corrupted = True
             self._world.note(f"{kind} {hit}")
 
     # ---------------------------------------------------------------- clocks
@@ -382,8 +382,8 @@ class Driver:
     def _transfer(self, fault: Fault) -> None:
         target = member_number(fault.words[0])
         for member in self._world.members.values():
-            if member.node is not None and leads(member):
-                self._world.run_in(member, partial(_hand_over, member.node, target), "transfer")
+            if member.node is not None and is_leader(member):
+                self._world.run_in(member, partial(_transfer_leadership, member.node, target), "transfer")
 
     def _snapshot(self, fault: Fault) -> None:
         member = self._member(fault)
@@ -416,17 +416,19 @@ class Driver:
         Member ``without`` counts as not intact.
         """
         members = self._world.members
-        sound = [one for one, m in members.items() if not (m.gone or m.rotten or m.wiped or one == without)]
-        return all(is_majority(one, sound) for one in [*self._world.electorates(members), *further] if one)
+        sound = [
+            one for one, m in members.items() if not (m.gone or m.corrupted or m.wiped or one == without)
+        ]
+        return all(is_majority(one, sound) for one in [*self._world.voter_sets(members), *further] if one)
 
-    def _may_go_on(self, until: float) -> bool:
+    def _may_retry(self, until: float) -> bool:
         return self._world.loop.now < until and self.healed_at is None
 
     def _may_change(self, kind: ChangeKind, number: int) -> bool:
         others = tuple(one for one in self._world.voters() if one != number)
         return self._survives([others if kind is ChangeKind.REMOVE else (*others, number)])
 
-    def electorates_under_way(self) -> list[tuple[int, ...]]:
+    def pending_voter_sets(self) -> list[tuple[int, ...]]:
         """Return the voter set that each in-flight membership change would produce.
 
         A request may be queued in a paused member and be appended when that member resumes.
@@ -442,29 +444,29 @@ class Driver:
         ]
 
     def _change(self, kind: ChangeKind, number: int) -> None:
-        task = self._world.loop.create_task(self._carry_through(kind, number))
+        task = self._world.loop.create_task(self._request_change(kind, number))
         self._changes[task] = kind, number
         task.add_done_callback(self._changes.pop)
 
-    async def _carry_through(self, kind: ChangeKind, number: int) -> None:
+    async def _request_change(self, kind: ChangeKind, number: int) -> None:
         """Request a membership change from the leader, retrying while it is refused."""
         info = MemberInfo(number, "", (peer_url(number),), (), is_learner=kind is ChangeKind.ADD_LEARNER)
         until = self._world.loop.now + CHANGE_SECONDS
-        while self._may_go_on(until) and self._may_change(kind, number):
-            leaders = [member for member in self._world.members.values() if leads(member)]
+        while self._may_retry(until) and self._may_change(kind, number):
+            leaders = [member for member in self._world.members.values() if is_leader(member)]
             for member in leaders:
                 node = member.node
-                if node is None or not self._may_go_on(until):
+                if node is None or not self._may_retry(until):
                     continue
                 try:
-                    await self._world.ask_node(member, node.change_members(kind, info))
+                    await self._world.call_in(member, node.change_members(kind, info))
                 except (ChangeRefused, NotLeader, LeaderMoving):
                     continue
                 except RaftKvError:
                     return  # the outcome is unknown, so do not retry
                 else:
                     return
-            await asyncio.sleep(CHANGE_EVERY)
+            await asyncio.sleep(RETRY_SECONDS)
 
     # ---------------------------------------------------------------- clients
 
@@ -489,19 +491,19 @@ class Driver:
         Returns False if no member is left to try.
         """
         turn = 0
-        while members := self._may_be_asked():
+        while members := self._usable_members():
             port = SimPort(self._world, members[turn % len(members)])
             try:
-                async with asyncio.timeout(CLIENT_PATIENCE[0]):
+                async with asyncio.timeout(CLIENT_TIMEOUTS_SECONDS[0]):
                     await self.workload.prepare(port)
             except (RaftKvError, TimeoutError):
-                await asyncio.sleep(CHANGE_EVERY)
+                await asyncio.sleep(RETRY_SECONDS)
                 turn += 1
             else:
                 return True
         return False
 
-    def _may_be_asked(self) -> list[Member]:
+    def _usable_members(self) -> list[Member]:
         if self.healed_at is None or self.serving is None:
             return list(self._world.members.values())
         return self.serving()
@@ -518,34 +520,34 @@ class Driver:
         session = self.sessions[name] = workload.client(int(name[1:]))
         return session
 
-    async def request(self, session: Client, operation: Operation, patience: float = 0.0) -> bool:
+    async def request(self, session: Client, operation: Operation, timeout: float = 0.0) -> bool:
         """Run one operation and return whether it succeeded. A ``timeout`` of 0 selects the client's own."""
         member = self._world.members.get(member_number(operation.via))
         if member is None:
             return False
-        patience = patience or CLIENT_PATIENCE[int(operation.client[1:]) % len(CLIENT_PATIENCE)]
-        loop, watcher, port = self._world.loop, self._world.watcher, SimPort(self._world, member)
+        timeout = timeout or CLIENT_TIMEOUTS_SECONDS[int(operation.client[1:]) % len(CLIENT_TIMEOUTS_SECONDS)]
+        loop, tracer, port = self._world.loop, self._world.tracer, SimPort(self._world, member)
         begun = loop.now
         self.operations += 1
-        number = watcher.asked(begun, operation.client, operation.via, operation.words)
+        number = tracer.requested(begun, operation.client, operation.via, operation.words)
         try:
-            async with asyncio.timeout(patience):
+            async with asyncio.timeout(timeout):
                 outcome = await session.run(operation.words, port)
         except WrongAnswer as error:
             session.give_up(operation.words, begun)
             self._world.fail("wrong answer", f"{operation.via}: {error}")
-            watcher.answered(loop.now, number, "wrong", None)
+            tracer.responded(loop.now, number, "wrong", None)
             return False
         except TimeoutError:
             session.give_up(operation.words, begun)
             self.unanswered_at = max(self.unanswered_at, begun)
             self._world.note(f"{operation.client} gave up")
-            watcher.answered(loop.now, number, Outcome.UNKNOWN.value, None)
+            tracer.responded(loop.now, number, Outcome.UNKNOWN.value, None)
             return False
         except ConfigError as error:
             raise self._world.scenario.error_at(operation, str(error)) from None
         except (ValueError, IndexError):
-            if port.asked or operation not in self._world.scenario.lines:
+            if port.requests or operation not in self._world.scenario.lines:
                 raise
             cause = f"an argument of {' '.join(operation.words)!r} is missing or not a number"
             raise self._world.scenario.error_at(operation, cause) from None
@@ -555,19 +557,19 @@ class Driver:
         self._world.note(f"{operation.client} {operation.words} {outcome.value}")
         if outcome is Outcome.UNKNOWN:
             self.unanswered_at = max(self.unanswered_at, begun)
-        if port.asked:
+        if port.requests:
             self.completed += outcome is not Outcome.UNKNOWN
         else:
             self.operations -= 1  # no request was sent, e.g. to release a lock that is not held
         answer = session.answer() if outcome is Outcome.OK else None
-        watcher.answered(loop.now, number, outcome.value, answer)
+        tracer.responded(loop.now, number, outcome.value, answer)
         return outcome is Outcome.OK
 
 
-async def _hand_over(node: Node, target: int) -> None:
+async def _transfer_leadership(node: Node, target: int) -> None:
     node.transfer_leadership(target)
 
 
-def leads(member: Member) -> bool:
+def is_leader(member: Member) -> bool:
     """Return whether a member believes that it is the leader."""
     return member.node is not None and member.node.status().role is Role.LEADER

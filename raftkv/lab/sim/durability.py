@@ -24,32 +24,32 @@ from raftkv.text.values import plain
 
 CHECK = "sent before durable"
 
-PROMISE_NOTHING = (RequestPreVote, PreVoteReply)
+PRE_VOTE_MESSAGES = (RequestPreVote, PreVoteReply)
 """Pre-vote messages carry a term that nobody has entered yet, so they promise nothing (thesis §9.6)."""
 
 
-class Claims:
+class DurabilityCheck:
     """Compares every outgoing message of a run with its sender's WAL."""
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._look: dict[type, Callable[[Message, Wal], str | None]] = {
+        self._checks: dict[type, Callable[[Message, Wal], str | None]] = {
             RequestVote: self._vote,
             RequestVoteReply: self._vote,
             AppendEntriesReply: _acknowledgement,
         }
-        world.network.on_send.append(self.leaves)
+        world.network.on_send.append(self.on_send)
 
-    def leaves(self, message: Message) -> None:
+    def on_send(self, message: Message) -> None:
         """Fail the run if the message's term, vote or acknowledged index is not in the sender's WAL."""
         node, kind = self._world.members[message.source].node, type(message)
-        if node is None or kind in PROMISE_NOTHING:
+        if node is None or kind in PRE_VOTE_MESSAGES:
             return
         term, found = node.wal.hard_state.term, None
         if term < message.term:
             found = f"term {term}"
-        elif term == message.term and (look := self._look.get(kind)) is not None:
-            found = look(message, node.wal)
+        elif term == message.term and (check := self._checks.get(kind)) is not None:
+            found = check(message, node.wal)
         if found is not None:
             self._world.fail(CHECK, f"n{message.source} sent {plain(message)} while its disk held {found}")
 

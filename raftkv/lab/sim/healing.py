@@ -8,11 +8,11 @@ import asyncio
 from collections.abc import Sequence
 
 from raftkv.lab.sim.leader_churn import links_between
-from raftkv.lab.sim.members import LEFT_TO_ROT, Member
-from raftkv.lab.sim.network import CALM
+from raftkv.lab.sim.members import NOT_HEALED, Member
+from raftkv.lab.sim.network import RELIABLE
 from raftkv.lab.sim.observer import Link
 from raftkv.lab.sim.scenario import OFF, Scenario
-from raftkv.lab.sim.world import Broken, World
+from raftkv.lab.sim.world import CheckFailed, World
 from raftkv.raft.quorum import is_majority
 from raftkv.text.values import plain
 
@@ -22,18 +22,20 @@ START_SECONDS = 20.0
 POLL_SECONDS = 0.05
 
 
-async def start_whoever_can(world: World) -> None:
+async def start_all(world: World) -> None:
     """Start all members and wait until each is up or has stopped. Raises CheckFailed on a timeout."""
     deadline = world.loop.now + START_SECONDS
     for member in world.members.values():
         _repair(world, member)
     while late := [one.name for one in world.members.values() if one.running and not one.node]:
         if world.loop.now > deadline:
-            raise Broken("liveness of members", f"{', '.join(late)} neither started nor reported an error")
+            raise CheckFailed(
+                "liveness of members", f"{', '.join(late)} neither started nor reported an error"
+            )
         await asyncio.sleep(POLL_SECONDS)
 
 
-def choose_core(world: World, scenario: Scenario, further: Sequence[tuple[int, ...]]) -> list[Member]:
+def choose_healed(world: World, scenario: Scenario, further: Sequence[tuple[int, ...]]) -> list[Member]:
     """Return the members to heal: those that the scenario names, plus enough voters for a majority.
 
     ``further`` lists the voter sets that in-flight changes would produce. The result is a majority of these
@@ -47,7 +49,7 @@ def choose_core(world: World, scenario: Scenario, further: Sequence[tuple[int, .
     alive = [
         member
         for member in members
-        if not (member.gone or member.wiped or (member.rotten and not member.node))
+        if not (member.gone or member.wiped or (member.corrupted and not member.node))
     ]
     chosen = [member for member in alive if member.name in wanted and member.number in voters]
     further = [one for one in further if is_majority(one, [member.number for member in alive])]
@@ -63,25 +65,27 @@ def choose_core(world: World, scenario: Scenario, further: Sequence[tuple[int, .
     return chosen
 
 
-def can_go_on(world: World, scenario: Scenario, chosen: list[Member]) -> bool:
+def has_majority(world: World, scenario: Scenario, chosen: list[Member]) -> bool:
     """Return whether the chosen members are a majority.
 
     Raises CheckFailed if they are not, unless corrupted disks in a ``beyond repair`` scenario explain it.
     """
-    if scenario.beyond_repair and not _decide(world, chosen):
-        refused = [member for member in world.members.values() if member.rotten and member.gone]
-        if _decide(world, chosen + refused):
+    if scenario.beyond_repair and not _is_quorum(world, chosen):
+        refused = [member for member in world.members.values() if member.corrupted and member.gone]
+        if _is_quorum(world, chosen + refused):
             return False
     voters = world.voters()
     if not is_majority(voters, [one.number for one in chosen]):
-        raise Broken("liveness of members", f"no majority of {plain(voters)} can be started: {gone(world)}")
+        raise CheckFailed(
+            "liveness of members", f"no majority of {plain(voters)} can be started: {describe_gone(world)}"
+        )
     return True
 
 
 def heal(world: World, chosen: list[Member], others: str = OFF) -> None:
     """Repair the network and the chosen members. Stop or isolate the rest permanently, as ``others`` says."""
-    world.network.mend_all()
-    world.network.conditions = CALM
+    world.network.restore_all()
+    world.network.conditions = RELIABLE
     for member in world.members.values():
         if member in chosen:
             _repair(world, member)
@@ -90,8 +94,8 @@ def heal(world: World, chosen: list[Member], others: str = OFF) -> None:
             if others == OFF:
                 world.crash(member, "all")
             else:
-                world.network.cut_for_good(_links_of(world, member, others))
-            member.gone = member.gone or LEFT_TO_ROT
+                world.network.cut_permanently(_links_of(world, member, others))
+            member.gone = member.gone or NOT_HEALED
 
 
 def _links_of(world: World, member: Member, others: str) -> list[Link]:
@@ -101,7 +105,7 @@ def _links_of(world: World, member: Member, others: str) -> list[Link]:
     return links_between([member.number], rest, ways[others])
 
 
-def gone(world: World) -> str:
+def describe_gone(world: World) -> str:
     """List the members that cannot be restarted, with the reasons."""
     return ", ".join(f"{m.name}: {m.gone}" for m in world.members.values() if m.gone)
 
@@ -114,11 +118,11 @@ def _repair(world: World, member: Member) -> None:
     member.disk.heal()
     if member.running is not None and member.running.incarnation.paused:
         world.loop.resume(member.running.incarnation)
-        world.watcher.resumed(world.loop.now, member.name)
+        world.tracer.resumed(world.loop.now, member.name)
     world.start(member)
 
 
-def _decide(world: World, chosen: list[Member]) -> bool:
+def _is_quorum(world: World, chosen: list[Member]) -> bool:
     return _lacks_majority(world, chosen) is None
 
 
@@ -127,5 +131,5 @@ def _lacks_majority(
 ) -> tuple[int, ...] | None:
     """Return a voter set, committed or in a chosen member's log, in which the chosen lack a majority."""
     numbers = [member.number for member in chosen]
-    electorates = [*world.electorates(numbers), *further]
-    return next((voters for voters in electorates if not is_majority(voters, numbers)), None)
+    voter_sets = [*world.voter_sets(numbers), *further]
+    return next((voters for voters in voter_sets if not is_majority(voters, numbers)), None)

@@ -21,14 +21,14 @@ from raftkv.raft import Entry, Message, Status
 from raftkv.raft.messages import Heartbeat, HeartbeatReply
 from raftkv.server.api.debug.wording import state_of
 
-MOST_WAITING = 1000
+MAX_PENDING_MESSAGES = 1000
 """Delivered messages remembered until the core steps them. Older ones are assumed to have been dropped."""
 
-DRAMATIC = ("role", "term", "vote", "snapshot")
+KEY_FIELDS = ("role", "term", "vote", "snapshot")
 """A step that changes one of these fields gets the highest weight."""
 
 
-class Lane:
+class Swimlane:
     """One member's row in a timeline, which tracks what each step of its core changes.
 
     ``number`` is the row's position. ``event_texts`` describes the events since the last step. ``known``
@@ -38,48 +38,48 @@ class Lane:
     def __init__(self, number: int) -> None:
         self.number = number
         self.known: dict[str, Any] = {}
-        self.told: list[str] = []
+        self.event_texts: list[str] = []
         self._log: dict[int, Entry] = {}
         self._last_event: object = None
         self._waiting: list[tuple[Message, int]] = []
 
     def arrived(self, message: Message, number: int) -> None:
         """Remember a delivered message until the core steps it."""
-        self._waiting = [*self._waiting[-MOST_WAITING:], (message, number)]
+        self._waiting = [*self._waiting[-MAX_PENDING_MESSAGES:], (message, number)]
 
     def ended(self) -> None:
         """Reset the lane when the member stops."""
         self._waiting.clear()
-        self.told.clear()
+        self.event_texts.clear()
         self._last_event = None
 
     def set(self, **values: Any) -> dict[str, Any]:
         """Update ``known`` and return the values that changed."""
-        different = {name: value for name, value in values.items() if self.known.get(name) != value}
-        self.known |= different
-        return different
+        changed = {name: value for name, value in values.items() if self.known.get(name) != value}
+        self.known |= changed
+        return changed
 
-    def taken(self, step: Step, place: Callable[[Entry], int]) -> dict[str, Any] | None:
+    def document_step(self, step: Step, place: Callable[[Entry], int]) -> dict[str, Any] | None:
         """Convert a core step to a document step without a time, or return None if nothing visible happened.
 
         ``place`` returns an entry's position in the document's list of entries.
         """
         added = self._new_entries(step.after)
-        different = self.set(**state_of(step.after, member_name))
+        changed = self.set(**state_of(step.after, member_name))
         is_new = step.event is not self._last_event
         self._last_event = step.event
-        if not (different or added or self.told or (is_new and isinstance(step.event, Received))):
+        if not (changed or added or self.event_texts or (is_new and isinstance(step.event, Received))):
             return None
         found: dict[str, Any] = {"lane": self.number, "text": self._text(step)}
-        if (weight := _weight(step, different, told=bool(self.told))) != 1:
+        if (weight := _weight(step, changed, event_texts=bool(self.event_texts))) != 1:
             found["weight"] = weight
         if is_new and (number := self._message(step)) is not None:
             found["message"] = number
-        if different:
-            found["set"] = different
+        if changed:
+            found["set"] = changed
         if added:
             found["add"] = [place(entry) for entry in added]
-        self.told = []
+        self.event_texts = []
         return found
 
     def _new_entries(self, after: Status) -> list[Entry]:
@@ -97,8 +97,8 @@ class Lane:
 
     def _text(self, step: Step) -> str:
         text = _event_text(step)
-        if self.told:
-            return f"{text}: {'; '.join(self.told)}"
+        if self.event_texts:
+            return f"{text}: {'; '.join(self.event_texts)}"
         return text
 
     def _message(self, step: Step) -> int | None:
@@ -112,12 +112,12 @@ class Lane:
         return None
 
 
-def _weight(step: Step, different: dict[str, Any], *, told: bool) -> int:
-    if any(name in different for name in DRAMATIC):
+def _weight(step: Step, changed: dict[str, Any], *, event_texts: bool) -> int:
+    if any(name in changed for name in KEY_FIELDS):
         return 2
     beat = isinstance(step.event, Received) and isinstance(step.event.message, Heartbeat | HeartbeatReply)
     quiet = beat or isinstance(step.event, Reported | Ticked)
-    return 0 if quiet and not told and not set(different) - {"applied"} else 1
+    return 0 if quiet and not event_texts and not set(changed) - {"applied"} else 1
 
 
 def _event_text(step: Step) -> str:

@@ -49,18 +49,18 @@ class Incarnation:
         self.parked: list[Handle] = []
         self.tasks: dict[asyncio.Task[Any], None] = {}
 
-    def local(self, now: float) -> float:
+    def to_local_time(self, now: float) -> float:
         """Convert the loop's time to this incarnation's clock."""
         return now * self.drift + self.offset
 
-    def true(self, when: float) -> float:
+    def to_loop_time(self, when: float) -> float:
         """Convert a reading of this incarnation's clock to the loop's time, rounding up.
 
         If a timer fired early, its owner would set it again, endlessly if time did not advance.
         """
         now = (when - self.offset) / self.drift
-        while (short := when - (now * self.drift + self.offset)) > 0:
-            now = math.nextafter(now + short / self.drift, math.inf)
+        while (shortfall := when - (now * self.drift + self.offset)) > 0:
+            now = math.nextafter(now + shortfall / self.drift, math.inf)
         return now
 
     def set_drift(self, drift: float, now: float) -> None:
@@ -72,23 +72,23 @@ class Incarnation:
 OWNER: ContextVar[Incarnation | None] = ContextVar("OWNER", default=None)
 """The incarnation that owns the running callback, or None for the world."""
 
-MAX_CLOSINGS = 100
+MAX_CLOSE_ATTEMPTS = 100
 
-MAX_CALLBACKS_AN_INSTANT = 200_000
+MAX_ROUNDS_PER_INSTANT = 200_000
 
 
 class Handle:
     """A scheduled callback or timer; the loop's replacement for ``asyncio.Handle``."""
 
-    __slots__ = ("args", "callback", "context", "dropped", "moment")
+    __slots__ = ("args", "callback", "context", "dropped", "due_at")
 
     def __init__(
-        self, callback: Callable[..., object], args: tuple[Any, ...], context: Context, moment: float
+        self, callback: Callable[..., object], args: tuple[Any, ...], context: Context, due_at: float
     ) -> None:
         self.callback = callback
         self.args = args
         self.context = context
-        self.moment = moment
+        self.due_at = due_at
         self.dropped = False
 
     def cancel(self) -> None:
@@ -102,7 +102,7 @@ class Handle:
 
     def when(self) -> float:
         """Return the scheduled time on the loop's clock."""
-        return self.moment
+        return self.due_at
 
 
 def _nothing() -> None:
@@ -122,7 +122,7 @@ class SimLoop(asyncio.BaseEventLoop):
         self.world = copy_context()
         assert OWNER.get() is None, "a loop must be created outside any incarnation"
         self.failures: list[tuple[Incarnation | None, dict[str, Any]]] = []
-        self.set_exception_handler(_keep_failure)
+        self.set_exception_handler(_record_failure)
         # A run creates about 15,000 futures and each calls get_debug(), so both are replaced by C callables.
         self.create_future = partial(asyncio.Future, loop=self)  # type: ignore[method-assign]
         self.get_debug = bool  # type: ignore[method-assign]
@@ -160,7 +160,7 @@ class SimLoop(asyncio.BaseEventLoop):
         """Schedule a callback for time ``when`` on the caller's clock."""
         owner = OWNER.get()
         if owner is not None:
-            when = owner.true(when)
+            when = owner.to_loop_time(when)
         return self._set_timer(Handle(callback, args, copy_context() if context is None else context, when))
 
     def call_later(  # type: ignore[override]
@@ -168,7 +168,9 @@ class SimLoop(asyncio.BaseEventLoop):
     ) -> Handle:
         """Schedule a callback after ``delay`` seconds on the caller's clock."""
         owner = OWNER.get()
-        when = self.now + delay if owner is None else owner.true(owner.local(self.now) + delay)
+        when = (
+            self.now + delay if owner is None else owner.to_loop_time(owner.to_local_time(self.now) + delay)
+        )
         return self._set_timer(Handle(callback, args, copy_context() if context is None else context, when))
 
     def call_world_at(self, when: float, callback: Callable[..., object], *args: Any) -> None:
@@ -178,7 +180,7 @@ class SimLoop(asyncio.BaseEventLoop):
     def _set_timer(self, handle: Handle) -> Handle:
         # An overdue timer is set for now, so that it does not overtake the timers that are already due.
         self._timers_set += 1
-        when = handle.moment if handle.moment > self.now else self.now
+        when = handle.due_at if handle.due_at > self.now else self.now
         heapq.heappush(self._timers, (when, self._timers_set, handle))
         return handle
 
@@ -233,7 +235,7 @@ class SimLoop(asyncio.BaseEventLoop):
             elif owner.alive:
                 owner.parked.append(handle)
         self._same_instant += 1
-        if self._same_instant > MAX_CALLBACKS_AN_INSTANT:
+        if self._same_instant > MAX_ROUNDS_PER_INSTANT:
             raise Livelock(f"livelock at {self.now:.6f} s: {self._same_instant} rounds of callbacks")
 
     def _pass_time(self) -> None:
@@ -270,21 +272,21 @@ class SimLoop(asyncio.BaseEventLoop):
         raise AssertionError(f"cannot run {func}: the simulator has no threads")
 
 
-def bury(owner: Incarnation) -> None:
+def close_tasks(owner: Incarnation) -> None:
     """Close the tasks of a stopped incarnation, after the loop has stopped.
 
     Closing a coroutine runs its ``finally`` blocks, which is harmless now that its disk and network are gone.
     Their errors are suppressed, because a generator cannot be closed while something it awaits is being
     closed.
     """
-    told, sys.unraisablehook = sys.unraisablehook, _nothing_of
+    previous_hook, sys.unraisablehook = sys.unraisablehook, _ignore_unraisable
     try:
         _close_all(owner)
     finally:
-        sys.unraisablehook = told
+        sys.unraisablehook = previous_hook
 
 
-def _nothing_of(_told: object) -> None:
+def _ignore_unraisable(_unraisable: object) -> None:
     """Ignore an unraisable exception."""
 
 
@@ -292,7 +294,7 @@ def _close_all(owner: Incarnation) -> None:
     for task in owner.tasks:
         task._log_destroy_pending = False
         coroutine = task.get_coro()
-        for _ in range(MAX_CLOSINGS):
+        for _ in range(MAX_CLOSE_ATTEMPTS):
             try:
                 coroutine.close()
             except RuntimeError:
@@ -303,6 +305,6 @@ def _close_all(owner: Incarnation) -> None:
     owner.tasks.clear()
 
 
-def _keep_failure(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+def _record_failure(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     assert isinstance(loop, SimLoop)
     loop.failures.append((OWNER.get(), context))

@@ -65,12 +65,12 @@ class LostData:
     def copy(self, member: Member) -> None:
         """Keep a copy of a member's disk, as a snapshot of its volume would."""
         record = self._ledger.members.get(member.number)
-        if record is not None and not (member.rotten or member.wiped):
+        if record is not None and not (member.corrupted or member.wiped):
             self._copies[member.number] = member.disk.power_loss(Outcome.ALL), record.disk_state()
 
     def roll_back(self, member: Member, further: Iterable[tuple[int, ...]]) -> None:
         """Restore a stopped follower's disk from its last copy. ``further`` lists in-flight voter sets."""
-        if member.running is not None or member.rotten or self._wiped or member.number not in self._copies:
+        if member.running is not None or member.corrupted or self._wiped or member.number not in self._copies:
             return
         disk, earlier = self._copies.pop(member.number)
         now = self._ledger.members[member.number].disk_state()
@@ -81,9 +81,9 @@ class LostData:
             for number, record in self._ledger.members.items()
             if number != member.number and all(map(record.holds, last))
         ]
-        electorates = [*self._world.electorates(self._world.members), *further]
+        voter_sets = [*self._world.voter_sets(self._world.members), *further]
         is_follower = len(ballots) == 1 and now.hard_state.vote != member.number
-        if is_follower and all(is_majority(voters, holders) for voters in electorates):
+        if is_follower and all(is_majority(voters, holders) for voters in voter_sets):
             disk.capacity = None
             self._world.replace_disk(member, disk)
             self._ledger.rolled_back(member.number, earlier)

@@ -28,10 +28,10 @@ CLUSTER_ID = 0x51
 SEGMENT_BYTES = 16 << 10
 """WAL segment size in bytes; small, so that a run fills and deletes several segments."""
 
-SLICE_PAUSE = 0.001
+SLICE_PAUSE_SECONDS = 0.001
 """Seconds that a tiny slice of a command takes, so that messages, reads and faults arrive in the middle."""
 
-LEFT_TO_ROT = "not healed"
+NOT_HEALED = "not healed"
 """The value of ``Member.gone`` for a member that healing abandoned."""
 
 LOG = "data/wal"
@@ -79,17 +79,17 @@ class Sizes(NamedTuple):
             restored.store.chunk_bytes = self.chunk_bytes
         if self.tiny_slices:
             node.slice_seconds = -1.0
-            node.slice_keys, node.slice_pause = 1, SLICE_PAUSE
+            node.slice_keys, node.slice_pause = 1, SLICE_PAUSE_SECONDS
 
 
-USUAL = Sizes()
+DEFAULT_SIZES = Sizes()
 
 CoreFactory = Callable[..., Consensus]
 """A function that creates a core, like ``raftkv.raft.make_core``."""
 
 
 @dataclass(slots=True)
-class Running:
+class Process:
     """The state of a member's current process."""
 
     incarnation: Incarnation
@@ -111,9 +111,9 @@ class Member:
     number: int
     disk: SimDisk
     starts: int = 0
-    running: Running | None = None
+    running: Process | None = None
     gone: str = ""
-    rotten: bool = False
+    corrupted: bool = False
     wiped: bool = False
     hung_until: float = 0.0
     drift: float = 1.0
@@ -131,7 +131,7 @@ class Member:
         return self.running.node if self.running is not None else None
 
 
-class Assembly:
+class MemberFactory:
     """Builds members from simulated parts, in the same way as ``raftkv.server.main`` does from real ones."""
 
     def __init__(
@@ -140,7 +140,7 @@ class Assembly:
         founders: tuple[int, ...],
         observer: Observer,
         make: CoreFactory = make_core,
-        sizes: Sizes = USUAL,
+        sizes: Sizes = DEFAULT_SIZES,
     ) -> None:
         self._config = config
         self._sizes = sizes
@@ -148,8 +148,8 @@ class Assembly:
         self._observer = observer
         self._make = make
 
-    async def life(
-        self, member: Member, running: Running, transport: Transport, seed: str, emit: Emit
+    async def run_member(
+        self, member: Member, running: Process, transport: Transport, seed: str, emit: Emit
     ) -> None:
         """Start a member and run it until it stops. Raises the error that stopped it."""
         async with AsyncExitStack() as resources:
@@ -214,10 +214,10 @@ def peer_url(number: int) -> str:
     return f"http://n{number}:2380"
 
 
-def reasons(error: BaseException) -> list[BaseException]:
+def leaf_errors(error: BaseException) -> list[BaseException]:
     """Flatten nested exception groups into a list of errors."""
     if isinstance(error, BaseExceptionGroup):
-        return [leaf for inner in error.exceptions for leaf in reasons(inner)]
+        return [leaf for inner in error.exceptions for leaf in leaf_errors(inner)]
     return [error]
 
 

@@ -14,7 +14,7 @@ from random import Random
 
 from raftkv.errors import PeerUnavailable, SnapshotGone
 from raftkv.lab.sim.loop import SimLoop
-from raftkv.lab.sim.observer import NOBODY, Link, Watcher
+from raftkv.lab.sim.observer import NO_TRACER, Link, Tracer
 from raftkv.raft import Message, PeerEvent
 from raftkv.server.node.transport import Connection, Introduction, Receiver, SnapshotChunk
 from raftkv.server.peer.codec import decode_message, encode_message
@@ -26,7 +26,7 @@ Serve = Callable[[int, int, int, int], Awaitable[SnapshotChunk | None]]
 Answer = Callable[[int, bytes], Awaitable[bytes]]
 """Has a member handle a peer RPC. Raises PeerUnavailable."""
 
-ANSWER_SECONDS = 1.0
+REPLY_WINDOW_SECONDS = 1.0
 """Seconds after receiving a message during which a member can reply to a sender that is not its peer."""
 
 RECONNECT_SECONDS = 0.05
@@ -48,7 +48,7 @@ class Conditions:
     reordering: bool = False
 
 
-CALM = Conditions()
+RELIABLE = Conditions()
 
 
 class SimNetwork:
@@ -58,11 +58,11 @@ class SimNetwork:
         self,
         loop: SimLoop,
         random: Random,
-        witness: Callable[[int, int, bytes], None],
-        watcher: Watcher = NOBODY,
+        on_frame: Callable[[int, int, bytes], None],
+        tracer: Tracer = NO_TRACER,
     ) -> None:
         """Create the network. ``on_frame(source, target, frame)`` is called for every delivered frame."""
-        self.conditions = CALM
+        self.conditions = RELIABLE
         self.serve: Serve = _nobody_serves
         self.answer: Answer = _nobody_answers
         self.counts: Counter[str] = Counter()
@@ -70,14 +70,14 @@ class SimNetwork:
         self.on_arrival: list[Callable[[Message], None]] = []
         self._loop = loop
         self._random = random
-        self._witness = witness
-        self._watcher = watcher
+        self._on_frame = on_frame
+        self._tracer = tracer
         self._receivers: dict[int, Receiver] = {}
         self._introductions: dict[int, Introduction] = {}  # of each member's latest start
         self._streams: dict[Link, Introduction] = {}  # the one that opened each link's current stream
         self._peers: dict[int, tuple[int, ...]] = {}
         self._cut: dict[Link, int] = {}
-        self._cut_for_good: dict[Link, None] = {}
+        self._cut_permanently: dict[Link, None] = {}
         self._down: dict[Link, None] = {}
         self._last_arrival: dict[Link, float] = {}
 
@@ -95,7 +95,7 @@ class SimNetwork:
         self._peers.pop(member, None)
         for other in self._receivers:
             self._loop.call_world_at(
-                self._loop.now + RECONNECT_SECONDS, self._nobody_listens, (other, member)
+                self._loop.now + RECONNECT_SECONDS, self._connection_refused, (other, member)
             )
 
     def set_peers(self, member: int, peers: Sequence[int]) -> None:
@@ -114,28 +114,28 @@ class SimNetwork:
             self.counts["to no peer"] += 1
             return
         if self.is_cut(link) or message.target not in self._receivers:
-            self._watcher.lost(self._loop.now, self._watcher.sent(self._loop.now, message), "unreachable")
+            self._tracer.lost(self._loop.now, self._tracer.sent(self._loop.now, message), "unreachable")
             self._lose(link)
             return
-        weather, random = self.conditions, self._random
-        if weather.loss and random.random() < weather.loss:
+        conditions, random = self.conditions, self._random
+        if conditions.loss and random.random() < conditions.loss:
             self.counts["lost"] += 1
-            self._watcher.lost(self._loop.now, self._watcher.sent(self._loop.now, message), "lost")
+            self._tracer.lost(self._loop.now, self._tracer.sent(self._loop.now, message), "lost")
             return
         frame = encode_message(message)
-        self._carry(link, frame, self._watcher.sent(self._loop.now, message))
-        if weather.duplication and random.random() < weather.duplication:
+        self._transmit(link, frame, self._tracer.sent(self._loop.now, message))
+        if conditions.duplication and random.random() < conditions.duplication:
             self.counts["doubled"] += 1
-            self._carry(link, frame, self._watcher.sent(self._loop.now, message))
+            self._transmit(link, frame, self._tracer.sent(self._loop.now, message))
 
     @property
     def is_partitioned(self) -> bool:
         """Whether any link is cut."""
-        return bool(self._cut or self._cut_for_good)
+        return bool(self._cut or self._cut_permanently)
 
     def _may_answer(self, link: Link) -> bool:
         """Return whether the target sent a message recently, so that a reply can use its connection."""
-        return self._loop.now - self._last_arrival.get(link[::-1], -1.0) < ANSWER_SECONDS
+        return self._loop.now - self._last_arrival.get(link[::-1], -1.0) < REPLY_WINDOW_SECONDS
 
     def sender_on(self, link: Link) -> Introduction | None:
         """Return the introduction with which the current stream on a link was opened."""
@@ -143,7 +143,7 @@ class SimNetwork:
 
     def is_cut(self, link: Link) -> bool:
         """Return whether a link is cut."""
-        return link in self._cut or link in self._cut_for_good
+        return link in self._cut or link in self._cut_permanently
 
     async def fetch(self, link: Link, index: int, term: int, offset: int) -> SnapshotChunk:
         """Fetch a snapshot chunk from the link's target; see ``Transport.fetch_snapshot``."""
@@ -151,7 +151,7 @@ class SimNetwork:
         chunk = await self.serve(link[1], index, term, offset)
         await self._answer_passes(link)
         if chunk is None:
-            self._tell(link[::-1], PeerEvent.SNAPSHOT_FAILED, 0.0)
+            self._notify_later(link[::-1], PeerEvent.SNAPSHOT_FAILED, 0.0)
             raise SnapshotGone(f"{link[1]} has no snapshot {index}-{term} at {offset}")
         self.counts["chunks"] += 1
         return chunk
@@ -159,11 +159,11 @@ class SimNetwork:
     async def ask(self, link: Link, question: bytes) -> bytes:
         """Send a peer RPC to the link's target and return the response."""
         await self._request_passes(link)
-        self._witness(*link, question)
+        self._on_frame(*link, question)
         self.counts["questions"] += 1
         answer = await self.answer(link[1], question)
         await self._answer_passes(link)
-        self._witness(*link[::-1], answer)
+        self._on_frame(*link[::-1], answer)
         return answer
 
     def connection(self, link: Link) -> Connection | None:
@@ -187,17 +187,17 @@ class SimNetwork:
         """Cut links. Cuts are counted: a link cut twice must be restored twice."""
         for link in links:
             if link not in self._cut:
-                self._watcher.cut(self._loop.now, link)
+                self._tracer.cut(self._loop.now, link)
             self._cut[link] = self._cut.get(link, 0) + 1
 
-    def cut_for_good(self, links: Iterable[Link]) -> None:
+    def cut_permanently(self, links: Iterable[Link]) -> None:
         """Cut links permanently."""
         for link in links:
             if not self.is_cut(link):
-                self._watcher.cut(self._loop.now, link)
-            self._cut_for_good[link] = None
+                self._tracer.cut(self._loop.now, link)
+            self._cut_permanently[link] = None
 
-    def mend(self, links: Iterable[Link]) -> None:
+    def restore_links(self, links: Iterable[Link]) -> None:
         """Undo one ``cut`` of each link."""
         for link in links:
             left = self._cut.get(link, 0) - 1
@@ -205,28 +205,28 @@ class SimNetwork:
                 self._cut[link] = left
             elif link in self._cut:
                 del self._cut[link]
-                self._mended(link)
+                self._link_restored(link)
 
-    def mend_all(self) -> None:
+    def restore_all(self) -> None:
         """Undo all cuts except the permanent ones."""
         links, self._cut = list(self._cut), {}
         for link in links:
-            self._mended(link)
+            self._link_restored(link)
 
-    def _mended(self, link: Link) -> None:
+    def _link_restored(self, link: Link) -> None:
         if not self.is_cut(link):
-            self._watcher.mended(self._loop.now, link)
+            self._tracer.link_restored(self._loop.now, link)
             self._connect(link)
 
     # ---------------------------------------------------------------- delivery
 
-    def _carry(self, link: Link, frame: bytes, number: int) -> None:
-        weather = self.conditions
-        delay = weather.shortest
-        if weather.longest > weather.shortest:
-            delay += self._random.random() * (weather.longest - weather.shortest)
+    def _transmit(self, link: Link, frame: bytes, number: int) -> None:
+        conditions = self.conditions
+        delay = conditions.shortest
+        if conditions.longest > conditions.shortest:
+            delay += self._random.random() * (conditions.longest - conditions.shortest)
         arrival = self._loop.now + delay
-        if not weather.reordering:
+        if not conditions.reordering:
             arrival = max(arrival, self._last_arrival.get(link, 0.0))
         self._last_arrival[link] = arrival
         self._loop.call_world_at(arrival, self._arrive, link, frame, number, self._introductions[link[0]])
@@ -254,17 +254,15 @@ class SimNetwork:
     def _arrive(self, link: Link, frame: bytes, number: int, sender: Introduction) -> None:
         receiver = self._receivers.get(link[1])
         if receiver is None or self.is_cut(link):
-            self._watcher.lost(
-                self._loop.now, number, "member is down" if receiver is None else "unreachable"
-            )
+            self._tracer.lost(self._loop.now, number, "member is down" if receiver is None else "unreachable")
             self._lose(link)
             return
         if not self._open_stream(link, sender):
-            self._watcher.lost(self._loop.now, number, "handshake failed")
+            self._tracer.lost(self._loop.now, number, "handshake failed")
             return
-        self._watcher.arrived(self._loop.now, number)
+        self._tracer.arrived(self._loop.now, number)
         self.counts["arrived"] += 1
-        self._witness(*link, frame)
+        self._on_frame(*link, frame)
         message = decode_message(frame)
         for listener in self.on_arrival:
             listener(message)
@@ -275,11 +273,11 @@ class SimNetwork:
         self.counts["cut off"] += 1
         if link not in self._down:
             self._down[link] = None
-            self._tell(link, PeerEvent.UNREACHABLE, RECONNECT_SECONDS)
+            self._notify_later(link, PeerEvent.UNREACHABLE, RECONNECT_SECONDS)
 
-    def _nobody_listens(self, link: Link) -> None:
+    def _connection_refused(self, link: Link) -> None:
         if link[1] not in self._receivers and not self.is_cut(link) and not self.is_cut(link[::-1]):
-            self._told(link, PeerEvent.GONE)
+            self._notify(link, PeerEvent.GONE)
 
     def _connect(self, link: Link) -> None:
         self._loop.call_world_at(self._loop.now + RECONNECT_SECONDS, self._connected, link)
@@ -289,12 +287,12 @@ class SimNetwork:
             return
         if link[0] not in self._receivers or self._open_stream(link, self._introductions[link[0]]):
             self._down.pop(link, None)
-            self._tell(link, PeerEvent.CONNECTED, 0.0)
+            self._notify_later(link, PeerEvent.CONNECTED, 0.0)
 
-    def _tell(self, link: Link, event: PeerEvent, delay: float) -> None:
-        self._loop.call_world_at(self._loop.now + delay, self._told, link, event)
+    def _notify_later(self, link: Link, event: PeerEvent, delay: float) -> None:
+        self._loop.call_world_at(self._loop.now + delay, self._notify, link, event)
 
-    def _told(self, link: Link, event: PeerEvent) -> None:
+    def _notify(self, link: Link, event: PeerEvent) -> None:
         source, peer = link
         if (receiver := self._receivers.get(source)) is not None and peer in self._peers.get(source, ()):
             receiver.peer_event(peer, event)

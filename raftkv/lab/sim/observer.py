@@ -10,7 +10,7 @@ Link = tuple[int, int]
 """A directed link: (source, target)."""
 
 
-class Watcher:
+class Tracer:
     """Base class whose hooks do nothing. Override those you need.
 
     ``now`` is the simulated time in seconds, and ``name`` is a member's name. ``sent`` and ``requested``
@@ -34,7 +34,7 @@ class Watcher:
     def cut(self, now: float, link: Link) -> None:
         """Trace that a working link was cut."""
 
-    def mended(self, now: float, link: Link) -> None:
+    def link_restored(self, now: float, link: Link) -> None:
         """Trace that a link was restored."""
 
     def happened(self, now: float, name: str, event: Event) -> None:
@@ -64,12 +64,12 @@ class Watcher:
     def healed(self, now: float, core: list[str]) -> None:
         """Trace the healing of these members."""
 
-    def asked(self, now: float, client: str, via: str, words: tuple[str, ...]) -> int:
+    def requested(self, now: float, client: str, via: str, words: tuple[str, ...]) -> int:
         """Trace a client's request to member ``via``."""
         return 0
 
-    def answered(self, now: float, number: int, outcome: str, answer: object) -> None:
-        """Trace a request's outcome (ok, fail or unknown); ``answer`` is the value in the client's history."""
+    def responded(self, now: float, number: int, outcome: str, answer: object) -> None:
+        """Trace a request's outcome (ok, fail or unknown) and the ``answer`` in the client's history."""
 
 
-NOBODY = Watcher()
+NO_TRACER = Tracer()

@@ -7,9 +7,9 @@ from typing import Any
 from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.invariants.rules import RuleViolated, Violation
 from raftkv.lab.sim.checks import TimedObserver
-from raftkv.lab.sim.lane import Lane
+from raftkv.lab.sim.lane import Swimlane
 from raftkv.lab.sim.members import CoreFactory
-from raftkv.lab.sim.observer import Link, Watcher
+from raftkv.lab.sim.observer import Link, Tracer
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario, member_name
 from raftkv.lab.sim.wording import CRASHES, answer_text, fault_text
@@ -29,7 +29,7 @@ from raftkv.viewer import FORMAT, Document, render
 CORE_EVENTS = RoleChanged | LeaderChanged | VoteCast | LogTruncated
 """Events that a core emits during a call. They are shown as part of that call's step."""
 
-TOLD_OTHERWISE = ("crash", "kill", "start", "pause", "cut")
+FAULTS_WITH_OWN_HOOK = ("crash", "kill", "start", "pause", "cut")
 """Faults that reach the timeline through their own ``Tracer`` methods."""
 
 
@@ -38,45 +38,45 @@ def write_page(scenario: Scenario, path: Path, make: CoreFactory = make_core) ->
 
     Raises OSError if the file cannot be written, and ConfigError if the scenario is invalid.
     """
-    result, document = draw(scenario, make)
+    result, document = record_timeline(scenario, make)
     path.write_text(render(document), encoding="ascii")
     return result
 
 
-def draw(scenario: Scenario, make: CoreFactory = make_core) -> tuple[Result, Document]:
+def record_timeline(scenario: Scenario, make: CoreFactory = make_core) -> tuple[Result, Document]:
     """Run a scenario and return its result and its ``raftkv.viewer`` document."""
-    picture = Picture()
-    result = run_scenario(scenario, make, watcher=picture)
-    return result, picture.document(scenario, result)
+    timeline = Timeline()
+    result = run_scenario(scenario, make, tracer=timeline)
+    return result, timeline.document(scenario, result)
 
 
 class _Observer(TimedObserver):
     """Invariant observer that adds every step to the timeline before checking it."""
 
-    def __init__(self, picture: "Picture", clock: Callable[[], float]) -> None:
+    def __init__(self, timeline: "Timeline", clock: Callable[[], float]) -> None:
         super().__init__()
-        self._picture = picture
+        self._timeline = timeline
         self._clock = clock
 
     def observe(self, step: Step) -> None:
         """Record the step, check it, and record any violation."""
-        self._picture.stepped(self._clock(), step)
+        self._timeline.stepped(self._clock(), step)
         try:
             super().observe(step)
         except RuleViolated as broken:
-            self._picture.violated(self._clock(), step, broken.violation)
+            self._timeline.violated(self._clock(), step, broken.violation)
             raise
 
 
-class Picture(Watcher):
+class Timeline(Tracer):
     """Tracer that builds a ``raftkv.viewer`` document."""
 
     def __init__(self) -> None:
-        self._lanes: dict[str, Lane] = {}
+        self._lanes: dict[str, Swimlane] = {}
         self._entries: dict[Entry, int] = {}
         self._steps: list[dict[str, Any]] = []
         self._messages: list[dict[str, Any]] = []
-        self._under_way: dict[int, Message] = {}
+        self._in_flight: dict[int, Message] = {}
         self._spans: list[dict[str, Any]] = []
         self._cuts: list[dict[str, Any]] = []
         self._open_cuts: dict[Link, dict[str, Any]] = {}
@@ -93,7 +93,7 @@ class Picture(Watcher):
     def stepped(self, now: float, step: Step) -> None:
         """Record one step of a core."""
         lane = self._lane(member_name(step.node_id))
-        found = lane.taken(step, lambda entry: self._entries.setdefault(entry, len(self._entries)))
+        found = lane.document_step(step, lambda entry: self._entries.setdefault(entry, len(self._entries)))
         if found is not None:
             self._steps.append({"t": _rounded(now), **found})
 
@@ -110,7 +110,7 @@ class Picture(Watcher):
         """Record an event, as its own step or as part of the core's next one."""
         text = describe(event, member_name)
         if isinstance(event, CORE_EVENTS):
-            self._lane(name).told.append(text)
+            self._lane(name).event_texts.append(text)
         else:
             self._add(now, name, text, weight=event_weight(event))
 
@@ -144,7 +144,7 @@ class Picture(Watcher):
     def sent(self, now: float, message: Message) -> int:
         """Record a sent message and return its number."""
         number = len(self._messages)
-        self._under_way[number] = message
+        self._in_flight[number] = message
         found = {
             "from": self._lane(member_name(message.source)).number,
             "to": self._lane(member_name(message.target)).number,
@@ -160,13 +160,13 @@ class Picture(Watcher):
     def arrived(self, now: float, number: int) -> None:
         """Record a message's arrival."""
         self._messages[number]["arrived"] = _rounded(now)
-        message = self._under_way.pop(number)
+        message = self._in_flight.pop(number)
         self._lane(member_name(message.target)).arrived(message, number)
 
     def lost(self, now: float, number: int, why: str) -> None:
         """Record a message's loss."""
         self._messages[number] |= {"lost": _rounded(now), "why": why}
-        del self._under_way[number]
+        del self._in_flight[number]
 
     def cut(self, now: float, link: Link) -> None:
         """Record the start of a cut."""
@@ -174,7 +174,7 @@ class Picture(Watcher):
         self._open_cuts[link] = {"from": source, "to": target, "begin": _rounded(now), "end": None}
         self._cuts.append(self._open_cuts[link])
 
-    def mended(self, now: float, link: Link) -> None:
+    def link_restored(self, now: float, link: Link) -> None:
         """Record the end of a cut."""
         self._open_cuts.pop(link)["end"] = _rounded(now)
 
@@ -182,7 +182,7 @@ class Picture(Watcher):
 
     def fault(self, now: float, kind: str, words: tuple[str, ...], seconds: float) -> None:
         """Record a fault, with a time span if it has a duration."""
-        if kind in TOLD_OTHERWISE:
+        if kind in FAULTS_WITH_OWN_HOOK:
             if kind == "cut":
                 self._add(now, "", fault_text(kind, words, seconds), weight=2)
             return
@@ -200,14 +200,14 @@ class Picture(Watcher):
         for span in self._spans:
             span["end"] = min(span["end"], _rounded(now))
 
-    def asked(self, now: float, client: str, via: str, words: tuple[str, ...]) -> int:
+    def requested(self, now: float, client: str, via: str, words: tuple[str, ...]) -> int:
         """Record a client's request and return its number."""
         found = {"client": client, "lane": self._lane(via).number, "text": " ".join(words)}
         found |= {"begin": _rounded(now), "end": None, "outcome": "", "answer": ""}
         self._operations.append(found)
         return len(self._operations) - 1
 
-    def answered(self, now: float, number: int, outcome: str, answer: object) -> None:
+    def responded(self, now: float, number: int, outcome: str, answer: object) -> None:
         """Record a request's outcome."""
         found = {"end": _rounded(now), "outcome": outcome, "answer": answer_text(answer)}
         self._operations[number] |= found
@@ -223,7 +223,7 @@ class Picture(Watcher):
     def drawn(
         self, title: str, facts: list[list[str]], seconds: float, failure: dict[str, Any] | None
     ) -> Document:
-        """Return the document of a recording that lasted ``seconds``; ``raftkv.viewer`` defines the fields."""
+        """Return the ``raftkv.viewer`` document of a recording that lasted ``seconds``."""
         end = _rounded(seconds)
         return {
             "format": FORMAT,
@@ -263,16 +263,16 @@ class Picture(Watcher):
     def _add(self, now: float, name: str, text: str, *, weight: int, **values: str) -> None:
         step: dict[str, Any] = {"t": _rounded(now), "lane": self._number(name), "text": text}
         step["weight"] = weight
-        if values and (different := self._lane(name).set(**values)):
-            step["set"] = different
+        if values and (changed := self._lane(name).set(**values)):
+            step["set"] = changed
         self._steps.append(step)
 
     def _number(self, name: str) -> int | None:
         return self._lane(name).number if name else None
 
-    def _lane(self, name: str) -> Lane:
+    def _lane(self, name: str) -> Swimlane:
         if name not in self._lanes:
-            self._lanes[name] = Lane(len(self._lanes))
+            self._lanes[name] = Swimlane(len(self._lanes))
         return self._lanes[name]
 
 

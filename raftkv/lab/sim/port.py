@@ -14,13 +14,13 @@ from raftkv.schema.watch import WatchCreateRequest, WatchResponse
 class SimPort:
     """The workloads' interface to one simulated member, on the loop's own clock.
 
-    ``asked`` counts the calls and streams.
+    ``requests`` counts the calls and streams.
     """
 
     def __init__(self, world: World, member: Member) -> None:
         self._world = world
         self._member = member
-        self.asked = 0
+        self.requests = 0
 
     def now(self) -> float:
         """Return the simulated time in seconds."""
@@ -32,15 +32,15 @@ class SimPort:
 
     async def call(self, message: Any) -> Any:
         """Send a request and return its response."""
-        self.asked += 1
+        self.requests += 1
         return await self._world.ask(self._member, message)
 
     def watch(self, request: WatchCreateRequest) -> AbstractAsyncContextManager[AsyncIterator[WatchResponse]]:
         """Open a watch stream."""
-        self.asked += 1
+        self.requests += 1
         return self._world.watch(self._member, request)
 
     def observe(self, request: LeaderRequest) -> AbstractAsyncContextManager[AsyncIterator[LeaderResponse]]:
         """Open a stream of an election's leaders."""
-        self.asked += 1
+        self.requests += 1
         return self._world.watch(self._member, request)

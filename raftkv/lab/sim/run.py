@@ -16,16 +16,16 @@ from typing import Any, TypeVar
 from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.sim import checks, healing
-from raftkv.lab.sim.clients import slack_of
+from raftkv.lab.sim.clients import lease_slack_seconds
 from raftkv.lab.sim.coverage import Coverage
 from raftkv.lab.sim.disk import SimDisk
 from raftkv.lab.sim.driver import PROBES, Driver
-from raftkv.lab.sim.durability import Claims
-from raftkv.lab.sim.loop import Deadlock, Incarnation, Livelock, SimLoop, bury
+from raftkv.lab.sim.durability import DurabilityCheck
+from raftkv.lab.sim.loop import Deadlock, Incarnation, Livelock, SimLoop, close_tasks
 from raftkv.lab.sim.members import CoreFactory, Member
-from raftkv.lab.sim.observer import NOBODY, Watcher
+from raftkv.lab.sim.observer import NO_TRACER, Tracer
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, Operation, Scenario, member_name, member_number
-from raftkv.lab.sim.world import Broken, Told, World, describe_error
+from raftkv.lab.sim.world import CheckFailed, EventListener, World, describe_error
 from raftkv.lab.workloads.port import Finding, Truth
 from raftkv.raft import Role, make_core
 from raftkv.text.values import plain
@@ -35,21 +35,21 @@ T = TypeVar("T")
 LIVENESS_SECONDS = 20.0
 """Seconds that the healed members get to elect a leader, catch up and serve. After that the run fails."""
 
-LAST_SECONDS = 60.0
+FINAL_OPERATIONS_SECONDS = 60.0
 """Seconds that clients get for their final operations, which include waiting for leases to expire."""
 
-LAST_PATIENCE = 15.0
+FINAL_TIMEOUT_SECONDS = 15.0
 """Timeout in seconds of a final operation; longer than a watch needs to catch up."""
 
-CALM_SECONDS = 4.0
+STABLE_SECONDS = 4.0
 """Seconds for which leader and term must stay unchanged at the end: twice the longest election timeout."""
 
-EARLIEST_HEALING = 0.05
+MIN_HEAL_SECONDS = 0.05
 """Seconds that members need to start. A scenario that heals earlier is rejected."""
 
 POLL_SECONDS = 0.05
 
-LONGEST_POLL_SECONDS = 2.0
+MAX_BACKOFF_SECONDS = 2.0
 """Maximum back-off in seconds between retries of a final operation; it bounds the load of many clients."""
 
 
@@ -93,8 +93,8 @@ class Result:
 def run_scenario(
     scenario: Scenario,
     make: CoreFactory = make_core,
-    listener: Told | None = None,
-    watcher: Watcher = NOBODY,
+    listener: EventListener | None = None,
+    tracer: Tracer = NO_TRACER,
     *,
     safety_only: bool = False,
 ) -> Result:
@@ -106,7 +106,7 @@ def run_scenario(
     collecting = gc.isenabled()
     gc.disable()  # finalizers must not run at points that differ between runs
     try:
-        result = _play(scenario, make, listener, watcher, safety_only=safety_only)
+        result = _play(scenario, make, listener, tracer, safety_only=safety_only)
     finally:
         if collecting:
             gc.collect(0)  # all of the run's objects are still in the youngest generation
@@ -116,11 +116,16 @@ def run_scenario(
 
 
 def _play(
-    scenario: Scenario, make: CoreFactory, listener: Told | None, watcher: Watcher, *, safety_only: bool
+    scenario: Scenario,
+    make: CoreFactory,
+    listener: EventListener | None,
+    tracer: Tracer,
+    *,
+    safety_only: bool,
 ) -> Result:
     loop = SimLoop()
     try:
-        run = _Run(scenario, loop, make, watcher)
+        run = _Run(scenario, loop, make, tracer)
     except BaseException:
         loop.close()
         raise
@@ -132,26 +137,26 @@ def _play(
     except (Deadlock, Livelock) as error:  # raised by the loop itself, outside any task
         run.fail("progress", str(error), loop.now)
     finally:
-        run.bury()
+        run.shut_down()
         asyncio.set_event_loop(None)
         loop.close()
     return run.result
 
 
 class _Run:
-    def __init__(self, scenario: Scenario, loop: SimLoop, make: CoreFactory, watcher: Watcher) -> None:
+    def __init__(self, scenario: Scenario, loop: SimLoop, make: CoreFactory, tracer: Tracer) -> None:
         self.scenario = scenario
         self.loop = loop
-        self.world = World(scenario, loop, make, watcher)
+        self.world = World(scenario, loop, make, tracer)
         self.driver = Driver(self.world)
         self.workload = self.driver.workload
         self.driver.check(scenario.faults)
-        if scenario.heal is not None and scenario.heal.at < EARLIEST_HEALING:
-            cause = f"heal at {scenario.heal.at:g}: members need {EARLIEST_HEALING:g} s to start"
+        if scenario.heal is not None and scenario.heal.at < MIN_HEAL_SECONDS:
+            cause = f"heal at {scenario.heal.at:g}: members need {MIN_HEAL_SECONDS:g} s to start"
             raise scenario.error_at("heal", cause)
         self.coverage = Coverage(self.world)
-        self.claims = Claims(self.world)
-        self.snapshots = checks.SnapshotWitness(self._disk_of)
+        self.durability = DurabilityCheck(self.world)
+        self.snapshots = checks.SnapshotRecorder(self._disk_of)
         self.world.listeners.append(self.snapshots.take)
         self.result = Result(scenario.seed)
         self._healed: list[Member] = []
@@ -160,7 +165,7 @@ class _Run:
         return self.world.members[member_number(name)].disk
 
     @property
-    def core(self) -> list[Member]:
+    def healed_voters(self) -> list[Member]:
         """The healed members that are still voters; a removal may have been in flight at healing."""
         voters = self.world.voters()
         return [member for member in self._healed if member.number in voters]
@@ -169,27 +174,27 @@ class _Run:
         """Run all phases, stopping at the first failed check."""
         try:
             await self._safety_phase()
-            self._stop_if_broken()
+            self._raise_if_failed()
             if not safety_only:
                 await self._later_phases()
-        except Broken as broken:
-            self.fail(broken.check, broken.detail, self.loop.now if broken.at is None else broken.at)
+        except CheckFailed as failure:
+            self.fail(failure.check, failure.detail, self.loop.now if failure.at is None else failure.at)
         else:
-            self._sum_up()
+            self._finish_result()
 
     async def _later_phases(self) -> None:
         if await self._heal():
             await self._liveness_phase()
         else:
-            await self._refusal_phase()
-        self._stop_if_broken()
+            await self._minority_phase()
+        self._raise_if_failed()
         self._final_checks()
 
     def fail(self, check: str, detail: str, at: float) -> None:
         """Record a failed check as the run's result."""
         self.result.check, self.result.detail, self.result.failed_at = check, detail, at
         self.result.early = self.driver.healed_at is None
-        self._sum_up()
+        self._finish_result()
 
     async def _safety_phase(self) -> None:
         for name in self.scenario.members:
@@ -206,7 +211,7 @@ class _Run:
         for fault in self.scenario.faults:
             if fault.at < end:
                 await self._until(fault.at)
-                self.driver.let_happen(fault)
+                self.driver.inject(fault)
         await self._until(end)
         self.driver.stop_counting()
         self._tasks = tasks
@@ -215,20 +220,22 @@ class _Run:
         """Sleep until ``at``, looking for a failed check once per simulated second."""
         while self.loop.now < at:
             await asyncio.sleep(min(1.0, at - self.loop.now))
-            self._stop_if_broken()
+            self._raise_if_failed()
 
-    def _stop_if_broken(self) -> None:
-        if self.world.broken:
-            raise self.world.broken[0]
+    def _raise_if_failed(self) -> None:
+        if self.world.failures:
+            raise self.world.failures[0]
         for owner, context in self.loop.failures:
             error = context.get("exception")
             if not isinstance(error, RaftKvError):
                 name = owner.name if owner is not None else "the world"
                 cause = f": {describe_error(error)}" if error is not None else ""
-                raise Broken("callback", f"{name}: {context['message']}{cause}")
+                raise CheckFailed("callback", f"{name}: {context['message']}{cause}")
         for owner, context in self.loop.failures:
-            who = owner.name if owner is not None else "the world"
-            raise Broken("loose end", f"{who}: {context.get('message')}: {plain(context.get('exception'))}")
+            name = owner.name if owner is not None else "the world"
+            raise CheckFailed(
+                "loose end", f"{name}: {context.get('message')}: {plain(context.get('exception'))}"
+            )
 
     # ---------------------------------------------------------------- healing
 
@@ -238,55 +245,55 @@ class _Run:
         world.note("heal")
         self.driver.healed_at = self.loop.now
         if self.scenario.beyond_repair:
-            await healing.start_whoever_can(world)
-            self._stop_if_broken()
-        self._healed = healing.choose_core(world, self.scenario, self.driver.electorates_under_way())
-        goes_on = healing.can_go_on(world, self.scenario, self._healed)
-        world.watcher.healed(self.loop.now, [member.name for member in self._healed])
+            await healing.start_all(world)
+            self._raise_if_failed()
+        self._healed = healing.choose_healed(world, self.scenario, self.driver.pending_voter_sets())
+        has_majority = healing.has_majority(world, self.scenario, self._healed)
+        world.tracer.healed(self.loop.now, [member.name for member in self._healed])
         healing.heal(world, self._healed, self.scenario.heal.others if self.scenario.heal else OFF)
-        return goes_on
+        return has_majority
 
-    async def _refusal_phase(self) -> None:
+    async def _minority_phase(self) -> None:
         """Send requests to members that lack a majority. They may fail to respond, but must not be wrong."""
-        self.coverage.nobody_serves()
-        self.result.note = f"too few disks are intact to serve: {healing.gone(self.world)}"
+        self.coverage.no_majority()
+        self.result.note = f"too few disks are intact to serve: {healing.describe_gone(self.world)}"
         self.driver.serving = list  # skip the remaining operations, which would all time out
-        await self._in_time("clients", asyncio.gather(*self._tasks))
+        await self._with_timeout("clients", asyncio.gather(*self._tasks))
         for member in self._healed:
             for client, words in self._last_requests(member.number):
-                await self._ask(client, member, words)
-        self._stop_if_broken()
+                await self._request(client, member, words)
+        self._raise_if_failed()
 
     # ---------------------------------------------------------------- liveness
 
     async def _liveness_phase(self) -> None:
         """Check that the healed members elect a leader, serve all clients, converge and stay stable."""
         deadline = self.loop.now + LIVENESS_SECONDS
-        self.driver.serving = lambda: self.core
+        self.driver.serving = lambda: self.healed_voters
         while not self._agrees():
-            self._stop_if_broken()
+            self._raise_if_failed()
             if self.loop.now > deadline:
-                raise Broken("liveness of elections", self._why_not())
+                raise CheckFailed("liveness of elections", self._describe_members())
             await asyncio.sleep(POLL_SECONDS)
-        await self._clients_end()
-        await self._in_time("requests", self._probe())
+        await self._await_clients()
+        await self._with_timeout("requests", self._probe())
         if self.driver.probes is not self.workload:
             try:
-                await self._in_time("last words", self._last_words(), LAST_SECONDS)
-            except Broken as never_ended:
-                raise self._wrong_answers(self._replay_all()) or never_ended from None
+                await self._with_timeout("last words", self._run_final_operations(), FINAL_OPERATIONS_SECONDS)
+            except CheckFailed as never_ended:
+                raise self._first_anomaly(self._replay_all()) or never_ended from None
             deadline = max(deadline, self.loop.now)
         while not self._agrees() or not self._idle():
-            self._stop_if_broken()
+            self._raise_if_failed()
             if self.loop.now > deadline + 2 * LIVENESS_SECONDS:
-                raise Broken("liveness of replication", self._why_not())
+                raise CheckFailed("liveness of replication", self._describe_members())
             await asyncio.sleep(POLL_SECONDS)
-        await self._stays_calm()
+        await self._check_stability()
         while not self._idle():  # a lease may expire at any time
-            self._stop_if_broken()
+            self._raise_if_failed()
             await asyncio.sleep(POLL_SECONDS)
 
-    async def _clients_end(self) -> None:
+    async def _await_clients(self) -> None:
         """Wait for the clients to finish.
 
         Long watches can exceed ``LIVENESS_SECONDS``, so the wait is extended as long as every request that
@@ -295,59 +302,59 @@ class _Run:
         """
         settled_at, clients = self.loop.now + LIVENESS_SECONDS / 2, asyncio.gather(*self._tasks)
 
-        def look() -> None:
+        def check_progress() -> None:
             if self.driver.unanswered_at >= settled_at:
                 clients.cancel()
             elif not clients.done():
-                self.loop.call_later(LIVENESS_SECONDS, look)
+                self.loop.call_later(LIVENESS_SECONDS, check_progress)
 
-        self.loop.call_later(LIVENESS_SECONDS, look)
+        self.loop.call_later(LIVENESS_SECONDS, check_progress)
         try:
             await clients
         except asyncio.CancelledError:
-            self._stop_if_broken()
-            raise Broken("liveness of clients", self._why_not()) from None
-        self._stop_if_broken()
+            self._raise_if_failed()
+            raise CheckFailed("liveness of clients", self._describe_members()) from None
+        self._raise_if_failed()
 
-    async def _stays_calm(self) -> None:
+    async def _check_stability(self) -> None:
         """Check that leader and term stay unchanged while there are no faults."""
         before = self._leadership()
-        await asyncio.sleep(CALM_SECONDS)
-        self._stop_if_broken()
+        await asyncio.sleep(STABLE_SECONDS)
+        self._raise_if_failed()
         if (after := self._leadership()) != before:
-            raise Broken(
+            raise CheckFailed(
                 "disruption",
                 f"leader and term changed from {plain(before)} to {plain(after)} without a fault",
             )
 
     def _leadership(self) -> list[tuple[int, int]]:
-        states = [member.node.status() for member in self.core if member.node is not None]
+        states = [member.node.status() for member in self.healed_voters if member.node is not None]
         return [(state.leader, state.term) for state in states]
 
-    async def _in_time(self, what: str, work: Awaitable[Any], seconds: float = LIVENESS_SECONDS) -> None:
+    async def _with_timeout(self, what: str, work: Awaitable[Any], seconds: float = LIVENESS_SECONDS) -> None:
         try:
             async with asyncio.timeout(seconds):
                 await work
         except TimeoutError:
-            self._stop_if_broken()
-            raise Broken(f"liveness of {what}", self._why_not()) from None
-        self._stop_if_broken()
+            self._raise_if_failed()
+            raise CheckFailed(f"liveness of {what}", self._describe_members()) from None
+        self._raise_if_failed()
 
     async def _probe(self) -> None:
         """Write and then read all keys at each healed member, so that lost writes show in the history.
 
         Requests are retried: an outcome may still be unknown, for example when a snapshot replaces the entry.
         """
-        for number, member in enumerate(self.core):
+        for number, member in enumerate(self.healed_voters):
             for client, words in self._last_requests(number):
-                while not await self._ask(client, member, words):
-                    self._stop_if_broken()
+                while not await self._request(client, member, words):
+                    self._raise_if_failed()
                     await asyncio.sleep(POLL_SECONDS)
 
     def _last_requests(self, number: int) -> Iterator[tuple[str, tuple[str, ...]]]:
         yield from zip(PROBES, self.driver.probes.last_words(number), strict=True)
 
-    async def _last_words(self) -> None:
+    async def _run_final_operations(self) -> None:
         """Run every client's final operations against the healed members."""
         clients = [name for name in self.driver.sessions if name not in PROBES]
         await asyncio.gather(*map(self._end_client, clients))
@@ -356,19 +363,23 @@ class _Run:
         number = int(client[1:])
         for words in self.workload.last_words(number):
             turn, pause = number, POLL_SECONDS
-            while not await self._ask(client, self.core[turn % len(self.core)], words, LAST_PATIENCE):
-                self._stop_if_broken()
+            while not await self._request(
+                client, self.healed_voters[turn % len(self.healed_voters)], words, FINAL_TIMEOUT_SECONDS
+            ):
+                self._raise_if_failed()
                 await asyncio.sleep(pause)
-                turn, pause = turn + 1, min(2 * pause, LONGEST_POLL_SECONDS)
+                turn, pause = turn + 1, min(2 * pause, MAX_BACKOFF_SECONDS)
 
-    async def _ask(self, client: str, member: Member, words: tuple[str, ...], patience: float = 0.0) -> bool:
+    async def _request(
+        self, client: str, member: Member, words: tuple[str, ...], timeout: float = 0.0
+    ) -> bool:
         session = self.driver.sessions.get(client) or self.driver.new_session(client)
         operation = Operation(self.loop.now, client, member.name, words)
-        return await self.driver.request(session, operation, patience)
+        return await self.driver.request(session, operation, timeout)
 
     def _agrees(self) -> bool:
         """Return whether exactly one healed member is leader and the others follow it."""
-        nodes = [member.node for member in self.core]
+        nodes = [member.node for member in self.healed_voters]
         if any(node is None for node in nodes):
             return False
         states = [node.status() for node in nodes if node is not None]
@@ -377,13 +388,13 @@ class _Run:
 
     def _idle(self) -> bool:
         """Return whether all healed members have committed and applied the same whole log."""
-        states = [member.node.status() for member in self.core if member.node is not None]
+        states = [member.node.status() for member in self.healed_voters if member.node is not None]
         marks = {(state.log.last_index, state.commit_index, state.applied_index) for state in states}
         return len(marks) == 1 and len(set(next(iter(marks)))) == 1
 
-    def _why_not(self) -> str:
+    def _describe_members(self) -> str:
         parts = []
-        for member in self.core:
+        for member in self.healed_voters:
             if member.node is None:
                 parts.append(f"{member.name} is down" + (f" ({member.gone})" if member.gone else ""))
                 continue
@@ -399,15 +410,15 @@ class _Run:
 
     def _final_checks(self) -> None:
         replay = self._replay_all()
-        nodes = {member.name: member.node for member in self._last_up() if member.node is not None}
+        nodes = {member.name: member.node for member in self._checked_members() if member.node is not None}
         count = int(self.scenario.options.get("snapshot-count", "100000"))
-        if (wrong := self._wrong_answers(replay)) is not None:
+        if (wrong := self._first_anomaly(replay)) is not None:
             raise wrong
-        self._demand("snapshot content", lambda: self.snapshots.compare(replay.snapshots))
+        self._run_check("snapshot content", lambda: self.snapshots.compare(replay.snapshots))
         for name, node in nodes.items():
             known = self._replay_to(node.applied_index) if self.result.note else replay
-            self._demand("equal content", partial(checks.equal_content, {name: node}, known))
-            self._demand("bounds", partial(checks.bounded, node, count))
+            self._run_check("equal content", partial(checks.equal_content, {name: node}, known))
+            self._run_check("bounds", partial(checks.bounded, node, count))
 
     def _replay_all(self) -> checks.Replay:
         ledger = self.world.observer.ledger
@@ -415,26 +426,26 @@ class _Run:
         self._timed("replay", lambda: replay.run(self.snapshots.taken))
         return replay
 
-    def _wrong_answers(self, replay: checks.Replay) -> Broken | None:
+    def _first_anomaly(self, replay: checks.Replay) -> CheckFailed | None:
         """Return the first anomaly in the clients' histories, or None."""
         for finding in self._timed("answers", lambda: self._findings(replay.truth)):
-            if (found := checks.contradiction(finding)) is not None:
+            if (found := checks.anomaly_of(finding)) is not None:
                 check, seen = found
-                return Broken(check, *seen)
+                return CheckFailed(check, *seen)
         return None
 
     def _findings(self, truth: Truth) -> list[Finding]:
         """Check the clients' histories. Without a majority, a history may be too empty for a verdict."""
-        known = truth._replace(slack=slack_of(self.scenario))
+        known = truth._replace(slack=lease_slack_seconds(self.scenario))
         found = self.workload.check(known)
         if self.driver.probes is not self.workload:
             found += self.driver.probes.check(known)
         silent = bool(self.result.note)
         return [one for one in found if not (silent and one.verdict.validity is Validity.UNKNOWN)]
 
-    def _last_up(self) -> list[Member]:
+    def _checked_members(self) -> list[Member]:
         """Return the members to check: the healed voters, or all healed members if they lack a majority."""
-        return self._healed if self.result.note else self.core
+        return self._healed if self.result.note else self.healed_voters
 
     def _replay_to(self, index: int) -> checks.Replay:
         """Replay the log up to ``index``. Without a leader, each member stays at its own applied index."""
@@ -450,19 +461,19 @@ class _Run:
         spent[name] = spent.get(name, 0.0) + time.perf_counter() - begun
         return found
 
-    def _demand(self, check: str, work: Callable[[], checks.Seen | str | None]) -> None:
+    def _run_check(self, check: str, work: Callable[[], checks.Anomaly | str | None]) -> None:
         found = self._timed(check, work)
-        if isinstance(found, checks.Seen):
-            raise Broken(check, *found)
+        if isinstance(found, checks.Anomaly):
+            raise CheckFailed(check, *found)
         if found is not None:
-            raise Broken(check, found)
+            raise CheckFailed(check, found)
 
     # ---------------------------------------------------------------- finishing
 
-    def _sum_up(self) -> None:
+    def _finish_result(self) -> None:
         for member in self.world.members.values():
-            self.coverage.look_at_disk(member)
-            self.coverage.look_back(member)
+            self.coverage.check_disk(member)
+            self.coverage.check_final_state(member)
         self.driver.stop_counting()
         result = self.result
         result.operations = self.driver.operations
@@ -476,14 +487,14 @@ class _Run:
         result.coverage = dict(sorted(self.coverage.counts.items()))
         result.check_seconds["rules"] = self.world.observer.seconds
 
-    def bury(self) -> None:
-        """Stop all members and close all tasks, in such a way that their ``finally`` blocks have no effect."""
+    def shut_down(self) -> None:
+        """Stop all members and close all tasks, so that their ``finally`` blocks have no effect."""
         for member in self.world.members.values():
             member.disk.crash()
             if member.running is not None:
                 self.loop.end(member.running.incarnation)
-                self.world.graveyard.append(member.running.incarnation)
+                self.world.stopped_incarnations.append(member.running.incarnation)
         clients = Incarnation("clients")  # tasks that were still running when a check failed
         clients.tasks.update(dict.fromkeys(asyncio.all_tasks(self.loop)))
-        for incarnation in (*self.world.graveyard, clients):
-            bury(incarnation)
+        for incarnation in (*self.world.stopped_incarnations, clients):
+            close_tasks(incarnation)

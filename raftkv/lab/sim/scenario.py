@@ -38,7 +38,7 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.lab.sim.network import CALM, Conditions
+from raftkv.lab.sim.network import RELIABLE, Conditions
 from raftkv.text.durations import parse_duration
 
 FORMAT = "# raftkv scenario 1"
@@ -46,7 +46,7 @@ FORMAT = "# raftkv scenario 1"
 SAFETY_END = 24.0
 """Length of the safety phase in seconds, unless the scenario has a ``heal`` line."""
 
-USUAL_WORKLOAD = "kv"
+DEFAULT_WORKLOAD = "kv"
 """The workload of a scenario that has no ``workload`` line."""
 
 _CLIENT = re.compile(r"c[1-9][0-9]*")
@@ -98,7 +98,7 @@ class DiskSpeed(NamedTuple):
     longest: float = 0.001
 
 
-FAST = DiskSpeed()
+DEFAULT_DISK_SPEED = DiskSpeed()
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,13 +113,13 @@ class Scenario:
     nodes: int = 3
     seed: int = 0
     options: Mapping[str, str] = field(default_factory=dict)
-    network: Conditions = CALM
-    disk: DiskSpeed = FAST
+    network: Conditions = RELIABLE
+    disk: DiskSpeed = DEFAULT_DISK_SPEED
     faults: tuple[Fault, ...] = ()
     operations: tuple[Operation, ...] = ()
     heal: Heal | None = None
     beyond_repair: bool = False
-    workload: str = USUAL_WORKLOAD
+    workload: str = DEFAULT_WORKLOAD
     partitions: Mapping[Fault, str] = field(default_factory=dict, compare=False)
     lines: Mapping[object, int] = field(default_factory=dict, compare=False, repr=False)
 
@@ -163,12 +163,12 @@ def parse_links(words: tuple[str, ...]) -> list[tuple[int, int]]:
 def format_scenario(scenario: Scenario) -> str:
     """Return a scenario's text form, which ``parse_scenario`` reads."""
     lines = [FORMAT, f"nodes {scenario.nodes}", f"seed {scenario.seed}"]
-    if scenario.workload != USUAL_WORKLOAD:
+    if scenario.workload != DEFAULT_WORKLOAD:
         lines.append(f"workload {scenario.workload}")
     lines += [f"option {name} {value}" for name, value in sorted(scenario.options.items())]
-    if scenario.network != CALM:
+    if scenario.network != RELIABLE:
         lines.append(_format_network(scenario.network))
-    if scenario.disk != FAST:
+    if scenario.disk != DEFAULT_DISK_SPEED:
         lines.append(f"disk {_milliseconds(*scenario.disk)}")
     if scenario.beyond_repair:
         lines.append("beyond repair")
@@ -231,10 +231,10 @@ def parse_scenario(text: str) -> Scenario:
             continue
         try:
             if words[0] != "at":
-                scenario = _take_line(scenario, words)
+                scenario = _parse_setting(scenario, words)
                 places[" ".join(words[:2]) if words[0] == "option" else words[0]] = number
                 continue
-            if isinstance(timed := _timed(words), Operation):
+            if isinstance(timed := _parse_event(words), Operation):
                 operations.append(timed)
             else:
                 faults.append(timed)
@@ -251,7 +251,7 @@ def _words_of(line: str) -> list[str]:
     return [word.lower() for word in words[:end]] + words[end:]
 
 
-def _take_line(scenario: Scenario, words: list[str]) -> Scenario:
+def _parse_setting(scenario: Scenario, words: list[str]) -> Scenario:
     match words:
         case ["nodes", number]:
             return replace(scenario, nodes=_whole_number(number))
@@ -262,20 +262,20 @@ def _take_line(scenario: Scenario, words: list[str]) -> Scenario:
         case ["option", name, value]:
             return replace(scenario, options={**scenario.options, name: value})
         case ["network", bounds, *rest]:
-            return replace(scenario, network=conditions_in([bounds, *rest]))
+            return replace(scenario, network=parse_conditions([bounds, *rest]))
         case ["disk", bounds]:
             return replace(scenario, disk=DiskSpeed(*_parse_milliseconds(bounds)))
         case ["beyond", "repair"]:
             return replace(scenario, beyond_repair=True)
         case ["heal", "at", at, "with", *who]:
-            return replace(scenario, heal=_heal_of(seconds_in(at), who))
+            return replace(scenario, heal=_parse_heal(parse_seconds(at), who))
     raise ConfigError(
         "unknown line; use nodes N, seed N, workload NAME, option NAME VALUE, network 1ms..30ms, "
         "disk 1ms..4ms, beyond repair, at TIME ..., or heal at TIME with MEMBERS"
     )
 
 
-def _heal_of(at: float, who: list[str]) -> Heal:
+def _parse_heal(at: float, who: list[str]) -> Heal:
     match who:
         case [*core, "others", others]:
             if others not in OTHERS:
@@ -284,24 +284,24 @@ def _heal_of(at: float, who: list[str]) -> Heal:
     return Heal(at, tuple(who))
 
 
-def _timed(words: list[str]) -> Operation | Fault:
+def _parse_event(words: list[str]) -> Operation | Fault:
     match words:
         case ["at", at, client, "via", via, *what] if _CLIENT.fullmatch(client) and what:
             member_number(via)
-            return Operation(seconds_in(at), client, via, tuple(what))
+            return Operation(parse_seconds(at), client, via, tuple(what))
         case ["at", at, kind, *arguments]:
             seconds = 0.0
             if "for" in arguments:
                 place = arguments.index("for")
-                seconds = seconds_in(" ".join(arguments[place + 1 :]))
+                seconds = parse_seconds(" ".join(arguments[place + 1 :]))
                 del arguments[place:]
             if kind == "jump" and len(arguments) > 1:  # the driver expects plain seconds
                 arguments[1:] = [_in_seconds(" ".join(arguments[1:]))]
-            return Fault(seconds_in(at), kind, tuple(arguments), seconds)
+            return Fault(parse_seconds(at), kind, tuple(arguments), seconds)
     raise ConfigError("unknown line; use at TIME FAULT ..., or at TIME c1 via n1 OPERATION ...")
 
 
-def seconds_in(text: str) -> float:
+def parse_seconds(text: str) -> float:
     """Parse ``2.5``, ``500ms`` or ``1m30s`` as seconds. Raises ConfigError."""
     seconds = math.inf if text == "inf" else parse_duration(text, signed=True)
     if seconds is None:
@@ -311,7 +311,7 @@ def seconds_in(text: str) -> float:
 
 def _in_seconds(text: str) -> str:
     """Convert a duration to a bare number of seconds. One without a unit is returned unchanged."""
-    seconds = seconds_in(text)
+    seconds = parse_seconds(text)
     return text if re.fullmatch(r"[-+.\de_]+", text) else _number(seconds)
 
 
@@ -322,7 +322,7 @@ def _whole_number(text: str) -> int:
         raise ConfigError(f"{text!r} is not a whole number") from None
 
 
-def conditions_in(words: Sequence[str]) -> Conditions:
+def parse_conditions(words: Sequence[str]) -> Conditions:
     """Parse network conditions such as ``1ms..30ms loss 2% duplicate 1% reorder``. Raises ConfigError."""
     bounds, *rest = words
     shortest, longest = _parse_milliseconds(bounds)
@@ -345,10 +345,10 @@ def _parse_milliseconds(bounds: str) -> tuple[float, float]:
     shortest, dots, longest = bounds.partition("..")
     if not (dots and shortest[-1:].isalpha() and longest[-1:].isalpha()):
         raise ConfigError(f"{bounds!r}: use 1ms..30ms")
-    return milliseconds(shortest), milliseconds(longest)
+    return parse_delay(shortest), parse_delay(longest)
 
 
-def milliseconds(text: str) -> float:
+def parse_delay(text: str) -> float:
     """Parse ``30ms``, ``1s`` or a bare number of milliseconds, and return seconds. Raises ConfigError."""
     seconds = parse_duration(text, bare="ms")
     if seconds is None:

@@ -13,12 +13,12 @@ from raftkv.lab.sim.members import SIZES
 from raftkv.lab.sim.scenario import (
     Fault,
     Scenario,
-    conditions_in,
     member_number,
-    milliseconds,
+    parse_conditions,
+    parse_delay,
     parse_links,
     parse_scenario,
-    seconds_in,
+    parse_seconds,
 )
 from raftkv.lab.sim.world import OPTIONS, OUTCOMES
 from raftkv.lab.workloads import make
@@ -67,11 +67,11 @@ _ARGUMENTS: dict[str, Sequence[_Argument]] = {
     "crash": (_MEMBER, _one_of(OUTCOMES)),
     "leader-crash": (_one_of(OUTCOMES),),
     "leader-cut": (_one_of(("out", "in", "both", "one")),),
-    "coups": (_one_of(("out", "in", "both")), ("DURATION", milliseconds)),
+    "coups": (_one_of(("out", "in", "both")), ("DURATION", parse_delay)),
     "weather": (("1ms..30ms", str),),
     "rot": (_MEMBER, _FILE),
-    "damage": (_MEMBER, _FILE, _one_of(damage.WAYS)),
-    "jump": (_MEMBER, ("DURATION", seconds_in)),
+    "damage": (_MEMBER, _FILE, _one_of(damage.DAMAGE_KINDS)),
+    "jump": (_MEMBER, ("DURATION", parse_seconds)),
     **dict.fromkeys(("wipe", "copy-disk", "rollback"), (_MEMBER,)),
     **dict.fromkeys(("remove", "hung-disk"), (_MEMBER_OR_LEADER,)),
 }
@@ -124,7 +124,7 @@ def _check_fault(fault: Fault) -> None:
     if fault.kind == "cut":
         parse_links(fault.words)
     elif fault.kind == "weather":
-        conditions_in(fault.words)
+        parse_conditions(fault.words)
     elif fault.kind == "drift" and not float(fault.words[1]):
         raise ConfigError("the factor of a drift must be above 0")
 

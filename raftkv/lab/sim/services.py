@@ -27,7 +27,7 @@ Streamed = WatchCreateRequest | LeaderRequest
 FRAGMENT_BYTES = 200
 """Size in bytes above which a watch response is fragmented; small, so that short runs fragment."""
 
-WAITING = (LockRequest, CampaignRequest)
+BLOCKING_REQUESTS = (LockRequest, CampaignRequest)
 """Requests that block on other clients. They are cancelled when the client gives up, as on a disconnect."""
 
 
@@ -78,11 +78,11 @@ class Services:
         async with aclosing(self._watch.watch(_only(create))) as stream:
             async for replies in stream:
                 for reply in replies:
-                    for piece in _pieces(reply, self._node.machine.store):
+                    for piece in _fragments(reply, self._node.machine.store):
                         await send(piece)
 
 
-def _pieces(reply: WatchReply, store: Store) -> Iterator[WatchResponse]:
+def _fragments(reply: WatchReply, store: Store) -> Iterator[WatchResponse]:
     """Yield a watch response, split into fragments if the watch allows that."""
     response = reply.message(store)
     if reply.fragment and response.events:

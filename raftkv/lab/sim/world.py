@@ -26,23 +26,23 @@ from raftkv.errors import (
 )
 from raftkv.lab.core_loader import in_words
 from raftkv.lab.invariants.rules import RuleViolated
-from raftkv.lab.sim.disk import CHANGES, Outcome, SimDisk
+from raftkv.lab.sim.disk import WRITE_CALLS, Outcome, SimDisk
 from raftkv.lab.sim.loop import Incarnation, SimLoop
 from raftkv.lab.sim.members import (
     SIZES,
-    Assembly,
     CoreFactory,
     Member,
-    Running,
+    MemberFactory,
+    Process,
     Sizes,
     is_expected,
+    leaf_errors,
     peer_url,
-    reasons,
 )
 from raftkv.lab.sim.network import SimNetwork, SimTransport
-from raftkv.lab.sim.observer import NOBODY, Watcher
+from raftkv.lab.sim.observer import NO_TRACER, Tracer
 from raftkv.lab.sim.scenario import Scenario
-from raftkv.lab.sim.services import WAITING, Streamed
+from raftkv.lab.sim.services import BLOCKING_REQUESTS, Streamed
 from raftkv.lab.sim.stream import Stream
 from raftkv.lab.workloads.outcomes import NotSent
 from raftkv.raft import make_core
@@ -59,16 +59,16 @@ OUTCOMES = {
     "sectors": Outcome.SECTORS,
 }
 
-DAMAGE = (StorageCorrupt, SnapshotDamaged, FormatTooNew, PeerProtocolError)
+CORRUPTION_ERRORS = (StorageCorrupt, SnapshotDamaged, FormatTooNew, PeerProtocolError)
 """Errors that indicate corrupt data. They fail the run unless the member's disk was corrupted."""
 
-QUICK = 0.1
+WRITE_LATENCY_RATIO = 0.1
 """Latency of an unsynced write as a fraction of the fastest fsync. Other tasks can run meanwhile."""
 
-PROGRESS = "700ms"
+PROGRESS_NOTIFY_INTERVAL = "700ms"
 """The interval between watch progress notifications; short, so that a run has several."""
 
-CLIENT_SECONDS = 0.0005
+CLIENT_LATENCY_SECONDS = 0.0005
 """One-way latency between a client and a member, in seconds."""
 
 _ARRIVAL = Struct("<QQd")
@@ -78,7 +78,7 @@ OPTIONS = {"lease-reads": bool, "snapshot-count": int, "heartbeat-interval": int
 """The server flags that a scenario may set, with their types."""
 
 
-class Broken(Exception):
+class CheckFailed(Exception):
     """A check failed.
 
     ``check`` is its name, ``detail`` the description, and ``at`` the time (None for now).
@@ -91,7 +91,7 @@ class Broken(Exception):
         self.detail = detail
 
 
-Told = Callable[[float, str, Event], None]
+EventListener = Callable[[float, str, Event], None]
 """A callback for members' events, called with the time, the member's name and the event."""
 
 
@@ -103,28 +103,28 @@ class World:
         scenario: Scenario,
         loop: SimLoop,
         make: CoreFactory = make_core,
-        watcher: Watcher = NOBODY,
+        tracer: Tracer = NO_TRACER,
     ) -> None:
         self.scenario = scenario
         self.loop = loop
-        self.watcher = watcher
-        self.network = SimNetwork(loop, Random(f"{scenario.seed}:delays"), self._witness, watcher)
+        self.tracer = tracer
+        self.network = SimNetwork(loop, Random(f"{scenario.seed}:delays"), self._on_frame, tracer)
         self.network.conditions = scenario.network
         self.network.serve = self._serve_snapshot
         self.network.answer = self._answer
-        self.observer = watcher.observer(lambda: loop.now)
+        self.observer = tracer.observer(lambda: loop.now)
         self.members: dict[int, Member] = {}
         self.marks: Counter[str] = Counter()
-        self.broken: list[Broken] = []
-        self.graveyard: list[Incarnation] = []
-        self.listeners: list[Told] = []
+        self.failures: list[CheckFailed] = []
+        self.stopped_incarnations: list[Incarnation] = []
+        self.listeners: list[EventListener] = []
         self.on_down: list[Callable[[Member], None]] = []
         self._digest = blake2b(digest_size=16)
         self.random = Random(f"{scenario.seed}:world")
         self._disk_random = Random(f"{scenario.seed}:disks")
         founders = tuple(range(1, scenario.nodes + 1))
         sizes = Sizes.of(scenario.options)
-        self._assembly = Assembly(self._config, founders, self.observer, make, sizes)
+        self._factory = MemberFactory(self._config, founders, self.observer, make, sizes)
         for number in founders:
             self.add_member(number)
 
@@ -139,7 +139,7 @@ class World:
 
     def fail(self, check: str, detail: str) -> None:
         """Record a failed check."""
-        self.broken.append(Broken(check, detail, self.loop.now))
+        self.failures.append(CheckFailed(check, detail, self.loop.now))
 
     # ---------------------------------------------------------------- members
 
@@ -156,17 +156,17 @@ class World:
             return
         member.starts += 1
         incarnation = Incarnation(member.name, drift=member.drift, offset=member.offset)
-        running = member.running = Running(incarnation, started=1 + int(self.loop.now * 1e6))
+        running = member.running = Process(incarnation, started=1 + int(self.loop.now * 1e6))
         transport = SimTransport(member.number, self.network)
         seed = f"{self.scenario.seed}:{member.name}:{member.starts}"
         self.note(f"start {member.name}")
-        self.watcher.started(self.loop.now, member.name)
+        self.tracer.started(self.loop.now, member.name)
 
         def emit(event: Event) -> None:
-            self._told(member, event)
+            self._on_event(member, event)
 
-        life = self._assembly.life(member, running, transport, seed, emit)
-        task = self.loop.spawn(incarnation, life, "life")
+        run_member = self._factory.run_member(member, running, transport, seed, emit)
+        task = self.loop.spawn(incarnation, run_member, "life")
         task.add_done_callback(lambda task: self._ended(member, running, task), context=self.loop.world)
 
     def crash(self, member: Member, outcome: str) -> None:
@@ -178,10 +178,10 @@ class World:
             return
         self.note(f"crash {member.name} {outcome}")
         self._going_down(member)
-        self.watcher.crashed(self.loop.now, member.name, outcome)
+        self.tracer.crashed(self.loop.now, member.name, outcome)
         disk = member.disk
         disk.crash()
-        self._bury(member)
+        self._stop(member)
         if outcome:
             member.disk = disk.power_loss(OUTCOMES[outcome], self._disk_random.getrandbits(32))
         else:
@@ -198,11 +198,11 @@ class World:
         for listener in self.on_down:
             listener(member)
 
-    def _bury(self, member: Member) -> None:
+    def _stop(self, member: Member) -> None:
         running, member.running = member.running, None
         assert running is not None, f"{member.name} is not running"
         self.loop.end(running.incarnation)
-        self.graveyard.append(running.incarnation)
+        self.stopped_incarnations.append(running.incarnation)
         self.network.detach(member.number)
         if (record := self.observer.ledger.members.get(member.number)) is not None:
             record.leads = 0  # the next start shows which in-flight writes reached the disk
@@ -211,29 +211,29 @@ class World:
                 answer.set_exception(OutcomeUnknown("the connection was lost"))
         running.requests.clear()
 
-    def _ended(self, member: Member, running: Running, task: "asyncio.Task[Any]") -> None:
+    def _ended(self, member: Member, running: Process, task: "asyncio.Task[Any]") -> None:
         """Handle a member that stopped on its own, and fail the run unless an injected fault explains it."""
         if member.running is not running:
             return
         error = task.exception() if not task.cancelled() else None
-        found = reasons(error) if error is not None else []
+        found = leaf_errors(error) if error is not None else []
         self.note(f"end {member.name} {[type(one).__name__ for one in found]}")
-        self.watcher.ended(self.loop.now, member.name, found)
+        self.tracer.ended(self.loop.now, member.name, found)
         for one in found:
             if not is_expected(one):
                 self.fail(check_of(one), f"{member.name}: {describe_error(one)}")
-            elif isinstance(one, DAMAGE) and not member.rotten:
+            elif isinstance(one, CORRUPTION_ERRORS) and not member.corrupted:
                 self.fail("refused start", f"{member.name} reported corruption on an intact disk: {one}")
             elif isinstance(one, MemberRefused) and not member.wiped:
                 self.fail(
                     "refused start", f"{member.name} was rejected although its disk was not wiped: {one}"
                 )
         self._going_down(member)
-        self._bury(member)
+        self._stop(member)
         # Only the process has exited, so its unsynced writes survive.
         member.disk = member.disk.kill()
         self._set_disk(member)
-        refuses = running.node is None and any(isinstance(one, DAMAGE) for one in found)
+        refuses = running.node is None and any(isinstance(one, CORRUPTION_ERRORS) for one in found)
         if refuses or any(isinstance(one, MemberRemoved) for one in found):
             member.gone = str(found[0])  # other errors may be gone after a restart
 
@@ -245,7 +245,7 @@ class World:
             if action in ("sync", "sync directory"):
                 hung = max(0.0, member.hung_until - self.loop.now)
                 return hung + (speed.shortest + random.random() * span) * member.slowness
-            return speed.shortest * QUICK if action in CHANGES else 0.0
+            return speed.shortest * WRITE_LATENCY_RATIO if action in WRITE_CALLS else 0.0
 
         disk.delay = delay
 
@@ -261,7 +261,7 @@ class World:
             initial_cluster={name: (peer_url(int(name[1:])),)},
             initial_advertise_peer_urls=(peer_url(int(name[1:])),),
             advertise_client_urls=(f"http://{name}:2379",),
-            experimental_watch_progress_notify_interval=PROGRESS,
+            experimental_watch_progress_notify_interval=PROGRESS_NOTIFY_INTERVAL,
             max_learners=100,  # the scenario decides how many learners there are
             **settings,
         )
@@ -271,7 +271,7 @@ class World:
         ledger = self.observer.ledger
         return ledger.configuration_at(len(ledger.committed)).voters
 
-    def electorates(self, members: Iterable[int]) -> list[tuple[int, ...]]:
+    def voter_sets(self, members: Iterable[int]) -> list[tuple[int, ...]]:
         """Return the committed voter set, and every uncommitted one in the logs of ``members``.
 
         A configuration takes effect as soon as it is appended (thesis §4.1), so uncommitted ones count too.
@@ -298,7 +298,9 @@ class World:
         error.
         """
         answer: asyncio.Future[Any] = self.loop.create_future()
-        self.loop.call_world_at(self.loop.now + CLIENT_SECONDS, self._deliver, member, message, answer)
+        self.loop.call_world_at(
+            self.loop.now + CLIENT_LATENCY_SECONDS, self._deliver, member, message, answer
+        )
         return await answer
 
     def _deliver(self, member: Member, message: Any, answer: "asyncio.Future[Any]") -> None:
@@ -311,14 +313,14 @@ class World:
             return
 
         def back(task: "asyncio.Task[Any]", error: BaseException | None) -> None:
-            self.loop.call_world_at(self.loop.now + CLIENT_SECONDS, _pass_on, task, error, answer)
+            self.loop.call_world_at(self.loop.now + CLIENT_LATENCY_SECONDS, _complete, task, error, answer)
 
-        task = self._begin(running, running.services.serve(message), answer, back)
-        if isinstance(message, WAITING):
+        task = self._spawn(running, running.services.serve(message), answer, back)
+        if isinstance(message, BLOCKING_REQUESTS):
 
             def gone(answer: "asyncio.Future[Any]") -> None:
                 if answer.cancelled():
-                    self.loop.call_world_at(self.loop.now + CLIENT_SECONDS, task.cancel)
+                    self.loop.call_world_at(self.loop.now + CLIENT_LATENCY_SECONDS, task.cancel)
 
             answer.add_done_callback(gone)
 
@@ -329,8 +331,10 @@ class World:
         The iterator raises NotSent if the member is down, OutcomeUnknown if the connection is lost, or the
         service's error.
         """
-        stream = Stream(self.loop, CLIENT_SECONDS)
-        self.loop.call_world_at(self.loop.now + CLIENT_SECONDS, self._open_watch, member, request, stream)
+        stream = Stream(self.loop, CLIENT_LATENCY_SECONDS)
+        self.loop.call_world_at(
+            self.loop.now + CLIENT_LATENCY_SECONDS, self._open_watch, member, request, stream
+        )
         try:
             async with aclosing(stream.responses()) as responses:
                 yield responses
@@ -346,25 +350,27 @@ class World:
             return
 
         def ended(task: "asyncio.Task[Any]", error: BaseException | None) -> None:
-            self.loop.call_world_at(self.loop.now + CLIENT_SECONDS, _pass_on, task, error, stream.over)
+            self.loop.call_world_at(
+                self.loop.now + CLIENT_LATENCY_SECONDS, _complete, task, error, stream.over
+            )
 
-        task = self._begin(running, running.services.feed(request, stream.send), stream.over, ended)
+        task = self._spawn(running, running.services.feed(request, stream.send), stream.over, ended)
         stream.over.add_done_callback(
-            lambda over: self.loop.call_world_at(self.loop.now + CLIENT_SECONDS, task.cancel)
+            lambda over: self.loop.call_world_at(self.loop.now + CLIENT_LATENCY_SECONDS, task.cancel)
         )
 
-    async def _in(self, running: Running, work: Coroutine[Any, Any, Any]) -> Any:
+    async def _call(self, running: Process, work: Coroutine[Any, Any, Any]) -> Any:
         """Run ``work`` in a member and return its result. Raises OutcomeUnknown if the member stops first."""
         answer: asyncio.Future[Any] = self.loop.create_future()
-        self._begin(running, work, answer, lambda task, error: _pass_on(task, error, answer))
+        self._spawn(running, work, answer, lambda task, error: _complete(task, error, answer))
         try:
             return await answer
         finally:
             running.requests.pop(answer, None)
 
-    def _begin(
+    def _spawn(
         self,
-        running: Running,
+        running: Process,
         work: Coroutine[Any, Any, Any],
         answer: "asyncio.Future[Any]",
         then: Callable[["asyncio.Task[Any]", BaseException | None], None],
@@ -404,22 +410,22 @@ class World:
         if running is None or running.node is None:
             raise PeerUnavailable(f"member {member} is down")
         try:
-            return await self._in(running, work(running.node))
+            return await self._call(running, work(running.node))
         except OutcomeUnknown as error:
             raise PeerUnavailable(f"member {member} went down") from error
 
-    async def ask_node(self, member: Member, work: Coroutine[Any, Any, Any]) -> Any:
+    async def call_in(self, member: Member, work: Coroutine[Any, Any, Any]) -> Any:
         """Run ``work`` in a running member and return its result.
 
         Raises OutcomeUnknown if the member stops first, or the error of ``work``.
         """
         assert member.running is not None, f"{member.name} is down"
-        return await self._in(member.running, work)
+        return await self._call(member.running, work)
 
     def run_in(self, member: Member, work: Callable[[], Coroutine[Any, Any, Any]], name: str) -> None:
         """Start ``work`` in a running member without waiting for it."""
         assert member.running is not None, f"{member.name} is down"
-        task = self.loop.spawn(member.running.incarnation, _quietly(work), name)
+        task = self.loop.spawn(member.running.incarnation, _ignore_injected_errors(work), name)
 
         def done(task: "asyncio.Task[None]") -> None:
             error = None if task.cancelled() else task.exception()
@@ -430,13 +436,13 @@ class World:
 
     # ---------------------------------------------------------------- digest and events
 
-    def _witness(self, source: int, target: int, frame: bytes) -> None:
+    def _on_frame(self, source: int, target: int, frame: bytes) -> None:
         self._digest.update(_ARRIVAL.pack(source, target, self.loop.now) + frame)
 
-    def _told(self, member: Member, event: Event) -> None:
+    def _on_event(self, member: Member, event: Event) -> None:
         self.note(f"{member.name} {event!r}")
         self.marks[type(event).__name__] += 1
-        self.watcher.happened(self.loop.now, member.name, event)
+        self.tracer.happened(self.loop.now, member.name, event)
         for listener in self.listeners:
             listener(self.loop.now, member.name, event)
 
@@ -468,7 +474,7 @@ def describe_error(error: BaseException, *, located: bool = True) -> str:
     return f"unexpected exception {text}"
 
 
-async def _quietly(work: Callable[[], Coroutine[Any, Any, Any]]) -> None:
+async def _ignore_injected_errors(work: Callable[[], Coroutine[Any, Any, Any]]) -> None:
     """Await ``work``, ignoring errors that injected faults can cause."""
     try:
         await work()
@@ -476,7 +482,7 @@ async def _quietly(work: Callable[[], Coroutine[Any, Any, Any]]) -> None:
         return
 
 
-def _pass_on(task: "asyncio.Task[Any]", error: BaseException | None, answer: "asyncio.Future[Any]") -> None:
+def _complete(task: "asyncio.Task[Any]", error: BaseException | None, answer: "asyncio.Future[Any]") -> None:
     if answer.done():
         return
     if task.cancelled():

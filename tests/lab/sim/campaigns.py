@@ -20,7 +20,7 @@ PAGE = Path(__file__).parents[3] / "docs" / "campaigns.md"
 FIRST = 10_000_000
 """The first seed. No other campaign on the page used seeds from this range."""
 
-AT_ONCE = 200
+BATCH_SEEDS = 200
 _TABLE = re.compile(r"(\n## One state\n.*?\n\|[-|]+\|\n)((?:\|[^\n]*\n)*)", re.S)
 
 
@@ -64,7 +64,7 @@ def rows_of(page: str) -> list[Row]:
     return rows
 
 
-def entered(row: Row, page: str) -> str:
+def with_row(row: Row, page: str) -> str:
     """Return the page with this row, replacing any row for the same sources."""
     rows = {one.sources: one for one in (*rows_of(page), row)}
     return _TABLE.sub(lambda table: table[1] + "".join(map(str, rows.values())), page)
@@ -77,7 +77,7 @@ def sources_of_a_run() -> str:
     return digest({str(module.__file__) for module in modules})
 
 
-def main(words: list[str]) -> int:
+def main(argv: list[str]) -> int:
     """Run seeds, and return the exit code."""
     parser = argparse.ArgumentParser(prog="python -m tests.lab.sim.campaigns", description=__doc__)
     parser.add_argument("--seeds", type=int, default=20_000, metavar="N", help="in all (default: 20000)")
@@ -85,7 +85,7 @@ def main(words: list[str]) -> int:
     parser.add_argument(
         "--jobs", type=int, default=os.cpu_count(), metavar="N", help="seeds to run in parallel"
     )
-    arguments = parser.parse_args(words)
+    arguments = parser.parse_args(argv)
     end = time.monotonic() + 60 * arguments.minutes
     sources = sources_of_a_run()
     row = next(
@@ -94,12 +94,12 @@ def main(words: list[str]) -> int:
     with local_executor(arguments.jobs) as executor:
         while row.runs < arguments.seeds and time.monotonic() < end:
             first = FIRST + row.runs
-            seeds = range(first, first + min(AT_ONCE, arguments.seeds - row.runs))
+            seeds = range(first, first + min(BATCH_SEEDS, arguments.seeds - row.runs))
             totals = Totals()
             for result in run_seeds(Job(), iter(seeds), executor, arguments.jobs + 1, keep_going=True):
                 totals.add(result)
             row = row.after(totals)
-            PAGE.write_text(entered(row, PAGE.read_text(encoding="utf-8")), encoding="utf-8")
+            PAGE.write_text(with_row(row, PAGE.read_text(encoding="utf-8")), encoding="utf-8")
             sys.stdout.write(str(row))
             sys.stdout.flush()
     return row.failed != "none"

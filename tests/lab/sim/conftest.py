@@ -4,13 +4,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.sim.stage import Stage
+from tests.lab.sim.stage import SimCluster
 
 
 @pytest.fixture
-def stage() -> Iterator[Stage]:
+def cluster() -> Iterator[SimCluster]:
     """A running cluster of three members with a leader."""
-    one = Stage()
+    one = SimCluster()
     one.leader()
     yield one
     one.close()

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Heal, Scenario
-from raftkv.lab.sim.search.generate import draw_scenario, profile_named
+from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from tests.lab.sim.pythons import Python, installed_pythons, this_python, versions
 
 ROOT = Path(__file__).parents[3]
@@ -31,7 +31,7 @@ SHORT_SECONDS = 4.0
 
 def scenario_of(seed: int, *, short: bool) -> Scenario:
     """Return a seed's scenario, optionally shortened to ``SHORT_SECONDS``."""
-    scenario = draw_scenario(seed, profile_named("default"))
+    scenario = generate_scenario(seed, profile_named("default"))
     if not short or scenario.heal is None:
         return scenario
     return replace(
@@ -100,13 +100,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
             sys.stdout.write(digest_of(seed, short=options.short) + "\n")
             sys.stdout.flush()
         return 0
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         pythons = [Python(name, shutil.which(name) or name) for name in options.pythons]
         if options.installed:
-            pythons += [this_python(), *installed_pythons(Path(folder))]
+            pythons += [this_python(), *installed_pythons(Path(directory))]
         found = compare(seeds, [this_python(), *pythons], short=options.short)
-    said = f"{len(seeds)} seeds, compared with {versions(pythons)}: {len(found)} differ\n"
-    sys.stdout.write("".join(line + "\n" for line in found) + said)
+    summary = f"{len(seeds)} seeds, compared with {versions(pythons)}: {len(found)} differ\n"
+    sys.stdout.write("".join(line + "\n" for line in found) + summary)
     return 1 if found else 0
 
 

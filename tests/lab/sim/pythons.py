@@ -44,9 +44,9 @@ def this_python() -> Python:
     return Python(".".join(map(str, sys.version_info[:3])), sys.executable)
 
 
-def installed_pythons(folder: Path) -> list[Python]:
-    """Return one interpreter per other supported version, with dependencies installed under ``folder``."""
-    return [with_packages(python, folder / python.version) for python in other_pythons()]
+def installed_pythons(directory: Path) -> list[Python]:
+    """Return one interpreter per other supported version, with dependencies installed under ``directory``."""
+    return [with_packages(python, directory / python.version) for python in other_pythons()]
 
 
 def other_pythons() -> list[Python]:
@@ -72,7 +72,7 @@ def installed(minor: str) -> Python | None:
             return Python(found, str(path))
         # A version manager creates shims for all its versions, including inactive ones.
         if path.parent.name != "shims":
-            broken.append(f"{path} exists but does not work as Python {minor}: {told(done)}")
+            broken.append(f"{path} exists but does not work as Python {minor}: {describe_exit(done)}")
     if broken:
         raise BrokenPython("\n".join(broken))
     return None
@@ -80,8 +80,8 @@ def installed(minor: str) -> Python | None:
 
 def on_path(name: str) -> list[Path]:
     """Return every executable with this name, in PATH order."""
-    folders = [Path(folder) for folder in os.environ.get("PATH", "").split(os.pathsep) if folder]
-    return [folder / name for folder in folders if os.access(folder / name, os.X_OK)]
+    directories = [Path(directory) for directory in os.environ.get("PATH", "").split(os.pathsep) if directory]
+    return [directory / name for directory in directories if os.access(directory / name, os.X_OK)]
 
 
 def of_pyenv(minor: str) -> list[Path]:
@@ -90,28 +90,30 @@ def of_pyenv(minor: str) -> list[Path]:
         return []
     done = run(["pyenv", "root"], STARTUP_SECONDS)
     if done.returncode != 0:
-        raise BrokenPython(f"'pyenv root' failed: {told(done)}")
+        raise BrokenPython(f"'pyenv root' failed: {describe_exit(done)}")
     release = re.compile(re.escape(minor) + r"\.(\d+)")
-    folders = Path(done.stdout.strip(), "versions").glob(f"{minor}.*")
-    releases = sorted((int(fit[1]), folder) for folder in folders if (fit := release.fullmatch(folder.name)))
-    return [folder / "bin" / f"python{minor}" for _, folder in reversed(releases)]
+    directories = Path(done.stdout.strip(), "versions").glob(f"{minor}.*")
+    releases = sorted(
+        (int(fit[1]), directory) for directory in directories if (fit := release.fullmatch(directory.name))
+    )
+    return [directory / "bin" / f"python{minor}" for _, directory in reversed(releases)]
 
 
-def with_packages(python: Python, folder: Path) -> Python:
+def with_packages(python: Python, directory: Path) -> Python:
     """Install the simulator's dependencies for an interpreter into a new directory, in the same versions.
 
     This uses the current interpreter's pip, because many system Pythons have neither pip nor venv.
     """
     wanted = [f"{name}=={version(name)}" for name in NEEDED]
-    pip = [sys.executable, "-m", "pip", "--python", python.executable, "install", "--target", str(folder)]
+    pip = [sys.executable, "-m", "pip", "--python", python.executable, "install", "--target", str(directory)]
     options = ["--quiet", "--no-input", "--disable-pip-version-check", "--no-deps"]
     done = run([*pip, *options, *wanted], INSTALL_SECONDS, PIP_REQUIRE_VIRTUALENV="0", PIP_USER="0")
     if done.returncode != 0:
         raise BrokenPython(
             f"Python {python.version} is installed ({python.executable}) but can't be compared:"
-            f" pip did not install {' '.join(wanted)} for it: {told(done)}"
+            f" pip did not install {' '.join(wanted)} for it: {describe_exit(done)}"
         )
-    return python._replace(packages=folder)
+    return python._replace(packages=directory)
 
 
 def run(command: list[str], seconds: float, **settings: str) -> subprocess.CompletedProcess[str]:
@@ -131,6 +133,6 @@ def run(command: list[str], seconds: float, **settings: str) -> subprocess.Compl
         return subprocess.CompletedProcess(command, -1, "", str(error))
 
 
-def told(done: subprocess.CompletedProcess[str]) -> str:
+def describe_exit(done: subprocess.CompletedProcess[str]) -> str:
     """Return a command's exit code and the end of its output."""
     return f"exit code {done.returncode}\n{(done.stdout + done.stderr).strip()[-1500:]}"

@@ -4,14 +4,14 @@ import asyncio
 from collections.abc import Callable
 
 from raftkv.lab.sim.driver import Driver
-from raftkv.lab.sim.loop import SimLoop, bury
+from raftkv.lab.sim.loop import SimLoop, close_tasks
 from raftkv.lab.sim.members import Member
 from raftkv.lab.sim.scenario import Operation, Scenario, parse_scenario
 from raftkv.lab.sim.world import World
 from raftkv.raft import Role
 
 
-class Stage:
+class SimCluster:
     """Running members and a driver. ``play`` executes scenario lines immediately."""
 
     def __init__(self, scenario: Scenario | None = None) -> None:
@@ -28,9 +28,9 @@ class Stage:
             member.disk.crash()
             if member.running is not None:
                 self.loop.end(member.running.incarnation)
-                self.world.graveyard.append(member.running.incarnation)
-        for incarnation in self.world.graveyard:
-            bury(incarnation)
+                self.world.stopped_incarnations.append(member.running.incarnation)
+        for incarnation in self.world.stopped_incarnations:
+            close_tasks(incarnation)
         asyncio.set_event_loop(None)
         self.loop.close()
 
@@ -41,7 +41,7 @@ class Stage:
         for line in lines:
             scenario = parse_scenario(f"# raftkv scenario 1\nat 0 {line}\n")
             for fault in scenario.faults:
-                self.driver.let_happen(fault)
+                self.driver.inject(fault)
             for operation in scenario.operations:
                 self.ask(operation)
 

@@ -7,15 +7,15 @@ import pytest
 from raftkv.lab.mutants.catalogue import mutant_named
 from raftkv.lab.mutants.mutant import installed
 from raftkv.lab.sim import healing
-from raftkv.lab.sim.healing import can_go_on
+from raftkv.lab.sim.healing import has_majority
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Heal, Operation, Scenario, format_scenario, parse_scenario
 from raftkv.lab.sim.search.edits import in_order
-from raftkv.lab.sim.search.generate import draw_scenario, profile_named
+from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.lab.sim.search.shrink import Limits, shrink
-from raftkv.lab.sim.world import Broken
+from raftkv.lab.sim.world import CheckFailed
 from raftkv.server.state.machine import Machine
-from tests.lab.sim.stage import Stage
+from tests.lab.sim.stage import SimCluster
 
 CLIENTS = tuple(
     Operation(
@@ -85,23 +85,23 @@ def test_majority_is_spared_without_beyond_repair() -> None:
 
 
 def test_beyond_repair_scenario_replays_from_its_text() -> None:
-    one = draw_scenario(1, profile_named("beyond"))
+    one = generate_scenario(1, profile_named("beyond"))
     first, again = run_scenario(one), run_scenario(parse_scenario(format_scenario(one)))
     assert (first.digest, first.note) == (again.digest, again.note)
 
 
 def test_only_corruption_excuses_a_missing_majority() -> None:
-    stage = Stage(Scenario(beyond_repair=True))
-    stage.leader()
-    members = [stage.member(number) for number in (1, 2, 3)]
+    cluster = SimCluster(Scenario(beyond_repair=True))
+    cluster.leader()
+    members = [cluster.member(number) for number in (1, 2, 3)]
     members[0].gone = members[1].gone = "refused"
-    with pytest.raises(Broken, match="no majority of") as broken:
-        can_go_on(stage.world, stage.world.scenario, members[2:])
+    with pytest.raises(CheckFailed, match="no majority of") as broken:
+        has_majority(cluster.world, cluster.world.scenario, members[2:])
     assert broken.value.check == "liveness of members" and "n2: refused" in broken.value.detail
-    members[0].rotten = True
-    assert not can_go_on(stage.world, stage.world.scenario, members[2:])
-    assert can_go_on(stage.world, stage.world.scenario, members[1:])
-    stage.close()
+    members[0].corrupted = True
+    assert not has_majority(cluster.world, cluster.world.scenario, members[2:])
+    assert has_majority(cluster.world, cluster.world.scenario, members[1:])
+    cluster.close()
 
 
 def test_member_that_hangs_at_startup_fails_the_run(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -21,7 +21,7 @@ from raftkv.lab.sim.search import campaign
 from raftkv.lab.sim.search.campaign import (
     FAULTS,
     RECOVERY,
-    InThisThread,
+    InlineExecutor,
     Job,
     Totals,
     WorkersLost,
@@ -46,8 +46,8 @@ class Delayed(Executor):
     def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> "Future[Any]":
         future: Future[Any] = Future()
         self.submitted.append((args[1], future))
-        under_way = sum(not future.done() for _, future in self.submitted)
-        if under_way == 3:  # the tests' in-flight limit
+        in_flight = sum(not future.done() for _, future in self.submitted)
+        if in_flight == 3:  # the tests' in-flight limit
             self.finish()
         return future
 
@@ -71,22 +71,22 @@ def test_results_arrive_in_completion_order_within_the_in_flight_limit() -> None
 
 
 def test_every_seed_is_run_once() -> None:
-    assert seeds_of(run_seeds(FAST, iter(range(5)), InThisThread(), 1, keep_going=True)) == [0, 1, 2, 3, 4]
+    assert seeds_of(run_seeds(FAST, iter(range(5)), InlineExecutor(), 1, keep_going=True)) == [0, 1, 2, 3, 4]
 
 
 def test_the_first_failure_ends_the_campaign() -> None:
-    assert seeds_of(run_seeds(FAST, count(7), InThisThread(), 1)) == [7]
+    assert seeds_of(run_seeds(FAST, count(7), InlineExecutor(), 1)) == [7]
 
 
 def test_keep_going_reports_every_failure() -> None:
-    results = list(run_seeds(FAST, iter(range(3)), InThisThread(), 1, keep_going=True))
+    results = list(run_seeds(FAST, iter(range(3)), InlineExecutor(), 1, keep_going=True))
     assert [result.check for result in results] == ["rule sent_term_is_durable"] * 3
 
 
 def test_exception_in_a_run_is_a_failure_of_its_seed() -> None:
     """A bug in the simulator must not hide which seed triggers it."""
     broken = Job("calm", core="tests.raft.overrides:OVERRIDES_THAT_ARE_NOT")
-    (result,) = run_seeds(broken, iter([4]), InThisThread(), 1)
+    (result,) = run_seeds(broken, iter([4]), InlineExecutor(), 1)
     assert (result.seed, result.check) == (4, "simulator")
     assert result.detail.startswith("--core ")
 
@@ -104,7 +104,7 @@ def test_dead_workers_end_the_campaign() -> None:
 
 def test_worker_processes_give_the_same_digests() -> None:
     """Each process has its own hash seed."""
-    here = {one.seed: one.digest for one in run_seeds(Job(), iter(range(2)), InThisThread(), 1)}
+    here = {one.seed: one.digest for one in run_seeds(Job(), iter(range(2)), InlineExecutor(), 1)}
     with local_executor(2) as pool:
         there = {one.seed: one.digest for one in run_seeds(Job(), iter(range(2)), pool, 3)}
     assert here == there
@@ -113,7 +113,7 @@ def test_worker_processes_give_the_same_digests() -> None:
 
 def test_dask_cluster_gives_the_same_digests() -> None:
     here = {
-        one.seed: one.digest for one in run_seeds(FAST, iter(range(4)), InThisThread(), 1, keep_going=True)
+        one.seed: one.digest for one in run_seeds(FAST, iter(range(4)), InlineExecutor(), 1, keep_going=True)
     }
     with (
         LocalCluster(  # type: ignore[no-untyped-call]
@@ -172,7 +172,7 @@ def test_totals_are_sums() -> None:
 def test_fault_kinds_that_never_fired_are_listed() -> None:
     """``FAULTS`` covers every scenario fault and every partition shape."""
     driver = Driver(World(Scenario(), loop := SimLoop()))
-    assert {*FAULTS} == {*driver._verbs, *PARTITIONS.values()} - {RECOVERY}
+    assert {*FAULTS} == {*driver._handlers, *PARTITIONS.values()} - {RECOVERY}
     loop.close()
     totals = Totals()
     totals.add(Result(1, marks={"fault ring": 1, "fault crash": 2, "fault start": 2}))
@@ -218,7 +218,7 @@ def test_core_is_spared_faults_that_it_does_not_support() -> None:
     whole, job = Job(), Job(core="raftkv.classroom.exercises.ex14_cluster.solution:MyRaft")
     drawn = [{fault.kind for seed in range(9) for fault in one.scenario(seed).faults} for one in (whole, job)]
     assert {"snapshot", "transfer"} <= drawn[0]
-    assert drawn[1] == drawn[0] - campaign.ASKS_FOR.keys()
+    assert drawn[1] == drawn[0] - campaign.REQUIRED_PART.keys()
     result = campaign.run_seed(job, 3)
     assert result.passed, result.detail
 

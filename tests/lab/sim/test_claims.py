@@ -6,13 +6,13 @@ import pytest
 
 from raftkv.lab.mutants.catalogue import mutant_named
 from raftkv.lab.mutants.mutant import installed
-from raftkv.lab.sim.durability import CHECK, Claims
+from raftkv.lab.sim.durability import CHECK, DurabilityCheck
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.raft import Message
 from raftkv.raft.messages import AppendEntriesReply, Heartbeat, RequestPreVote, RequestVote, RequestVoteReply
 from raftkv.server.node.writer import Writer
-from tests.lab.sim.stage import Stage
+from tests.lab.sim.stage import SimCluster
 
 
 def ack(term: int, index: int) -> Message:
@@ -36,13 +36,13 @@ CLAIMS: list[tuple[Callable[[int, int, int], Message], bool]] = [
 
 
 @pytest.mark.parametrize("number", range(len(CLAIMS)))
-def test_message_may_claim_only_what_is_on_disk(stage: Stage, number: int) -> None:
-    node = stage.member(1).node
+def test_message_may_claim_only_what_is_on_disk(cluster: SimCluster, number: int) -> None:
+    node = cluster.member(1).node
     assert node is not None
     message, is_true = CLAIMS[number]
-    claims = Claims(stage.world)
-    claims.leaves(message(*node.wal.hard_state[:2], node.wal.last_index))
-    assert [one.check for one in stage.world.broken] == ([] if is_true else [CHECK])
+    durability = DurabilityCheck(cluster.world)
+    durability.on_send(message(*node.wal.hard_state[:2], node.wal.last_index))
+    assert [one.check for one in cluster.world.failures] == ([] if is_true else [CHECK])
 
 
 def test_a_node_that_sends_before_it_saves_is_caught() -> None:

@@ -20,7 +20,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.replay.file import RecordFile
 from raftkv.lab.replay.recorder import RecordedCore
 from raftkv.lab.sim.run import Result, run_scenario
-from raftkv.lab.sim.search.generate import draw_scenario, profile_named
+from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.raft import HardState, bootstrap_entry, make_core
 from raftkv.trace import discard
 
@@ -123,7 +123,7 @@ def test_interrupted_campaign_prints_its_summary(
 
 
 def test_a_seed_is_replayed_with_its_digest(capsys: pytest.CaptureFixture[str]) -> None:
-    digest = run_scenario(draw_scenario(4, profile_named("calm"))).digest
+    digest = run_scenario(generate_scenario(4, profile_named("calm"))).digest
     assert main(["sim", "replay", "4", "--profile", "calm", "--json"]) == 0
     (verdict,) = lines_of(capsys.readouterr().out)
     assert (verdict["seed"], verdict["verdict"], verdict["digest"]) == (4, "pass", digest)
@@ -166,11 +166,11 @@ def test_truncated_record_is_reported(capsys: pytest.CaptureFixture[str], tmp_pa
     whole = file.read_bytes()
     file.write_bytes(whole[: len(whole) - 5])
     assert main(["sim", "replay", "--record", str(file)]) == 0
-    told = capsys.readouterr().out
-    assert "all 100 calls replayed, bit for bit as recorded\n  the file ends within the next record" in told
+    output = capsys.readouterr().out
+    assert "all 100 calls replayed, bit for bit as recorded\n  the file ends within the next record" in output
     assert main(["sim", "replay", "--record", str(file), "--json"]) == 0
     (verdict,) = lines_of(capsys.readouterr().out)
-    assert f"of which it has {verdict['incomplete_bytes']} bytes" in told
+    assert f"of which it has {verdict['incomplete_bytes']} bytes" in output
 
 
 def test_html_is_rejected_for_a_record(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:

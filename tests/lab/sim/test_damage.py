@@ -11,8 +11,15 @@ import pytest
 
 from raftkv.errors import ConfigError, SnapshotDamaged, StorageCorrupt
 from raftkv.lab.sim.checks import Replay
-from raftkv.lab.sim.damage import MIN_ROTTEN_BYTES, MOST_SECTORS, WAYS, damage, last_save, rot
-from raftkv.lab.sim.disk import SECTOR, SimDisk
+from raftkv.lab.sim.damage import (
+    DAMAGE_KINDS,
+    MAX_ZEROED_SECTORS,
+    MIN_ROT_SEGMENT_BYTES,
+    damage,
+    last_batch,
+    rot,
+)
+from raftkv.lab.sim.disk import SECTOR_BYTES, SimDisk
 from raftkv.lab.sim.members import LOG, SEGMENT_BYTES, SNAPSHOTS
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.raft import Configuration
@@ -20,24 +27,24 @@ from raftkv.server.node.snapshots.restore import restore
 from raftkv.server.storage import recovery
 from raftkv.server.storage.snapshots import SnapshotFolder
 from raftkv.server.storage.wal import Wal
-from tests.lab.sim.stage import Stage
+from tests.lab.sim.stage import SimCluster
 
 OUTCOMES = ("", "nothing", "all", "sectors", "torn")
 
 
 def disks_of(seed: int, puts: int, snapshot_count: int, outcome: str) -> list[SimDisk]:
     """Return the disks of a cluster that crashed in the middle of a write."""
-    stage = Stage(Scenario(seed=seed, options={"snapshot-count": str(snapshot_count)}))
-    stage.leader()
-    stage.run(0.5)
+    cluster = SimCluster(Scenario(seed=seed, options={"snapshot-count": str(snapshot_count)}))
+    cluster.leader()
+    cluster.run(0.5)
     random = Random(seed)
     for number in range(puts):
-        stage.play(f"c1 via n1 put k{number % 7} v{number}{'x' * random.choice((1, 10, 400, 700))}")
+        cluster.play(f"c1 via n1 put k{number % 7} v{number}{'x' * random.choice((1, 10, 400, 700))}")
     for name in ("n1", "n2", "n3"):
-        stage.play(f"crash {name} {outcome} writing" if outcome else f"kill {name}")
-    stage.wait_for(lambda: all(member.running is None for member in stage.world.members.values()))
-    disks = [member.disk.kill() for member in stage.world.members.values()]
-    stage.close()
+        cluster.play(f"crash {name} {outcome} writing" if outcome else f"kill {name}")
+    cluster.wait_for(lambda: all(member.running is None for member in cluster.world.members.values()))
+    disks = [member.disk.kill() for member in cluster.world.members.values()]
+    cluster.close()
     return disks
 
 
@@ -47,8 +54,8 @@ def disk() -> SimDisk:
     return disks_of(1, 300, 60, "all")[0]
 
 
-def files(disk: SimDisk, folder: str) -> dict[str, bytes]:
-    return {name: bytes(inode.live) for name, inode in disk.names.items() if name.startswith(folder)}
+def files(disk: SimDisk, directory: str) -> dict[str, bytes]:
+    return {name: bytes(inode.live) for name, inode in disk.names.items() if name.startswith(directory)}
 
 
 def test_fixture_disk_has_several_segments_and_snapshots(disk: SimDisk) -> None:
@@ -56,15 +63,15 @@ def test_fixture_disk_has_several_segments_and_snapshots(disk: SimDisk) -> None:
 
 
 @pytest.mark.parametrize("where", ["wal", "snapshot"])
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("way", DAMAGE_KINDS)
 def test_exactly_one_file_is_corrupted_durably_as_requested(disk: SimDisk, where: str, way: str) -> None:
-    folder = LOG if where == "wal" else SNAPSHOTS
+    directory = LOG if where == "wal" else SNAPSHOTS
     for seed in range(30):
         after = disk.kill()
-        told = damage(after, where, way, Random(seed))
-        hit = told.split()[1]
-        before, now = files(disk, folder), files(after, folder)
-        assert told.startswith(way) and [name for name in before if now.get(name) != before[name]] == [hit]
+        output = damage(after, where, way, Random(seed))
+        hit = output.split()[1]
+        before, now = files(disk, directory), files(after, directory)
+        assert output.startswith(way) and [name for name in before if now.get(name) != before[name]] == [hit]
         if way == "gone":
             assert hit not in after.names and hit not in after.durable_names
             continue
@@ -76,7 +83,7 @@ def test_exactly_one_file_is_corrupted_durably_as_requested(disk: SimDisk, where
                 assert len(old) == len(new) and [(old[at] ^ new[at]).bit_count() for at in changed] == [1]
             case "zero":
                 assert len(old) == len(new) and not any(new[at] for at in changed)
-                assert changed[-1] // SECTOR - changed[0] // SECTOR < MOST_SECTORS
+                assert changed[-1] // SECTOR_BYTES - changed[0] // SECTOR_BYTES < MAX_ZEROED_SECTORS
             case _:
                 assert len(new) < len(old) and changed == []
 
@@ -85,7 +92,7 @@ def test_exactly_one_file_is_corrupted_durably_as_requested(disk: SimDisk, where
 def test_last_wal_batch_is_never_corrupted(disk: SimDisk, way: str) -> None:
     """Without that batch, no store could distinguish corruption from a torn tail."""
     segments = sorted(name for name in disk.names if name.endswith(".wal"))
-    number, start = last_save(disk, segments)
+    number, start = last_batch(disk, segments)
     path = segments[number]
     saved = bytes(disk.content(path))[start:]
     assert saved.rstrip(b"\0") and not any(any(disk.content(later)) for later in segments[number + 1 :])
@@ -102,12 +109,12 @@ def test_rot_stays_before_the_last_batch_even_if_a_torn_one_is_longer(disk: SimD
     """Regression: with seed 3000016, lease reads and mutant R7, the flip hit the last saved vote."""
     after = disk.kill()
     segments = sorted(name for name in after.names if name.endswith(".wal"))
-    number, start = last_save(after, segments)
+    number, start = last_batch(after, segments)
     content = after.content(path := segments[number])
     assert start > 0
     end = len(bytes(content).rstrip(b"\0"))
-    content[end:] = b"torn" * max(end, MIN_ROTTEN_BYTES)
-    assert last_save(after, segments) == (number, start)
+    content[end:] = b"torn" * max(end, MIN_ROT_SEGMENT_BYTES)
+    assert last_batch(after, segments) == (number, start)
     saved, before = bytes(content[start:]), bytes(content[:start])
     for seed in range(50):
         assert path in rot(after, "wal", Random(seed))
@@ -124,7 +131,9 @@ def test_only_the_named_snapshot_is_corrupted(disk: SimDisk) -> None:
 
 
 def test_empty_disk_is_left_alone() -> None:
-    assert {damage(SimDisk(), where, way, Random(1)) for where in ("wal", "snapshot") for way in WAYS} == {""}
+    assert {
+        damage(SimDisk(), where, way, Random(1)) for where in ("wal", "snapshot") for way in DAMAGE_KINDS
+    } == {""}
 
 
 @pytest.mark.parametrize(("where", "way"), [("wal", "burn"), ("lock", "flip")])
@@ -149,11 +158,11 @@ class Content(NamedTuple):
 async def read(disk: SimDisk) -> Content:
     """Recover from a disk as a member does, and apply the whole log."""
     wal, recovered = await Wal.open(disk, LOG, segment_bytes=SEGMENT_BYTES)
-    folder = SnapshotFolder(disk, SNAPSHOTS)
+    directory = SnapshotFolder(disk, SNAPSHOTS)
     try:
-        restored = await restore(wal, recovered, folder, lambda _event: None)
+        restored = await restore(wal, recovered, directory, lambda _event: None)
     finally:
-        await folder.close()
+        await directory.close()
         await wal.close()
     replay = Replay(list(restored.entries), lambda _index: Configuration(()))
     replay.machine = restored.machine
@@ -176,7 +185,7 @@ async def judged(seeds: range, trials: int) -> AsyncIterator[str]:
 
 async def _judge_one(disk: SimDisk, sound: Content, random: Random) -> str:
     for _ in range(random.choice((1, 1, 2, 3, 5))):
-        damage(disk, random.choice(("wal", "wal", "snapshot")), random.choice(WAYS), random)
+        damage(disk, random.choice(("wal", "wal", "snapshot")), random.choice(DAMAGE_KINDS), random)
     try:
         return "right" if await read(disk) == sound else "wrong"
     except (StorageCorrupt, SnapshotDamaged):

@@ -49,14 +49,14 @@ def test_digests_are_equal_with_pure_python_msgpack(monkeypatch: pytest.MonkeyPa
 
 def test_nondeterminism_changes_the_digest(monkeypatch: pytest.MonkeyPatch) -> None:
     """Randomness that does not come from the seed shows in the digest, although all checks pass."""
-    honest = SimNetwork._carry
+    honest = SimNetwork._transmit
 
     def carry(self: SimNetwork, *arguments: object) -> None:
         if random.random() < 0.01:
             honest(self, *arguments)  # type: ignore[arg-type]
         honest(self, *arguments)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(SimNetwork, "_carry", carry)
+    monkeypatch.setattr(SimNetwork, "_transmit", carry)
     one, other = digest_of(3), digest_of(3)
     assert one.endswith("passed") and other.endswith("passed")
     assert differences([one], [other]) != []
@@ -65,10 +65,10 @@ def test_nondeterminism_changes_the_digest(monkeypatch: pytest.MonkeyPatch) -> N
 @pytest.fixture
 def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A directory that is alone on PATH, apart from /bin."""
-    folder = tmp_path / "bin"
-    folder.mkdir()
-    monkeypatch.setenv("PATH", f"{folder}:/bin")
-    return folder
+    directory = tmp_path / "bin"
+    directory.mkdir()
+    monkeypatch.setenv("PATH", f"{directory}:/bin")
+    return directory
 
 
 def put_program(path: Path, script: str) -> None:

@@ -10,11 +10,11 @@ import pytest
 
 from raftkv.errors import ConfigError
 from raftkv.lab.partitions import PARTITIONS
-from raftkv.lab.sim.damage import WAYS
+from raftkv.lab.sim.damage import DAMAGE_KINDS
 from raftkv.lab.sim.driver import Driver
 from raftkv.lab.sim.loop import SimLoop
 from raftkv.lab.sim.scenario import OFF, OTHERS, SAFETY_END, Scenario, format_scenario, parse_scenario
-from raftkv.lab.sim.search.generate import DEFAULT_KINDS, READS, draw_scenario, profile_named
+from raftkv.lab.sim.search.generate import DEFAULT_KINDS, READS, generate_scenario, profile_named
 from raftkv.lab.sim.world import World
 
 DEFAULT = profile_named("default")
@@ -24,9 +24,9 @@ QUIET = replace(DEFAULT, pause_seconds=60.0)
 
 
 @cache
-def drawn() -> list[Scenario]:
+def generated() -> list[Scenario]:
     """Return 200 scenarios, cached because generating them is slow."""
-    return [draw_scenario(seed, DEFAULT, nodes) for seed in range(100) for nodes in (3, 5)]
+    return [generate_scenario(seed, DEFAULT, nodes) for seed in range(100) for nodes in (3, 5)]
 
 
 def kinds_of(scenario: Scenario) -> frozenset[str]:
@@ -34,55 +34,55 @@ def kinds_of(scenario: Scenario) -> frozenset[str]:
 
 
 def test_same_seed_gives_the_same_scenario_and_other_seeds_differ() -> None:
-    assert draw_scenario(7, DEFAULT) == draw_scenario(7, DEFAULT)
-    assert len({format_scenario(scenario) for scenario in drawn()}) == len(drawn())
+    assert generate_scenario(7, DEFAULT) == generate_scenario(7, DEFAULT)
+    assert len({format_scenario(scenario) for scenario in generated()}) == len(generated())
 
 
 def test_every_scenario_round_trips_through_text() -> None:
     driver = Driver(World(Scenario(), loop := SimLoop()))
-    for scenario in drawn():
+    for scenario in generated():
         driver.check(scenario.faults)
         assert parse_scenario(format_scenario(scenario)) == scenario
     loop.close()
 
 
 def test_each_seed_enables_its_own_subset_of_fault_kinds() -> None:
-    count = Counter(kind for scenario in drawn() for kind in kinds_of(scenario))
-    assert all(0.05 < found / len(drawn()) < 0.95 for found in count.values()), count
-    assert len({kinds_of(scenario) for scenario in drawn()}) > len(drawn()) / 4
+    count = Counter(kind for scenario in generated() for kind in kinds_of(scenario))
+    assert all(0.05 < found / len(generated()) < 0.95 for found in count.values()), count
+    assert len({kinds_of(scenario) for scenario in generated()}) > len(generated()) / 4
 
 
 @pytest.mark.parametrize("kind", DEFAULT_KINDS)
 def test_each_kind_generates_faults_on_its_own(kind: str) -> None:
     """A kind that never produced a fault would be a gap in every campaign."""
     alone = replace(QUIET, kinds={kind: 1.0})
-    faults = [fault for seed in range(20) for fault in draw_scenario(seed, alone).faults]
+    faults = [fault for seed in range(20) for fault in generate_scenario(seed, alone).faults]
     assert faults and all(fault.at < SAFETY_END for fault in faults)
 
 
 def test_each_partition_is_counted_once_by_its_shape() -> None:
     """This holds even for a partition with many cuts, such as a flapping one."""
     alone = replace(DEFAULT, kinds={"partition": 1.0})
-    scenarios = [draw_scenario(seed, alone) for seed in range(10)]
+    scenarios = [generate_scenario(seed, alone) for seed in range(10)]
     kinds = Counter(kind for one in scenarios for kind in one.partitions.values() if kind)
     cuts = [fault for one in scenarios for fault in one.faults]
     assert {*kinds} == {*PARTITIONS.values()} and kinds.total() < len(cuts)
     assert all(fault in one.partitions for one in scenarios for fault in one.faults)
     driver = Driver(World(scenarios[0], loop := SimLoop()))
     for fault in scenarios[0].faults:
-        driver.let_happen(fault)
+        driver.inject(fault)
     begun = [kind for fault, kind in scenarios[0].partitions.items() if kind and fault in scenarios[0].faults]
     assert driver._world.marks == Counter(f"fault {kind}" for kind in begun)
     loop.close()
 
 
 def test_without_kinds_there_are_no_faults() -> None:
-    assert all(draw_scenario(seed, profile_named("calm")).faults == () for seed in range(20))
+    assert all(generate_scenario(seed, profile_named("calm")).faults == () for seed in range(20))
 
 
 def test_disabling_fault_kinds_changes_only_the_faults() -> None:
     """Each aspect has its own random stream."""
-    calm, faulty = (draw_scenario(5, profile_named(name)) for name in ("calm", "default"))
+    calm, faulty = (generate_scenario(5, profile_named(name)) for name in ("calm", "default"))
     assert (calm.operations, calm.network, calm.disk, calm.heal) == (
         faulty.operations,
         faulty.network,
@@ -92,14 +92,14 @@ def test_disabling_fault_kinds_changes_only_the_faults() -> None:
 
 
 def test_bit_rot_hits_only_a_fixed_minority() -> None:
-    for scenario in drawn():
-        rotten = {fault.words[0] for fault in scenario.faults if fault.kind == "rot"}
-        assert len(rotten) <= (scenario.nodes - 1) // 2
+    for scenario in generated():
+        corrupted = {fault.words[0] for fault in scenario.faults if fault.kind == "rot"}
+        assert len(corrupted) <= (scenario.nodes - 1) // 2
 
 
 def test_beyond_profile_corrupts_any_number_of_disks_in_every_way() -> None:
     """The usual faults are generated as well, less often."""
-    scenarios = [draw_scenario(seed, BEYOND, nodes) for seed in range(60) for nodes in (3, 5)]
+    scenarios = [generate_scenario(seed, BEYOND, nodes) for seed in range(60) for nodes in (3, 5)]
     damages = [[fault for fault in one.faults if fault.kind == "damage"] for one in scenarios]
     most = Counter(
         (len({fault.words[0] for fault in found}), one.nodes)
@@ -107,42 +107,42 @@ def test_beyond_profile_corrupts_any_number_of_disks_in_every_way() -> None:
     )
     assert {(1, 3), (2, 3), (3, 3), (2, 5), (5, 5)} <= most.keys() and min(map(len, damages)) > 0
     ways = {fault.words[1:] for found in damages for fault in found}
-    assert ways == {(where, way) for where in ("wal", "snapshot") for way in WAYS}
+    assert ways == {(where, way) for where in ("wal", "snapshot") for way in DAMAGE_KINDS}
     usual = {fault.kind for one in scenarios for fault in one.faults} - {"damage", "crash", "kill", "start"}
     assert len(usual) > 10 and "rot" not in usual
     for scenario in scenarios:
         assert scenario.beyond_repair and parse_scenario(format_scenario(scenario)) == scenario
-    assert not any(scenario.beyond_repair for scenario in drawn())
+    assert not any(scenario.beyond_repair for scenario in generated())
 
 
 def test_healed_members_are_a_majority() -> None:
-    for scenario in drawn():
+    for scenario in generated():
         assert scenario.heal is not None
         core = scenario.heal.core
         assert len(set(core)) == len(core) > scenario.nodes // 2 and set(core) <= set(scenario.members)
 
 
 def test_every_fate_of_unhealed_members_occurs() -> None:
-    count = Counter(one.heal.others for one in drawn() if one.heal and len(one.heal.core) < one.nodes)
+    count = Counter(one.heal.others for one in generated() if one.heal and len(one.heal.core) < one.nodes)
     assert set(count) == set(OTHERS) and min(count.values()) > 10
-    assert {one.heal.others for one in drawn() if one.heal and len(one.heal.core) == one.nodes} == {OFF}
+    assert {one.heal.others for one in generated() if one.heal and len(one.heal.core) == one.nodes} == {OFF}
 
 
 def test_events_are_sorted_and_operations_are_numerous() -> None:
-    for scenario in drawn():
+    for scenario in generated():
         assert list(scenario.faults) == sorted(scenario.faults, key=lambda fault: fault.at)
         assert list(scenario.operations) == sorted(scenario.operations, key=lambda one: one.at)
-    assert mean(len(scenario.operations) for scenario in drawn()) > 1250
+    assert mean(len(scenario.operations) for scenario in generated()) > 1250
 
 
 def test_clients_come_in_bursts_in_some_runs() -> None:
-    moments = [len({one.at for one in scenario.operations}) for scenario in drawn()]
+    moments = [len({one.at for one in scenario.operations}) for scenario in generated()]
     assert min(moments) < 60 and max(moments) > 1000
 
 
 def test_some_runs_have_read_only_periods_even_past_healing() -> None:
     """While nobody writes, an isolated member stays up to date and can become leader."""
-    scenarios = [draw_scenario(seed, profile_named("kv")) for seed in range(100)]
+    scenarios = [generate_scenario(seed, profile_named("kv")) for seed in range(100)]
     writes = [[one.at for one in found.operations if one.words[0] not in READS] for found in scenarios]
     longest = [max(end - begin for begin, end in pairwise(times)) for times in writes]
     assert 10 < sum(length > 2.0 for length in longest) < 40

@@ -11,7 +11,7 @@ from raftkv.lab.mutants.report import HARNESS
 from raftkv.lab.sim.driver import Driver
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Fault
-from raftkv.lab.sim.search.generate import DEFAULT_KINDS, _Faults, draw_scenario, profile_named
+from raftkv.lab.sim.search.generate import DEFAULT_KINDS, _FaultGenerator, generate_scenario, profile_named
 from tests.lab.sim.test_draw import test_each_kind_generates_faults_on_its_own as each_kind_happens
 
 ROOT = Path(__file__).parents[3]
@@ -20,7 +20,7 @@ SOME = {kind: 1.0 for kind in DEFAULT_KINDS if kind in ("weather", "pause", "slo
 
 def every_fault_that_is_drawn_is_fired() -> None:
     """Check the fault counters of a run. It has no clients, which would make it ten times slower."""
-    scenario = draw_scenario(1, replace(profile_named("default"), kinds=SOME))
+    scenario = generate_scenario(1, replace(profile_named("default"), kinds=SOME))
     result = run_scenario(replace(scenario, operations=()))
     fired = {name: count for name, count in result.marks.items() if name.startswith("fault ")}
     assert fired == Counter(f"fault {fault.kind}" for fault in scenario.faults)
@@ -29,25 +29,25 @@ def every_fault_that_is_drawn_is_fired() -> None:
 def test_fault_kind_that_is_never_generated_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     """H3: the generator yields nothing for one kind."""
 
-    def nothing(_: _Faults, _at: float) -> Iterator[Fault]:
+    def nothing(_: _FaultGenerator, _at: float) -> Iterator[Fault]:
         return iter(())
 
     each_kind_happens("weather")
-    monkeypatch.setattr(_Faults, "_weather", nothing)
+    monkeypatch.setattr(_FaultGenerator, "_weather", nothing)
     with pytest.raises(AssertionError):
         each_kind_happens("weather")
 
 
 def test_generated_fault_that_is_never_injected_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     """H3: the driver drops one kind, which shows in the fault counters."""
-    let_happen = Driver.let_happen
+    inject = Driver.inject
 
     def but_no_weather(self: Driver, fault: Fault) -> None:
         if fault.kind != "weather":
-            let_happen(self, fault)
+            inject(self, fault)
 
     every_fault_that_is_drawn_is_fired()
-    monkeypatch.setattr(Driver, "let_happen", but_no_weather)
+    monkeypatch.setattr(Driver, "inject", but_no_weather)
     with pytest.raises(AssertionError):
         every_fault_that_is_drawn_is_fired()
 

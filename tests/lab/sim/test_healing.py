@@ -3,14 +3,14 @@
 import pytest
 
 from raftkv.errors import StorageError
-from raftkv.lab.sim.healing import choose_core, heal
+from raftkv.lab.sim.healing import choose_healed, heal
 from raftkv.lab.sim.scenario import Heal, Scenario
-from tests.lab.sim.stage import Stage
+from tests.lab.sim.stage import SimCluster
 
 
-def test_member_with_an_unnoticed_disk_error_is_restarted(stage: Stage) -> None:
+def test_member_with_an_unnoticed_disk_error_is_restarted(cluster: SimCluster) -> None:
     """Regression (seed 210349): a failed background fsync stops the member only at its next write."""
-    member = stage.member(2)
+    member = cluster.member(2)
     before = member.running
     member.disk.fail_next("sync", StorageError("Input/output error"), "background")
 
@@ -19,36 +19,36 @@ def test_member_with_an_unnoticed_disk_error_is_restarted(stage: Stage) -> None:
         with pytest.raises(StorageError):
             await file.sync()
 
-    stage.loop.run_until_complete(fail())
+    cluster.loop.run_until_complete(fail())
     assert member.disk.has_failed and member.running is before
-    heal(stage.world, list(stage.world.members.values()))
+    heal(cluster.world, list(cluster.world.members.values()))
     assert member.running is not before and not member.disk.has_failed
-    stage.wait_for(lambda: member.node)
+    cluster.wait_for(lambda: member.node)
 
 
-def test_healthy_member_keeps_running(stage: Stage) -> None:
-    before = [member.running for member in stage.world.members.values()]
-    heal(stage.world, list(stage.world.members.values()))
-    assert [member.running for member in stage.world.members.values()] == before
+def test_healthy_member_keeps_running(cluster: SimCluster) -> None:
+    before = [member.running for member in cluster.world.members.values()]
+    heal(cluster.world, list(cluster.world.members.values()))
+    assert [member.running for member in cluster.world.members.values()] == before
 
 
-def test_member_still_reading_a_corrupt_disk_is_not_chosen(stage: Stage) -> None:
+def test_member_still_reading_a_corrupt_disk_is_not_chosen(cluster: SimCluster) -> None:
     """Regression (seed 402796): it was counted as running, and then rejected its disk."""
-    member = stage.member(2)
-    stage.world.crash(member, "all")
-    member.rotten = True
-    stage.world.start(member)
+    member = cluster.member(2)
+    cluster.world.crash(member, "all")
+    member.corrupted = True
+    cluster.world.start(member)
     assert member.running is not None and member.node is None
-    assert [one.number for one in choose_core(stage.world, Scenario(), ())] == [1, 3]
-    stage.wait_for(lambda: member.node)
-    assert [one.number for one in choose_core(stage.world, Scenario(), ())] == [1, 2, 3]
+    assert [one.number for one in choose_healed(cluster.world, Scenario(), ())] == [1, 3]
+    cluster.wait_for(lambda: member.node)
+    assert [one.number for one in choose_healed(cluster.world, Scenario(), ())] == [1, 2, 3]
 
 
-def test_change_that_leaves_no_voters_does_not_hide_another_change(stage: Stage) -> None:
+def test_change_that_leaves_no_voters_does_not_hide_another_change(cluster: SimCluster) -> None:
     """Regression (seed 601338): the last voter's removal was requested during a promotion."""
     scenario = Scenario(heal=Heal(1.0, ("n1",)))
-    assert [one.number for one in choose_core(stage.world, scenario, [()])] == [1, 2]
-    assert [one.number for one in choose_core(stage.world, scenario, [(), (3,)])] == [1, 2, 3]
+    assert [one.number for one in choose_healed(cluster.world, scenario, [()])] == [1, 2]
+    assert [one.number for one in choose_healed(cluster.world, scenario, [(), (3,)])] == [1, 2, 3]
 
 
 @pytest.mark.parametrize(
@@ -60,21 +60,21 @@ def test_change_that_leaves_no_voters_does_not_hide_another_change(stage: Stage)
     ],
 )
 def test_unhealed_running_member_is_isolated_permanently(
-    stage: Stage, others: str, cut: set[tuple[int, int]]
+    cluster: SimCluster, others: str, cut: set[tuple[int, int]]
 ) -> None:
     """The end of an earlier cut does not reconnect it, and the others keep a stable leader."""
-    stage.wait_for(stage.driver._leader)
-    stage.play("cut n1>n3 n3>n1 n2>n3 n3>n2 for 2")
-    heal(stage.world, [stage.member(1), stage.member(2)], others)
-    stage.run(5)
-    assert stage.member(3).running is not None
+    cluster.wait_for(cluster.driver._leader)
+    cluster.play("cut n1>n3 n3>n1 n2>n3 n3>n2 for 2")
+    heal(cluster.world, [cluster.member(1), cluster.member(2)], others)
+    cluster.run(5)
+    assert cluster.member(3).running is not None
     links = {(one, other) for one in (1, 2, 3) for other in (1, 2, 3) if one != other}
-    assert {link for link in links if stage.world.network.is_cut(link)} == cut
-    terms = [stage.member(number).node.term for number in (1, 2)]  # type: ignore[union-attr]
-    stage.run(5)
-    assert [stage.member(number).node.term for number in (1, 2)] == terms  # type: ignore[union-attr]
+    assert {link for link in links if cluster.world.network.is_cut(link)} == cut
+    terms = [cluster.member(number).node.term for number in (1, 2)]  # type: ignore[union-attr]
+    cluster.run(5)
+    assert [cluster.member(number).node.term for number in (1, 2)] == terms  # type: ignore[union-attr]
 
 
-def test_unhealed_member_is_stopped_by_default(stage: Stage) -> None:
-    heal(stage.world, [stage.member(1), stage.member(2)])
-    assert stage.member(3).running is None and not stage.world.network.is_cut((1, 3))
+def test_unhealed_member_is_stopped_by_default(cluster: SimCluster) -> None:
+    heal(cluster.world, [cluster.member(1), cluster.member(2)])
+    assert cluster.member(3).running is None and not cluster.world.network.is_cut((1, 3))

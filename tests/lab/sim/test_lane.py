@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from raftkv.lab.invariants.ledger import Event, Received, Started, Step, Ticked
-from raftkv.lab.sim.lane import Lane
+from raftkv.lab.sim.lane import Swimlane
 from raftkv.raft import Entry, EntryKind, HardState, Message, bootstrap_entry, make_core
 from raftkv.raft.messages import AppendEntries, Heartbeat
 
@@ -18,12 +18,12 @@ class Member:
 
     def __init__(self) -> None:
         self.core = make_core(1, [FIRST], HardState(term=1, commit=1), rng=Random(1))
-        self.lane = Lane(0)
+        self.lane = Swimlane(0)
         self.entries: list[Entry] = []
 
     def show(self, event: Event) -> dict[str, Any] | None:
         """Return the document step for an event that the core has processed."""
-        return self.lane.taken(Step(1, None, event, self.core.status(), (), ()), self.place)
+        return self.lane.document_step(Step(1, None, event, self.core.status(), (), ()), self.place)
 
     def place(self, entry: Entry) -> int:
         if entry not in self.entries:
@@ -120,7 +120,7 @@ def test_tick_without_changes_is_not_a_step(member: Member) -> None:
 
 
 def test_core_events_are_part_of_the_next_step(member: Member) -> None:
-    member.lane.told.append("became leader")
+    member.lane.event_texts.append("became leader")
     assert member.show(Ticked()) == {"lane": 0, "text": "time passes: became leader"}
     assert member.show(Ticked()) is None
 
@@ -128,7 +128,7 @@ def test_core_events_are_part_of_the_next_step(member: Member) -> None:
 def test_stop_discards_pending_messages_and_events(member: Member) -> None:
     beat = Heartbeat(2, 1, 1, 1, 1)
     member.lane.arrived(beat, 3)
-    member.lane.told.append("an unreported event")
+    member.lane.event_texts.append("an unreported event")
     member.lane.ended()
     found = member.show(Received(beat))
     assert found is not None

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from raftkv.lab.sim import loop as loop_module
-from raftkv.lab.sim.loop import Deadlock, Incarnation, Livelock, SimLoop, bury
+from raftkv.lab.sim.loop import Deadlock, Incarnation, Livelock, SimLoop, close_tasks
 
 
 @pytest.fixture
@@ -104,11 +104,11 @@ def test_a_member_has_a_clock_that_drifts_and_an_offset(loop: SimLoop) -> None:
 
 def test_changing_drift_does_not_make_the_clock_jump(loop: SimLoop) -> None:
     one = Incarnation("one", drift=1.1, offset=3.0)
-    shown = one.local(10.0)
+    shown = one.to_local_time(10.0)
     one.set_drift(0.5, 10.0)
-    assert one.local(10.0) == pytest.approx(shown)
-    assert one.local(12.0) == pytest.approx(shown + 1.0)
-    assert one.true(one.local(17.0)) == pytest.approx(17.0)
+    assert one.to_local_time(10.0) == pytest.approx(shown)
+    assert one.to_local_time(12.0) == pytest.approx(shown + 1.0)
+    assert one.to_loop_time(one.to_local_time(17.0)) == pytest.approx(17.0)
 
 
 def test_timer_never_fires_early_on_a_drifting_clock() -> None:
@@ -116,7 +116,7 @@ def test_timer_never_fires_early_on_a_drifting_clock() -> None:
     for _ in range(1000):
         member = Incarnation("n1", drift=rng.uniform(0.5, 2.0), offset=rng.uniform(-10.0, 10.0))
         when = rng.uniform(0.0, 100.0)
-        early = member.local(member.true(when)) - when
+        early = member.to_local_time(member.to_loop_time(when)) - when
         assert 0 <= early < 1e-9
 
 
@@ -161,7 +161,7 @@ def test_stopped_member_runs_nothing_not_even_finally_blocks(loop: SimLoop, end:
 
     loop.run_until_complete(world())
     assert seen == []
-    bury(one)
+    close_tasks(one)
     assert seen == ["finally"], "finally blocks run only when the tasks are closed"
     assert one.tasks == {}
 
@@ -182,7 +182,7 @@ def test_stop_discards_callbacks_that_were_already_ready(loop: SimLoop) -> None:
     loop.spawn(one, work(), "work")
     loop.run_until_complete(asyncio.sleep(3))
     assert seen == ["soon", "in the world's name"]
-    bury(one)
+    close_tasks(one)
 
 
 def test_close_tasks_ends_a_coroutine_that_awaits_in_finally(loop: SimLoop) -> None:
@@ -200,7 +200,7 @@ def test_close_tasks_ends_a_coroutine_that_awaits_in_finally(loop: SimLoop) -> N
     loop.spawn(one, stubborn(), "work")
     loop.run_until_complete(asyncio.sleep(1))
     loop.end(one)
-    bury(one)
+    close_tasks(one)
     assert seen == ["begins to clean up"]
 
 
@@ -227,7 +227,7 @@ def test_deadlock_is_detected(loop: SimLoop) -> None:
 
 
 def test_livelock_is_detected(loop: SimLoop, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(loop_module, "MAX_CALLBACKS_AN_INSTANT", 100)
+    monkeypatch.setattr(loop_module, "MAX_ROUNDS_PER_INSTANT", 100)
 
     async def forever() -> None:
         while True:

@@ -14,10 +14,10 @@ from raftkv.schema.lease import LeaseGrantRequest
 from raftkv.server.node.peer_gate import PeerGate
 from raftkv.server.node.questions import KeepAlive
 from raftkv.trace import DiskStalled, PeerLostEntries
-from tests.lab.sim.stage import Stage
+from tests.lab.sim.stage import SimCluster
 
 
-class Cluster(Stage):
+class Cluster(SimCluster):
     """A stage with an elected leader that records its members' events."""
 
     def __init__(self, scenario=None):
@@ -30,7 +30,7 @@ class Cluster(Stage):
 
     def call(self, number, work):
         member = self.member(number)
-        return self.loop.run_until_complete(self.world.ask_node(member, work(member.node)))
+        return self.loop.run_until_complete(self.world.call_in(member, work(member.node)))
 
     def put(self, number, key):
         return self.call(number, lambda node: node.propose(PutRequest(key, b"v")))
@@ -102,13 +102,13 @@ def test_a_wiped_member_loses_no_write_in_any_start_order(cluster, order):
     names = lose_one_of_two_copies(cluster, order)
     assert cluster.keys(names["A"]) == cluster.keys(names["C"]) == [b"acknowledged"]
     assert cluster.member(names["B"]).running is None, "a majority refuses it, so it has stopped"
-    assert cluster.world.broken == []
+    assert cluster.world.failures == []
 
 
 def test_the_simulator_notices_a_wiped_member_that_is_accepted(cluster, monkeypatch):
     monkeypatch.setattr(PeerGate, "check_storage", lambda *_: "")
     lose_one_of_two_copies(cluster, "BCA")
-    assert cluster.world.broken[0].check == CHECK
+    assert cluster.world.failures[0].check == CHECK
 
 
 def test_a_wiped_member_is_recognized_from_a_snapshot_alone(cluster):
@@ -151,15 +151,15 @@ def test_the_wiped_founder_of_a_grown_cluster_stops_when_a_peer_connects(make_cl
     cluster.play("start n1")
     cluster.wait_for(lambda: founder.running is None, 2.5)  # simulated peers connect when they campaign
     cluster.put(2, b"new")
-    assert (cluster.keys(2), cluster.world.broken) == ([b"new", b"old"], [])
+    assert (cluster.keys(2), cluster.world.failures) == ([b"new", b"old"], [])
 
 
 def test_a_disk_is_not_wiped_before_every_member_has_its_record():
-    stage = Stage()
-    stage.run(0.001)
-    stage.play("kill n2", "wipe n2")
-    assert not stage.member(2).wiped
-    stage.close()
+    cluster = SimCluster()
+    cluster.run(0.001)
+    cluster.play("kill n2", "wipe n2")
+    assert not cluster.member(2).wiped
+    cluster.close()
 
 
 # ---------------------------------------------------------------- a rolled-back disk
@@ -185,7 +185,7 @@ def test_a_rolled_back_follower_catches_up_under_the_same_leader(cluster):
     assert (warning.peer, warning.acknowledged - warning.last_index) == (follower, 1)
     cluster.play(f"kill n{other}")
     cluster.put(leader, b"two of three")
-    assert (cluster.member(leader).node.term, cluster.world.broken) == (term, [])
+    assert (cluster.member(leader).node.term, cluster.world.failures) == (term, [])
 
 
 @pytest.mark.parametrize("step", [(Raft, "reset_progress"), (PeerGate, "report_restarts")])
@@ -193,7 +193,7 @@ def test_the_invariant_on_match_indexes_fails_for_a_leader_that_ignores_a_restar
     monkeypatch.setattr(*step, lambda *_: None)
     roll_back(cluster, cluster.followers[0])
     cluster.run(1)
-    assert cluster.world.broken[0].check == "rule match_is_durable"
+    assert cluster.world.failures[0].check == "rule match_is_durable"
 
 
 def test_an_ordinary_restart_gives_no_warning(cluster):

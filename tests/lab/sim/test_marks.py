@@ -11,7 +11,7 @@ from raftkv.lab.invariants.ledger import MemberRecord
 from raftkv.lab.sim.coverage import MARKS, Coverage
 from raftkv.lab.sim.driver import Driver
 from raftkv.lab.sim.loop import Incarnation, SimLoop
-from raftkv.lab.sim.members import LEFT_TO_ROT, Running
+from raftkv.lab.sim.members import NOT_HEALED, Process
 from raftkv.lab.sim.scenario import Fault, Scenario
 from raftkv.lab.sim.world import World
 from raftkv.raft import Configuration, HardState, Snapshot
@@ -48,10 +48,10 @@ class Scene:
         self.world = world
         self.coverage = Coverage(world)
         for number, member in world.members.items():
-            member.running = Running(Incarnation(member.name))
+            member.running = Process(Incarnation(member.name))
             world.observer.ledger.members[number] = MemberRecord()
 
-    def tell(self, name: str, event: Event) -> None:
+    def emit(self, name: str, event: Event) -> None:
         for listener in self.world.listeners:
             listener(1.0, name, event)
 
@@ -79,31 +79,31 @@ def scene() -> Iterator[Scene]:
 
 
 def rivals(scene: Scene) -> None:
-    scene.tell("n1", RoleChanged("candidate", 4))
-    scene.tell("n2", RoleChanged("candidate", 4))
+    scene.emit("n1", RoleChanged("candidate", 4))
+    scene.emit("n2", RoleChanged("candidate", 4))
 
 
 def another_leader(scene: Scene) -> None:
     scene.leads(1, 3)
-    scene.tell("n2", RoleChanged("leader", 4))
+    scene.emit("n2", RoleChanged("leader", 4))
 
 
 def led_again(scene: Scene) -> None:
-    scene.tell("n1", RoleChanged("leader", 2))
-    scene.tell("n1", LogTruncated(7, 3))
-    scene.tell("n1", RoleChanged("leader", 4))
+    scene.emit("n1", RoleChanged("leader", 2))
+    scene.emit("n1", LogTruncated(7, 3))
+    scene.emit("n1", RoleChanged("leader", 4))
 
 
 def change_truncated(scene: Scene) -> None:
     record = scene.world.observer.ledger.members[1]
     record.configurations = [(1, Configuration((1, 2, 3))), (7, Configuration((1, 2)))]
-    scene.tell("n1", LogTruncated(7, 3))
+    scene.emit("n1", LogTruncated(7, 3))
 
 
 def installed_under_another_leader(scene: Scene) -> None:
-    scene.tell("n1", SnapshotOffered(2, 10))
-    scene.tell("n1", LeaderChanged(3, 5))
-    scene.tell("n1", SnapshotInstalled(2, 10, 100))
+    scene.emit("n1", SnapshotOffered(2, 10))
+    scene.emit("n1", LeaderChanged(3, 5))
+    scene.emit("n1", SnapshotInstalled(2, 10, 100))
 
 
 def handed_over_in_a_partition(scene: Scene) -> None:
@@ -112,7 +112,7 @@ def handed_over_in_a_partition(scene: Scene) -> None:
 
 
 def crashed_while_fetching(scene: Scene) -> None:
-    scene.tell("n1", SnapshotOffered(2, 10))
+    scene.emit("n1", SnapshotOffered(2, 10))
     scene.go_down(1)
 
 
@@ -132,7 +132,7 @@ def forwarded_twice(scene: Scene) -> None:
 
 
 def event(name: str, one: Event) -> Callable[[Scene], None]:
-    return lambda scene: scene.tell(name, one)
+    return lambda scene: scene.emit(name, one)
 
 
 @pytest.mark.parametrize(
@@ -170,22 +170,22 @@ def test_a_mark_is_hit(scene: Scene, happens: Callable[[Scene], None], marks: li
 
 
 def led_again_after_a_restart(scene: Scene) -> None:
-    scene.tell("n1", RoleChanged("leader", 2))
+    scene.emit("n1", RoleChanged("leader", 2))
     scene.go_down(1)
-    scene.tell("n1", LogTruncated(7, 3))
-    scene.tell("n1", RoleChanged("leader", 4))
+    scene.emit("n1", LogTruncated(7, 3))
+    scene.emit("n1", RoleChanged("leader", 4))
 
 
 def led_again_with_its_own_log(scene: Scene) -> None:
-    scene.tell("n1", LogTruncated(7, 1))
-    scene.tell("n1", RoleChanged("leader", 2))
-    scene.tell("n1", RoleChanged("leader", 4))
+    scene.emit("n1", LogTruncated(7, 1))
+    scene.emit("n1", RoleChanged("leader", 2))
+    scene.emit("n1", RoleChanged("leader", 4))
 
 
 def installed_as_offered(scene: Scene) -> None:
-    scene.tell("n1", LeaderChanged(2, 5))
-    scene.tell("n1", SnapshotOffered(2, 10))
-    scene.tell("n1", SnapshotInstalled(2, 10, 100))
+    scene.emit("n1", LeaderChanged(2, 5))
+    scene.emit("n1", SnapshotOffered(2, 10))
+    scene.emit("n1", SnapshotInstalled(2, 10, 100))
 
 
 def fetched_before_the_crash(scene: Scene) -> None:
@@ -259,20 +259,20 @@ def test_vote_saved_ahead_on_a_full_disk_hits_a_mark(
 
 
 @pytest.mark.parametrize(
-    ("rotten", "gone", "marks"),
+    ("corrupted", "gone", "marks"),
     [
         (True, "damaged at offset 3", ["damaged disk refused"]),
-        (True, LEFT_TO_ROT, []),
+        (True, NOT_HEALED, []),
         (True, "", []),
         (False, "removed", []),
     ],
 )
 def test_final_state_of_a_corrupted_member_selects_the_mark(
-    scene: Scene, rotten: bool, gone: str, marks: list[str]
+    scene: Scene, corrupted: bool, gone: str, marks: list[str]
 ) -> None:
     member = scene.world.members[1]
-    member.running, member.rotten, member.gone = None, rotten, gone
-    scene.coverage.look_back(member)
+    member.running, member.corrupted, member.gone = None, corrupted, gone
+    scene.coverage.check_final_state(member)
     assert scene.hit == marks
 
 

@@ -145,11 +145,11 @@ def test_cut_drops_messages_in_flight(net: Net) -> None:
 def test_link_cut_twice_must_be_restored_twice(net: Net) -> None:
     net.network.cut([(1, 2), (1, 3)])
     net.network.cut([(1, 2)])
-    net.network.mend([(1, 2), (1, 3)])
+    net.network.restore_links([(1, 2), (1, 3)])
     assert net.network.is_cut((1, 2)) and not net.network.is_cut((1, 3))
-    net.network.mend([(1, 2)])
+    net.network.restore_links([(1, 2)])
     assert not net.network.is_partitioned
-    net.network.mend([(1, 2)])  # an extra restore has no effect
+    net.network.restore_links([(1, 2)])  # an extra restore has no effect
     net.send(1, 2, 1)
     net.run(1)
     assert net.hosts[2].rounds == [1]
@@ -158,7 +158,7 @@ def test_link_cut_twice_must_be_restored_twice(net: Net) -> None:
 def test_restore_all_undoes_every_cut(net: Net) -> None:
     net.network.cut([(1, 2), (2, 3)])
     net.network.cut([(1, 2)])
-    net.network.mend_all()
+    net.network.restore_all()
     assert not net.network.is_partitioned
 
 
@@ -167,7 +167,7 @@ def test_sender_is_notified_once_per_outage_and_on_reconnect(net: Net) -> None:
     net.send(1, 2, 1, 2, 3)
     net.run(1)
     assert net.hosts[1].events == [(2, PeerEvent.UNREACHABLE)]
-    net.network.mend([(1, 2)])
+    net.network.restore_links([(1, 2)])
     net.run(2 * RECONNECT_SECONDS)
     assert net.hosts[1].events == [(2, PeerEvent.UNREACHABLE), (2, PeerEvent.CONNECTED)]
     net.network.cut([(1, 2)])

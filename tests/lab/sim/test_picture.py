@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from raftkv.lab.sim.picture import draw, write_page
+from raftkv.lab.sim.picture import record_timeline, write_page
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Scenario, parse_scenario
-from raftkv.lab.sim.search.generate import draw_scenario, profile_named
+from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.raft import Consensus
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import RequestVote
@@ -32,7 +32,7 @@ heal at 7 with n1 n2 n3
 
 @pytest.fixture(scope="module")
 def document() -> dict[str, Any]:
-    result, document = draw(parse_scenario(SCRIPT))
+    result, document = record_timeline(parse_scenario(SCRIPT))
     assert result.passed, result.detail
     return document
 
@@ -51,20 +51,20 @@ def make_lax(*arguments: Any, **options: Any) -> Consensus:
 def failing_run() -> tuple[Scenario, Any, dict[str, Any]]:
     """Return a scenario in which that core violates an invariant, with its result and document."""
     for seed in range(1, 30):  # seed 0 passes
-        scenario = draw_scenario(seed, profile_named("default"))
-        result, document = draw(scenario, make_lax)
+        scenario = generate_scenario(seed, profile_named("default"))
+        result, document = record_timeline(scenario, make_lax)
         if result.check.startswith("rule "):
             return scenario, result, document
     raise AssertionError("no seed violates an invariant")
 
 
 def test_recording_a_timeline_does_not_change_the_run() -> None:
-    scenario = draw_scenario(3, profile_named("default"))
-    assert draw(scenario)[0].digest == run_scenario(scenario).digest
+    scenario = generate_scenario(3, profile_named("default"))
+    assert record_timeline(scenario)[0].digest == run_scenario(scenario).digest
 
 
 def test_two_timelines_of_one_scenario_are_equal(document: dict[str, Any]) -> None:
-    assert draw(parse_scenario(SCRIPT))[1] == document
+    assert record_timeline(parse_scenario(SCRIPT))[1] == document
 
 
 # ---------------------------------------------------------------- the scripted scenario
@@ -73,7 +73,7 @@ def test_two_timelines_of_one_scenario_are_equal(document: dict[str, Any]) -> No
 def test_timeline_notes_that_no_majority_could_be_healed() -> None:
     lines = [f"at 2 kill n{number}\nat 2.1 damage n{number} wal gone" for number in (1, 2, 3)]
     text = "\n".join(("# raftkv scenario 1", "beyond repair", *lines, "heal at 3 with n1 n2 n3"))
-    result, document = draw(parse_scenario(text))
+    result, document = record_timeline(parse_scenario(text))
     assert result.passed and ["note", result.note] in document["facts"]
     texts = [one["text"] for one in document["steps"]]
     assert "damage n1 wal gone" in texts and "no member can be healed" in texts
@@ -145,7 +145,7 @@ def test_a_paused_member_takes_no_step(document: dict[str, Any]) -> None:
 
 def test_member_still_paused_at_healing_is_resumed() -> None:
     script = "# raftkv scenario 1\nseed 7\nat 2.5 pause n3 for 9\nheal at 3 with n1 n2 n3"
-    steps = draw(parse_scenario(script))[1]["steps"]
+    steps = record_timeline(parse_scenario(script))[1]["steps"]
     states = [
         (one["t"], one["set"]["state"]) for one in steps if one["lane"] == 2 and "state" in one.get("set", {})
     ]
@@ -163,7 +163,7 @@ def test_steps_add_up_to_the_final_state_of_each_core() -> None:
         cores[node_id] = Raft(node_id, *arguments, **options)
         return cores[node_id]
 
-    _, document = draw(draw_scenario(3, profile_named("default")), make)
+    _, document = record_timeline(generate_scenario(3, profile_named("default")), make)
     states = states_after(document, len(document["steps"]))
     up = [place for place, state in enumerate(states) if state["state"] == "up"]
     assert len(up) >= 2
@@ -177,7 +177,7 @@ def test_steps_add_up_to_the_final_state_of_each_core() -> None:
 
 
 def test_every_message_is_listed_once_as_arrived_or_lost() -> None:
-    result, document = draw(draw_scenario(3, profile_named("default")))
+    result, document = record_timeline(generate_scenario(3, profile_named("default")))
     messages = document["messages"]
     assert sum("arrived" in one for one in messages) == result.messages["arrived"]
     assert sum("lost" in one for one in messages) == result.messages["lost"] + result.messages["cut off"]
@@ -186,7 +186,7 @@ def test_every_message_is_listed_once_as_arrived_or_lost() -> None:
 
 
 def test_steps_are_ordered_and_receive_only_delivered_messages() -> None:
-    document = draw(draw_scenario(5, profile_named("default")))[1]
+    document = record_timeline(generate_scenario(5, profile_named("default")))[1]
     times = [step["t"] for step in document["steps"]]
     assert times == sorted(times)
     taken = [step["message"] for step in document["steps"] if "message" in step]
@@ -227,7 +227,7 @@ class ForgetsToApply(Raft):
 
 
 def test_failed_final_check_is_a_step_without_a_member() -> None:
-    result, document = draw(
+    result, document = record_timeline(
         parse_scenario("# raftkv scenario 1\nseed 2\nheal at 3 with n1 n2 n3"), ForgetsToApply
     )
     assert result.check == "liveness of requests"
@@ -251,7 +251,7 @@ class Stumbles(Raft):
 
 
 def test_member_that_stops_with_an_error_is_the_failing_step() -> None:
-    result, document = draw(parse_scenario(SCRIPT), Stumbles)
+    result, document = record_timeline(parse_scenario(SCRIPT), Stumbles)
     step = document["steps"][document["failure"]["step"]]
     assert result.check == "AssertionError in Stumbles.become_leader"
     assert step["text"] == "stops: an assertion failed: stumbled"

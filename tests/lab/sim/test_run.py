@@ -13,11 +13,11 @@ from raftkv.lab.sim import checks, run
 from raftkv.lab.sim.checks import TimedObserver
 from raftkv.lab.sim.disk import SimFile
 from raftkv.lab.sim.driver import Driver
-from raftkv.lab.sim.observer import Watcher
+from raftkv.lab.sim.observer import Tracer
 from raftkv.lab.sim.port import SimPort
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, parse_scenario
-from raftkv.lab.sim.search.generate import draw_scenario, profile_named
+from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.lab.sim.world import World
 from raftkv.lab.workloads.kv_messages import filled
 from raftkv.raft import ReadState, Snapshot
@@ -70,7 +70,7 @@ def test_failure_during_a_watch_raises_no_unraisable_exception(
     told: list[object] = []
     monkeypatch.setattr("sys.unraisablehook", told.append)
     for seed in (0, 1, 8):
-        result = run_scenario(draw_scenario(seed, profile_named("watch")), Tired)
+        result = run_scenario(generate_scenario(seed, profile_named("watch")), Tired)
         assert failed(result, "ArithmeticError in ") and "tired (at test_run.py:" in result.detail
     gc.collect()
     assert told == []
@@ -135,7 +135,7 @@ def test_a_stale_read_fails_linearizability() -> None:
         def read_index(self, context: int) -> None:
             self._read_states.append(ReadState(context, 1))
 
-    class Lenient(Watcher):
+    class Lenient(Tracer):
         def observer(self, clock: Callable[[], float]) -> TimedObserver:
             observer = TimedObserver()
             observer.rules = ()
@@ -146,7 +146,7 @@ def test_a_stale_read_fails_linearizability() -> None:
     operations = (Operation(1.6, "c1", *write), Operation(5.0, "c2", *read))
     scenario = replace(CALM, faults=(cut,), operations=operations, heal=Heal(6.0, CALM.members))
     assert run_scenario(scenario, ServesAtOnce).check == "rule read_is_fresh"
-    assert failed(run_scenario(scenario, ServesAtOnce, watcher=Lenient()), "linearizability")
+    assert failed(run_scenario(scenario, ServesAtOnce, tracer=Lenient()), "linearizability")
 
 
 def test_acknowledged_write_missing_from_the_log_fails_durability(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -193,7 +193,7 @@ def test_a_log_that_is_never_compacted_fails_the_bounds(monkeypatch: pytest.Monk
         def compacted(self, snapshot: Snapshot, first_index: int) -> None:
             self.snapshot = snapshot
 
-    monkeypatch.setattr(checks, "MAX_HELD", 5)
+    monkeypatch.setattr(checks, "MAX_EXTRA_ENTRIES", 5)
     result = run_scenario(replace(CALM, options={"snapshot-count": "1"}), NeverCompacts)
     assert failed(result, "bounds") and "the log holds" in result.detail
 
@@ -209,7 +209,7 @@ def test_an_error_in_a_callback_fails_the_run(monkeypatch: pytest.MonkeyPatch) -
 
 def test_livelock_fails_the_progress_check(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(run, "POLL_SECONDS", 0.0)
-    monkeypatch.setattr("raftkv.lab.sim.loop.MAX_CALLBACKS_AN_INSTANT", 300)
+    monkeypatch.setattr("raftkv.lab.sim.loop.MAX_ROUNDS_PER_INSTANT", 300)
 
     async def forever(self: Any) -> None:
         while True:

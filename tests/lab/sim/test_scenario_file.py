@@ -7,7 +7,7 @@ from raftkv.cli.main import main
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
 from raftkv.lab.checkers.verdict import Validity, Verdict
-from raftkv.lab.sim.checks import contradiction
+from raftkv.lab.sim.checks import anomaly_of
 from raftkv.lab.sim.scenario import FORMAT, format_scenario, parse_scenario
 from raftkv.lab.sim.scenario_file import read_scenario
 from raftkv.lab.sim.search.campaign import Job
@@ -90,5 +90,5 @@ def test_error_names_the_file_the_line_and_the_cause(line, cause, tmp_path, caps
 def test_a_history_that_is_not_linearizable_is_reported_in_words():
     read = Operation(3, 1.0, 2.0, ("get", "k1"), (7, None))
     verdict = Verdict(Validity.INVALID, 9, "no order fits", placed=(read,), refused=(read,))
-    _, seen = contradiction(Finding(MvccKv.name, verdict, 1))
+    _, seen = anomaly_of(Finding(MvccKv.name, verdict, 1))
     assert seen.text == "invalid: no order fits; cannot be linearized: process 3: get k1 -> [7, nothing] (ok)"

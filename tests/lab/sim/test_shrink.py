@@ -6,11 +6,11 @@ from functools import partial
 import pytest
 
 from raftkv.errors import ConfigError
-from raftkv.lab.sim.network import CALM, Conditions
+from raftkv.lab.sim.network import RELIABLE, Conditions
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, format_scenario, parse_scenario
 from raftkv.lab.sim.search import edits
-from raftkv.lab.sim.search.generate import draw_scenario, profile_named
+from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.lab.sim.search.shrink import Limits, NothingToShrink, Run, script_of, shrink
 from tests.raft.overrides import AnswersAtOnce
 
@@ -20,7 +20,7 @@ NEEDED_OPERATION = Operation(9.456, "c2", "n1", ("put", "k3", "c2.7"))
 
 def large() -> Scenario:
     """Return a large scenario that includes the needed fault and operation."""
-    scenario = draw_scenario(3, profile_named("default"), 5)
+    scenario = generate_scenario(3, profile_named("default"), 5)
     faults = (*scenario.faults, NEEDED_FAULT)
     operations = (*scenario.operations, NEEDED_OPERATION)
     network = Conditions(0.001, 0.02, loss=0.01)
@@ -49,7 +49,7 @@ def test_only_what_the_failure_needs_is_left() -> None:
     assert shrunk.complete
     assert [fault.words for fault in left.faults] == [NEEDED_FAULT.words]
     assert [one.words[0] for one in left.operations] == ["put"]
-    assert (left.nodes, left.network, left.options) == (2, CALM, {})
+    assert (left.nodes, left.network, left.options) == (2, RELIABLE, {})
     assert left.heal is not None and left.heal.at < 5
     assert len(format_scenario(left).splitlines()) == 6
 
@@ -135,7 +135,7 @@ def test_candidate_that_fails_another_check_is_rejected() -> None:
 
 
 def test_check_name_includes_the_invariant_name() -> None:
-    result = run_scenario(draw_scenario(0, profile_named("calm")), AnswersAtOnce)
+    result = run_scenario(generate_scenario(0, profile_named("calm")), AnswersAtOnce)
     assert result.check == "rule sent_term_is_durable"
 
 
@@ -192,7 +192,7 @@ def test_other_seeds_are_tried_to_remove_a_large_part() -> None:
 
 def test_a_planted_bug_becomes_a_script_that_replays_bit_for_bit() -> None:
     run = partial(run_scenario, make=AnswersAtOnce)
-    shrunk = shrink(draw_scenario(0, profile_named("default")), run)
+    shrunk = shrink(generate_scenario(0, profile_named("default")), run)
     script = script_of(shrunk, "seed 0")
     assert len(script.splitlines()) <= 8
     assert script.splitlines()[1].startswith("# rule sent_term_is_durable: ")

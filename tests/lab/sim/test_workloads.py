@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from raftkv.lab.sim.checks import snapshot_digest
-from raftkv.lab.sim.clients import slack_of, workload_of
+from raftkv.lab.sim.clients import lease_slack_seconds, workload_of
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, format_scenario, parse_scenario
 from raftkv.lab.sim.search import edits
-from raftkv.lab.sim.search.generate import OTHER_WORKLOADS, WORKLOADS, draw_scenario, profile_named
+from raftkv.lab.sim.search.generate import OTHER_WORKLOADS, WORKLOADS, generate_scenario, profile_named
 from raftkv.lab.workloads import NAMES
 from raftkv.schema.kv import TxnRequest
 from raftkv.server.node.tasks.expiry import Expiry
@@ -28,7 +28,7 @@ SHORT = 5.0
 
 def short(seed: int, name: str, *, faults: bool = True) -> Scenario:
     """Return the first seconds of a seed's scenario."""
-    scenario = draw_scenario(seed, profile_named(name))
+    scenario = generate_scenario(seed, profile_named(name))
     assert scenario.heal is not None
     return replace(
         scenario,
@@ -46,15 +46,15 @@ def test_half_of_the_default_seeds_use_kv_and_the_rest_cover_all_workloads() -> 
     assert WORKLOADS.count("kv") * 2 == len(WORKLOADS)
     assert set(WORKLOADS) == set(NAMES) - {"unfenced"}
     quiet = replace(profile_named("default"), pause_seconds=60.0)  # few operations, to generate quickly
-    drawn = {draw_scenario(seed, quiet).workload for seed in range(150)}
+    drawn = {generate_scenario(seed, quiet).workload for seed in range(150)}
     assert drawn == set(WORKLOADS)
 
 
 def test_kv_seeds_are_the_same_in_the_default_and_kv_profiles() -> None:
-    seeds = [seed for seed in range(12) if draw_scenario(seed, profile_named("default")).workload == "kv"]
+    seeds = [seed for seed in range(12) if generate_scenario(seed, profile_named("default")).workload == "kv"]
     assert len(seeds) > 3
     for seed in seeds:
-        default, keys = (draw_scenario(seed, profile_named(name)) for name in ("default", "kv"))
+        default, keys = (generate_scenario(seed, profile_named(name)) for name in ("default", "kv"))
         assert default == keys
 
 
@@ -97,7 +97,7 @@ def test_renaming_keys_keeps_the_workload_prefix_of_mixed_operations() -> None:
 
 def test_clock_faults_bound_how_early_a_lease_may_expire() -> None:
     def with_faults(*faults: Fault) -> float:
-        return slack_of(Scenario(faults=faults))
+        return lease_slack_seconds(Scenario(faults=faults))
 
     assert with_faults() == 0
     assert with_faults(Fault(1, "jump", ("n1", "1.5")), Fault(2, "jump", ("n2", "10"))) == 11.5
@@ -108,7 +108,7 @@ def test_clock_faults_bound_how_early_a_lease_may_expire() -> None:
 # ---------------------------------------------------------------- bugs
 
 
-def is_seen(name: str, *checks: str) -> bool:
+def is_caught(name: str, *checks: str) -> bool:
     """Return whether one of three runs fails a check, which must be among ``checks`` if any are given."""
     found = (run(seed, name, faults=False).check for seed in range(3))
     return any(check in checks if checks else check for check in found)
@@ -121,8 +121,8 @@ def test_lost_watch_event_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
         return changes.revision % 5 == 0 or take(self, watch, changes)
 
     monkeypatch.setattr(WatchStream, "take", forgetful)
-    assert is_seen("watch", "reliable", "resumable", "converged", "bookmarkable")
-    assert is_seen("mixed")
+    assert is_caught("watch", "reliable", "resumable", "converged", "bookmarkable")
+    assert is_caught("mixed")
 
 
 def test_ignored_compares_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -133,7 +133,7 @@ def test_ignored_compares_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(KvService, "txn", unguarded)
     for name in ("append", "register", "counter"):
-        assert is_seen(name)
+        assert is_caught(name)
 
 
 def test_lock_granted_to_everyone_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -141,20 +141,20 @@ def test_lock_granted_to_everyone_is_caught(monkeypatch: pytest.MonkeyPatch) -> 
         return (await self._look(place))._replace(older=None)
 
     monkeypatch.setattr(WaitQueue, "wait_for_front", first_of_all)
-    assert is_seen("lock", "exclusion", "fencing")
-    assert is_seen("election")
+    assert is_caught("lock", "exclusion", "fencing")
+    assert is_caught("election")
 
 
 def test_leases_that_never_expire_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     start = Expiry._start
     monkeypatch.setattr(Expiry, "_start", lambda self, lease, seconds: start(self, lease, seconds + 100))
-    assert is_seen("lease")
+    assert is_caught("lease")
 
 
 def test_leases_that_expire_early_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     start = Expiry._start
     monkeypatch.setattr(Expiry, "_start", lambda self, lease, seconds: start(self, lease, seconds * 0.3))
-    assert is_seen("lease")
+    assert is_caught("lease")
 
 
 def test_snapshot_digest_ignores_block_boundaries() -> None:

@@ -16,7 +16,7 @@ from raftkv.lab.workloads.outcomes import WrongAnswer
 from raftkv.lab.workloads.port import Finding, Port, Truth, Words, Workload
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.watch import WatchCreateRequest, WatchResponse
-from tests.lab.sim.stage import Stage
+from tests.lab.sim.stage import SimCluster
 
 
 class ForwardingPort:
@@ -81,7 +81,7 @@ def play(
     last: bool = True,
 ) -> Played:
     """Let each client run ``words`` operations and then its final ones, against three members."""
-    stage = Stage(Scenario(seed=seed))
+    stage = SimCluster(Scenario(seed=seed))
     try:
         stage.leader()
         if isinstance(workload, str):
@@ -100,7 +100,7 @@ def play(
 class _Play:
     def __init__(
         self,
-        stage: Stage,
+        stage: SimCluster,
         workload: Workload,
         outcomes: list[tuple[int, Words, Outcome]],
         bend: Callable[[Port], Port],

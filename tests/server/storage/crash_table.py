@@ -15,7 +15,7 @@ import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
-from raftkv.lab.sim.disk import CHANGES, LOOKS, Outcome
+from raftkv.lab.sim.disk import READ_CALLS, WRITE_CALLS, Outcome
 from tests.server.storage.crashes import Table, check_power_losses, crash_points
 from tests.server.storage.damage import RELEASED_STEPS, STEPS, check_everywhere, flip
 
@@ -33,7 +33,7 @@ RESULTS = ("refused", "cut", "harmless")
 def crash_rows(table: Table) -> Iterator[str]:
     """Yield a row for each kind of I/O call."""
     yield _crash_row("I/O call", "points", OUTCOMES.values(), FINDINGS)
-    for kind in CHANGES + LOOKS:
+    for kind in WRITE_CALLS + READ_CALLS:
         cases = [table.cases[kind, outcome] for outcome in OUTCOMES]
         yield _crash_row(kind, table.points[kind], cases, [table.findings[kind, name] for name in FINDINGS])
     cases = [sum(table.cases[kind, outcome] for kind in table.points) for outcome in OUTCOMES]

@@ -4,7 +4,7 @@ from itertools import cycle
 
 import pytest
 
-from raftkv.lab.sim.disk import CHANGES, LOOKS, DiskCrashed, Outcome, SimDisk
+from raftkv.lab.sim.disk import READ_CALLS, WRITE_CALLS, DiskCrashed, Outcome, SimDisk
 from raftkv.server.storage.wal import Wal
 from tests.server.storage.crashes import (
     OUTCOMES,
@@ -29,8 +29,8 @@ from tests.server.storage.logs import (
 
 async def test_a_power_loss_at_any_io_call_loses_nothing_acknowledged_and_invents_nothing() -> None:
     table = await check_power_losses(crash_points())
-    assert set(table.points) == {*CHANGES, *LOOKS}, "every kind of I/O call is hit"
-    assert set(table.cases) == {(kind, outcome) for kind in CHANGES + LOOKS for outcome in Outcome}
+    assert set(table.points) == {*WRITE_CALLS, *READ_CALLS}, "every kind of I/O call is hit"
+    assert set(table.cases) == {(kind, outcome) for kind in WRITE_CALLS + READ_CALLS for outcome in Outcome}
     assert table.points.total() > 300
     assert table.findings["sync", "with a torn tail"] > 20
     assert table.findings["sync", "one step more"] > 20, "durable without being acknowledged"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftkv.lab.sim.disk import CHANGES, Outcome, SimDisk
+from raftkv.lab.sim.disk import WRITE_CALLS, Outcome, SimDisk
 from raftkv.server.storage.inspection import ATTEMPTS, Inspection, inspect
 from raftkv.server.storage.records import Snapshots
 from raftkv.server.storage.segments import segment_name
@@ -45,7 +45,7 @@ async def test_a_look_makes_no_call_that_changes_anything() -> None:
     disk = await marked_disk(SimDisk())
     found = await look(disk, records=True)
     assert found.damage is None
-    assert {step.split()[0] for step in disk.steps} & {kind.split()[0] for kind in CHANGES} == set()
+    assert {step.split()[0] for step in disk.steps} & {kind.split()[0] for kind in WRITE_CALLS} == set()
 
 
 async def test_records_are_kept_only_when_they_are_asked_for() -> None:

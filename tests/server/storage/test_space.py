@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from raftkv.errors import NoSpace, StorageError
-from raftkv.lab.sim.disk import CHANGES, LOOKS, Outcome, SimDisk
+from raftkv.lab.sim.disk import READ_CALLS, WRITE_CALLS, Outcome, SimDisk
 from raftkv.server.storage import wal as wal_module
 from raftkv.server.storage.wal import Wal
 from tests.server.storage.crashes import recover
@@ -228,7 +228,7 @@ async def test_a_lack_of_room_at_any_io_call_is_refused_or_ends_the_log_and_lose
         await abandon(run.wal)
         for after in (Outcome.NOTHING, Outcome.ALL):
             await recover(disk.power_loss(after), run)
-    assert {kind for kind, _ in kinds} == {*CHANGES, *LOOKS, "none"}, "every kind of I/O call is hit"
+    assert {kind for kind, _ in kinds} == {*WRITE_CALLS, *READ_CALLS, "none"}, "every kind of I/O call is hit"
     assert kinds["preallocate", "went on"] > 5, "the next segment is made a little later"
     assert kinds["create", "went on"] > 5
     assert kinds["write", "went on"] == 0, "room that was reserved"

@@ -18,11 +18,11 @@ from raftkv.lab.partitions import PARTITIONS
 from raftkv.lab.sim.coverage import MARKS
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import OFF, Scenario
-from raftkv.lab.sim.search.generate import draw_scenario, profile_named
+from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.lab.sim.world import describe_error
 from raftkv.raft import Part
 
-FAULT = "fault "
+FAULT_PREFIX = "fault "
 """Prefix of the fault counters in ``Result.marks``."""
 
 RECOVERY = "start"
@@ -67,7 +67,7 @@ class WorkersLost(RaftKvError):
     """The worker processes of a campaign died."""
 
 
-ASKS_FOR = {
+REQUIRED_PART = {
     "snapshot": Part.SNAPSHOTS,
     "transfer": Part.TRANSFER,
     "add": Part.MEMBERSHIP,
@@ -82,7 +82,7 @@ ASKS_FOR = {
 PARTIAL_LINKS = frozenset({Part.PRE_VOTE, Part.CHECK_QUORUM})
 """The parts that keep a member which can only send, or only receive, from disrupting the others."""
 
-ASKED = frozenset(ASKS_FOR.values()) | PARTIAL_LINKS
+OPTIONAL_PARTS = frozenset(REQUIRED_PART.values()) | PARTIAL_LINKS
 
 NEVER = "1000000000"
 """A ``snapshot-count`` that is never reached, for cores that do not implement snapshots."""
@@ -102,9 +102,9 @@ class Job(NamedTuple):
 
     def scenario(self, seed: int) -> Scenario:
         """Return the seed's scenario, without faults that the core does not support. Raises ConfigError."""
-        drawn = draw_scenario(seed, profile_named(self.profile), self.nodes)
+        scenario = generate_scenario(seed, profile_named(self.profile), self.nodes)
         parts = getattr(core_named(self.core), "parts", frozenset(Part))
-        return drawn if parts >= ASKED else _without(drawn, ASKED - parts)
+        return scenario if parts >= OPTIONAL_PARTS else _without(scenario, OPTIONAL_PARTS - parts)
 
     def options(self) -> list[str]:
         """Return the equivalent command-line options."""
@@ -115,7 +115,7 @@ class Job(NamedTuple):
 
 def _without(scenario: Scenario, missing: frozenset[Part]) -> Scenario:
     """Return the scenario without anything that needs one of the ``missing`` parts."""
-    faults = tuple(fault for fault in scenario.faults if ASKS_FOR.get(fault.kind) not in missing)
+    faults = tuple(fault for fault in scenario.faults if REQUIRED_PART.get(fault.kind) not in missing)
     never = {"snapshot-count": NEVER} if Part.SNAPSHOTS in missing else {}
     heal = scenario.heal._replace(others=OFF) if scenario.heal and missing & PARTIAL_LINKS else scenario.heal
     return replace(scenario, faults=faults, heal=heal, options={**scenario.options, **never})
@@ -126,7 +126,7 @@ def run_seed(job: Job, seed: int) -> Result:
     return run_scenario(job.scenario(seed), core_named(job.core))
 
 
-class InThisThread(Executor):
+class InlineExecutor(Executor):
     """Executor that runs each function in the calling thread, so that ``--jobs 1`` needs no subprocess."""
 
     def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> "Future[Any]":
@@ -142,12 +142,12 @@ class InThisThread(Executor):
 def local_executor(jobs: int) -> Executor:
     """Return an executor that runs ``jobs`` seeds in parallel on this machine."""
     if jobs == 1:
-        return InThisThread()
+        return InlineExecutor()
     context = multiprocessing.get_context("spawn")
-    return ProcessPoolExecutor(jobs, mp_context=context, initializer=_leave_interrupts_to_the_parent)
+    return ProcessPoolExecutor(jobs, mp_context=context, initializer=_ignore_sigint)
 
 
-def _leave_interrupts_to_the_parent() -> None:
+def _ignore_sigint() -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
 
 
@@ -226,8 +226,8 @@ class Totals:
         self.fault_seconds += result.fault_seconds
         self.run_seconds += result.seconds
         for name, count in result.marks.items():
-            if name.startswith(FAULT):
-                if (kind := name.removeprefix(FAULT)) != RECOVERY:
+            if name.startswith(FAULT_PREFIX):
+                if (kind := name.removeprefix(FAULT_PREFIX)) != RECOVERY:
                     self.faults[kind] += count
             else:
                 self.events[name] += count

@@ -17,7 +17,7 @@ from random import Random
 
 from raftkv.errors import ConfigError
 from raftkv.lab.partitions import KINDS, PARTITIONS
-from raftkv.lab.sim.damage import WAYS
+from raftkv.lab.sim.damage import DAMAGE_KINDS
 from raftkv.lab.sim.network import Conditions
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, DiskSpeed, Fault, Heal, Operation, Scenario
 from raftkv.lab.workloads import NAMES, make
@@ -36,13 +36,13 @@ BLACKOUT = "blackout"
 
 BLACKOUT_SECONDS = 0.3
 
-BEATS = (0.0, 0.25, 0.5, 0.5)
+BURST_INTERVALS_SECONDS = (0.0, 0.25, 0.5, 0.5)
 """Choices for the interval in seconds at which all clients send together; 0 means independently."""
 
-QUIET_SHARE = 0.25
+READ_ONLY_SHARE = 0.25
 """The fraction of ``kv`` seeds that have read-only periods."""
 
-LONGEST_QUIET = 10.0
+MAX_READ_ONLY_SECONDS = 10.0
 """The maximum length of a read-only period, in seconds."""
 
 READS = ("get", "past", "scan", "list")
@@ -113,7 +113,7 @@ DEFAULT_KINDS = {
 }
 
 BEYOND_KINDS = {
-    kind: chance / 2 for kind, chance in DEFAULT_KINDS.items() if kind not in ("rot", *DISK_KINDS)
+    kind: probability / 2 for kind, probability in DEFAULT_KINDS.items() if kind not in ("rot", *DISK_KINDS)
 }
 """The default faults at half their probability. ``beyond`` generates its disk faults separately."""
 
@@ -136,11 +136,13 @@ def profile_named(name: str) -> Profile:
     return PROFILES[name]
 
 
-def draw_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
+def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
     """Generate the scenario of a seed."""
     mix = Random(f"{seed}:mix")
     kinds = [
-        kind for kind, chance in profile.kinds.items() if kind not in DISK_KINDS and mix.random() < chance
+        kind
+        for kind, probability in profile.kinds.items()
+        if kind not in DISK_KINDS and mix.random() < probability
     ]
     timeout = Random(f"{seed}:timers").choice(profile.election_timeout)
     options = {
@@ -151,27 +153,27 @@ def draw_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
     sizes = Random(f"{seed}:sizes")
     drawn = {name: sizes.choice(choices) for name, choices in profile.sizes.items()}
     options |= {name: value for name, value in drawn.items() if value}
-    drawing = _Faults(Random(f"{seed}:faults"), nodes, kinds)
-    faults = [*drawing.draw(), *_draw_disk_faults(Random(f"{seed}:disk faults"), profile, nodes)]
+    generator = _FaultGenerator(Random(f"{seed}:faults"), nodes, kinds)
+    faults = [*generator.draw(), *_generate_disk_faults(Random(f"{seed}:disk faults"), profile, nodes)]
     if profile.damage:
-        faults += _draw_damage(Random(f"{seed}:damage"), profile, nodes)
+        faults += _generate_damage(Random(f"{seed}:damage"), profile, nodes)
     workload = Random(f"{seed}:workload").choice(profile.workloads)
     return Scenario(
         nodes=nodes,
         seed=seed,
         options=options,
-        network=_draw_network(Random(f"{seed}:network")),
-        disk=_draw_disk(Random(f"{seed}:disk")),
+        network=_generate_network(Random(f"{seed}:network")),
+        disk=_generate_disk(Random(f"{seed}:disk")),
         faults=tuple(sorted(faults, key=lambda fault: fault.at)),
         workload=workload,
-        operations=_draw_operations(seed, profile, nodes, workload),
-        heal=_draw_core(Random(f"{seed}:core"), nodes, OTHERS if not profile.damage else (OFF,)),
+        operations=_generate_operations(seed, profile, nodes, workload),
+        heal=_generate_heal(Random(f"{seed}:core"), nodes, OTHERS if not profile.damage else (OFF,)),
         beyond_repair=bool(profile.damage),
-        partitions=drawing.partitions,
+        partitions=generator.partitions,
     )
 
 
-def _draw_network(random: Random) -> Conditions:
+def _generate_network(random: Random) -> Conditions:
     shortest = round(random.choice((0.0002, 0.001, 0.002)), 6)
     longest = round(shortest + random.choice((0.0, 0.001, 0.004, 0.02)), 6)
     loss = random.choice((0.0, 0.0, 0.001, 0.01, 0.05))
@@ -179,22 +181,24 @@ def _draw_network(random: Random) -> Conditions:
     return Conditions(shortest, longest, loss, duplication, random.random() < 0.3)
 
 
-def _draw_disk(random: Random) -> DiskSpeed:
+def _generate_disk(random: Random) -> DiskSpeed:
     shortest = random.choice((0.0001, 0.001, 0.005))
     return DiskSpeed(shortest, round(shortest * random.choice((1, 3, 10)), 6))
 
 
-def _draw_core(random: Random, nodes: int, others: Sequence[str]) -> Heal:
+def _generate_heal(random: Random, nodes: int, others: Sequence[str]) -> Heal:
     members = [f"n{number}" for number in range(1, nodes + 1)]
     size = random.randint(nodes // 2 + 1, nodes)
     core = tuple(sorted(random.sample(members, size)))
     return Heal(SAFETY_END, core, random.choice(others) if size < nodes else OFF)
 
 
-def _draw_disk_faults(random: Random, profile: Profile, nodes: int) -> Iterator[Fault]:
+def _generate_disk_faults(random: Random, profile: Profile, nodes: int) -> Iterator[Fault]:
     """Yield hung disks, follower rollbacks and at most one wipe, all within the safety phase."""
     kinds = [
-        kind for kind, chance in profile.kinds.items() if kind in DISK_KINDS and random.random() < chance
+        kind
+        for kind, probability in profile.kinds.items()
+        if kind in DISK_KINDS and random.random() < probability
     ]
     for kind in kinds:
         for _ in range(1 if kind == "wipe" else random.randint(1, 3)):
@@ -212,7 +216,7 @@ def _draw_disk_faults(random: Random, profile: Profile, nodes: int) -> Iterator[
             yield Fault(at, "start", (member,))
 
 
-def _draw_damage(random: Random, profile: Profile, nodes: int) -> list[Fault]:
+def _generate_damage(random: Random, profile: Profile, nodes: int) -> list[Fault]:
     """Generate rounds of disk corruption on any number of members, preferably late in the run.
 
     In most rounds the members are stopped first, and find the corruption when they restart.
@@ -230,7 +234,7 @@ def _draw_damage(random: Random, profile: Profile, nodes: int) -> list[Fault]:
             found.append(Fault(at, "crash", (member, outcome)) if outcome else Fault(at, "kill", (member,)))
             for _ in range(random.choice((1, 1, 2, 4))):
                 where = random.choice(("wal", "wal", "snapshot"))
-                way = random.choice(("flip", *WAYS))  # favour flips, the hardest to detect
+                way = random.choice(("flip", *DAMAGE_KINDS))  # favour flips, the hardest to detect
                 found.append(Fault(at, "damage", (member, where, way)))
             found.append(Fault(_round(at + random.uniform(0.05, 2)), "start", (member,)))
     return sorted((fault for fault in found if fault.at < SAFETY_END), key=lambda fault: fault.at)
@@ -245,18 +249,18 @@ def _damaged_senders(random: Random, about: float, nodes: int) -> Iterator[Fault
         yield Fault(_round(about), "cut", (f"n{lags}>n{other}", f"n{other}>n{lags}"), _round(length))
         yield Fault(_round(about + 0.7 * length), "snapshot", (f"n{other}",))
         for share in (0.95, 1.0, 1.0, 1.05):
-            words = (f"n{other}", "snapshot", random.choice(WAYS))
+            words = (f"n{other}", "snapshot", random.choice(DAMAGE_KINDS))
             yield Fault(_round(about + share * length), "damage", words)
 
 
-class _Faults:
+class _FaultGenerator:
     """Generates the faults of one seed."""
 
     def __init__(self, random: Random, nodes: int, kinds: list[str]) -> None:
         self._random = random
         self._numbers = list(range(1, nodes + 1))
         self._kinds = kinds
-        self._rotten: list[int] = []
+        self._corrupted: list[int] = []
         self.partitions: dict[Fault, str] = {}
         self._stretch = random.choice((1.0, 1.0, 1.0, 3.0))
         self._makers: dict[str, Callable[[float], Iterator[Fault]]] = {
@@ -265,7 +269,7 @@ class _Faults:
             "crash all": self._crash_all,
             "leader crash": self._leader_crash,
             "leader cut": self._leader_cut,
-            "coups": self._coups,
+            "coups": self._leader_churn,
             "kill": self._kill,
             "pause": self._pause,
             "weather": self._weather,
@@ -335,7 +339,7 @@ class _Faults:
         way = self._random.choice(("in", "out", "both", "both", "one"))
         yield Fault(at, "leader-cut", (way,), self._length(5))
 
-    def _coups(self, at: float) -> Iterator[Fault]:
+    def _leader_churn(self, at: float) -> Iterator[Fault]:
         """Isolate successive leaders with overlapping cuts, so that their logs diverge."""
         if self._random.random() < 0.6:
             way = self._random.choice(("out", "both", "both"))
@@ -389,11 +393,11 @@ class _Faults:
 
     def _rot(self, at: float) -> Iterator[Fault]:
         """Flip a bit on a crashed member. The victims come from one fixed minority."""
-        if not self._rotten:
-            most = (len(self._numbers) - 1) // 2
-            self._rotten = self._random.sample(self._numbers, most)
-        if self._rotten:
-            member = f"n{self._random.choice(self._rotten)}"
+        if not self._corrupted:
+            count = (len(self._numbers) - 1) // 2
+            self._corrupted = self._random.sample(self._numbers, count)
+        if self._corrupted:
+            member = f"n{self._random.choice(self._corrupted)}"
             yield Fault(at, "crash", (member, "all"))
             yield Fault(at, "rot", (member, self._random.choice(("wal", "snapshot"))))
             yield Fault(_round(at + self._length(2)), "start", (member,))
@@ -445,21 +449,21 @@ class _Faults:
                 yield Fault(_round(at + 0.8 * length), "snapshot", (f"n{other}",))
 
 
-def _draw_operations(seed: int, profile: Profile, nodes: int, name: str) -> tuple[Operation, ...]:
+def _generate_operations(seed: int, profile: Profile, nodes: int, name: str) -> tuple[Operation, ...]:
     """Generate the operations of all clients. Each client runs its own sequentially."""
-    found = _draw_keys_asked(Random(f"{seed}:clients"), profile, nodes)
+    found = _generate_kv_operations(Random(f"{seed}:clients"), profile, nodes)
     if name == KvWorkload.name:
-        return _quiet_at_times(Random(f"{seed}:quiet"), found)
+        return _with_read_only_periods(Random(f"{seed}:quiet"), found)
     clients, random = len({one.client for one in found}), Random(f"{seed}:words")
     workload = make(name, clients=clients, random=random)
     return tuple(one._replace(words=workload.draw(random, int(one.client[1:]))) for one in found)
 
 
-def _draw_keys_asked(random: Random, profile: Profile, nodes: int) -> tuple[Operation, ...]:
+def _generate_kv_operations(random: Random, profile: Profile, nodes: int) -> tuple[Operation, ...]:
     """Generate the operations of the ``kv`` workload."""
     found: list[Operation] = []
     size, style = random.choice(SIZES), random.choice(STYLES)
-    beat = random.choice(BEATS)
+    beat = random.choice(BURST_INTERVALS_SECONDS)
     keys = key_names(random.randint(1, profile.keys))
     clients = random.choice(profile.clients)
     workload = KvWorkload(clients, keys=keys, style=style, size=size)
@@ -477,16 +481,16 @@ def _draw_keys_asked(random: Random, profile: Profile, nodes: int) -> tuple[Oper
     return tuple(sorted(found, key=lambda operation: operation.at))
 
 
-def _quiet_at_times(random: Random, operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
+def _with_read_only_periods(random: Random, operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
     """Turn the writes of a few periods into reads.
 
     While the log does not grow, a disconnected member stays up to date and can win an election. A period
     often extends past healing, so that a new leader must serve reads although nobody writes.
     """
-    if random.random() >= QUIET_SHARE:
+    if random.random() >= READ_ONLY_SHARE:
         return operations
     begins = [random.uniform(WARM_UP_SECONDS, SAFETY_END) for _ in range(random.randint(1, 3))]
-    times = [(begin, begin + random.uniform(1, LONGEST_QUIET)) for begin in begins]
+    times = [(begin, begin + random.uniform(1, MAX_READ_ONLY_SECONDS)) for begin in begins]
 
     def is_quiet(at: float) -> bool:
         return any(begin <= at < end for begin, end in times)

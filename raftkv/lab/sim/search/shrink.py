@@ -15,9 +15,9 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple, TypeVar
 
 from raftkv.errors import ConfigError
-from raftkv.lab.sim.network import CALM
+from raftkv.lab.sim.network import RELIABLE
 from raftkv.lab.sim.run import Result, run_scenario
-from raftkv.lab.sim.scenario import FAST, OFF, SAFETY_END, Heal, Scenario, format_scenario
+from raftkv.lab.sim.scenario import DEFAULT_DISK_SPEED, OFF, SAFETY_END, Heal, Scenario, format_scenario
 from raftkv.lab.sim.search import edits
 
 T = TypeVar("T")
@@ -25,13 +25,13 @@ T = TypeVar("T")
 Run = Callable[[Scenario], Result]
 """A function that runs a scenario, usually ``run_scenario`` with the core under test."""
 
-FRESH_SEEDS = 3
+RETRY_SEEDS = 3
 """The number of other seeds to try when a candidate passes with its own."""
 
-MORE_SEEDS = 7
+SAMPLING_RETRY_SEEDS = 7
 """The number of other seeds to try for a small sample of the operations, which runs quickly."""
 
-THINNER = (32, 16, 8, 4, 2)
+SAMPLING_STEPS = (32, 16, 8, 4, 2)
 """Sampling steps: keep every nth operation, sparsest first."""
 
 LARGE_PART = 8
@@ -50,7 +50,7 @@ GAPS_SECONDS = (0.5, 1.0, 2.0)
 LAST_SECONDS = (1.0, 2.0, 4.0, 8.0, 12.0)
 """Lengths in seconds of the period before the failure to try on its own, shortest first."""
 
-BEGIN = 1.0
+BEGIN_SECONDS = 1.0
 """The time in seconds at which that period is made to start; a leader exists by then."""
 
 
@@ -105,8 +105,8 @@ def shrink(
     search = _Search(scenario, result, early if early and result.early else run, limits, progress)
     complete = True
     try:
-        search.to_the_end()
-        search.run_whole(run)  # more may go if the check also fails after an earlier healing
+        search.run_passes()
+        search.rerun_with(run)  # more may go if the check also fails after an earlier healing
     except LimitReached:
         complete = False
     return Shrunk(search.best, search.result, search.runs, search.spent, complete)
@@ -144,33 +144,33 @@ class _Search:
         """Wall-clock seconds since the search began."""
         return time.perf_counter() - self._begun
 
-    def to_the_end(self) -> None:
+    def run_passes(self) -> None:
         """Run all passes until none makes progress. Raises LimitReached."""
         self._end_sooner()
         self._begin_later()
-        self._quieten()
+        self._reset_settings()
         while True:
             before = format_scenario(self.best)
-            self._leave_out_faults()
-            self._leave_out_operations()
+            self._remove_faults()
+            self._remove_operations()
             self._use_fewer_nodes()
-            self._quieten()
+            self._reset_settings()
             self._end_sooner()
             if format_scenario(self.best) == before:
                 break
         self._use_fewer_keys()
         self._close_gaps()
         self._round_times()
-        self._leave_out_faults()
-        self._leave_out_operations()
+        self._remove_faults()
+        self._remove_operations()
         self._end_sooner()
 
-    def run_whole(self, run: Run) -> None:
+    def rerun_with(self, run: Run) -> None:
         """Repeat all passes with ``run``, unless that is the function already in use. Raises LimitReached."""
         if run is not self._run:
             self._run = run
             self._tried.clear()
-            self.to_the_end()
+            self.run_passes()
 
     def _try(self, candidate: Scenario, seeds: int = 0) -> bool:
         """Accept a candidate if it fails the same check with its own seed or one of the next ``seeds``."""
@@ -228,37 +228,39 @@ class _Search:
         if best.heal is not None:
             end = min(end, best.heal.at)  # a failure after healing has its cause before it
         for seconds in LAST_SECONDS:
-            if seconds < end and self._try(edits.last_seconds(best, end, seconds, BEGIN), FRESH_SEEDS):
+            if seconds < end and self._try(
+                edits.last_seconds(best, end, seconds, BEGIN_SECONDS), RETRY_SEEDS
+            ):
                 self._end_sooner()
                 return
 
-    def _quieten(self) -> None:
+    def _reset_settings(self) -> None:
         """Reset the network, the disk latency and the options to their defaults."""
         best = self.best
-        self._try(replace(best, network=CALM, disk=FAST, options={}), FRESH_SEEDS)
+        self._try(replace(best, network=RELIABLE, disk=DEFAULT_DISK_SPEED, options={}), RETRY_SEEDS)
         self._try(replace(self.best, beyond_repair=False))
-        self._try(replace(self.best, network=CALM), FRESH_SEEDS)
+        self._try(replace(self.best, network=RELIABLE), RETRY_SEEDS)
         network = self.best.network
         self._try(replace(self.best, network=replace(network, reordering=False)))
         self._try(replace(self.best, network=replace(network, loss=0.0, duplication=0.0)))
-        self._try(replace(self.best, disk=FAST), FRESH_SEEDS)
+        self._try(replace(self.best, disk=DEFAULT_DISK_SPEED), RETRY_SEEDS)
         for name in sorted(self.best.options):
             options = {other: value for other, value in self.best.options.items() if other != name}
-            if not self._try(replace(self.best, options=options), FRESH_SEEDS) and name == "snapshot-count":
+            if not self._try(replace(self.best, options=options), RETRY_SEEDS) and name == "snapshot-count":
                 counts = [str(count) for count in SNAPSHOT_COUNTS if count < int(self.best.options[name])]
                 self._first_of(replace(self.best, options={**options, name: count}) for count in counts)
 
     # ---------------------------------------------------------------- faults and operations
 
-    def _leave_out_faults(self) -> None:
+    def _remove_faults(self) -> None:
         for kind in sorted({fault.kind for fault in self.best.faults}):
             kept = tuple(fault for fault in self.best.faults if fault.kind != kind)
-            self._try(replace(self.best, faults=kept), FRESH_SEEDS)
+            self._try(replace(self.best, faults=kept), RETRY_SEEDS)
         self._minimize(lambda: self.best.faults, lambda kept: replace(self.best, faults=kept))
         for number in range(len(self.best.faults)):
-            self._take_links_off(number)
+            self._remove_links(number)
 
-    def _take_links_off(self, number: int) -> None:
+    def _remove_links(self, number: int) -> None:
         """Remove links from a ``cut`` fault."""
         position = 0
         while True:
@@ -268,21 +270,21 @@ class _Search:
             words = fault.words[:position] + fault.words[position + 1 :]
             position += not self._try(edits.with_fault(self.best, number, fault._replace(words=words)))
 
-    def _leave_out_operations(self) -> None:
-        self._try(replace(self.best, operations=()), FRESH_SEEDS)
-        self._thin_out()
+    def _remove_operations(self) -> None:
+        self._try(replace(self.best, operations=()), RETRY_SEEDS)
+        self._sample_operations()
         for client in sorted({one.client for one in self.best.operations}):
             kept = tuple(one for one in self.best.operations if one.client != client)
-            self._try(replace(self.best, operations=kept), FRESH_SEEDS)
+            self._try(replace(self.best, operations=kept), RETRY_SEEDS)
         self._minimize(lambda: self.best.operations, lambda kept: replace(self.best, operations=kept))
 
-    def _thin_out(self) -> None:
+    def _sample_operations(self) -> None:
         """Keep every nth operation: a failure often needs some load, but no particular request."""
-        for one_of in THINNER:
+        for one_of in SAMPLING_STEPS:
             for first in (0, 1):
                 kept = self.best.operations[first::one_of]
                 if len(kept) >= LARGE_PART // 2 and self._try(
-                    replace(self.best, operations=kept), MORE_SEEDS
+                    replace(self.best, operations=kept), SAMPLING_RETRY_SEEDS
                 ):
                     return
 
@@ -295,7 +297,7 @@ class _Search:
             start, helped = 0, False
             while start < len(items()):
                 kept = items()[:start] + items()[start + size :]
-                if self._try(with_items(kept), FRESH_SEEDS if size >= LARGE_PART else 0):
+                if self._try(with_items(kept), RETRY_SEEDS if size >= LARGE_PART else 0):
                     helped = True
                 else:
                     start += size
@@ -306,7 +308,7 @@ class _Search:
 
     def _use_fewer_nodes(self) -> None:
         for nodes in range(1, self.best.nodes):
-            if self._try(edits.with_nodes(self.best, nodes), FRESH_SEEDS):
+            if self._try(edits.with_nodes(self.best, nodes), RETRY_SEEDS):
                 return
 
     def _use_fewer_keys(self) -> None:
