@@ -17,10 +17,10 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from raftkv.lab.sim.checks import TimedObserver
-from raftkv.lab.sim.observer import NO_TRACER, Tracer
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import SAFETY_END, Scenario
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+from raftkv.lab.sim.tracer import NO_TRACER, Tracer
 
 
 class Measured(NamedTuple):

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from raftkv.classroom.claims import CLAIMS, NO_EXCEPTION, PROGRESS, Claim, claim_of
 from raftkv.classroom.script import Broken
-from raftkv.lab.ddmin import Script
+from raftkv.classroom.shrink import Script
 from raftkv.lab.invariants.rules import Observer, RuleViolated
 from raftkv.lab.rafttest.group import CoreMaker, Impossible, parts_of
 from raftkv.lab.rafttest.schedules import Schedule

@@ -14,8 +14,8 @@ from raftkv.classroom.script_check import checks_of
 from raftkv.lab.invariants.ledger import Started, Step
 from raftkv.lab.rafttest.group import Impossible
 from raftkv.lab.rafttest.tape import Tape
-from raftkv.lab.sim.picture import Timeline
 from raftkv.lab.sim.scenario import member_name
+from raftkv.lab.sim.timeline import Timeline
 from raftkv.raft import Message
 from raftkv.trace import Event
 from raftkv.viewer import Document

@@ -30,7 +30,7 @@ from raftkv.classroom.claims import (
 from raftkv.classroom.exercise import Effort, Lesson
 from raftkv.classroom.explain import card_of
 from raftkv.classroom.script import Broken, Failure, Stage, play, wrong_type
-from raftkv.lab.ddmin import MOST_TRIES, Script, shrink
+from raftkv.classroom.shrink import MAX_TRIES, Script, shrink
 
 SHRINK_TRIES = {RETURNS: 6, PROGRESS: 40}
 """Reduced number of shrinking attempts for the properties whose failing runs are slow."""
@@ -175,7 +175,7 @@ class ScriptCheck(ABC):
 
         if fails(failure.script) is None:
             return Card(REPEATABLE, f"{failure.claim.name} was violated, but not when the run was repeated.")
-        short = shrink(failure.script, fails, self.simpler, SHRINK_TRIES.get(failure.claim, MOST_TRIES))
+        short = shrink(failure.script, fails, self.simpler, SHRINK_TRIES.get(failure.claim, MAX_TRIES))
         again = play(silent, short, path)
         assert again is not None, "the shrunk script still fails"
         origin = f"found with seed {seed}; {len(failure.script)} steps shrunk to {len(short)}"

@@ -1,97 +1,61 @@
-"""Kinds of partitions: each gives the links to cut, in steps with times of their own.
+"""Shapes of network partitions, shared by the simulator and the chaos nemesis.
 
-The names are Jepsen's and FoundationDB's where they have one.
+Each function returns the directed links to cut. Callers make the random choices, such as the order of the
+nodes. The names are Jepsen's where it has one.
 """
 
-from collections.abc import Callable, Sequence
-from random import Random
-from typing import NamedTuple
+from collections.abc import Collection, Sequence
+from itertools import pairwise
+from typing import TypeVar
 
-from raftkv.lab.sim.observer import Link
+N = TypeVar("N")
+"""A node: a member id in the simulator, a name in a chaos run."""
 
-
-class Cut(NamedTuple):
-    """Links that are cut ``after`` seconds for ``seconds``."""
-
-    after: float
-    seconds: float
-    links: tuple[Link, ...]
+Links = tuple[tuple[N, N], ...]
+"""Directed links, each as (source, target)."""
 
 
-Kind = Callable[[Random, Sequence[int], float], list[Cut]]
-"""Makes the cuts of one partition among the members, which lasts some seconds."""
-
-
-def one_member(random: Random, members: Sequence[int], seconds: float) -> list[Cut]:
-    """Cut one member off from all others."""
-    alone = random.choice(members)
-    return [Cut(0, seconds, between([alone], [other for other in members if other != alone]))]
-
-
-def halves(random: Random, members: Sequence[int], seconds: float) -> list[Cut]:
-    """Split the members in two."""
-    shuffled = random.sample(members, len(members))
-    size = random.randint(1, len(members) - 1)
-    return [Cut(0, seconds, between(shuffled[:size], shuffled[size:]))]
-
-
-def one_way(random: Random, members: Sequence[int], seconds: float) -> list[Cut]:
-    """Let one member be heard, or hear, but not both."""
-    one = random.choice(members)
-    others = [other for other in members if other != one]
-    links = [(one, other) if random.random() < 0.5 else (other, one) for other in others]
-    if random.random() < 0.5:  # all in the same direction
-        mute = random.random() < 0.5
-        links = [(one, other) if mute else (other, one) for other in others]
-    return [Cut(0, seconds, tuple(links))]
-
-
-def bridge(random: Random, members: Sequence[int], seconds: float) -> list[Cut]:
-    """Split in two, but for one member that both sides reach."""
-    shuffled = random.sample(members, len(members))
-    middle = len(members) // 2
-    return [Cut(0, seconds, between(shuffled[:middle], shuffled[middle + 1 :]))]
-
-
-def ring(random: Random, members: Sequence[int], seconds: float) -> list[Cut]:
-    """Let each member reach its neighbours in a ring only; of three members, make a chain."""
-    order = random.sample(members, len(members))
-    size = len(order)
-    near = {(order[i], order[(i + 1) % size]) for i in range(size if size > 3 else size - 1)}
-    links = [(a, b) for a in order for b in order if a != b and (a, b) not in near and (b, a) not in near]
-    return [Cut(0, seconds, tuple(links))]
-
-
-def flapping(random: Random, members: Sequence[int], seconds: float) -> list[Cut]:
-    """Cut one member off again and again, for moments."""
-    cuts = []
-    links = one_member(random, members, 0)[0].links
-    after = 0.0
-    while after < seconds:
-        length = random.uniform(0.05, 0.6)
-        cuts.append(Cut(after, length, links))
-        after += length + random.uniform(0.05, 0.6)
-    return cuts
-
-
-def swizzle(random: Random, members: Sequence[int], seconds: float) -> list[Cut]:
-    """Cut one link after the other, and mend them in another order."""
-    links = [(a, b) for a in members for b in members if a != b]
-    chosen = random.sample(links, random.randint(2, len(links)))
-    step = seconds / (2 * len(chosen))
-    ends = random.sample(range(len(chosen), 2 * len(chosen)), len(chosen))
-    return [
-        Cut(number * step, (end - number) * step, (link,))
-        for number, (link, end) in enumerate(zip(chosen, ends, strict=True))
-    ]
-
-
-KINDS: tuple[Kind, ...] = (one_member, halves, one_way, bridge, ring, flapping, swizzle)
-
-PARTITIONS = {kind: kind.__name__.replace("_", " ") for kind in KINDS}
-"""What each is called where faults are counted."""
-
-
-def between(side: Sequence[int], other: Sequence[int]) -> tuple[Link, ...]:
-    """Return the links between two groups, both ways."""
+def between(side: Sequence[N], other: Sequence[N]) -> Links[N]:
+    """Separate two groups in both directions."""
     return tuple(link for a in side for b in other for link in ((a, b), (b, a)))
+
+
+def isolate(node: N, nodes: Sequence[N]) -> Links[N]:
+    """Separate one node from all others in both directions."""
+    return between([node], [other for other in nodes if other != node])
+
+
+def deaf(node: N, nodes: Sequence[N]) -> Links[N]:
+    """Cut all links to one node. It can still send."""
+    return tuple((other, node) for other in nodes if other != node)
+
+
+def mute(node: N, nodes: Sequence[N]) -> Links[N]:
+    """Cut all links from one node. It can still receive."""
+    return tuple((node, other) for other in nodes if other != node)
+
+
+def bridge_sides(bridge: N, order: Sequence[N]) -> tuple[list[N], list[N]]:
+    """Split the other nodes into the two sides of a bridge partition; cut them apart with ``between``."""
+    others = [node for node in order if node != bridge]
+    return others[: len(order) // 2], others[len(order) // 2 :]
+
+
+def chain(order: Sequence[N]) -> Links[N]:
+    """Connect each node only to its neighbours in a line."""
+    return _all_except(order, {*pairwise(order), *pairwise(order[::-1])})
+
+
+def ring(order: Sequence[N]) -> Links[N]:
+    """Connect each node only to its two neighbours in a ring. With three nodes this cuts nothing."""
+    cycle = [*order, order[0]]
+    return _all_except(order, {*pairwise(cycle), *pairwise(cycle[::-1])})
+
+
+def one_way_ring(order: Sequence[N]) -> Links[N]:
+    """Let each node send only to its successor in a ring."""
+    return _all_except(order, set(pairwise([*order, order[0]])))
+
+
+def _all_except(nodes: Sequence[N], kept: Collection[tuple[N, N]]) -> Links[N]:
+    return tuple((a, b) for a in nodes for b in nodes if a != b and (a, b) not in kept)

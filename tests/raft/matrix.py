@@ -1,13 +1,12 @@
-"""Which test finds which bug: ``python -m tests.raft.matrix [NAME ...]`` prints the table.
+"""Prints which tests catch which mutant of the core: ``python -m tests.raft.matrix [NAME ...]``.
 
-Each mutant of ``tests.raft.mutants`` runs against the claims of the paper, the scenarios and random
-schedules; the claim that is named for it in docs/claims.md comes first. Then come the rows of the catalogue
-that live elsewhere, with the test that finds each. The exit status is 1 when a mutant survives.
+Each mutant of ``tests.raft.mutants`` runs against the claims (the property tests in ``test_paper*.py``), the
+scripted scenarios and random schedules. The claim that docs/claims.md names for it is listed first. Mutants
+outside the core follow, each with the test that catches it. The exit status is 1 if a mutant survives.
 
-``python -m tests.raft.matrix --claims`` looks from the other side: for each claim, which of the mutants and
-of the wrong rules of ``tests.raft.overrides`` fail it, those first that fail the fewest others. One that
-fails more than a third of all claims (a leader that never leads) tells nothing about each of them and
-does not count. The exit status is 1 when a claim is never hit.
+``--claims`` inverts the table: for each claim, it lists the mutants and the faulty overrides of
+``tests.raft.overrides`` that fail it, most specific first. One that fails more than a third of all claims
+(such as a core that never elects a leader) is not counted. The exit status is 1 if some claim never fails.
 """
 
 import re
@@ -30,7 +29,7 @@ HERE = Path(__file__).parent
 SEEDS = 100
 PROCESSES = 2
 TIMEOUT = 60
-"""Seconds for all claims on one override: one that never comes to rest is an error of ours."""
+"""Seconds for running all claims on one override. Exceeding it is a bug in the tests and raises an error."""
 NAMES = {**CATALOGUE, **FURTHER, **OVERRIDES}
 FAILED = re.compile(r"^FAILED \S+?::(\w+)", re.M)
 
@@ -48,18 +47,18 @@ def failing_claims(name: str) -> list[str]:
 
 
 def failing_stories(core: CoreMaker) -> Iterator[str]:
-    """Yield the scenarios that go otherwise, or break a rule, on a mutant."""
+    """Yield the scripted scenarios whose output differs, or that violate an invariant, with this core."""
     for path in sorted((HERE / "scenarios").glob("*.txt")):
         text = path.read_text(encoding="utf-8")
         try:
             if perform(text, core) != text:
                 yield path.stem
-        except (AssertionError, IndexError):  # a broken rule, or a message that never came
+        except (AssertionError, IndexError):  # a violation, or an expected message is missing
             yield path.stem
 
 
 def failing_schedule(core: CoreMaker, seeds: range = range(SEEDS)) -> str | None:
-    """Return what the first random schedule that fails on a mutant shows."""
+    """Describe the first random schedule that fails with this core, or return None."""
     for seed in seeds:
         size, lease_reads = 1 + seed % 5, seed % 4 == 3
         schedule = Schedule(size, slow_disks=seed % 3 > 0, seed=seed, make=core, lease_reads=lease_reads)
@@ -71,7 +70,7 @@ def failing_schedule(core: CoreMaker, seeds: range = range(SEEDS)) -> str | None
 
 
 def found_by(name: str) -> list[str]:
-    """Return the tests that find a mutant, the claims first."""
+    """Return the tests that catch a mutant, claims first."""
     core = {**CATALOGUE, **FURTHER}[name]
     schedule = failing_schedule(core)
     named = FOUND_BY.get(name)
@@ -80,7 +79,7 @@ def found_by(name: str) -> list[str]:
 
 
 def failed_by(names: list[str]) -> dict[str, list[str]]:
-    """Return what fails each claim, the sharpest first, of those that are sharp enough to count."""
+    """Return the mutants that fail each claim, most specific first, without those that fail too many."""
     with ThreadPoolExecutor(PROCESSES) as pool:
         fails = dict(zip(names, pool.map(failing_claims, names), strict=True))
     hits: dict[str, list[str]] = {claim.name: [] for claim in claims()}
@@ -91,7 +90,7 @@ def failed_by(names: list[str]) -> dict[str, list[str]]:
 
 
 def main_claims() -> int:
-    """Print what fails each claim; return 1 if one is never hit."""
+    """Print the mutants that fail each claim; return 1 if some claim never fails."""
     begin = perf_counter()
     hits = failed_by([*NAMES])
     for claim, names in hits.items():
@@ -119,7 +118,7 @@ def main(names: list[str]) -> int:
         lines += [f"{'':20} {'':10} {test}" for test in [*tests[1:3], *also]]
         sys.stdout.write("\n".join(lines) + "\n")
     for name, what, where in [] if names else ELSEWHERE:
-        sys.stdout.write(f"{name:20} {what}\n{'':20} lives elsewhere: {where}\n")
+        sys.stdout.write(f"{name:20} {what}\n{'':20} outside the core: {where}\n")
     sys.stdout.write(f"survivors: {survivors}\n")
     return 1 if survivors else 0
 

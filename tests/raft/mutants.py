@@ -1,12 +1,13 @@
-"""Bugs with a history, each put into the reference core as an override of one of its rules.
+"""Mutants of the core as subclasses of ``Raft``, for tests that run bare cores.
 
-The names are those of the project's catalogue: E elections, L log and commitment, R reads,
-S snapshots, M changes of the members. None of them
-may survive: ``python -m tests.raft.matrix`` prints which test finds which.
+The ids are those of ``raftkv.lab.mutants``: E elections, L log and commitment, R reads, S snapshots and
+M membership. Most classes are derived from that catalogue. The few that are written out here are variants for
+a bare core, where the catalogue's mutant patches more than the class or combines several bugs.
+``python -m tests.raft.matrix`` prints which test catches which mutant; none may survive.
 """
 
-from collections.abc import Sequence
-
+from raftkv.lab.mutants.catalogue import mutant_named
+from raftkv.lab.mutants.mutant import Patch
 from raftkv.raft import HardState
 from raftkv.raft.core import Raft
 from raftkv.raft.membership import ConfigurationHistory
@@ -14,35 +15,51 @@ from raftkv.raft.messages import (
     AppendEntries,
     AppendEntriesReply,
     HeartbeatReply,
-    InstallSnapshot,
     Message,
     PreVoteReply,
-    RequestPreVote,
-    RequestVote,
     RequestVoteReply,
 )
 from raftkv.raft.progress import Progress
 from raftkv.raft.quorum import VoteResult, acknowledged_by_majority, vote_result
 from raftkv.raft.ready import Write
-from raftkv.raft.types import NO_NODE, Change, Configuration, Entry, Role, Snapshot
+from raftkv.raft.types import NO_NODE, Change, Role, Snapshot
 
 
-class E1(Raft):
-    """A vote is given without a look at the vote given before."""
+class _Overrides(Patch):
+    """Collects a mutant's replacements for methods of ``Raft``, without installing anything."""
 
-    def grant_vote(self, message: RequestVote) -> bool:
-        return self.log_is_up_to_date(message.last_log_index, message.last_log_term)
+    def __init__(self) -> None:
+        super().__init__()
+        self.methods: dict[str, object] = {}
+
+    def set(self, owner: object, name: str, value: object) -> None:
+        assert name in vars(owner), f"{owner} does not define {name}"
+        if owner is Raft:  # a bare core has no node to patch
+            self.methods[name] = value
 
 
-class E2(Raft):
-    """A vote leaves before it is on disk."""
+def from_catalogue(mutant_id: str, name: str = "") -> type[Raft]:
+    """Return a mutant of ``raftkv.lab.mutants`` as a subclass of ``Raft``."""
+    mutant, overrides = mutant_named(mutant_id), _Overrides()
+    mutant.apply(overrides)
+    assert overrides.methods, f"{mutant_id} does not patch the core"
+    doc = (
+        f"{mutant.text[0].upper()}{mutant.text[1:]}."
+        if mutant.text.split()[0].islower()
+        else f"{mutant.text}."
+    )
+    return type(name or mutant_id, (Raft,), {**overrides.methods, "__doc__": doc, "__module__": __name__})
 
-    def is_durable(self, message: Message) -> bool:
-        return isinstance(message, RequestVoteReply) or super().is_durable(message)
+
+E1, E2, E6, E7, E11, E12 = map(from_catalogue, ("E1", "E2", "E6", "E7", "E11", "E12"))
+L1, L2, L3, L4, L6, L7 = map(from_catalogue, ("L1", "L2", "L3", "L4", "L6", "L7"))
+L9, L10, L11, R1, R2, S1 = map(from_catalogue, ("L9", "L10", "L11", "R1", "R2", "S1"))
+M1, M2, M3, M5 = map(from_catalogue, ("M1", "M2", "M3", "M5"))
+NoCheckQuorum = from_catalogue("B2", "NoCheckQuorum")
 
 
 class E3(Raft):
-    """The term is not stored: a restarted member begins with that of its log."""
+    """The term is not persisted, so a restarted member falls back to term 1."""
 
     def _next_write(self) -> Write | None:
         write = super()._next_write()
@@ -51,22 +68,8 @@ class E3(Raft):
         return write._replace(hard_state=HardState(1, NO_NODE, write.hard_state.commit))
 
 
-class E6(Raft):
-    """Only the length of the logs is compared, not their last terms."""
-
-    def log_is_up_to_date(self, last_log_index: int, last_log_term: int) -> bool:
-        return last_log_index >= self.log.last_index
-
-
-class E7(Raft):
-    """A candidate with an equal log is refused."""
-
-    def log_is_up_to_date(self, last_log_index: int, last_log_term: int) -> bool:
-        return (last_log_term, last_log_index) > (self.log.last_term, self.log.last_index)
-
-
 class E10(Raft):
-    """Half of an even cluster passes for a majority."""
+    """Half of an even number of voters counts as a majority."""
 
     def _count_vote(self, voter: int, *, granted: bool) -> None:
         self._votes.setdefault(voter, granted)
@@ -80,25 +83,8 @@ class E10(Raft):
             self.become_follower(self.current_term, NO_NODE)
 
 
-class E11(Raft):
-    """A request for a pre-vote raises the term of who gets it."""
-
-    def on_request_pre_vote(self, message: RequestPreVote) -> None:
-        super().on_request_pre_vote(message)
-        if message.term > self.current_term:
-            self.become_follower(message.term, NO_NODE)
-
-
-class E12(Raft):
-    """The election time-out is the same every time, for everybody."""
-
-    def reset_election_timer(self) -> None:
-        self._election_elapsed = 0
-        self._election_timeout = self.election_ticks
-
-
 class E9(Raft):
-    """A learner is counted for the commit index."""
+    """Learners count towards the commit index."""
 
     def advance_commit(self) -> None:
         index = acknowledged_by_majority(self.configuration.members, self._durable_at)
@@ -108,140 +94,23 @@ class E9(Raft):
             self.leave_when_removed()
 
 
-class L1(Raft):
-    """An entry of an older term is committed by counting (figure 8)."""
-
-    def advance_commit(self) -> None:
-        held = sorted(map(self._durable_at, self.configuration.voters), reverse=True)
-        self.commit_index = max(self.commit_index, held[len(held) // 2])
-
-
-class L2(Raft):
-    """Everything after a message's entries is cut off, also when nothing conflicts."""
-
-    def merge_entries(self, entries: Sequence[Entry]) -> None:
-        super().merge_entries(entries)
-        if entries and entries[-1].index < self.log.last_index:
-            self.log.truncate_from(entries[-1].index + 1)
-
-
-class L3(Raft):
-    """A conflicting entry is left where it is; only what lies beyond the log's end is appended."""
-
-    def merge_entries(self, entries: Sequence[Entry]) -> None:
-        for entry in entries:
-            if entry.index > self.log.last_index:
-                self.log.append(entry)
-
-
-class L4(Raft):
-    """The term of the previous entry is not compared."""
-
-    def check_previous(self, prev_index: int, prev_term: int) -> bool:
-        return self.log.term(prev_index) is not None
-
-
-class L6(Raft):
-    """A follower commits what the leader has committed, without a look at where its own log agrees."""
-
-    def follow_commit(self, leader_commit: int, last_new: int) -> None:
-        super().follow_commit(leader_commit, self.log.last_index)
-
-    def send_heartbeats(self) -> None:
-        matches = {peer: progress.match_index for peer, progress in self.progress.items()}
-        for progress in self.progress.values():
-            progress.match_index = self.commit_index
-        super().send_heartbeats()
-        for peer, progress in self.progress.items():
-            progress.match_index = matches[peer]
-
-
-class L7(Raft):
-    """A leader keeps the match indexes of an earlier leadership."""
-
-    def become_leader(self) -> None:
-        super().become_leader()
-        for peer, match in getattr(self, "remembered", {}).items():
-            self.progress[peer].match_index = min(match, self.progress[peer].next_index - 1)
-
-    def become_follower(self, term: int, leader: int) -> None:
-        if self.progress:
-            self.remembered = {peer: progress.match_index for peer, progress in self.progress.items()}
-        super().become_follower(term, leader)
-
-
-class L9(Raft):
-    """Entries are acknowledged before they are on disk."""
-
-    def is_durable(self, message: Message) -> bool:
-        if isinstance(message, AppendEntriesReply) and message.success:
-            return self._durable.term == message.term
-        return super().is_durable(message)
-
-
-class L10(Raft):
-    """A leader counts its own entries before its own disk has them."""
-
-    def _durable_at(self, voter: int) -> int:
-        return self.log.last_index if voter == self.node_id else super()._durable_at(voter)
-
-
-class L11(Raft):
-    """An answer that was overtaken takes the match index back."""
-
-    def on_append_reply(self, message: AppendEntriesReply) -> None:
-        super().on_append_reply(message)
-        progress = self.progress.get(message.source)
-        if self.role is Role.LEADER and progress is not None and message.success:
-            progress.match_index = min(message.index, self.log.last_index)
-
-
-class R1(Raft):
-    """A leader serves reads without asking a majority."""
-
-    def start_read_round(self) -> None:
-        if self.reads.may_start and self.may_read():
-            self.reads.start(self.commit_index)
-            for request in self.reads.confirm(self.reads.round + 1):
-                self._release(request, self.reads.index)
-
-
-class R2(Raft):
-    """A leader serves reads before an entry of its own term is committed."""
-
-    def may_read(self) -> bool:
-        return True
-
-
 class R5(Raft):
-    """A pause of the process does not shorten the lease."""
+    """A process pause does not shorten the leader lease."""
 
     def tick(self, intervals: int = 1) -> None:
         super().tick()
 
 
 class R7(Raft):
-    """A voter forgets, with its leader's term or its own restart, that a lease may run on."""
+    """A voter forgets that a leader lease may still be running, after a new term or a restart."""
 
     def step(self, message: Message) -> None:
         self._promised = False
         super().step(message)
 
 
-class S1(Raft):
-    """A snapshot throws away the newer entries of the log."""
-
-    def on_install_snapshot(self, message: InstallSnapshot) -> None:
-        self.follow(message.source)
-        snapshot = message.snapshot
-        if snapshot.index > self.commit_index:
-            self.install_snapshot(snapshot)
-        index = max(snapshot.index, self.commit_index)
-        self._send_append_reply(message.source, index, success=True)
-
-
 class S4(Raft):
-    """A snapshot leaves the configuration as it was."""
+    """Installing a snapshot keeps the old configuration."""
 
     def install_snapshot(self, snapshot: Snapshot) -> None:
         before = self.configuration
@@ -249,46 +118,15 @@ class S4(Raft):
         self.configurations = ConfigurationHistory(snapshot.index, before, ())
 
 
-class M1(Raft):
-    """A change of the members does not wait for the one before."""
-
-    def check_change(self, change: Change) -> None:
-        if self.configurations.latest_index <= self.commit_index:
-            super().check_change(change)
-
-
-class M2(Raft):
-    """A change does not wait for an entry of the leader's term (the bug of 2015)."""
-
-    def check_change(self, change: Change) -> None:
-        if self.may_read():
-            super().check_change(change)
-
-
-class M3(Raft):
-    """A configuration takes force only when it is committed."""
-
-    @property
-    def configuration(self) -> Configuration:
-        return self.configurations.at(self.commit_index)
-
-
-class M5(Raft):
-    """A leader that removed itself leads on."""
-
-    def leave_when_removed(self) -> None:
-        pass
-
-
 class M6(Raft):
-    """Who was removed is never told, and asks for votes for ever."""
+    """A removed member is never notified, and requests votes forever."""
 
     def is_removed(self, member: int) -> bool:
         return False
 
 
 class M8(Raft):
-    """The target of a transfer stands before it has all entries."""
+    """The target of a transfer campaigns before it has all entries."""
 
     def finish_transfer(self, peer: int) -> None:
         match_index = self.progress[peer].match_index if peer in self.progress else 0
@@ -301,7 +139,7 @@ class M8(Raft):
 
 
 class ProposalsWhileMoving(Raft):
-    """A leader takes proposals while leadership moves."""
+    """A leader accepts proposals during a leadership transfer."""
 
     def propose(self, data: bytes) -> None:
         target, self.transferee = self.transferee, NO_NODE
@@ -320,7 +158,7 @@ class LearnerVotes(Raft):
 
 
 class NoFallBack(Raft):
-    """A truncated configuration stays in force."""
+    """A truncated configuration stays in effect."""
 
     def truncate_from(self, index: int) -> None:
         configurations, changed = self.configurations, self._configuration_changed
@@ -330,21 +168,21 @@ class NoFallBack(Raft):
 
 
 class TellsTooEarly(Raft):
-    """Who is removed by a change that is not committed is told so."""
+    """A member is notified of its removal before that is committed."""
 
     def is_removed(self, member: int) -> bool:
         return member in self.configuration.removed
 
 
 class OnlyMembersStand(Raft):
-    """Who is being removed does not stand, though its log may be needed."""
+    """A member with an uncommitted removal does not campaign, although its log may be needed."""
 
     def may_campaign(self) -> bool:
         return self.node_id in self.configuration.voters
 
 
 class PromotesAnyone(Raft):
-    """A learner is promoted wherever it is."""
+    """A learner is promoted however far behind it is."""
 
     def check_change(self, change: Change) -> None:
         if change.member in self.progress:
@@ -359,7 +197,7 @@ class PromotesAnyone(Raft):
 
 
 class LateSnapshot(Raft):
-    """An own snapshot that is late replaces a newer one."""
+    """A local snapshot that finishes late replaces a newer one."""
 
     def compacted(self, snapshot: Snapshot, first_index: int) -> None:
         super().compacted(snapshot, first_index)
@@ -367,14 +205,14 @@ class LateSnapshot(Raft):
 
 
 class NoStickiness(Raft):
-    """Who hears a leader votes all the same."""
+    """A member grants votes although it hears from a leader."""
 
     def hears_leader(self) -> bool:
         return False
 
 
 class TermFreesVoter(Raft):
-    """A voter that hears of a higher term is free of what it promised to its leader."""
+    """A pre-vote reply releases a voter from the promise that protects its leader's lease."""
 
     def on_pre_vote_reply(self, message: PreVoteReply) -> None:
         self._promised = False
@@ -382,7 +220,7 @@ class TermFreesVoter(Raft):
 
 
 class TermOfOldAnswers(Raft):
-    """An answer of an older term counts."""
+    """Replies from an older term are processed."""
 
     def on_lower_term(self, message: Message) -> bool:
         super().on_lower_term(message)
@@ -390,7 +228,7 @@ class TermOfOldAnswers(Raft):
 
 
 class SameRound(Raft):
-    """Reads that come while a round is under way are answered with it."""
+    """A read joins the ReadIndex round that is already in flight."""
 
     def read_index(self, context: int) -> None:
         super().read_index(context)
@@ -399,15 +237,8 @@ class SameRound(Raft):
             self.reads.waiting = []
 
 
-class NoCheckQuorum(Raft):
-    """A leader that reaches nobody leads on for ever."""
-
-    def check_quorum(self) -> None:
-        pass
-
-
 class ForgetsProbe(Raft):
-    """A lost probe is never sent again."""
+    """A lost probe is never resent."""
 
     def on_heartbeat_reply(self, message: HeartbeatReply) -> None:
         progress = self.progress.get(message.source)
@@ -418,7 +249,7 @@ class ForgetsProbe(Raft):
 
 
 class NoRepairByHeartbeat(Raft):
-    """What was sent ahead and lost is never looked for."""
+    """Heartbeat replies never trigger the resending of lost pipelined entries."""
 
     def on_heartbeat_reply(self, message: HeartbeatReply) -> None:
         progress: Progress | None = self.progress.get(message.source)
@@ -429,14 +260,14 @@ class NoRepairByHeartbeat(Raft):
 
 
 class SlowBackup(Raft):
-    """After a refusal the leader goes back by one entry only."""
+    """After a rejection, the leader decrements nextIndex by only one."""
 
     def backup_next_index(self, message: AppendEntriesReply) -> int:
         return message.index
 
 
 class AnyLeader(Raft):
-    """A candidate does not yield to the leader of its term."""
+    """A candidate does not step down for the leader of its term."""
 
     def on_append_entries(self, message: AppendEntries) -> None:
         if self.role is Role.FOLLOWER:
@@ -456,7 +287,7 @@ CATALOGUE: dict[str, type[Raft]] = {
         *(M1, M2, M3, M5, M6, M8),
     )
 }
-"""The rows of the catalogue that live in the core."""
+"""The catalogue mutants that a bare core can have, by id."""
 
 FURTHER: dict[str, type[Raft]] = {
     mutant.__name__: mutant
@@ -479,4 +310,4 @@ FURTHER: dict[str, type[Raft]] = {
         AnyLeader,
     )
 }
-"""Others, found while reading the core."""
+"""Further model-written mutants, which only the tests of the core use."""

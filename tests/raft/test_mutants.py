@@ -1,6 +1,6 @@
-"""No bug of the catalogue survives the stories, the random schedules and the claims of the thesis.
+"""Every mutant of the core is caught by a scripted scenario, a random schedule or a claim.
 
-``python -m tests.raft.matrix`` tells which test finds which.
+``python -m tests.raft.matrix`` prints which test catches which mutant.
 """
 
 import pytest
@@ -11,38 +11,35 @@ from tests.raft.matrix import SEEDS, failing_claims, failing_schedule, failing_s
 from tests.raft.mutants import CATALOGUE, FURTHER, L1
 
 FIRST = 20
-"""Schedules that take as long as all claims: what they do not find, a claim mostly does."""
+"""Random schedules to try before the claims. They take about as long as all claims together."""
 
 
 @pytest.mark.parametrize("mutant", [*CATALOGUE.values(), *FURTHER.values()], ids=lambda core: core.__name__)
-def test_a_bug_put_in_is_found(mutant: type[Raft]) -> None:
-    """Each mutant fails a story or a claim, or a random schedule breaks a rule."""
+def test_mutant_is_caught(mutant: type[Raft]) -> None:
     assert (
         next(failing_stories(mutant), None)
         or failing_schedule(mutant, range(FIRST))
         or failing_claims(mutant.__name__)
         or failing_schedule(mutant, range(FIRST, SEEDS))
-    ), f"{mutant.__doc__} survives"
+    ), f"survived: {mutant.__doc__}"
 
 
-def test_the_reference_core_is_not_accused() -> None:
-    """The control: the same search finds nothing at the core as it is."""
+def test_reference_core_passes_the_same_search() -> None:
     assert list(failing_stories(Raft)) == []
     assert failing_schedule(Raft) is None
 
 
-def test_the_table_names_a_claim_of_the_paper(capsys: pytest.CaptureFixture[str]) -> None:
-    """The command prints a line a mutant and ends well when none survives."""
+def test_table_names_the_claim_that_catches_a_mutant(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["L1"]) == 0
     printed = capsys.readouterr().out
     assert "test_an_entry_of_an_older_term_is_not_committed_by_counting" in printed
     assert printed.endswith("survivors: 0\n")
 
 
-def test_the_whole_table_lists_the_bugs_that_live_elsewhere(
+def test_full_table_lists_mutants_outside_the_core(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """And the exit status tells of a survivor."""
+    """A survivor makes the exit status 1."""
     monkeypatch.setattr("tests.raft.matrix.CATALOGUE", {"L1": L1})
     monkeypatch.setattr("tests.raft.matrix.FURTHER", {})
     monkeypatch.setattr("tests.raft.matrix.found_by", lambda name: [])

@@ -21,8 +21,8 @@ from typing import Any
 
 import aiohttp
 
-from raftkv.lab.sim.picture import write_page
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+from raftkv.lab.sim.timeline import write_page
 from raftkv.raft import Consensus
 from raftkv.viewer import render
 from tests.raft.overrides import AnyLogWins

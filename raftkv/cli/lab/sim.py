@@ -104,7 +104,7 @@ def until(seeds: Iterator[int], seconds: float | None, clock: Callable[[], float
 def _executor(arguments: argparse.Namespace, resources: ExitStack) -> tuple[Executor, int]:
     """Return what runs the seeds, and how many are to be under way at once."""
     if arguments.dask:
-        from raftkv.lab.sim.search.dask import cluster_executor
+        from raftkv.lab.sim.search.campaign import cluster_executor
 
         return resources.enter_context(cluster_executor(arguments.dask))
     executor = resources.enter_context(local_executor(arguments.jobs))
@@ -156,7 +156,7 @@ def _run_once(scenario: Scenario, job: Job, page: str | None) -> Result:
     """Run a scenario, and draw it where a page is wanted."""
     if page is None:
         return run_scenario(scenario, core_named(job.core))
-    from raftkv.lab.sim.picture import write_page
+    from raftkv.lab.sim.timeline import write_page
 
     result = write_page(scenario, Path(page), core_named(job.core))
     say(f"wrote {page}")

@@ -6,36 +6,34 @@
 
 from raftkv.errors import ConfigError
 from raftkv.lab.mutants import (
-    blind_core,
-    blind_node,
-    content,
-    disks,
     elections,
+    holdout,
     leases,
-    links,
     members,
     reads,
     replication,
-    review,
-    streams,
+    state_machine,
+    storage,
+    transport,
+    watches,
 )
 from raftkv.lab.mutants.mutant import Mutant
 
 CATALOGUE: tuple[Mutant, ...] = (
     *elections.MUTANTS,
     *replication.MUTANTS,
-    *disks.MUTANTS,
-    *content.MUTANTS,
+    *storage.MUTANTS,
+    *state_machine.MUTANTS,
     *reads.MUTANTS,
     *members.MUTANTS,
-    *streams.MUTANTS,
+    *watches.MUTANTS,
     *leases.MUTANTS,
-    *links.MUTANTS,
+    *transport.MUTANTS,
 )
 
-HELD_OUT: tuple[Mutant, ...] = (*blind_core.MUTANTS, *blind_node.MUTANTS)
+HELD_OUT: tuple[Mutant, ...] = (*holdout.CORE_MUTANTS, *holdout.NODE_MUTANTS)
 
-REVIEW: tuple[Mutant, ...] = review.MUTANTS
+REVIEW: tuple[Mutant, ...] = holdout.REVIEW_MUTANTS
 
 BY_ID: dict[str, Mutant] = {mutant.id: mutant for mutant in (*CATALOGUE, *HELD_OUT, *REVIEW)}
 

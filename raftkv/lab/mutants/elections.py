@@ -43,7 +43,7 @@ def e2_vote_sent_before_fsync(patch: Patch) -> None:
 
 
 def e3_term_not_stored(patch: Patch) -> None:
-    """Always persist term 1 in place of the current term."""
+    """Persist term 1 in place of the current term."""
 
     def encode(marker: bytes, header: BatchHeader, payload: bytes) -> tuple[bytes, int]:
         hard_state = header.hard_state._replace(term=1)

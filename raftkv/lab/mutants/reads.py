@@ -108,7 +108,8 @@ MUTANTS = (
         Difficulty.HARD,
         FRESH_READS,
         "lease-reads",
-        remark="A disconnected member soon lacks entries and is refused for that reason alone. It can win within "
+        remark="A disconnected member soon lacks entries and is refused for that reason alone. It can win "
+        "within "
         "a lease only while clients are just reading: about 1 run in 450. A property test in "
         "`tests/raft` also catches it",
     ),

@@ -174,7 +174,8 @@ MUTANTS = (
         l7_match_from_before,
         Difficulty.MEDIUM,
         (*STATE_MACHINE_SAFETY, *QUORUM_DURABLE),
-        remark="The invariant from figure 3.1 catches it as soon as a member leads again. The index is only wrong "
+        remark="The invariant from figure 3.1 catches it as soon as a member leads again. The index is only "
+        "wrong "
         "if the log's tail was replaced in between, which needs five members and is rare",
     ),
     Mutant(

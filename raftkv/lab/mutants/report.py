@@ -100,8 +100,8 @@ HARNESS = (
         "H3",
         "a fault kind is never injected",
         (
-            "tests/lab/sim/test_harness_mutants.py::test_fault_kind_that_is_never_generated_is_detected",
-            "tests/lab/sim/test_harness_mutants.py::test_generated_fault_that_is_never_injected_is_detected",
+            "tests/lab/mutants/test_harness.py::test_fault_kind_that_is_never_generated_is_detected",
+            "tests/lab/mutants/test_harness.py::test_generated_fault_that_is_never_injected_is_detected",
         ),
     ),
     HarnessRow(

@@ -1,12 +1,20 @@
-"""Builds the client workload that a scenario needs."""
+"""The simulated clients: the workload that a scenario needs, and its connection to a member."""
 
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager
 from random import Random
+from typing import Any
 
+from raftkv.lab.sim.members import Member
 from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, Scenario
+from raftkv.lab.sim.world import World
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.kv import KvWorkload
 from raftkv.lab.workloads.lease import MAX_TTL_SECONDS
 from raftkv.lab.workloads.port import Workload
+from raftkv.schema.election import LeaderRequest, LeaderResponse
+from raftkv.schema.watch import WatchCreateRequest, WatchResponse
 
 PROBE_KEY = "alive"
 """The key that the final probes write when the workload is not ``kv``."""
@@ -36,3 +44,38 @@ def lease_slack_seconds(scenario: Scenario) -> float:
     jumps = sum(float(fault.words[1]) for fault in scenario.faults if fault.kind == "jump")
     rates = [float(fault.words[1]) for fault in scenario.faults if fault.kind == "drift"]
     return jumps + MAX_TTL_SECONDS * (1 - 1 / max([1.0, *rates]))
+
+
+class SimPort:
+    """The workloads' interface to one simulated member, on the loop's own clock.
+
+    ``requests`` counts the calls and streams.
+    """
+
+    def __init__(self, world: World, member: Member) -> None:
+        self._world = world
+        self._member = member
+        self.requests = 0
+
+    def now(self) -> float:
+        """Return the simulated time in seconds."""
+        return self._world.loop.now
+
+    async def sleep(self, seconds: float) -> None:
+        """Wait for ``seconds`` of simulated time."""
+        await asyncio.sleep(seconds)
+
+    async def call(self, message: Any) -> Any:
+        """Send a request and return its response."""
+        self.requests += 1
+        return await self._world.ask(self._member, message)
+
+    def watch(self, request: WatchCreateRequest) -> AbstractAsyncContextManager[AsyncIterator[WatchResponse]]:
+        """Open a watch stream."""
+        self.requests += 1
+        return self._world.watch(self._member, request)
+
+    def observe(self, request: LeaderRequest) -> AbstractAsyncContextManager[AsyncIterator[LeaderResponse]]:
+        """Open a stream of an election's leaders."""
+        self.requests += 1
+        return self._world.watch(self._member, request)

@@ -39,7 +39,8 @@ from raftkv.trace import (
 MARKS: dict[str, str] = {
     "two leaders at once": "a member became leader while the leader of an older term had not stepped down",
     "paused leader replaced": "a member became leader while the previous leader was paused",
-    "former leader leads again": "a former leader whose log had been truncated became leader again without a restart",
+    "former leader leads again": "a former leader whose log had been truncated became leader again without "
+    "a restart",
     "rivals in one term": "two members were candidates in the same term",
     "vote refused": "a member denied its vote to a candidate",
     "entries replaced": "a member's entries were overwritten by those of a later leader",
@@ -48,13 +49,15 @@ MARKS: dict[str, str] = {
     "leader transfer during partition": "a leader transferred leadership while links were cut",
     "removed member told": "a member was notified of its removal",
     "snapshot installed": "a member replaced its state and log with the leader's snapshot",
-    "snapshot installed while the leader changed": "the leader changed between the offer of a snapshot and its installation",
+    "snapshot installed while the leader changed": "the leader changed between the offer of a snapshot and "
+    "its installation",
     "snapshot given up": "writing or fetching a snapshot failed and was retried",
     "crash during an install": "a member stopped while it was fetching a snapshot",
     "fallback to an older snapshot": "the newest snapshot was corrupt, and the member used an older one",
     "damaged disk refused": "a member detected corruption on its disk and refused to start",
     "damaged disk survived": "a member whose disk had been corrupted was running at the end",
-    "damaged snapshot made anew": "a member found that a snapshot it had sent was corrupt, and wrote a new one",
+    "damaged snapshot made anew": "a member found that a snapshot it had sent was corrupt, and wrote a new "
+    "one",
     "too few sound disks": "corruption left too few members to serve, and none returned a wrong result",
     "wiped member refused": "a member restarted with an empty disk, and a peer rejected it",
     "lost entries replicated again": "a restarted follower lacked entries that it had acknowledged",
@@ -62,7 +65,8 @@ MARKS: dict[str, str] = {
     "torn tail cut": "a member truncated an incomplete batch from its WAL at startup",
     "unsynced bytes at stake": "a member stopped with data written but not synced",
     "segment released": "a member deleted a WAL segment that no snapshot needs",
-    "vote went ahead of entries on a full disk": "a vote was saved in the reserved space and sent while entries waited for disk space",
+    "vote went ahead of entries on a full disk": "a vote was saved in the reserved space and sent while "
+    "entries waited for disk space",
     "read index asked again": "a follower repeated a ReadIndex request to the leader",
     "proposal forwarded and repeated": "a follower forwarded the same proposal more than once",
 }

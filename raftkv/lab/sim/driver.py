@@ -7,12 +7,11 @@ from math import inf
 
 from raftkv.errors import ChangeRefused, ConfigError, LeaderMoving, NotLeader, RaftKvError, StorageError
 from raftkv.lab.checkers.history import Outcome
-from raftkv.lab.sim.clients import probes_of, workload_of
+from raftkv.lab.sim.clients import SimPort, probes_of, workload_of
 from raftkv.lab.sim.damage import damage, rot
 from raftkv.lab.sim.leader_churn import LeaderChurn, links_between
 from raftkv.lab.sim.lost_data import LostData
 from raftkv.lab.sim.members import LOG, SNAPSHOTS, Member, peer_url
-from raftkv.lab.sim.port import SimPort
 from raftkv.lab.sim.scenario import (
     SAFETY_END,
     Fault,
@@ -520,18 +519,21 @@ class Driver:
         session = self.sessions[name] = workload.client(int(name[1:]))
         return session
 
-    async def request(self, session: Client, operation: Operation, timeout: float = 0.0) -> bool:
-        """Run one operation and return whether it succeeded. A ``timeout`` of 0 selects the client's own."""
+    async def request(self, session: Client, operation: Operation, timeout_seconds: float = 0.0) -> bool:
+        """Run one operation and return whether it succeeded. A timeout of 0 selects the client's own."""
         member = self._world.members.get(member_number(operation.via))
         if member is None:
             return False
-        timeout = timeout or CLIENT_TIMEOUTS_SECONDS[int(operation.client[1:]) % len(CLIENT_TIMEOUTS_SECONDS)]
+        timeout_seconds = (
+            timeout_seconds
+            or CLIENT_TIMEOUTS_SECONDS[int(operation.client[1:]) % len(CLIENT_TIMEOUTS_SECONDS)]
+        )
         loop, tracer, port = self._world.loop, self._world.tracer, SimPort(self._world, member)
         begun = loop.now
         self.operations += 1
         number = tracer.requested(begun, operation.client, operation.via, operation.words)
         try:
-            async with asyncio.timeout(timeout):
+            async with asyncio.timeout(timeout_seconds):
                 outcome = await session.run(operation.words, port)
         except WrongAnswer as error:
             session.give_up(operation.words, begun)

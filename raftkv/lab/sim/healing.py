@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from raftkv.lab.sim.leader_churn import links_between
 from raftkv.lab.sim.members import NOT_HEALED, Member
 from raftkv.lab.sim.network import RELIABLE
-from raftkv.lab.sim.observer import Link
 from raftkv.lab.sim.scenario import OFF, Scenario
+from raftkv.lab.sim.tracer import Link
 from raftkv.lab.sim.world import CheckFailed, World
 from raftkv.raft.quorum import is_majority
 from raftkv.text.values import plain

@@ -11,7 +11,7 @@ from random import Random
 
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.network import SimNetwork
-from raftkv.lab.sim.observer import Link
+from raftkv.lab.sim.tracer import Link
 from raftkv.lab.sim.world import World
 from raftkv.trace import Event, RoleChanged
 
@@ -20,7 +20,7 @@ MAX_COMPANION_ROUNDS = 4
 
 
 class LeaderChurn:
-    """Isolates each new leader within ``max_delay`` seconds, until ``stop`` is called or the run is healed."""
+    """Isolates each new leader within ``max_delay`` seconds, until ``stop`` or the healing."""
 
     def __init__(self, world: World, direction: str, max_delay: float, is_healed: Callable[[], bool]) -> None:
         """Start listening for elections.

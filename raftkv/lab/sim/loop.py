@@ -143,7 +143,7 @@ class SimLoop(asyncio.BaseEventLoop):
     def call_soon_threadsafe(  # type: ignore[override]
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        """Same as ``call_soon``.
+        """Behave like ``call_soon``.
 
         There are no threads, but asyncio closes abandoned generators through this.
         """

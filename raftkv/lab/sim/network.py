@@ -14,7 +14,7 @@ from random import Random
 
 from raftkv.errors import PeerUnavailable, SnapshotGone
 from raftkv.lab.sim.loop import SimLoop
-from raftkv.lab.sim.observer import NO_TRACER, Link, Tracer
+from raftkv.lab.sim.tracer import NO_TRACER, Link, Tracer
 from raftkv.raft import Message, PeerEvent
 from raftkv.server.node.transport import Connection, Introduction, Receiver, SnapshotChunk
 from raftkv.server.peer.codec import decode_message, encode_message

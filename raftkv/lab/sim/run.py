@@ -23,8 +23,8 @@ from raftkv.lab.sim.driver import PROBES, Driver
 from raftkv.lab.sim.durability import DurabilityCheck
 from raftkv.lab.sim.loop import Deadlock, Incarnation, Livelock, SimLoop, close_tasks
 from raftkv.lab.sim.members import CoreFactory, Member
-from raftkv.lab.sim.observer import NO_TRACER, Tracer
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, Operation, Scenario, member_name, member_number
+from raftkv.lab.sim.tracer import NO_TRACER, Tracer
 from raftkv.lab.sim.world import CheckFailed, EventListener, World, describe_error
 from raftkv.lab.workloads.port import Finding, Truth
 from raftkv.raft import Role, make_core
@@ -371,11 +371,11 @@ class _Run:
                 turn, pause = turn + 1, min(2 * pause, MAX_BACKOFF_SECONDS)
 
     async def _request(
-        self, client: str, member: Member, words: tuple[str, ...], timeout: float = 0.0
+        self, client: str, member: Member, words: tuple[str, ...], timeout_seconds: float = 0.0
     ) -> bool:
         session = self.driver.sessions.get(client) or self.driver.new_session(client)
         operation = Operation(self.loop.now, client, member.name, words)
-        return await self.driver.request(session, operation, timeout)
+        return await self.driver.request(session, operation, timeout_seconds)
 
     def _agrees(self) -> bool:
         """Return whether exactly one healed member is leader and the others follow it."""

@@ -40,10 +40,9 @@ from raftkv.lab.sim.members import (
     peer_url,
 )
 from raftkv.lab.sim.network import SimNetwork, SimTransport
-from raftkv.lab.sim.observer import NO_TRACER, Tracer
 from raftkv.lab.sim.scenario import Scenario
-from raftkv.lab.sim.services import BLOCKING_REQUESTS, Streamed
-from raftkv.lab.sim.stream import Stream
+from raftkv.lab.sim.services import BLOCKING_REQUESTS, Stream, Streamed
+from raftkv.lab.sim.tracer import NO_TRACER, Tracer
 from raftkv.lab.workloads.outcomes import NotSent
 from raftkv.raft import make_core
 from raftkv.server.config import Config

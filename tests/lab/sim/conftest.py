@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.sim.stage import SimCluster
+from tests.lab.sim.cluster import SimCluster
 
 
 @pytest.fixture

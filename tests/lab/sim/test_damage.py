@@ -27,7 +27,7 @@ from raftkv.server.node.snapshots.restore import restore
 from raftkv.server.storage import recovery
 from raftkv.server.storage.snapshots import SnapshotFolder
 from raftkv.server.storage.wal import Wal
-from tests.lab.sim.stage import SimCluster
+from tests.lab.sim.cluster import SimCluster
 
 OUTCOMES = ("", "nothing", "all", "sectors", "torn")
 

@@ -41,7 +41,7 @@ def test_different_seeds_give_different_digests() -> None:
 
 
 def test_digests_are_equal_with_pure_python_msgpack(monkeypatch: pytest.MonkeyPatch) -> None:
-    """msgpack falls back to pure Python on platforms without its C extension."""
+    """Platforms without the C extension use that fallback."""
     here = [digest_of(seed) for seed in range(3)]
     monkeypatch.setenv("MSGPACK_PUREPYTHON", "1")
     assert digests_elsewhere(this_python(), range(3), 1) == here

@@ -10,7 +10,7 @@ from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.sim.healing import choose_healed
 from raftkv.lab.sim.network import RELIABLE, Conditions
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario
-from tests.lab.sim.stage import SimCluster
+from tests.lab.sim.cluster import SimCluster
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ import pytest
 from raftkv.errors import StorageError
 from raftkv.lab.sim.healing import choose_healed, heal
 from raftkv.lab.sim.scenario import Heal, Scenario
-from tests.lab.sim.stage import SimCluster
+from tests.lab.sim.cluster import SimCluster
 
 
 def test_member_with_an_unnoticed_disk_error_is_restarted(cluster: SimCluster) -> None:

@@ -14,7 +14,7 @@ from raftkv.schema.lease import LeaseGrantRequest
 from raftkv.server.node.peer_gate import PeerGate
 from raftkv.server.node.questions import KeepAlive
 from raftkv.trace import DiskStalled, PeerLostEntries
-from tests.lab.sim.stage import SimCluster
+from tests.lab.sim.cluster import SimCluster
 
 
 class Cluster(SimCluster):

@@ -11,13 +11,13 @@ import pytest
 from raftkv.errors import ConfigError
 from raftkv.lab.sim import checks, run
 from raftkv.lab.sim.checks import TimedObserver
+from raftkv.lab.sim.clients import SimPort
 from raftkv.lab.sim.disk import SimFile
 from raftkv.lab.sim.driver import Driver
-from raftkv.lab.sim.observer import Tracer
-from raftkv.lab.sim.port import SimPort
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, parse_scenario
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+from raftkv.lab.sim.tracer import Tracer
 from raftkv.lab.sim.world import World
 from raftkv.lab.workloads.kv_messages import filled
 from raftkv.raft import ReadState, Snapshot

@@ -10,7 +10,7 @@ from raftkv.lab.sim.checks import snapshot_digest
 from raftkv.lab.sim.clients import lease_slack_seconds, workload_of
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, format_scenario, parse_scenario
-from raftkv.lab.sim.search import edits
+from raftkv.lab.sim.search import shrink
 from raftkv.lab.sim.search.generate import OTHER_WORKLOADS, WORKLOADS, generate_scenario, profile_named
 from raftkv.lab.workloads import NAMES
 from raftkv.schema.kv import TxnRequest
@@ -91,7 +91,7 @@ def test_run_finishes_when_the_workload_cannot_be_prepared() -> None:
 def test_renaming_keys_keeps_the_workload_prefix_of_mixed_operations() -> None:
     operation = Operation(1.0, "c1", "n1", ("kv", "scan", "k1", "k2"))
     mixed = Scenario(workload="mixed", operations=(operation,))
-    (renamed,) = edits.with_names(mixed, {"k2": "k1", "kv": "odd"}).operations
+    (renamed,) = shrink.with_names(mixed, {"k2": "k1", "kv": "odd"}).operations
     assert renamed.words == ("kv", "scan", "k1")
 
 

@@ -9,14 +9,14 @@ from typing import Any
 from raftkv.lab.checkers import Validity
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.sim.checks import Replay
-from raftkv.lab.sim.port import SimPort
+from raftkv.lab.sim.clients import SimPort
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.outcomes import WrongAnswer
 from raftkv.lab.workloads.port import Finding, Port, Truth, Words, Workload
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.watch import WatchCreateRequest, WatchResponse
-from tests.lab.sim.stage import SimCluster
+from tests.lab.sim.cluster import SimCluster
 
 
 class ForwardingPort:

@@ -12,7 +12,7 @@ from raftkv.classroom.claims import CLAIMS, Claim
 from raftkv.classroom.exercises.ex09_snapshot.disk import Disk, PowerFailure, SnapshotsWithoutOrder
 from raftkv.classroom.script import Broken, Stage
 from raftkv.classroom.script_check import ScriptCheck
-from raftkv.lab.ddmin import Script
+from raftkv.classroom.shrink import Script
 from raftkv.lab.rafttest.group import Impossible
 
 BEGIN = "disk"

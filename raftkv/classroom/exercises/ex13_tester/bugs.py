@@ -7,7 +7,7 @@ Most come from the catalogue against which raftkv's simulator is measured (``raf
 
 from collections.abc import Callable
 
-from raftkv.lab.mutants import blind_core, elections, reads, replication
+from raftkv.lab.mutants import elections, holdout, reads, replication
 from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import AppendEntries, HeartbeatReply
@@ -131,7 +131,7 @@ def one_answer_confirms(patch: Patch) -> None:
 
 def _known(*names: str) -> tuple[Mutant, ...]:
     """Look up mutants in the simulator's catalogue by id."""
-    known = (*elections.MUTANTS, *replication.MUTANTS, *reads.MUTANTS, *blind_core.MUTANTS)
+    known = (*elections.MUTANTS, *replication.MUTANTS, *reads.MUTANTS, *holdout.CORE_MUTANTS)
     by_id = {mutant.id: mutant for mutant in known}
     return tuple(by_id[name] for name in names)
 

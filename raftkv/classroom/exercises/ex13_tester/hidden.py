@@ -13,7 +13,7 @@ from random import Random
 from typing import NamedTuple
 
 from raftkv.classroom.exercises.ex13_tester.scenarios import ScenarioStage
-from raftkv.lab.mutants import blind_core
+from raftkv.lab.mutants import holdout
 from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.raft import core
 from raftkv.raft.core import Raft
@@ -132,7 +132,7 @@ BUGS = (
     _bug("H8", "the leader commits without any follower", leader_commits_alone),
     _bug("H9", "no message waits for fsync", all_is_durable),
     _bug("H10", "the persisted currentTerm is ignored on restart", term_not_read),
-    next(one for one in blind_core.MUTANTS if one.id == "B7"),
+    next(one for one in holdout.CORE_MUTANTS if one.id == "B7"),
 )
 
 

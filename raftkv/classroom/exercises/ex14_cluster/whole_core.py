@@ -12,7 +12,7 @@ from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.core_stage import CoreStage
 from raftkv.classroom.exercises.ex14_cluster.engine import Server
 from raftkv.classroom.exercises.ex14_cluster.stage import WholeCoreStage, shorten
-from raftkv.lab.ddmin import Script
+from raftkv.classroom.shrink import Script
 from raftkv.lab.rafttest import schedules
 from raftkv.raft import Part
 from raftkv.raft.adapter import CONTRACT_PAGE, NEEDS_PARTS, accepted_options, missing_methods

@@ -5,10 +5,11 @@ from random import Random
 
 from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.external import External
-from raftkv.lab.chaos.nemesis.partitions import Flapping, both_ways, proof
+from raftkv.lab.chaos.nemesis.partitions import Flapping, proof
 from raftkv.lab.chaos.proxy.link import Quality
 from raftkv.lab.chaos.proxy.network import CLIENTS, Hold, Way, since
 from raftkv.lab.chaos.system import Can, Effect
+from raftkv.lab.partitions import between
 
 Choose = Callable[[Random, Sequence[str]], tuple[tuple[str, ...], tuple[Way, ...]]]
 """Chooses whom it is about, and the ways."""
@@ -25,14 +26,14 @@ def among_nodes(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], 
 def of_clients(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], tuple[Way, ...]]:
     """Choose the clients' links to some nodes, and not to all."""
     targets = random.sample(nodes, random.randint(1, max(1, len(nodes) - 1)))
-    return tuple(targets), both_ways([CLIENTS], targets)
+    return tuple(targets), between([CLIENTS], targets)
 
 
 def of_all_clients(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], tuple[Way, ...]]:
     """Choose the clients' links to some nodes, or to all."""
     if random.random() < 0.5:
         return of_clients(random, nodes)
-    return tuple(nodes), both_ways([CLIENTS], nodes)
+    return tuple(nodes), between([CLIENTS], nodes)
 
 
 def slow(random: Random) -> Quality:

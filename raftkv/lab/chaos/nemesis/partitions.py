@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import NamedTuple
 
+from raftkv.lab import partitions
 from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.errors import NotNow
 from raftkv.lab.chaos.nemesis.targets import leader_of
@@ -25,11 +26,6 @@ Draw = Callable[[Random, Sequence[str], str], Cut]
 """Draws a cut among nodes, of which the last argument leads."""
 
 
-def both_ways(side: Sequence[str], other: Sequence[str]) -> tuple[Way, ...]:
-    """Return the ways between two groups, in both directions."""
-    return tuple(way for a in side for b in other for way in ((a, b), (b, a)))
-
-
 def one_alone(random: Random, nodes: Sequence[str], leader: str) -> Cut:
     """Cut any node off from all others."""
     return _alone(random.choice(nodes), nodes)
@@ -45,48 +41,44 @@ def halves(random: Random, nodes: Sequence[str], leader: str) -> Cut:
     shuffled = random.sample(nodes, len(nodes))
     half = len(nodes) // 2
     small, large = shuffled[:half], shuffled[half:]
-    return Cut(both_ways(small, large), tuple(small), f"{', '.join(small)} | {', '.join(large)}")
+    return Cut(partitions.between(small, large), tuple(small), f"{', '.join(small)} | {', '.join(large)}")
 
 
 def deaf(random: Random, nodes: Sequence[str], leader: str) -> Cut:
     """Let one hear nothing, and be heard."""
-    target, others = _some(random, nodes, leader)
-    return Cut(tuple((other, target) for other in others), (target,), f"{target} hears nothing and is heard")
+    target = _some(random, nodes, leader)
+    return Cut(partitions.deaf(target, nodes), (target,), f"{target} hears nothing and is heard")
 
 
 def mute(random: Random, nodes: Sequence[str], leader: str) -> Cut:
     """Let one not be heard, and hear."""
-    target, others = _some(random, nodes, leader)
-    return Cut(tuple((target, other) for other in others), (target,), f"{target} hears and is not heard")
+    target = _some(random, nodes, leader)
+    return Cut(partitions.mute(target, nodes), (target,), f"{target} hears and is not heard")
 
 
 def bridge(random: Random, nodes: Sequence[str], leader: str) -> Cut:
     """Split in two, but for one follower that both sides reach: between followers nothing would be held."""
     between = random.choice([node for node in nodes if node != leader])
-    sides = [node for node in random.sample(nodes, len(nodes)) if node != between]
-    left, right = sides[: len(nodes) // 2], sides[len(nodes) // 2 :]
+    left, right = partitions.bridge_sides(between, random.sample(nodes, len(nodes)))
     detail = f"{', '.join(left)} | {', '.join(right)}, and {between} reaches both"
-    return Cut(both_ways(left, right), tuple(left), detail)
+    return Cut(partitions.between(left, right), tuple(left), detail)
 
 
 def ring(random: Random, nodes: Sequence[str], leader: str) -> Cut:
     """Let each node reach its two neighbours only; of three nodes, let each hear one other one only."""
     order = random.sample(nodes, len(nodes))
-    following = list(zip(order, [*order[1:], order[0]], strict=True))
-    near = set(following) | (set() if len(nodes) == 3 else {(b, a) for a, b in following})
-    ways = tuple((a, b) for a in order for b in order if a != b and (a, b) not in near)
+    ways = partitions.one_way_ring(order) if len(nodes) == 3 else partitions.ring(order)
     arrow = " -> " if len(nodes) == 3 else " - "
     return Cut(ways, tuple(order), f"only {arrow.join([*order, order[0]])}")
 
 
 def _alone(target: str, nodes: Sequence[str]) -> Cut:
     others = [node for node in nodes if node != target]
-    return Cut(both_ways([target], others), (target,), f"{target} | {', '.join(others)}")
+    return Cut(partitions.isolate(target, nodes), (target,), f"{target} | {', '.join(others)}")
 
 
-def _some(random: Random, nodes: Sequence[str], leader: str) -> tuple[str, list[str]]:
-    target = leader if random.random() < 0.5 else random.choice(nodes)
-    return target, [node for node in nodes if node != target]
+def _some(random: Random, nodes: Sequence[str], leader: str) -> str:
+    return leader if random.random() < 0.5 else random.choice(nodes)
 
 
 def proof(hold: Hold) -> list[Effect]:

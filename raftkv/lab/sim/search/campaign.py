@@ -9,16 +9,17 @@ import signal
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Executor, Future, ProcessPoolExecutor, wait
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from raftkv.errors import RaftKvError
+from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.core_loader import core_named
-from raftkv.lab.partitions import PARTITIONS
 from raftkv.lab.sim.coverage import MARKS
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import OFF, Scenario
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
+from raftkv.lab.sim.search.partitions import PARTITIONS
 from raftkv.lab.sim.world import describe_error
 from raftkv.raft import Part
 
@@ -83,6 +84,9 @@ PARTIAL_LINKS = frozenset({Part.PRE_VOTE, Part.CHECK_QUORUM})
 """The parts that keep a member which can only send, or only receive, from disrupting the others."""
 
 OPTIONAL_PARTS = frozenset(REQUIRED_PART.values()) | PARTIAL_LINKS
+
+DASK_CONNECT_SECONDS = 10
+"""Timeout for connecting to a Dask scheduler."""
 
 NEVER = "1000000000"
 """A ``snapshot-count`` that is never reached, for cores that do not implement snapshots."""
@@ -265,3 +269,26 @@ class Totals:
             "completed_per_seed": self.completed / seeds,
             "fault_share": self.fault_seconds / (self.safety_seconds or 1.0),
         }
+
+
+@contextmanager
+def cluster_executor(address: str) -> Iterator[tuple[Executor, int]]:
+    """Yield an executor for the Dask scheduler at ``address``, and the number of seeds to keep in flight.
+
+    Requires the ``dask`` extra. The workers need the same version of raftkv, and the ``--core`` file at the
+    same path. Raises ConfigError if Dask is not installed or the scheduler is unreachable.
+    """
+    try:
+        from distributed import Client
+    except ImportError as error:
+        raise ConfigError("--dask needs Dask: pip install 'raftkv[dask]'") from error
+    try:
+        client = Client(address, timeout=DASK_CONNECT_SECONDS, set_as_default=False)  # type: ignore[no-untyped-call]
+    except (OSError, ValueError) as error:
+        raise ConfigError(f"--dask {address}: {error}") from error
+    with client:
+        threads = sum(client.nthreads().values())  # type: ignore[no-untyped-call]
+        if not threads:
+            raise ConfigError(f"--dask {address}: the scheduler has no workers")
+        with client.get_executor(pure=False) as executor:  # type: ignore[no-untyped-call]
+            yield executor, 2 * threads

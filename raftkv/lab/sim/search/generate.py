@@ -16,10 +16,10 @@ from math import ceil
 from random import Random
 
 from raftkv.errors import ConfigError
-from raftkv.lab.partitions import KINDS, PARTITIONS
 from raftkv.lab.sim.damage import DAMAGE_KINDS
 from raftkv.lab.sim.network import Conditions
 from raftkv.lab.sim.scenario import OFF, SAFETY_END, DiskSpeed, Fault, Heal, Operation, Scenario
+from raftkv.lab.sim.search.partitions import KINDS, PARTITIONS
 from raftkv.lab.workloads import NAMES, make
 from raftkv.lab.workloads.kv import SIZES, STYLES, KvWorkload, key_names
 from raftkv.lab.workloads.lock import UNFENCED

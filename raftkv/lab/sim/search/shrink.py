@@ -10,15 +10,25 @@ The result depends only on the scenario and the core, unless ``Limits.seconds`` 
 """
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple, TypeVar
 
 from raftkv.errors import ConfigError
+from raftkv.lab.ddmin import ddmin
 from raftkv.lab.sim.network import RELIABLE
 from raftkv.lab.sim.run import Result, run_scenario
-from raftkv.lab.sim.scenario import DEFAULT_DISK_SPEED, OFF, SAFETY_END, Heal, Scenario, format_scenario
-from raftkv.lab.sim.search import edits
+from raftkv.lab.sim.scenario import (
+    DEFAULT_DISK_SPEED,
+    OFF,
+    SAFETY_END,
+    Fault,
+    Heal,
+    Operation,
+    Scenario,
+    format_scenario,
+)
+from raftkv.lab.workloads.mixed import MixedWorkload
 
 T = TypeVar("T")
 
@@ -209,9 +219,9 @@ class _Search:
         """Remove the events after the failure, and heal at that point."""
         best = self.best
         heal = best.heal or Heal(SAFETY_END, best.members)
-        last = max(edits.times_of(best), default=0.0)
+        last = max(times_of(best), default=0.0)
         ends = [self.result.failed_at, *(last + seconds for seconds in (0.1, 1.0, 2.0, 5.0))]
-        for end in [edits.rounded_up(end) for end in ends if edits.rounded_up(end) < heal.at]:
+        for end in [rounded_up(end) for end in ends if rounded_up(end) < heal.at]:
             faults = tuple(fault for fault in best.faults if fault.at < end)
             operations = tuple(one for one in best.operations if one.at < end)
             candidate = replace(best, faults=faults, operations=operations, heal=heal._replace(at=end))
@@ -224,13 +234,11 @@ class _Search:
     def _begin_later(self) -> None:
         """Keep only the last seconds before the failure, where its cause usually is."""
         best = self.best
-        end = edits.rounded_up(self.result.failed_at) + 0.1
+        end = rounded_up(self.result.failed_at) + 0.1
         if best.heal is not None:
             end = min(end, best.heal.at)  # a failure after healing has its cause before it
         for seconds in LAST_SECONDS:
-            if seconds < end and self._try(
-                edits.last_seconds(best, end, seconds, BEGIN_SECONDS), RETRY_SEEDS
-            ):
+            if seconds < end and self._try(last_seconds(best, end, seconds, BEGIN_SECONDS), RETRY_SEEDS):
                 self._end_sooner()
                 return
 
@@ -256,7 +264,7 @@ class _Search:
         for kind in sorted({fault.kind for fault in self.best.faults}):
             kept = tuple(fault for fault in self.best.faults if fault.kind != kind)
             self._try(replace(self.best, faults=kept), RETRY_SEEDS)
-        self._minimize(lambda: self.best.faults, lambda kept: replace(self.best, faults=kept))
+        self._minimize(self.best.faults, lambda kept: replace(self.best, faults=kept))
         for number in range(len(self.best.faults)):
             self._remove_links(number)
 
@@ -268,7 +276,7 @@ class _Search:
             if fault.kind != "cut" or len(fault.words) < 2 or position >= len(fault.words):
                 return
             words = fault.words[:position] + fault.words[position + 1 :]
-            position += not self._try(edits.with_fault(self.best, number, fault._replace(words=words)))
+            position += not self._try(with_fault(self.best, number, fault._replace(words=words)))
 
     def _remove_operations(self) -> None:
         self._try(replace(self.best, operations=()), RETRY_SEEDS)
@@ -276,7 +284,7 @@ class _Search:
         for client in sorted({one.client for one in self.best.operations}):
             kept = tuple(one for one in self.best.operations if one.client != client)
             self._try(replace(self.best, operations=kept), RETRY_SEEDS)
-        self._minimize(lambda: self.best.operations, lambda kept: replace(self.best, operations=kept))
+        self._minimize(self.best.operations, lambda kept: replace(self.best, operations=kept))
 
     def _sample_operations(self) -> None:
         """Keep every nth operation: a failure often needs some load, but no particular request."""
@@ -288,60 +296,184 @@ class _Search:
                 ):
                     return
 
-    def _minimize(
-        self, items: Callable[[], tuple[T, ...]], with_items: Callable[[tuple[T, ...]], Scenario]
-    ) -> None:
+    def _minimize(self, items: tuple[T, ...], with_items: Callable[[tuple[T, ...]], Scenario]) -> None:
         """Remove as many of the items as possible by delta debugging."""
-        size = len(items()) // 2
-        while size >= 1:
-            start, helped = 0, False
-            while start < len(items()):
-                kept = items()[:start] + items()[start + size :]
-                if self._try(with_items(kept), RETRY_SEEDS if size >= LARGE_PART else 0):
-                    helped = True
-                else:
-                    start += size
-            if not helped or size > 1:
-                size //= 2
+
+        def attempt(kept: tuple[T, ...], removed: int) -> tuple[T, ...] | None:
+            return kept if self._try(with_items(kept), RETRY_SEEDS if removed >= LARGE_PART else 0) else None
+
+        ddmin(items, attempt)
 
     # ---------------------------------------------------------------- nodes and keys
 
     def _use_fewer_nodes(self) -> None:
         for nodes in range(1, self.best.nodes):
-            if self._try(edits.with_nodes(self.best, nodes), RETRY_SEEDS):
+            if self._try(with_nodes(self.best, nodes), RETRY_SEEDS):
                 return
 
     def _use_fewer_keys(self) -> None:
         """Merge keys into one, and give values short names."""
         keys = sorted({word for one in self.best.operations for word in one.words[1:] if word[0] == "k"})
         for old in keys[1:]:
-            if self._try(edits.with_names(self.best, {old: keys[0]})):
+            if self._try(with_names(self.best, {old: keys[0]})):
                 continue
         values = [word for one in self.best.operations for word in one.words[1:] if word[0] == "c"]
-        self._try(
-            edits.with_names(self.best, {old: f"v{i}" for i, old in enumerate(dict.fromkeys(values), 1)})
-        )
+        self._try(with_names(self.best, {old: f"v{i}" for i, old in enumerate(dict.fromkeys(values), 1)}))
 
     # ---------------------------------------------------------------- times
 
     def _close_gaps(self) -> None:
         """Shorten the gaps between events."""
         position = 0
-        while position < len(times := edits.times_of(self.best)):
+        while position < len(times := times_of(self.best)):
             gap = times[position] - (times[position - 1] if position else 0.0)
             for left in [left for left in (*GAPS_SECONDS, round(gap / 2, 1)) if left < gap]:
-                if self._try(edits.sooner(self.best, times[position], gap - left)):
+                if self._try(sooner(self.best, times[position], gap - left)):
                     break
             position += 1
 
     def _round_times(self) -> None:
         """Round times and durations to as few digits as possible."""
-        if self._first_of(edits.rounded(self.best, digits) for digits in DIGITS):
+        if self._first_of(rounded(self.best, digits) for digits in DIGITS):
             return
         for number in range(len(self.best.faults)):
             fault = self.best.faults[number]
-            self._first_of(edits.with_fault(self.best, number, one) for one in edits.rounder_faults(fault))
+            self._first_of(with_fault(self.best, number, one) for one in rounder_faults(fault))
         for number in range(len(self.best.operations)):
             one = self.best.operations[number]
             rounder = [one._replace(at=round(one.at, digits)) for digits in DIGITS]
-            self._first_of(edits.with_operation(self.best, number, other) for other in rounder)
+            self._first_of(with_operation(self.best, number, other) for other in rounder)
+
+
+# ---------------------------------------------------------------- edits; each returns a new scenario
+
+
+def with_fault(scenario: Scenario, number: int, fault: Fault) -> Scenario:
+    """Replace the fault at position ``number``."""
+    faults = scenario.faults
+    return in_order(replace(scenario, faults=(*faults[:number], fault, *faults[number + 1 :])))
+
+
+def with_operation(scenario: Scenario, number: int, operation: Operation) -> Scenario:
+    """Replace the operation at position ``number``."""
+    operations = scenario.operations
+    changed = (*operations[:number], operation, *operations[number + 1 :])
+    return in_order(replace(scenario, operations=changed))
+
+
+def in_order(scenario: Scenario) -> Scenario:
+    """Sort faults and operations by time, as in the text form."""
+    return replace(
+        scenario,
+        faults=tuple(sorted(scenario.faults, key=lambda fault: fault.at)),
+        operations=tuple(sorted(scenario.operations, key=lambda operation: operation.at)),
+    )
+
+
+def with_nodes(scenario: Scenario, nodes: int) -> Scenario:
+    """Reduce the initial cluster to ``nodes`` members.
+
+    Faults and links of the dropped members are removed, and their clients use n1.
+    """
+    gone = [f"n{number}" for number in range(nodes + 1, scenario.nodes + 1)]
+    faults = []
+    for fault in scenario.faults:
+        words = tuple(word for word in fault.words if not any(name in gone for name in word.split(">")))
+        if words == fault.words or (words and fault.kind == "cut"):
+            faults.append(fault._replace(words=words))
+    operations = tuple(one._replace(via="n1") if one.via in gone else one for one in scenario.operations)
+    heal = scenario.heal
+    if heal is not None:
+        heal = heal._replace(core=tuple(name for name in heal.core if name not in gone) or ("n1",))
+    return replace(scenario, nodes=nodes, faults=tuple(faults), operations=operations, heal=heal)
+
+
+def with_names(scenario: Scenario, names: Mapping[str, str]) -> Scenario:
+    """Rename keys and values in all operations."""
+
+    def renamed(one: Operation) -> Operation:
+        at = int(scenario.workload == MixedWorkload.name)  # `mixed` operations start with a workload name
+        head, (verb, *rest) = one.words[:at], one.words[at:]
+        words = (verb, *(names.get(word, word) for word in rest))
+        if words[0] in ("scan", "list"):
+            words = tuple(dict.fromkeys(words))
+        elif words[0] == "move" and words[1] == words[2]:
+            words = ("cas", words[1], words[3])
+        return one._replace(words=head + words)
+
+    return replace(scenario, operations=tuple(renamed(one) for one in scenario.operations))
+
+
+def times_of(scenario: Scenario) -> list[float]:
+    """Return the distinct times of all faults and operations, in order."""
+    events: list[Fault | Operation] = [*scenario.faults, *scenario.operations]
+    return sorted({event.at for event in events})
+
+
+def sooner(scenario: Scenario, begin: float, seconds: float) -> Scenario:
+    """Move all events from ``begin`` onwards, including the healing, ``seconds`` earlier."""
+
+    def moved(at: float) -> float:
+        return round(at - seconds, 3) if at >= begin else at
+
+    heal = scenario.heal
+    return replace(
+        scenario,
+        faults=tuple(fault._replace(at=moved(fault.at)) for fault in scenario.faults),
+        operations=tuple(one._replace(at=moved(one.at)) for one in scenario.operations),
+        heal=heal._replace(at=moved(heal.at)) if heal is not None else None,
+    )
+
+
+def last_seconds(scenario: Scenario, end: float, seconds: float, begin: float) -> Scenario:
+    """Keep only the events in the ``seconds`` before ``end``, shifted to start at ``begin``.
+
+    A fault that started earlier and is still active starts at ``begin``. The healing is shifted too.
+    """
+    start = end - seconds
+
+    def moved(at: float) -> float:
+        return round(at - start + begin, 3)
+
+    faults = []
+    for fault in scenario.faults:
+        if start <= fault.at < end:
+            faults.append(fault._replace(at=moved(fault.at)))
+        elif fault.at < start < fault.at + fault.seconds:
+            left = round(fault.at + fault.seconds - start, 3)
+            faults.append(fault._replace(at=begin, seconds=max(left, 0.001)))
+    kept = (one for one in scenario.operations if start <= one.at < end)
+    operations = tuple(one._replace(at=moved(one.at)) for one in kept)
+    heal = scenario.heal
+    moved_heal = heal._replace(at=moved(heal.at)) if heal is not None else None
+    return in_order(replace(scenario, faults=tuple(faults), operations=operations, heal=moved_heal))
+
+
+def rounded(scenario: Scenario, digits: int) -> Scenario:
+    """Round all times and durations to ``digits`` decimal places."""
+    heal = scenario.heal
+    return in_order(
+        replace(
+            scenario,
+            faults=tuple(_rounded_fault(fault, digits) for fault in scenario.faults),
+            operations=tuple(one._replace(at=round(one.at, digits)) for one in scenario.operations),
+            heal=heal._replace(at=rounded_up(heal.at)) if heal is not None else None,
+        )
+    )
+
+
+def rounder_faults(fault: Fault) -> Iterator[Fault]:
+    """Yield the fault with its times rounded to 0, 1 and 2 decimal places."""
+    for digits in (0, 1, 2):
+        yield _rounded_fault(fault, digits)
+
+
+def _rounded_fault(fault: Fault, digits: int) -> Fault:
+    shortest: float = 10.0**-digits
+    seconds = max(round(fault.seconds, digits), shortest) if fault.seconds else 0.0
+    return fault._replace(at=round(fault.at, digits), seconds=seconds)
+
+
+def rounded_up(at: float) -> float:
+    """Round a time up to a tenth of a second."""
+    return int(at * 10 + 0.999) / 10

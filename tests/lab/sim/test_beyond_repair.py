@@ -10,12 +10,11 @@ from raftkv.lab.sim import healing
 from raftkv.lab.sim.healing import has_majority
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Heal, Operation, Scenario, format_scenario, parse_scenario
-from raftkv.lab.sim.search.edits import in_order
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
-from raftkv.lab.sim.search.shrink import Limits, shrink
+from raftkv.lab.sim.search.shrink import Limits, in_order, shrink
 from raftkv.lab.sim.world import CheckFailed
 from raftkv.server.state.machine import Machine
-from tests.lab.sim.stage import SimCluster
+from tests.lab.sim.cluster import SimCluster
 
 CLIENTS = tuple(
     Operation(

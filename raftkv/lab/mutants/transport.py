@@ -30,7 +30,8 @@ MUTANTS = (
         n2_one_holds_up_all,
         Difficulty.MEDIUM,
         LIVENESS,
-        remark="This mutates the simulated transport. `tests/server/peer/test_transport.py` puts the same bug "
+        remark="This mutates the simulated transport. `tests/server/peer/test_transport.py` puts the same "
+        "bug "
         "into the real one and catches it",
     ),
 )

@@ -12,7 +12,7 @@ from raftkv.lab.sim.driver import Driver
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Fault
 from raftkv.lab.sim.search.generate import DEFAULT_KINDS, _FaultGenerator, generate_scenario, profile_named
-from tests.lab.sim.test_draw import test_each_kind_generates_faults_on_its_own as each_kind_happens
+from tests.lab.sim.search.test_generate import test_each_kind_generates_faults_on_its_own as each_kind_happens
 
 ROOT = Path(__file__).parents[3]
 SOME = {kind: 1.0 for kind in DEFAULT_KINDS if kind in ("weather", "pause", "slow disk", "clock")}

@@ -6,15 +6,15 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 
 from raftkv.client.outcome import OutcomeUnknown
-from raftkv.lab.sim.port import SimPort
-from raftkv.lab.sim.stream import WINDOW
+from raftkv.lab.sim.clients import SimPort
+from raftkv.lab.sim.services import WINDOW
 from raftkv.lab.workloads.outcomes import NotSent
 from raftkv.schema.election import CampaignRequest, LeaderRequest
 from raftkv.schema.kv import PutRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest
 from raftkv.schema.lock import LockRequest
 from raftkv.schema.watch import WatchCreateRequest, WatchResponse
-from tests.lab.sim.stage import SimCluster
+from tests.lab.sim.cluster import SimCluster
 
 MANY = 4 * WINDOW
 

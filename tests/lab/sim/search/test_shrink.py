@@ -9,9 +9,20 @@ from raftkv.errors import ConfigError
 from raftkv.lab.sim.network import RELIABLE, Conditions
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, format_scenario, parse_scenario
-from raftkv.lab.sim.search import edits
 from raftkv.lab.sim.search.generate import generate_scenario, profile_named
-from raftkv.lab.sim.search.shrink import Limits, NothingToShrink, Run, script_of, shrink
+from raftkv.lab.sim.search.shrink import (
+    Limits,
+    NothingToShrink,
+    Run,
+    in_order,
+    last_seconds,
+    script_of,
+    shrink,
+    sooner,
+    times_of,
+    with_names,
+    with_nodes,
+)
 from tests.raft.overrides import AnswersAtOnce
 
 NEEDED_FAULT = Fault(7.123, "crash", ("n2", "all"))
@@ -25,7 +36,7 @@ def large() -> Scenario:
     operations = (*scenario.operations, NEEDED_OPERATION)
     network = Conditions(0.001, 0.02, loss=0.01)
     whole = Scenario(5, 3, scenario.options, network, scenario.disk, faults, operations, scenario.heal)
-    return edits.in_order(whole)
+    return in_order(whole)
 
 
 def needs(scenario: Scenario) -> bool:
@@ -56,7 +67,7 @@ def test_only_what_the_failure_needs_is_left() -> None:
 
 def test_times_become_short_numbers() -> None:
     left = shrink(large(), judged).scenario
-    assert all(len(f"{at:g}") <= 3 for at in edits.times_of(left))
+    assert all(len(f"{at:g}") <= 3 for at in times_of(left))
 
 
 def failing(bug: Callable[[Scenario], bool]) -> Run:
@@ -72,7 +83,7 @@ def test_requests_share_one_key_and_get_short_values() -> None:
 
 def test_a_time_keeps_the_digits_it_needs() -> None:
     shrunk = shrink(large(), failing(lambda one: any(7.1 < fault.at < 7.2 for fault in one.faults)))
-    [at] = edits.times_of(shrunk.scenario)
+    [at] = times_of(shrunk.scenario)
     assert 7.1 < at < 7.2 and round(at, 2) == at
 
 
@@ -80,7 +91,7 @@ def test_last_seconds_are_shifted_and_keep_active_faults() -> None:
     cut, over = (Fault(at, "cut", ("n1>n2",), 5.0) for at in (6.0, 3.0))
     asked = tuple(Operation(at, "c1", "n1", ("get", "k1")) for at in (8.0, 9.5, 12.0))
     scenario = Scenario(faults=(over, cut), operations=asked, heal=Heal(11, ("n1", "n2")))
-    last = edits.last_seconds(scenario, 11.0, 2.0, 1.0)
+    last = last_seconds(scenario, 11.0, 2.0, 1.0)
     assert last.faults == (Fault(1.0, "cut", ("n1>n2",), 2.0),)
     assert [one.at for one in last.operations] == [1.5]
     assert last.heal == Heal(3.0, ("n1", "n2"))
@@ -214,7 +225,7 @@ def test_dropping_nodes_removes_their_faults_and_moves_their_clients() -> None:
         operations=(Operation(1, "c1", "n3", ("get", "k1")),),
         heal=Heal(5, ("n2", "n3")),
     )
-    fewer = edits.with_nodes(scenario, 2)
+    fewer = with_nodes(scenario, 2)
     assert fewer.faults == (Fault(2, "cut", ("n1>n2",), 1.0), Fault(4, "weather", ("1ms..2ms",), 1.0))
     assert fewer.operations[0].via == "n1"
     assert fewer.heal == Heal(5, ("n2",))
@@ -233,7 +244,7 @@ def test_operations_stay_valid_when_keys_are_renamed(
     words: tuple[str, ...], renamed: tuple[str, ...]
 ) -> None:
     scenario = Scenario(operations=(Operation(1, "c1", "n1", words),))
-    assert edits.with_names(scenario, {"k2": "k1"}).operations[0].words == renamed
+    assert with_names(scenario, {"k2": "k1"}).operations[0].words == renamed
 
 
 def test_later_events_move_together() -> None:
@@ -242,6 +253,6 @@ def test_later_events_move_together() -> None:
         operations=(Operation(9.5, "c1", "n1", ("get", "k1")),),
         heal=Heal(12, ("n1", "n2", "n3")),
     )
-    moved = edits.sooner(scenario, 9, 7)
-    assert edits.times_of(moved) == [1, 2, 2.5]
+    moved = sooner(scenario, 9, 7)
+    assert times_of(moved) == [1, 2, 2.5]
     assert moved.heal is not None and moved.heal.at == 5

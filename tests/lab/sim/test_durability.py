@@ -12,7 +12,7 @@ from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.raft import Message
 from raftkv.raft.messages import AppendEntriesReply, Heartbeat, RequestPreVote, RequestVote, RequestVoteReply
 from raftkv.server.node.writer import Writer
-from tests.lab.sim.stage import SimCluster
+from tests.lab.sim.cluster import SimCluster
 
 
 def ack(term: int, index: int) -> Message:

@@ -11,7 +11,6 @@ from distributed import LocalCluster
 
 from raftkv.errors import ConfigError
 from raftkv.lab.core_loader import core_named, in_words
-from raftkv.lab.partitions import PARTITIONS
 from raftkv.lab.sim.coverage import MARKS
 from raftkv.lab.sim.driver import Driver
 from raftkv.lab.sim.loop import SimLoop
@@ -25,10 +24,11 @@ from raftkv.lab.sim.search.campaign import (
     Job,
     Totals,
     WorkersLost,
+    cluster_executor,
     local_executor,
     run_seeds,
 )
-from raftkv.lab.sim.search.dask import cluster_executor
+from raftkv.lab.sim.search.partitions import PARTITIONS
 from raftkv.lab.sim.world import World
 
 BROKEN = "tests.raft.overrides:AnswersAtOnce"
@@ -127,7 +127,7 @@ def test_dask_cluster_gives_the_same_digests() -> None:
 
 
 def test_unreachable_dask_scheduler_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftkv.lab.sim.search.dask.CONNECT_SECONDS", 1)
+    monkeypatch.setattr("raftkv.lab.sim.search.campaign.DASK_CONNECT_SECONDS", 1)
     with (
         pytest.raises(ConfigError, match=r"--dask tcp://127\.0\.0\.1:1"),
         cluster_executor("tcp://127.0.0.1:1"),
