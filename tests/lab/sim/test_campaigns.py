@@ -1,7 +1,7 @@
 """The results table in docs/campaigns.md."""
 
 from raftkv.lab.sim.search.campaign import Totals
-from tests.lab.sim.campaigns import PAGE, Row, entered, rows_of
+from tests.lab.sim.campaigns import PAGE, Row, rows_of, with_row
 
 
 def test_runs_of_the_same_sources_add_up() -> None:
@@ -12,6 +12,6 @@ def test_runs_of_the_same_sources_add_up() -> None:
     third = second.after(Totals(seeds=1, failed={9: "rules"}))
     assert str(first) == "| `0123456789` | 200 | 270,000 | 0.10 | none |\n"
     assert str(third) == "| `0123456789` | 301 | 400,000 | 0.15 | 7: answers, 9: rules |\n"
-    page = entered(third, entered(first, page))
+    page = with_row(third, with_row(first, page))
     assert [*map(str, rows_of(page))] == [*map(str, before), str(third)]
     assert page.count("## How fast") == 1
