@@ -1,4 +1,4 @@
-"""Cores by name: for a member's ``--core``, and so that another process can find the same one."""
+"""Loads the consensus core that ``--core`` names. A name, unlike a class, can be passed to a subprocess."""
 
 import functools
 import importlib
@@ -18,16 +18,15 @@ from raftkv.raft.adapter import CONTRACT_PAGE, NEEDS_PARTS, NODE_PARTS, AdaptedM
 from raftkv.text import decode
 
 LIBRARIES = tuple(f"{Path(module.__file__ or '').parent}{os.sep}" for module in (raftkv, traceback))
-"""Where the files of raftkv are, and those of Python."""
+"""The directories of raftkv and of the standard library. Their frames are left out of error messages."""
 
 
 @functools.cache
 def core_named(name: str) -> CoreMaker:
-    """Return the core ``FILE.py:CLASS`` or ``package.module:CLASS``; "" is raftkv's own.
+    """Load the core ``FILE.py:CLASS`` or ``package.module:CLASS``. An empty name means raftkv's own.
 
-    A core that lacks a part which a node needs is returned inside an adapter that supplies or refuses it.
-
-    Raises ConfigError, also for whatever the file raises when it is run.
+    A core that lacks a feature that a node needs is wrapped in an adapter, which supplies or refuses it.
+    Raises ConfigError, also for any exception that the file raises while it is loaded.
     """
     if not name:
         return make_core
@@ -57,7 +56,7 @@ def core_named(name: str) -> CoreMaker:
 
 
 def _missing(core: object) -> str:
-    """Return what a core's class lacks of the contract, or ""."""
+    """Describe what a core's class lacks to implement ``Consensus``, or return ""."""
     if not isinstance(core, type) or hasattr(core, "__getattr__"):
         return ""  # the methods of a factory's cores, or of a class that delegates, are not known yet
     if hasattr(core, "parts"):
@@ -76,7 +75,7 @@ def _run_file(path: Path) -> ModuleType:
     module.__file__ = str(path)
     sys.modules.setdefault(path.stem, module)  # dataclasses look up string annotations there
     try:
-        exec(compile(source, str(path), "exec", dont_inherit=True), vars(module))  # noqa: S102 (--core asks for it)
+        exec(compile(source, str(path), "exec", dont_inherit=True), vars(module))  # noqa: S102 (running the file is the purpose of --core)
     finally:
         if sys.modules[path.stem] is module:
             del sys.modules[path.stem]
@@ -84,9 +83,9 @@ def _run_file(path: Path) -> ModuleType:
 
 
 def in_words(error: BaseException) -> str:
-    """Return an exception in a line, with the last place outside of raftkv that it came through, if any.
+    """Format an exception as one line, with its last frame outside raftkv and the libraries, if any.
 
-    So who brings a core of their own is told which line of it was under way.
+    That frame shows the author of a custom core which of their lines was running.
     """
     said = f"{type(error).__name__}: {error}".removesuffix(": ")
     frames = [frame for frame in traceback.extract_tb(error.__traceback__) if _is_foreign(frame.filename)]

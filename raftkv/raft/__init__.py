@@ -1,6 +1,12 @@
-"""The consensus core and its contract: values in, values out.
+"""The Raft consensus algorithm as a pure state machine: no I/O, no clock, no threads.
 
-Everybody else imports this package and none of its modules' insides; nobody imports ``core``.
+Read ``types``, ``messages``, ``log``, ``quorum``, ``ready`` and ``contract`` first, then ``figure2``, which
+is the paper's Figure 2 in one class. ``core`` is the full implementation that the server runs. The server
+depends only on the ``Consensus`` interface and creates cores with ``make_core``.
+
+"Paper" is Ongaro and Ousterhout, *In Search of an Understandable Consensus Algorithm (Extended Version)*.
+"Thesis" is Ongaro, *Consensus: Bridging Theory and Practice*. The paper's "server" is called a member here,
+as in etcd. A *core* is one member's Raft state machine, and its *host* is the code that runs it.
 """
 
 from collections.abc import Sequence
@@ -65,7 +71,7 @@ def make_core(
     lease_reads: bool = False,
     emit: Emit = discard,
 ) -> Consensus:
-    """Return the reference core for one member, from what its disk held."""
+    """Create raftkv's own core for one member, from the state recovered from its disk."""
     return Raft(
         node_id,
         entries,

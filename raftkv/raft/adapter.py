@@ -65,7 +65,7 @@ def accepted_options(function: Callable[..., Any], **options: Any) -> dict[str, 
 
 
 class TracedCore:
-    """Wrapper that emits a core's trace events for it; fulfils ``Consensus``."""
+    """Wrapper that emits a core's trace events for it. Implements ``Consensus``."""
 
     parts: ClassVar[frozenset[Part]] = frozenset()
 
@@ -159,7 +159,7 @@ class TracedCore:
 class AdaptedCore(TracedCore):
     """Wrapper that adds forwarding (thesis §6.2) and ReadIndex (thesis §6.4) to a core without them.
 
-    Its own messages carry the term on disk, so they can leave immediately.
+    Its own messages carry the term that is on disk, so they can be sent immediately.
     """
 
     def __init__(self, core: Consensus, emit: Emit) -> None:
@@ -259,7 +259,7 @@ class AdaptedCore(TracedCore):
                     self._messages.append(reply)
 
     def _leads(self, status: Status) -> bool:
-        """Return whether this member leads. Drops the reads of an earlier term: their clients ask again."""
+        """Return whether this member is the leader. Reads from an earlier term are dropped; clients retry."""
         if status.term != self._reads_term:
             self._reads, self._reads_term = ReadQueue(), status.term
             self._confirmed, self._round_in_flight = {}, False

@@ -1,47 +1,54 @@
-"""The contract between a consensus core and whoever runs it.
+"""The interface between a consensus core and its host.
 
-A core takes values and gives values: no clock (time is ``tick``), no chance but an injected
-``Random``, no files, sockets, tasks or threads. The node, the simulator and the tests use only this.
-docs/core-contract.md states what a core for plain Raft must do, constructor included. The loop of a host is::
+A core is a pure state machine. It has no files, sockets, tasks or threads. Time reaches it through ``tick``,
+and randomness through an injected ``Random``. The host (the server, the simulator or a test) feeds it ticks,
+messages and proposals, and after each one runs this loop::
 
     while (ready := core.ready()) is not None:
         send(ready.messages)
         store(ready.write)            # later: core.persisted(write.number); send(write.after)
         apply(ready.committed)        # then:  core.applied(last index)
 
-Writes are stored in order, each all or nothing: what a crash leaves of the disk is a prefix of them. (Half
-of one could leave a commit index beside entries that it does not speak of.) Several may be stored together
-and acknowledged with the number of the last.
+docs/core-contract.md specifies what a core for basic Raft must do, including its constructor.
 
-Messages follow the log, not the state machine. A new member is sent to as soon as its configuration entry is
-appended: as the second voter of a cluster, it must answer before that can be committed. A removed one is sent
-to for as long as ``status().peers`` names it. Who is not in the configuration here is answered all the same:
-it may lead by an entry that is still to come (thesis §4.1), or must be told that it was removed (§4.2.3). So
-the host takes addresses from the context of the configuration entries in ``Write.entries`` before it sends
-the messages of that Ready, keeps those of members that left, and answers a member whose address it lacks on
-the link that its message came by.
+**Storing.** Writes are stored in order and each one atomically, so a crash leaves a prefix of them. (Half of
+a Write could leave a commit index next to entries that it does not refer to.) The host may store several
+Writes with one fsync and acknowledge them with the last number.
 
-A snapshot that a leader sent comes in this order (thesis §5.3):
+**Addressing.** The recipients of messages follow the log, not the state machine:
 
-1. The host receives the file, under a name that does not count yet, and then hands the ``InstallSnapshot``
-   to ``step``. Until then the core knows nothing of it, and anything may be called.
-2. If the core takes it, the next Write names it in ``Write.snapshot``; if that Write names none, or another
-   one, the file is not needed. This is how the host learns that its state machine is to be replaced. What
-   ``committed`` gave out before is older than the snapshot: the host applies it or drops it.
-3. The host stores the Write. The file is durable, under its name, before the record that names it, and that
-   is one step with the Write's term, vote and entries: a crash before it leaves the old log.
-4. The host loads the file, and puts the new state machine in the place of the old one.
-5. It calls ``applied(snapshot.index)``,
-6. and only then ``persisted(write.number)``; ``write.after``, where the acknowledgement is, may leave now.
-   The next ``ready`` may give out entries that follow the snapshot.
+- A new member gets messages as soon as its configuration entry is appended. If it is the second voter, the
+  entry cannot be committed without its reply.
+- A removed member gets messages for as long as ``status().peers`` lists it.
+- A sender outside our configuration still gets a reply. It may be the leader of a configuration that we have
+  not received yet (thesis §4.1), or it may need to learn that it was removed (thesis §4.2.3).
 
-Between 2 and 6 no entry is given out; ``status`` speaks of the log behind the snapshot already, and reads may
-be released at indexes that are not applied yet. All may be called but ``applied`` with a higher index and
-``compacted`` with the new snapshot; with an older one, of the old state machine, ``compacted`` is ignored.
-Another ``InstallSnapshot``, newer still, may come: its Write follows, and the same holds for it.
+The host therefore reads addresses from the configuration entries in ``Write.entries`` before it sends the
+messages of that Ready. It keeps the addresses of removed members, and replies to an unknown member over the
+connection on which its message arrived.
 
-Later Writes wait for 6, and so does a vote. A load that takes long is therefore better done before 2, aside,
-so that 4 only changes one state machine for the other.
+**Installing a snapshot** from the leader (paper §7, thesis §5.1) takes six steps:
+
+1. The host receives the file under a temporary name, and then passes the ``InstallSnapshot`` to ``step``.
+   Until then the core knows nothing of it, and every call is allowed.
+2. If the core accepts the snapshot, the next Write has it in ``Write.snapshot``; otherwise the file is not
+   needed. This is how the host learns that its state machine will be replaced. Entries from an earlier
+   ``Ready.committed`` are older than the snapshot, so the host may apply or drop them.
+3. The host stores the Write. It first publishes the file durably, and then stores the record that refers to
+   it atomically with the Write's term, vote and entries. A crash before that leaves the old log.
+4. The host loads the file and replaces its state machine.
+5. It calls ``applied(snapshot.index)``.
+6. Only then does it call ``persisted(write.number)`` and send ``write.after``, which holds the reply. The
+   next ``ready`` may return entries that follow the snapshot.
+
+Between steps 2 and 6, ``ready`` returns no committed entries, ``status`` already describes the log after the
+snapshot, and reads may be released at indexes that are not applied yet. Every call is allowed except
+``applied`` with a higher index and ``compacted`` with the new snapshot; ``compacted`` with an older snapshot
+of the old state machine is ignored. If an even newer ``InstallSnapshot`` arrives, its Write follows and goes
+through the same steps.
+
+Later Writes, including votes, wait for step 6. A host should therefore do a slow load before step 2, so that
+step 4 only swaps one state machine for another.
 """
 
 from typing import ClassVar, Protocol
@@ -52,100 +59,102 @@ from raftkv.raft.types import Change, Part, PeerEvent, Snapshot, Status
 
 
 class Consensus(Protocol):
-    """One member's consensus core."""
+    """The interface of one member's consensus core."""
 
     parts: ClassVar[frozenset[Part]]
-    """What this core has beyond figure 3.1."""
+    """The features that this core implements beyond Figure 2."""
 
     @property
     def leader(self) -> int:
-        """Who leads, as far as is known here, else NO_NODE; as in ``status``, for those who ask often."""
+        """The id of the known leader, or NO_NODE. Cheaper than ``status().leader``."""
 
     @property
     def current_term(self) -> int:
-        """The latest term seen; as in ``status``."""
+        """The paper's currentTerm. Cheaper than ``status().term``."""
 
     def tick(self, intervals: int = 1) -> None:
-        """Let one heartbeat interval pass for elections and heartbeats.
+        """Advance the election and heartbeat timers by one heartbeat interval.
 
-        ``intervals`` is how many really passed since the call before: ticks that a stall swallowed are
-        dropped, but a lease must know of them. Where reads rest on a lease, the host looks at its clock
-        before each ``ready``, and calls this first if an interval has passed (thesis §6.4.1).
+        ``intervals`` is the number of intervals that really passed since the previous call. The timers ignore
+        ticks missed during a stall, but a leader lease must count them. With lease reads on, the host checks
+        its clock before each ``ready`` and calls ``tick`` first if an interval has passed (thesis §6.4.1).
         """
 
     def step(self, message: Message) -> None:
-        """Take a message that arrived for this member. Raises ``MemberRemoved``: stop for good."""
+        """Process a message from a peer. Raises ``MemberRemoved`` if this member must stop permanently."""
 
     def propose(self, data: bytes) -> None:
-        """Append a command, or send it to the leader.
+        """Append a command to the log, or forward it to the leader.
 
-        Raises ``NoLeader``, ``LeaderMoving`` or ``TooManyRequests``: then the command certainly was
-        not appended.
-        Returning promises nothing: only the entry in ``Ready.committed`` does.
+        Raises ``NoLeader``, ``LeaderMoving`` or ``TooManyRequests``, in which case the command was certainly
+        not appended. A normal return guarantees nothing: the command is committed only if it later appears in
+        ``Ready.committed``.
         """
 
     def read_index(self, context: int) -> None:
-        """Ask for an index at which a linearizable read may be served (thesis §6.4).
+        """Request an index at which a linearizable read can be served (paper §8, thesis §6.4).
 
-        The answer, if one comes, is a ``ReadState`` with this context; ask again under a new context
-        when none came. Raises ``NoLeader``.
+        The result is a ``ReadState`` with this ``context`` in a later Ready. The request can be lost; retry
+        it with a new context. Raises ``NoLeader``.
         """
 
     def propose_change(self, change: Change, context: bytes) -> None:
-        """Append a configuration change, on the leader; ``context`` is the state machine's.
+        """Append a membership change to the leader's log. ``context`` is opaque data for the state machine.
 
-        Raises ``NotLeader``, ``LeaderMoving``, ``ChangeRefused`` (thesis §4.1: one at a time, after an
-        entry of this term is committed, never a removed id again, a learner only when it has caught up).
+        Raises ``NotLeader``, ``LeaderMoving`` or ``ChangeRefused``. A change is refused while another one is
+        uncommitted, before the leader has committed an entry of its term, if it reuses a removed id, or if it
+        promotes a learner that has not caught up (thesis §4.1, §4.2.1).
         """
 
     def transfer_leadership(self, target: int) -> None:
-        """Hand leadership to a voter (thesis §3.10); given up after an election time-out.
+        """Transfer leadership to a voter (thesis §3.10). The attempt is aborted after an election timeout.
 
-        Asking again for the same voter tells it again, and gives it no more time; another one has its own.
-        A transfer does not keep a leader in office that reaches no majority.
-
-        Raises ``NotLeader``, ``BadTransferee``.
+        Repeating the call for the same target sends TimeoutNow again but does not extend the deadline. A
+        different target gets a new deadline. A leader that loses its majority steps down even during a
+        transfer. Raises ``NotLeader`` or ``BadTransferee``.
         """
 
     def report(self, peer: int, event: PeerEvent) -> None:
-        """Take a hint of the transport about a peer. It sends nothing by itself that ``ready`` must repeat.
+        """Process a hint from the transport about a peer. Any resulting messages come from ``ready``.
 
-        UNREACHABLE: messages to it were lost; CONNECTED: it can be reached again. Neither is about a
-        snapshot under way. SNAPSHOT_FAILED: the file of the last ``InstallSnapshot`` will not arrive. The
-        leader then sends a snapshot again after an election time-out, counted from the first report: the
-        transport may report as often as it likes. There is no report of success: that is the peer's
-        acknowledgement. As that may be lost, a peer that answers heartbeats is asked what it has. Without
-        news for ten election time-outs the leader sends again, perhaps a newer one; a transport that is still
-        busy with the file drops such a message.
+        UNREACHABLE means that messages to the peer were lost, and CONNECTED that it is reachable again.
+        Neither affects a snapshot in flight.
 
-        RESTARTED: the peer has started again, and no message of its earlier start follows. A leader with
-        ``Part.PEER_RESTARTS`` forgets what the peer acknowledged, because its disk may have been rolled back.
+        SNAPSHOT_FAILED means that the file of the last ``InstallSnapshot`` will not arrive. The leader sends
+        a snapshot again one election timeout after the first such report; repeated reports are harmless.
+        Success is not reported: the peer acknowledges it. That reply can be lost, so the leader also probes a
+        peer that answers heartbeats. After ten election timeouts without a result it sends a snapshot again,
+        possibly a newer one. A transport that is still sending the file drops that message.
+
+        RESTARTED means that the peer has restarted and that no message from before the restart will follow. A
+        leader with ``Part.PEER_RESTARTS`` resets the peer's matchIndex, because its disk may have been rolled
+        back.
         """
 
     def ready(self) -> Ready | None:
-        """Return the effects due now, or None. May be called while writes are in flight.
+        """Return the pending work, or None if there is none. May be called while Writes are in flight.
 
-        All of them, but for committed entries beyond a batch: those come with the next call.
+        The number of committed entries in one Ready is limited. The rest come with the next call.
         """
 
     def persisted(self, number: int) -> None:
-        """Take note that every Write up to ``number`` is durable, and its snapshot loaded."""
+        """Record that every Write up to ``number`` is on disk and that its snapshot, if any, is loaded."""
 
     def applied(self, index: int) -> None:
-        """Take note that every committed entry up to ``index`` is applied, or in a snapshot that is loaded.
+        """Record that the state machine has reached ``index``, by applying entries or loading a snapshot.
 
-        In order: never with an index below one that was told before.
+        This is the paper's lastApplied. It must never decrease.
         """
 
     def compacted(self, snapshot: Snapshot, first_index: int) -> None:
-        """Take note that a durable snapshot of what is applied here stands for the log up to its index.
+        """Record that the host has a durable snapshot of its own state machine, and compact the log.
 
-        It names the configuration as of its index, from the entries applied: not the one in force, which
-        may be uncommitted. The host keeps its file until a newer one is told of, and while it is sent.
+        The snapshot's configuration must be the one applied at its index, not the active one, which may be
+        uncommitted. The host keeps the file until it has reported a newer one and no longer sends this one.
 
-        Entries below ``first_index`` (at most the one after the snapshot) are given up; those from
-        there on stay for followers that are a little behind.
+        Entries before ``first_index`` are discarded. ``first_index`` is at most ``snapshot.index + 1``; a
+        lower value keeps entries for followers that are slightly behind.
         """
 
     def status(self) -> Status:
-        """Return the member as seen from outside."""
+        """Return the member's observable state."""

@@ -1,15 +1,19 @@
-"""The consensus core: Raft as one machine that takes values and gives values.
+"""The full Raft implementation that the server runs.
 
-The order of the file is that of the thesis' figure 3.1: state, what all servers do, elections
-(RequestVote), replication (AppendEntries), commitment, then reads (§6.4). Each rule is a method of its
-own with its section, so that a subclass can replace one.
+Read ``figure2.py`` first. This file has the same algorithm, and adds what a real system needs:
 
-Two rules for this file. First: nothing here waits, sleeps, draws chance (but from the injected
-``Random``) or touches a disk or a socket; whatever is to be done leaves through ``ready``. Second: a
-message goes through ``_send``, which decides whether it may leave before the next Write is durable.
+- PreVote (thesis §9.6) and leader stickiness (thesis §4.2.3), so that a rejoining member does not disrupt the
+  cluster, and CheckQuorum (thesis §6.2), so that an isolated leader steps down. All three are always on.
+- Batching, pipelining and fast backup of nextIndex (thesis §10.2.2, §3.5).
+- Snapshots (thesis §5.1), membership changes (thesis §4) and leadership transfer (thesis §3.10).
+- Forwarding (thesis §6.2), ReadIndex (thesis §6.4) and lease reads (thesis §6.4.1). Lease reads depend on
+  bounded clock drift and are off by default.
 
-Always on: PreVote (§9.6), CheckQuorum and leader stickiness (§6.2, §4.2.3). An option, off by default:
-reads under the leader's lease (§6.4.1), which rest on a bound for clock drift.
+Each rule is one method that cites its source, so an exercise or a mutant can override a single rule.
+
+Two conventions hold throughout. First, nothing here blocks, reads a clock, does I/O or uses any randomness
+but the injected ``Random``; all effects are returned by ``ready``. Second, every message goes through
+``_send``, which decides whether it must wait for the next fsync.
 """
 
 from collections.abc import Callable, Sequence
@@ -69,20 +73,20 @@ if TYPE_CHECKING:
     from random import Random
 
 MAX_COMMITTED_ENTRIES = 256
-"""Committed entries in one Ready, so that no step of the host grows long."""
+"""Maximum number of committed entries per Ready, so that applying one batch is quick. The rest follow."""
 
 MAX_UNCOMMITTED_BYTES = 64 * 1024 * 1024
-"""Entry data a leader holds uncommitted before it refuses more proposals."""
+"""Maximum bytes of uncommitted entry data on a leader. Further proposals raise ``TooManyRequests``."""
 
 FIRST_TERM = 1
-"""Of the entry that a cluster begins with. Nobody leads in it."""
+"""The term of the bootstrap entry. It never has a leader."""
 
 PATIENCE = 10
-"""Election time-outs until a snapshot on its way is sent again, or a removed peer is let go."""
+"""Election timeouts until an unacknowledged snapshot is sent again, or a silent removed peer is dropped."""
 
 
 class Raft:
-    """One member's core; fulfils ``raftkv.raft.contract.Consensus``."""
+    """One member's Raft state machine. Implements ``raftkv.raft.contract.Consensus``."""
 
     parts: ClassVar[frozenset[Part]] = frozenset(Part)
 
@@ -98,12 +102,12 @@ class Raft:
         lease_reads: bool = False,
         emit: Emit = discard,
     ) -> None:
-        """Start from what the disk held: ``entries`` begin after ``snapshot``, or at index 1."""
+        """Start as a follower from the state on disk. ``entries`` begin after ``snapshot``, or at index 1."""
         self.node_id = node_id
         self.election_ticks = election_ticks
         self._rng = rng
         self._emit = emit
-        # Persistent state (figure 3.1), with what of it is on disk.
+        # Persistent state (Figure 2), and how much of it has reached the disk.
         base = snapshot or Snapshot(0, 0, Configuration(()))
         self.snapshot = snapshot
         self.log = RaftLog(entries, base.index, base.term)
@@ -122,8 +126,8 @@ class Raft:
         self._election_elapsed = 0
         self._election_timeout = 0
         self._votes: dict[int, bool] = {}
-        self._verified = (0, 0)  # term, and index up to which AppendEntries matched our log since the start
-        # Volatile state of a leader.
+        self._verified = (0, 0)  # (term, index): how far AppendEntries has matched our log since startup
+        # Volatile state on leaders.
         self.progress: dict[int, Progress] = {}
         self.reads = ReadQueue()
         self.lease = LeaderLease(election_ticks)
@@ -131,11 +135,11 @@ class Raft:
         self._transfer_elapsed = 0
         self._lease_reads = lease_reads
         self._lease_void = False
-        self._promised = lease_reads  # to give no vote: what we answered may be part of a lease
+        self._promised = lease_reads  # not to vote, because a lease may rely on our heartbeat reply
         self._uncommitted_bytes = 0
-        self.max_append_entries = MAX_APPEND_ENTRIES  # in one message; a simulation tries less of both
+        self.max_append_entries = MAX_APPEND_ENTRIES  # per message; the simulator lowers both limits
         self.max_append_bytes = MAX_APPEND_BYTES
-        # Effects waiting for ready().
+        # Effects that the next ready() returns.
         self._write_number = 0
         self._messages: list[Message] = []
         self._after: list[Message] = []
@@ -169,11 +173,11 @@ class Raft:
 
     @property
     def configuration(self) -> Configuration:
-        """The configuration in force: the last one appended (§4.1)."""
+        """The active configuration: the latest in the log, committed or not (paper §6, thesis §4.1)."""
         return self.configurations.latest
 
     def tick(self, intervals: int = 1) -> None:
-        """Let a heartbeat interval pass; ``intervals`` really did, for the sake of the lease."""
+        """Advance the timers by one heartbeat interval, and the lease's clock by ``intervals``."""
         self._election_elapsed += 1
         self.lease.passed(intervals)
         self._promised = self._promised and self._election_elapsed < self.election_ticks
@@ -189,9 +193,9 @@ class Raft:
             self.on_election_timeout()
 
     def step(self, message: Message) -> None:
-        """Take a message that arrived for this member.
+        """Check a message's term, then pass the message to its handler.
 
-        Who sent it need not be in our configuration: ours may be the one that is behind (§4.1).
+        The sender need not be in our configuration, because ours may be out of date (thesis §4.1).
         """
         if message.source not in self.progress and self.is_removed(message.source):
             self._send(RemovedNotice(self.node_id, message.source, self.current_term))
@@ -203,9 +207,10 @@ class Raft:
         self._handlers[type(message)](message)
 
     def on_higher_term(self, message: Message) -> bool:
-        """§3.3: a higher term makes a follower of everybody. Return whether to go on with it.
+        """Become a follower in the message's term (paper §5.1, thesis §3.3). Return whether to handle it.
 
-        A RequestPreVote and its granted answer speak of a term that nobody has reached (§9.6).
+        There are two exceptions. A RequestPreVote and a granted PreVoteReply carry a term that no member has
+        reached yet (thesis §9.6). A RequestVote is ignored while we have a live leader (thesis §4.2.3).
         """
         if isinstance(message, RequestPreVote):
             return True
@@ -218,10 +223,10 @@ class Raft:
         return True
 
     def on_lower_term(self, message: Message) -> bool:
-        """§3.3: refuse what an older term says, and tell it. Return whether to go on with it.
+        """Reject a message with a stale term (paper §5.1, thesis §3.3). Return whether to handle it anyway.
 
-        Without an answer a leader of a lower term would never learn of ours when we may not disturb
-        the leader we hear (PreVote and CheckQuorum together).
+        The reply carries our term. With PreVote and CheckQuorum we cannot disrupt a stale leader by
+        campaigning, so without the reply it would never learn of our term.
         """
         term = self.current_term
         match message:
@@ -234,17 +239,17 @@ class Raft:
             case RequestPreVote():
                 self._send(PreVoteReply(self.node_id, message.source, term, granted=False))
             case ForwardProposals() | ReadIndex() | RemovedNotice():
-                return True  # true, or to be answered, in any term
+                return True  # these are valid in any term
             case _:
                 pass
         return False
 
     def become_follower(self, term: int, leader: int) -> None:
-        """§3.3: follow ``leader`` (or nobody yet) in ``term``."""
+        """Convert to follower in ``term`` (paper §5.1, thesis §3.3). ``leader`` may be NO_NODE."""
         if term > self.current_term:
             self.current_term, self.voted_for = term, NO_NODE
         if leader != NO_NODE or self.role is Role.LEADER:
-            # A mere higher term does not put off an election: its bearer may be unable to win.
+            # A higher term alone does not reset the timer: the candidate that sent it may be unable to win.
             self.reset_election_timer()
         self.progress = {}
         self.reads = ReadQueue()
@@ -254,20 +259,24 @@ class Raft:
         self._change_leader(leader)
 
     def reset_election_timer(self) -> None:
-        """§3.4: a random time-out each time, so that split votes are rare and resolve."""
+        """Restart the timer with a random timeout, which makes split votes rare (paper §5.2, thesis §3.4)."""
         self._election_elapsed = 0
         self._election_timeout = self._rng.randrange(self.election_ticks, 2 * self.election_ticks)
 
     def hears_leader(self) -> bool:
-        """§4.2.3, §6.2: whether a leader was heard within the least election time-out."""
+        """Return whether we heard from a leader within the minimum election timeout.
+
+        If so, we grant no votes or pre-votes. This is leader stickiness (paper §6, thesis §4.2.3).
+        """
         if self._promised:
-            return True  # §6.4.1: we do not know what we promised before the restart
+            return True  # a lease may rely on us, even on a reply from before a restart (thesis §6.4.1)
         return self.leader != NO_NODE and self._election_elapsed < self.election_ticks
 
     def report(self, peer: int, event: PeerEvent) -> None:
-        """Take a hint of the transport: what was under way to ``peer`` may be lost.
+        """Process a hint from the transport, such as that messages to ``peer`` may have been lost.
 
-        A snapshot is costly, and what failed once fails again: it rests for an election time-out.
+        Snapshots are expensive and a failure tends to repeat, so a failed one is retried only after an
+        election timeout.
         """
         if event is PeerEvent.GONE:
             self.lose_leader(peer)
@@ -289,55 +298,57 @@ class Raft:
                 pass
 
     def reset_progress(self, peer: int) -> None:
-        """§3.5: forget what a restarted peer acknowledged, because its disk may have lost entries."""
+        """Reset a restarted peer's matchIndex, because its disk may have lost acknowledged entries."""
         before = self.progress[peer]
         progress = self.progress[peer] = Progress(self.log.last_index)
         progress.recently_active = True
         progress.leave(before.removal, before.stay)
 
     def lose_leader(self, peer: int) -> None:
-        """§3.4: no need to wait for silence when the leader's process seems to have ended.
+        """Shorten the election timeout if ``peer`` is our leader and its process seems to have exited.
 
-        Nothing rests on it: PreVote asks the others whether they hear it, and so may hearing it again.
+        A wrong hint is harmless. The other members refuse the PreVote if they still hear from the leader, and
+        the leader's next message resets our timer.
         """
         if peer != self.leader or self.role is not Role.FOLLOWER or self._promised:
-            return  # §6.4.1: what we promised holds by the clock alone
+            return  # a promise made for a lease ends only by the clock (thesis §6.4.1)
         self._change_leader(NO_NODE)
         self.stand_in_turn(gone=peer)
 
     def _begin_to_wait(self) -> None:
-        """§3.4: a member starts as a follower; an only voter has nobody to hear from."""
+        """Start the election timer. The only voter of a cluster has no leader to wait for."""
         self.reset_election_timer()
         if self.configuration.voters == (self.node_id,):
             self.stand_in_turn()
 
     def stand_in_turn(self, gone: int = NO_NODE) -> None:
-        """§3.4: no need to wait for silence either where nobody can lead yet, as in a new cluster.
+        """Shorten the election timeout when there can be no leader, as in a new cluster.
 
-        The voters stand in the order of their ids, an interval apart, so that they do not split the vote.
+        The voters other than ``gone`` time out one tick apart, in the order of their ids, to avoid a split
+        vote.
         """
         if self.role is not Role.FOLLOWER or self._promised:
             return
         turn = sum(voter < self.node_id for voter in self._other_voters() if voter != gone)
         self._election_elapsed = max(self._election_elapsed, self._election_timeout - 1 - turn)
 
-    # ---------------------------------------------------------------- elections (§3.4, §9.6)
+    # ---------------------------------------------------------------- leader election
 
     def on_election_timeout(self) -> None:
-        """§3.4: no leader was heard for long enough; a voter asks whether it could win."""
+        """Start a PreVote, because no leader was heard for an election timeout (paper §5.2, thesis §3.4)."""
         self.reset_election_timer()
         if self.may_campaign():
             self.pre_vote()
         else:
-            self._change_leader(NO_NODE)  # lest it refuses its vote to those who may
+            self._change_leader(NO_NODE)  # otherwise stickiness would deny our vote to other candidates
 
     def may_campaign(self) -> bool:
-        """§4.2.2: a voter may, and so may who is being removed, until that is committed."""
+        """Return whether we are a voter, or were one before an uncommitted removal (thesis §4.2.2)."""
         committed = self.configurations.at(self.commit_index)
         return self.node_id in self.configuration.voters or self.node_id in committed.voters
 
     def pre_vote(self) -> None:
-        """§9.6: ask for votes in the next term without changing anything, so as not to disturb."""
+        """Ask whether we could win the next term, without incrementing currentTerm (thesis §9.6)."""
         self._change_role(Role.PRE_CANDIDATE)
         self._change_leader(NO_NODE)
         self._votes = {}
@@ -347,11 +358,11 @@ class Raft:
         self._count_vote(self.node_id, granted=True)
 
     def campaign(self, *, transfer: bool = False) -> None:
-        """§3.4: a new term, the own vote, and a request for everybody else's."""
+        """Increment currentTerm, vote for self and send RequestVote to all (paper §5.2, thesis §3.4)."""
         self.current_term += 1
         self.voted_for = self.node_id
         self._change_role(Role.CANDIDATE)
-        self._change_leader(NO_NODE)  # a new term has none yet, also when the old one asked us to stand
+        self._change_leader(NO_NODE)  # a new term has no leader yet, even during a transfer
         self._votes = {}
         last_index, last_term = self.log.last_index, self.log.last_term
         for peer in self._other_voters():
@@ -359,7 +370,10 @@ class Raft:
         self._count_vote(self.node_id, granted=True)
 
     def on_request_pre_vote(self, message: RequestPreVote) -> None:
-        """§9.6: would we vote so, and do we hear no leader? Our vote stays free."""
+        """Grant a pre-vote if the sender's log is up-to-date and we have no live leader (thesis §9.6).
+
+        A pre-vote changes neither currentTerm nor votedFor.
+        """
         granted = (
             message.term > self.current_term
             and not self.hears_leader()
@@ -371,17 +385,19 @@ class Raft:
         self.stand_in(message)
 
     def stand_in(self, message: RequestPreVote) -> None:
-        """§4.2.2: a learner stands when it is asked for its vote and its log is the newer one.
+        """Start a PreVote as a learner, if a candidate with an older log asks for our vote.
 
-        Who asks has its promotion, uncommitted, and may need a vote that it can't get; others can't get the
-        asker's. The learner wins by the voters alone, and hands over once its empty entry is committed.
+        The candidate's log has this learner's uncommitted promotion, so it may need the learner's vote. The
+        learner refuses, having the newer log, and the candidate refuses the other voters. Unless the learner
+        campaigns, nobody can win. The learner counts only the voters' votes, and transfers leadership once
+        its no-op entry is committed. Thesis §4.2.2 has the same argument for a member that is being removed.
         """
         is_ahead = not self.log_is_up_to_date(message.last_log_index, message.last_log_term)
         if is_ahead and self.node_id in self.configuration.learners and not self.hears_leader():
             self.pre_vote()
 
     def on_request_vote(self, message: RequestVote) -> None:
-        """§3.4: vote first come, first served, at most once a term."""
+        """Vote for at most one candidate per term, first come, first served (paper §5.2, thesis §3.4)."""
         granted = self.grant_vote(message) and (message.transfer or not self._promised)
         if granted:
             self.voted_for = message.source
@@ -390,22 +406,25 @@ class Raft:
         self._send(RequestVoteReply(self.node_id, message.source, self.current_term, granted))
 
     def grant_vote(self, message: RequestVote) -> bool:
-        """§3.4, §3.6.1: whether the candidate gets our vote in this term."""
+        """Return whether votedFor is null or the candidate, and its log is up-to-date (paper Figure 2)."""
         return self.voted_for in (NO_NODE, message.source) and self.log_is_up_to_date(
             message.last_log_index, message.last_log_term
         )
 
     def log_is_up_to_date(self, last_log_index: int, last_log_term: int) -> bool:
-        """§3.6.1: whether a log that ends so is at least as up to date as ours."""
+        """Return whether a log with this last entry is at least as up-to-date as ours.
+
+        This is the election restriction, which gives Leader Completeness (paper §5.4.1, thesis §3.6.1).
+        """
         return (last_log_term, last_log_index) >= (self.log.last_term, self.log.last_index)
 
     def on_pre_vote_reply(self, message: PreVoteReply) -> None:
-        """§9.6: with a majority willing, stand for election."""
+        """Count a pre-vote, and start a real election once a majority has granted one (thesis §9.6)."""
         if self.role is Role.PRE_CANDIDATE and (not message.granted or message.term == self.current_term + 1):
             self._count_vote(message.source, granted=message.granted)
 
     def on_vote_reply(self, message: RequestVoteReply) -> None:
-        """§3.4: a majority of votes in this term makes a leader."""
+        """Count a vote, and become leader with votes from a majority (paper §5.2, thesis §3.4)."""
         if self.role is Role.CANDIDATE:
             self._count_vote(message.source, granted=message.granted)
 
@@ -420,7 +439,10 @@ class Raft:
             self.become_leader()
 
     def become_leader(self) -> None:
-        """§3.4, §6.4: know nothing of the others, and commit an empty entry of this term first."""
+        """Initialize nextIndex and matchIndex, and append a no-op entry (paper §8, thesis §6.4).
+
+        Committing the no-op also commits all entries from earlier terms.
+        """
         self._change_role(Role.LEADER)
         self._change_leader(self.node_id)
         self._election_elapsed = 0
@@ -433,17 +455,17 @@ class Raft:
         self.send_heartbeats()
 
     def check_quorum(self) -> None:
-        """§6.2: a leader that has not heard from a majority for an election time-out steps down."""
+        """CheckQuorum: step down if no majority has replied during an election timeout (thesis §6.2)."""
         active = [peer for peer, progress in self.progress.items() if progress.recently_active]
         for progress in self.progress.values():
             progress.recently_active = False
         if not is_majority(self.configuration.voters, [self.node_id, *active]):
             self.become_follower(self.current_term, NO_NODE)
 
-    # ---------------------------------------------------------------- replication (§3.5)
+    # ---------------------------------------------------------------- log replication
 
     def propose(self, data: bytes) -> None:
-        """Append a command (leader), or pass it to the leader (§6.2)."""
+        """Append a command as leader (paper §5.3, thesis §3.5), or forward it to the leader (thesis §6.2)."""
         if self.role is Role.LEADER:
             if self.transferee != NO_NODE:
                 raise LeaderMoving(f"leadership is on its way to {self.transferee:x}")
@@ -456,14 +478,14 @@ class Raft:
             raise NoLeader("no leader is known")
 
     def on_forward_proposals(self, message: ForwardProposals) -> None:
-        """§6.2: a follower's commands. Who is not the leader drops them, lest they go in circles."""
+        """Append a follower's commands (thesis §6.2). A non-leader drops them, to avoid forwarding loops."""
         if self.role is not Role.LEADER:
             return
         try:
             for data in message.commands:
                 self.propose(data)
         except (LeaderMoving, TooManyRequests):
-            return  # dropped as on the wire: who proposed them does not know their outcome
+            return  # like a lost message: the proposer does not learn the outcome
 
     def _append(self, kind: EntryKind, data: bytes) -> None:
         entry = Entry(self.current_term, self.log.last_index + 1, kind, data)
@@ -473,7 +495,7 @@ class Raft:
             self._configuration_changed = True
 
     def replicate(self, peer: int, progress: Progress) -> None:
-        """§3.5, §10.2.2: send what the peer lacks, ahead of acknowledgements, and the commit index."""
+        """Send a peer its missing entries and the commit index, with pipelining (thesis §10.2.2)."""
         if progress.state is ProgressState.SNAPSHOT:
             return
         if progress.next_index < self.log.first_index:
@@ -487,7 +509,7 @@ class Raft:
             self.send_append(peer, progress, with_entries=False)
 
     def send_append(self, peer: int, progress: Progress, *, with_entries: bool = True) -> None:
-        """§3.5: entries after the place where the logs are thought to agree."""
+        """Send one AppendEntries that starts at the peer's nextIndex (paper §5.3, thesis §3.5)."""
         prev_index = progress.next_index - 1
         prev_term = self.log.term(prev_index)
         assert prev_term is not None, f"{progress} is outside {self.log}"
@@ -511,10 +533,10 @@ class Raft:
             progress.sent(prev_index + len(entries))
 
     def on_append_entries(self, message: AppendEntries) -> None:
-        """§3.5: take the leader's entries if the logs agree right before them."""
+        """Append the leader's entries if they pass the consistency check (paper §5.3, thesis §3.5)."""
         self.follow(message.source)
         if message.prev_index < self.log.first_index - 1:
-            # From before our snapshot: all that it stands for is committed, so it agrees.
+            # prevLogIndex is inside our snapshot. Those entries are committed, so they match the leader's.
             self._send_append_reply(message.source, self.commit_index, success=True)
             return
         if not self.check_previous(message.prev_index, message.prev_term):
@@ -529,8 +551,8 @@ class Raft:
         told = not message.entries and self.commit_index > before
         if not told or self.node_id not in self.configuration.members:
             self._send_append_reply(message.source, last_new, success=True)
-        # else the leader wanted to tell us and not to ask: a question that is lost here is asked again. One
-        # that was removed answers always, for that is what lets its leader let go of it (§4.2.3).
+        # Otherwise the message only announced a commit index and needs no reply; if it was also a probe, the
+        # leader repeats it. A removed member always replies, so that the leader can stop tracking it.
 
     def _send_append_reply(self, leader: int, index: int, *, success: bool, hint: int = 0) -> None:
         hint_term = self.log.term(hint) or 0
@@ -539,21 +561,27 @@ class Raft:
         )
 
     def follow(self, leader: int) -> None:
-        """§3.4: a candidate yields to the leader of its term; hearing it puts off the next election."""
+        """Accept ``leader`` for the current term and restart the election timer (paper §5.2, thesis §3.4)."""
         if self.role is Role.LEADER:
             raise LogsDiverged(f"two leaders in term {self.current_term}")
         if self.role is not Role.FOLLOWER:
             self.become_follower(self.current_term, leader)
         self._election_elapsed = 0
-        self._promised = self._lease_reads  # §6.4.1: also when we hear of a higher term meanwhile
+        self._promised = self._lease_reads  # holds even if we see a higher term (thesis §6.4.1)
         self._change_leader(leader)
 
     def check_previous(self, prev_index: int, prev_term: int) -> bool:
-        """§3.5: whether our log has the entry right before the new ones."""
+        """Return whether our log has an entry at prevLogIndex with prevLogTerm.
+
+        This is the consistency check, which gives Log Matching (paper §5.3, thesis §3.5).
+        """
         return self.log.term(prev_index) == prev_term
 
     def merge_entries(self, entries: Sequence[Entry]) -> None:
-        """§3.5: drop our suffix only from a real conflict on (an old message must not), then append."""
+        """Append the entries that we lack, and truncate only at a conflict (paper §5.3, thesis §3.5).
+
+        A delayed AppendEntries must not delete later entries that we have already acknowledged.
+        """
         for position, entry in enumerate(entries):
             term = self.log.term(entry.index)
             if term == entry.term:
@@ -567,14 +595,14 @@ class Raft:
             return
 
     def truncate_from(self, index: int) -> None:
-        """§3.5: a conflicting suffix goes; it can't have been committed."""
+        """Delete a conflicting entry and all that follow it. A committed entry never conflicts."""
         if index <= self.commit_index:
             raise LogsDiverged(f"entry {index} is committed (to {self.commit_index})")
         self._emit(LogTruncated(index, self.current_term))
         self.log.truncate_from(index)
         if self.configurations.truncate_from(index):
-            self._configuration_changed = True  # §4.1: back to the one before
-        # An acknowledgement still waiting for the next Write would promise what is gone now.
+            self._configuration_changed = True  # the previous configuration applies again (thesis §4.1)
+        # Drop replies that are still waiting for the next Write and acknowledge deleted entries.
         self._after = [
             message
             for message in self._after
@@ -582,11 +610,14 @@ class Raft:
         ]
 
     def follow_commit(self, leader_commit: int, last_new: int) -> None:
-        """Figure 3.1: never past the last entry known to agree with the leader's log."""
+        """Raise commitIndex to min(leaderCommit, index of the last new entry), as in Figure 2.
+
+        Entries after ``last_new`` may differ from the leader's, so they must not be committed.
+        """
         self.commit_index = max(self.commit_index, min(leader_commit, last_new))
 
     def on_append_reply(self, message: AppendEntriesReply) -> None:
-        """§3.5: a success is a fact about the peer's disk; a refusal moves the guess back."""
+        """Advance matchIndex on success, or move nextIndex back on failure (paper §5.3, thesis §3.5)."""
         progress = self.progress.get(message.source)
         if self.role is not Role.LEADER or progress is None:
             return
@@ -595,10 +626,10 @@ class Raft:
             progress.refused(message.index, self.backup_next_index(message))
             return
         if message.index > self.log.last_index:
-            return  # no sound peer has more of our term than we do
+            return  # a correct peer cannot match more entries than we have
         if progress.acknowledged(message.index):
             if progress.state is ProgressState.SNAPSHOT and self.log.term(message.index) is not None:
-                progress.probe_from(message.index + 1)  # an older snapshot arrived: entries are enough
+                progress.probe_from(message.index + 1)  # it installed an older snapshot; the log has the rest
             if message.index > self.commit_index:
                 self.advance_commit()
         if self.role is Role.LEADER:
@@ -606,30 +637,33 @@ class Raft:
             self.let_go(message.source)
 
     def backup_next_index(self, message: AppendEntriesReply) -> int:
-        """§3.5 (end): skip all that can't match, by the term at the peer's hint."""
+        """Return the nextIndex to try after a rejection, skipping the terms that cannot match the hint.
+
+        This is fast backup (end of paper §5.3 and thesis §3.5).
+        """
         return self.log.last_index_not_above(message.hint_index, message.hint_term) + 1
 
     def send_heartbeats(self) -> None:
-        """§3.4, §6.4: keep the others from electing, and carry the round that reads wait for."""
+        """Broadcast a heartbeat, which prevents elections (paper §5.2) and confirms reads (thesis §6.4)."""
         self.reads.round += 1
         self.lease.sent(self.reads.round)
         for peer, progress in self.progress.items():
-            # A peer's log may still differ beyond what it acknowledged.
+            # A heartbeat has no consistency check, and the peer's log may differ from ours after matchIndex.
             commit = min(self.commit_index, progress.match_index)
             self._send(Heartbeat(self.node_id, peer, self.current_term, commit, self.reads.round))
-        self.release_reads()  # a lone voter needs no answer
+        self.release_reads()  # a single voter needs no reply
 
     def on_heartbeat(self, message: Heartbeat) -> None:
-        """§3.4: follow, and take the commit index as far as our log is known to match the leader's."""
+        """Restart the election timer, and advance commitIndex as far as our log is known to match."""
         self.follow(message.source)
         self.follow_commit(message.commit, self.verified_index())
         self._send(HeartbeatReply(self.node_id, message.source, self.current_term, message.round))
 
     def verified_index(self) -> int:
-        """§3.5: the index up to which our log is known to match the current leader's.
+        """Return the index up to which our log is known to match the current leader's.
 
-        What we acknowledged before a restart proves nothing: a rolled-back disk may hold a stale suffix.
-        An entry of the current term does, by Log Matching.
+        An acknowledgement from before a restart proves nothing, because a rolled-back disk may hold a stale
+        suffix. An entry of the current term is proof, by Log Matching (paper §5.3, thesis §3.5).
         """
         if self.log.last_term == self.current_term:
             return self.log.last_index
@@ -637,7 +671,7 @@ class Raft:
         return index if term == self.current_term else 0
 
     def on_heartbeat_reply(self, message: HeartbeatReply) -> None:
-        """§6.4: one more confirmation of the round; and a chance to find out what was lost."""
+        """Count the reply toward pending reads (thesis §6.4), and probe a peer that is behind."""
         progress = self.progress.get(message.source)
         if self.role is not Role.LEADER or progress is None:
             return
@@ -650,32 +684,32 @@ class Raft:
         progress.probe_sent = False
         lags = progress.match_index < self.log.last_index
         if progress.replicating and lags and self.log.term(progress.next_index - 1) is not None:
-            # If what is under way was lost, the peer refuses this and is probed again.
+            # If the entries in flight were lost, the peer rejects this and goes back to PROBE.
             self.send_append(message.source, progress, with_entries=False)
 
-    # ---------------------------------------------------------------- snapshots (§5)
+    # ---------------------------------------------------------------- snapshots
 
     def compacted(self, snapshot: Snapshot, first_index: int) -> None:
-        """§5.1: a durable snapshot stands for the log up to its index; give up what is before."""
+        """Adopt the host's snapshot and compact the log up to ``first_index`` (paper §7, thesis §5.1)."""
         assert snapshot.index <= self.applied_index, f"{snapshot} is ahead of {self.applied_index}"
         assert first_index <= snapshot.index + 1, f"entry {first_index} is after {snapshot}"
         if self.snapshot is not None and snapshot.index < self.snapshot.index:
-            return  # one that a leader sent came first, and is newer
+            return  # we have meanwhile installed a newer snapshot from the leader
         self.snapshot = snapshot
         self.log.compact(first_index)
         self.configurations.compact(first_index - 1)
 
     def send_snapshot(self, peer: int, progress: Progress) -> None:
-        """§5.3: the peer lacks what the log no longer has."""
+        """Send InstallSnapshot to a peer whose nextIndex has been compacted (paper §7, thesis §5.1)."""
         assert self.snapshot is not None, f"{progress} is outside {self.log}"
         self._send(InstallSnapshot(self.node_id, peer, self.current_term, self.snapshot))
         progress.snapshot_sent(self.snapshot.index, PATIENCE * self.election_ticks)
 
     def ask_what_arrived(self, peer: int, progress: Progress) -> None:
-        """§5.3: find out whether a snapshot arrived whose answer was lost, once a heartbeat interval.
+        """Check, at most once per tick, whether a peer installed a snapshot whose reply was lost.
 
-        Asked about the place right before our first entry, whoever took it, or an older one that our log goes
-        on from, answers with what it has committed. A peer still without it refuses, which tells nothing.
+        The probe is an empty AppendEntries at the start of our log. A peer that has the snapshot, or an older
+        one that our log continues, replies with its commit index. Any other peer rejects it, which we ignore.
         """
         if not progress.probe_sent:
             progress.probe_sent = True
@@ -687,19 +721,19 @@ class Raft:
             )
 
     def on_install_snapshot(self, message: InstallSnapshot) -> None:
-        """§5.3: take a snapshot that is ahead of us; of one that is not, tell what we have."""
+        """Install a snapshot unless we already have its entries, and reply (paper §7, thesis §5.1)."""
         self.follow(message.source)
         snapshot = message.snapshot
         if snapshot.index > self.commit_index:
             if self.log.term(snapshot.index) == snapshot.term:
-                self.follow_commit(snapshot.index, snapshot.index)  # §5.3: what follows it stays
+                self.follow_commit(snapshot.index, snapshot.index)  # keep the entries that follow it
             else:
                 self.install_snapshot(snapshot)
         index = max(snapshot.index, self.commit_index)
         self._send_append_reply(message.source, index, success=True)
 
     def install_snapshot(self, snapshot: Snapshot) -> None:
-        """§5.3: the whole log gives way to the snapshot, and so does the configuration."""
+        """Replace the whole log and the configuration with the snapshot (paper Figure 13)."""
         self.log.restore(snapshot, self.commit_index)
         self.configurations = ConfigurationHistory(snapshot.index, snapshot.configuration, ())
         self.snapshot = self._restored = snapshot
@@ -708,17 +742,17 @@ class Raft:
         self._configuration_changed = True
 
     def lose_patience(self) -> None:
-        """Send a snapshot again that did not arrive in time; let go of removed peers that are silent."""
+        """Retry snapshots that have timed out, and drop removed peers that have not replied in time."""
         for peer, progress in list(self.progress.items()):
             if progress.lost_patience():
                 progress.probe_from(progress.match_index + 1)
             if progress.has_left():
                 del self.progress[peer]
 
-    # ---------------------------------------------------------------- membership (§4)
+    # ---------------------------------------------------------------- membership changes
 
     def propose_change(self, change: Change, context: bytes) -> None:
-        """§4.1: one single-server change at a time, in force as soon as it is appended."""
+        """Append a single-server change, which takes effect immediately (thesis §4.1)."""
         if self.role is not Role.LEADER:
             raise NotLeader(self.leader)
         if self.transferee != NO_NODE:
@@ -731,7 +765,11 @@ class Raft:
         self.advance_commit()
 
     def check_change(self, change: Change) -> None:
-        """§4.1, and the fix of 2015: when a change must wait. Raises ChangeRefused."""
+        """Raise ChangeRefused if a change is not safe yet (thesis §4.1), or a learner is too far behind.
+
+        Only one change may be uncommitted. The leader must also have committed an entry of its own term; that
+        condition is missing from the thesis and was added by its author in 2015.
+        """
         if self.configurations.latest_index > self.commit_index:
             raise ChangeRefused("another change of the members is not committed yet")
         if not self.may_read():
@@ -741,7 +779,7 @@ class Raft:
             check_caught_up(change.member, match_index, self.log.last_index)
 
     def follow_configuration(self, before: Configuration, after: Configuration) -> None:
-        """§4.1, §4.2: track new members; keep telling a removed one until it knows."""
+        """Start replicating to new members. Keep replicating to removed ones until they learn of it."""
         for member in after.members:
             if member not in before.members and member != self.node_id:
                 self.progress[member] = Progress(self.log.last_index)
@@ -751,22 +789,25 @@ class Raft:
                 self.progress[member].leave(self.configurations.latest_index, PATIENCE * self.election_ticks)
 
     def let_go(self, peer: int) -> None:
-        """§4.2.3: a removed peer that has heard of the commit of its removal needs us no more."""
+        """Stop tracking a removed peer once it has its removal entry and was sent that entry's commit."""
         progress = self.progress[peer]
         if progress.removal and min(progress.match_index, progress.commit_sent) >= progress.removal:
             del self.progress[peer]
 
     def is_removed(self, member: int) -> bool:
-        """Whether a *committed* change removed the member: one that is not may still be rolled back."""
+        """Return whether a *committed* change removed the member. An uncommitted one can still be undone."""
         removed = self.configuration.removed
         return member in removed and member in self.configurations.at(self.commit_index).removed
 
     def on_removed_notice(self, message: RemovedNotice) -> None:
-        """§4.2.3: the others go on without us, for good."""
+        """Raise MemberRemoved, so that this member stops and cannot disrupt the cluster (thesis §4.2.3)."""
         raise MemberRemoved(f"member {self.node_id:x} was removed from the cluster")
 
     def leave_when_removed(self) -> None:
-        """§4.2.2: a leader that is not of the committed configuration hands over and steps down."""
+        """Transfer leadership and step down if the committed configuration has us as no voter.
+
+        Until the change is committed, a leader that removes itself keeps leading (paper §6, thesis §4.2.2).
+        """
         committed = self.configurations.latest_index <= self.commit_index
         if committed and self.node_id not in self.configuration.voters:
             voters = self._other_voters()
@@ -774,10 +815,10 @@ class Raft:
             self._send(TimeoutNow(self.node_id, best, self.current_term))
             self.become_follower(self.current_term, NO_NODE)
 
-    # ---------------------------------------------------------------- leadership transfer (§3.10)
+    # ---------------------------------------------------------------- leadership transfer
 
     def transfer_leadership(self, target: int) -> None:
-        """§3.10: take no more proposals, bring the target up to date, then let it stand."""
+        """Stop accepting proposals, and send TimeoutNow once the target has caught up (thesis §3.10)."""
         if self.role is not Role.LEADER:
             raise NotLeader(self.leader)
         if target == self.node_id:
@@ -786,30 +827,34 @@ class Raft:
             raise BadTransferee(f"member {target:x} is not a voter")
         if target != self.transferee:
             self.transferee, self._transfer_elapsed = target, 0
-        self._lease_void = True  # also later: a TimeoutNow that is late still overrides stickiness
+        self._lease_void = True  # for the whole term: a delayed TimeoutNow also overrides stickiness
         self.finish_transfer(target)
 
     def finish_transfer(self, peer: int) -> None:
-        """§3.10: once the target's log is as ours, it may stand without waiting."""
+        """Send TimeoutNow if ``peer`` is the transfer's target and has our whole log (thesis §3.10)."""
         if peer == self.transferee and self.progress[peer].match_index == self.log.last_index:
             self._send(TimeoutNow(self.node_id, peer, self.current_term))
 
     def give_up_transfer(self) -> None:
-        """§3.10: a target that does not take over in time; asking for it again gives it no more time."""
+        """Abort a transfer after an election timeout (thesis §3.10). Repeated requests do not extend it."""
         self._transfer_elapsed += 1
         if self._transfer_elapsed >= self.election_ticks:
             self.transferee = NO_NODE
 
     def on_timeout_now(self, message: TimeoutNow) -> None:
-        """§3.10: stand at once; our leader wants it, so no pre-vote and no stickiness."""
+        """Start an election immediately, bypassing PreVote and leader stickiness (thesis §3.10)."""
         if self.role is not Role.LEADER and self.may_campaign():
             self.reset_election_timer()
             self.campaign(transfer=True)
 
-    # ---------------------------------------------------------------- commitment (§3.6)
+    # ---------------------------------------------------------------- commitment
 
     def advance_commit(self) -> None:
-        """§3.6.2: an entry of the *current* term on a majority of disks is committed, and all before."""
+        """Commit the highest index that a majority has stored, if its entry is of the *current* term.
+
+        Earlier entries are committed with it. Counting replicas of an older term's entry is unsafe, as the
+        paper's Figure 8 shows (paper §5.4.2, thesis §3.6.2).
+        """
         index = acknowledged_by_majority(self.configuration.voters, self._durable_at)
         if index > self.commit_index and self.log.term(index) == self.current_term:
             for entry in self.log.slice(self.commit_index + 1, index):
@@ -819,15 +864,15 @@ class Raft:
             self.leave_when_removed()
 
     def _durable_at(self, voter: int) -> int:
-        """Up to where ``voter``'s disk holds our log; a leader counts itself after its own fsync."""
+        """Return a voter's matchIndex. The leader counts only what it has fsynced (thesis §10.2.1)."""
         if voter == self.node_id:
             return self.log.durable_index
         return self.progress[voter].match_index
 
-    # ---------------------------------------------------------------- reads (§6.4)
+    # ---------------------------------------------------------------- linearizable reads
 
     def read_index(self, context: int) -> None:
-        """§6.4: ask for an index that is safe to read at; a follower asks its leader."""
+        """Queue a read for the next heartbeat round, or forward it to the leader (paper §8, thesis §6.4)."""
         if self.role is Role.LEADER:
             self.reads.add((context,))
         elif self.leader != NO_NODE:
@@ -836,20 +881,23 @@ class Raft:
             raise NoLeader("no leader is known")
 
     def on_read_index(self, message: ReadIndex) -> None:
-        """§6.4: a follower's reads share our rounds; without leadership they are asked again."""
+        """Queue a follower's reads with our own (thesis §6.4). A non-leader drops them; the host retries."""
         if self.role is Role.LEADER:
             self.reads.add(message.contexts, message.source)
 
     def on_read_index_reply(self, message: ReadIndexReply) -> None:
-        """§6.4: the leader confirmed itself after we asked."""
+        """Release our reads at the index that the leader confirmed after we asked (thesis §6.4)."""
         self._read_states += [ReadState(context, message.index) for context in message.contexts]
 
     def may_read(self) -> bool:
-        """§6.4 step 1: an entry of this term is committed, so the commit index is not behind."""
+        """Return whether we have committed an entry of the current term (thesis §6.4, step 1).
+
+        Until then, a new leader's commitIndex may be behind that of its predecessor.
+        """
         return self.log.term(self.commit_index) == self.current_term
 
     def start_read_round(self) -> None:
-        """§6.4 steps 2 and 3: take the commit index, then have a majority confirm us."""
+        """Record commitIndex as the read index, and confirm leadership (thesis §6.4, steps 2 and 3)."""
         if not self.may_read():
             return
         if self.may_read_under_lease():
@@ -860,11 +908,11 @@ class Raft:
             self.send_heartbeats()
 
     def may_read_under_lease(self) -> bool:
-        """§6.4.1: whether no other leader can exist yet, by the clocks (option, off by default)."""
+        """Return whether lease reads are on and the lease rules out a newer leader (thesis §6.4.1)."""
         return self._lease_reads and not self._lease_void and self.lease.holds
 
     def release_reads(self) -> None:
-        """§6.4 step 3: a majority answered the round."""
+        """Release the reads whose heartbeat round a majority has answered (thesis §6.4, step 3)."""
         confirmed = acknowledged_by_majority(self.configuration.voters, self._confirmed_by)
         self.lease.confirmed(confirmed)
         for request in self.reads.confirm(confirmed):
@@ -883,10 +931,10 @@ class Raft:
             return self.reads.round
         return self.progress[voter].confirmed_round
 
-    # ---------------------------------------------------------------- effects
+    # ---------------------------------------------------------------- effects for the host
 
     def ready(self) -> Ready | None:
-        """Return the effects due now, or None."""
+        """Return the pending work, or None if there is none."""
         self._gather()
         write = self._next_write()
         committed = self._next_committed()
@@ -899,7 +947,7 @@ class Raft:
         return Ready(tuple(messages), write, tuple(committed), tuple(reads), configuration)
 
     def persisted(self, number: int) -> None:
-        """Take note that every Write up to ``number`` is durable."""
+        """Record that every Write up to ``number`` is on disk. A leader may now be able to commit more."""
         self.log.persisted(number)
         while self._in_flight and self._in_flight[0][0] <= number:
             self._durable = self._in_flight.pop(0)[1]
@@ -907,13 +955,13 @@ class Raft:
             self.advance_commit()
 
     def applied(self, index: int) -> None:
-        """Take note that every committed entry up to ``index`` is applied, or in a snapshot loaded."""
+        """Update lastApplied, after the host has applied entries or loaded a snapshot."""
         assert self.applied_index <= index <= self.commit_index, f"{index} is applied out of order"
         self.applied_index = index
 
     def status(self) -> Status:
-        """Return the member as seen from outside."""
-        return Status(  # in the order of its fields: by name it costs thrice as much
+        """Return the member's observable state."""
+        return Status(  # positional, because keyword arguments are three times slower
             self.node_id,
             self.role,
             self.current_term,
@@ -933,27 +981,31 @@ class Raft:
         )
 
     def _gather(self) -> None:
-        """Turn what piled up since the last Ready into as few messages as possible."""
+        """Batch the entries, reads and forwarded commands since the last Ready into few messages."""
         if self.role is Role.LEADER:
             if self.reads.waiting:
                 self.start_read_round()
             for peer, progress in self.progress.items():
                 lags = progress.next_index <= self.log.last_index or progress.commit_sent < self.commit_index
-                if lags:  # most of the time nobody does
+                if lags:  # usually false
                     self.replicate(peer, progress)
         if self._forwarded.commands or self._forwarded.reads:
             for message in self._forwarded.take(self.node_id, self.leader, self.current_term):
                 self._send(message)
 
     def _send(self, message: Message) -> None:
-        """Let a message leave at once, or after the next Write, by what it asserts about us."""
+        """Queue a message to be sent immediately, or after the next Write if it depends on that fsync."""
         if self.is_durable(message):
             self._messages.append(message)
         else:
             self._after.append(message)
 
     def is_durable(self, message: Message) -> bool:
-        """§3.8, §10.2.1: whether all that ``message`` asserts about us is on our disk already."""
+        """Return whether everything that ``message`` claims about this member is already on disk.
+
+        That is its term, its vote and any entries that it acknowledges (paper Figure 2, thesis §3.8,
+        §10.2.1).
+        """
         match message:
             case RequestPreVote():
                 return True
@@ -983,8 +1035,8 @@ class Raft:
         return Write(self._write_number, stored, truncate_from, entries, after, restored)
 
     def _next_committed(self) -> list[Entry]:
-        """Take the next committed entries, as far as they are durable here."""
-        if self.commit_index == self._committed_out:  # most of the time
+        """Return the next batch of entries that are both committed and on this member's disk."""
+        if self.commit_index == self._committed_out:  # the common case
             return []
         high = min(self.commit_index, self.log.durable_index, self._committed_out + MAX_COMMITTED_ENTRIES)
         if high <= self._committed_out:

@@ -1,11 +1,12 @@
-"""A second, short core: figure 3.1 of the thesis (figure 2 of the paper) and nothing else.
+"""Figure 2 of the Raft paper (Figure 3.1 of the thesis) as a working core, and nothing more.
 
-Elections, replication and the commit rule, one message at a time to each peer; no pre-vote, pipelining,
-forwarding, snapshots or changes of the members. It is here to be read beside the figure, and to show
-that the contract asks for no more than Raft: the claims about these rules hold for it too.
+Read this file beside the figure: its sections follow the figure's boxes. It has leader election, log
+replication and the commit rule. It has no PreVote, pipelining, forwarding, snapshots or membership changes;
+``core.py`` adds those. It passes the same tests of basic Raft as the full core, which shows that the
+``Consensus`` interface demands nothing beyond the paper.
 
-It is also simpler in how it keeps its promises: whatever it has to say waits for the next Write, so
-nothing ever leaves before all that it says is durable. ``ready`` gives out one Write at a time.
+Persistence is as simple as it can be. Every message waits for the next Write, so nothing is sent before the
+state behind it has been fsynced. Only one Write is in flight at a time.
 """
 
 from collections.abc import Sequence
@@ -43,11 +44,11 @@ if TYPE_CHECKING:
     from random import Random
 
 MAX_ENTRIES = 64
-"""Entries in one AppendEntries."""
+"""Maximum number of entries in one AppendEntries. The rest go in later messages."""
 
 
 class Figure2:
-    """One member's core; fulfils ``raftkv.raft.contract.Consensus``."""
+    """One member's Raft state machine. Implements ``raftkv.raft.contract.Consensus``."""
 
     parts: ClassVar[frozenset[Part]] = frozenset()
 
@@ -63,7 +64,7 @@ class Figure2:
         snapshot: Snapshot | None = None,
         lease_reads: bool = False,
     ) -> None:
-        """Start from what the disk held; ``entries`` begin with the bootstrap configuration."""
+        """Start as a follower from the state on disk. ``entries`` begin with the initial configuration."""
         if snapshot is not None:
             raise ConfigError("this core cannot start from a snapshot")
         self.node_id = node_id
@@ -89,10 +90,10 @@ class Figure2:
         self._told_configuration = False
         self._reset_timer()
 
-    # ---------------------------------------------------------------- rules for servers
+    # ---------------------------------------------------------------- Rules for Servers: all servers
 
     def tick(self, intervals: int = 1) -> None:
-        """Followers and candidates: elections by time-out. Leaders: an AppendEntries to everybody."""
+        """Send heartbeats as a leader. Otherwise start an election if the election timeout has elapsed."""
         if self.role is Role.LEADER:
             for peer in self._peers():
                 self.send_append(peer)
@@ -102,7 +103,7 @@ class Figure2:
             self.campaign()
 
     def step(self, message: Message) -> None:
-        """All servers: a higher term makes a follower; then the receiver's rules."""
+        """Convert to follower if the message has a term above currentTerm (paper §5.1), then handle it."""
         if message.source not in self.configuration.voters:
             return
         match message:
@@ -120,17 +121,17 @@ class Figure2:
                 self.on_append_reply(message)
 
     def become_follower(self, term: int, leader: int) -> None:
-        """Follow ``leader``, or nobody yet, in ``term``."""
+        """Convert to follower in ``term``. A new term clears votedFor. ``leader`` may be NO_NODE."""
         if term > self.current_term:
             self.current_term, self.voted_for = term, NO_NODE
         if self.role is Role.LEADER:
             self._reset_timer()
         self._change_role(Role.FOLLOWER, leader)
 
-    # ---------------------------------------------------------------- candidates
+    # ---------------------------------------------------------------- Rules for Servers: candidates
 
     def campaign(self) -> None:
-        """Increment the term, vote for oneself, reset the timer, ask everybody else."""
+        """Increment currentTerm, vote for self, reset the timer, send RequestVote to all (paper §5.2)."""
         self.current_term += 1
         self.voted_for = self.node_id
         self._reset_timer()
@@ -142,7 +143,7 @@ class Figure2:
         self._count_vote(self.node_id, granted=True)
 
     def on_vote_reply(self, message: RequestVoteReply) -> None:
-        """Votes from a majority of servers: become leader."""
+        """Count a vote, and become leader with votes from a majority (paper §5.2)."""
         if self.role is Role.CANDIDATE:
             self._count_vote(message.source, granted=message.granted)
 
@@ -152,7 +153,11 @@ class Figure2:
             self.become_leader()
 
     def become_leader(self) -> None:
-        """Know nothing of the others; an empty entry lets what is before it commit (§6.4)."""
+        """Initialize nextIndex and matchIndex, and send the first AppendEntries to every peer.
+
+        The no-op entry is not in the figure (see paper §8, thesis §6.4). A leader can only commit entries of
+        earlier terms by committing one of its own, and this one saves it from waiting for a client.
+        """
         self._change_role(Role.LEADER, self.node_id)
         self.next_index = dict.fromkeys(self._peers(), self.log.last_index + 1)
         self.match_index = dict.fromkeys(self._peers(), 0)
@@ -160,10 +165,10 @@ class Figure2:
         for peer in self._peers():
             self.send_append(peer)
 
-    # ---------------------------------------------------------------- RequestVote
+    # ---------------------------------------------------------------- RequestVote RPC
 
     def on_request_vote(self, message: RequestVote) -> None:
-        """Reply false if term < currentTerm; else grant if the vote is free and the log up to date."""
+        """Reply false if term < currentTerm (rule 1). Otherwise let ``grant_vote`` decide (rule 2)."""
         granted = message.term == self.current_term and self.grant_vote(message)
         if granted:
             self.voted_for = message.source
@@ -172,16 +177,20 @@ class Figure2:
         self._outbox.append(RequestVoteReply(self.node_id, message.source, self.current_term, granted))
 
     def grant_vote(self, message: RequestVote) -> bool:
-        """Grant if votedFor is null or the candidate, and its log is at least as up to date as ours."""
+        """Return whether votedFor is null or the candidate, and its log is at least as up-to-date.
+
+        The first condition gives Election Safety (paper §5.2, thesis §3.4). The second is the election
+        restriction, which gives Leader Completeness (paper §5.4.1, thesis §3.6.1).
+        """
         return self.voted_for in (NO_NODE, message.source) and (
             message.last_log_term,
             message.last_log_index,
         ) >= (self.log.last_term, self.log.last_index)
 
-    # ---------------------------------------------------------------- AppendEntries
+    # ---------------------------------------------------------------- AppendEntries RPC
 
     def send_append(self, peer: int) -> None:
-        """Send what follows nextIndex - 1; without entries it is the heartbeat."""
+        """Send AppendEntries with the entries from nextIndex on. With no entries, it is a heartbeat."""
         prev_index = self.next_index[peer] - 1
         prev_term = self.log.term(prev_index)
         assert prev_term is not None, f"nextIndex {prev_index + 1} is outside {self.log}"
@@ -199,7 +208,14 @@ class Figure2:
         )
 
     def on_append_entries(self, message: AppendEntries) -> None:
-        """Receiver rules 1 to 5."""
+        """Follow the five receiver rules of AppendEntries (paper §5.3, thesis §3.5).
+
+        1. Reply false if term < currentTerm.
+        2. Reply false if the log has no entry at prevLogIndex with prevLogTerm. This gives Log Matching.
+        3. Delete an entry that conflicts with a new one, and all that follow it.
+        4. Append the new entries that are not in the log yet.
+        5. Raise commitIndex to min(leaderCommit, index of the last new entry).
+        """
         if message.term < self.current_term:
             self._reply(message.source, 0, success=False)
             return
@@ -214,13 +230,13 @@ class Figure2:
         self._reply(message.source, last_new, success=True)
 
     def merge_entries(self, entries: Sequence[Entry]) -> None:
-        """Delete a conflicting entry and all that follow it; append what is not there yet."""
+        """Apply receiver rules 3 and 4. Only a conflict truncates, so a delayed message does no harm."""
         for entry in entries:
             term = self.log.term(entry.index)
             if term is not None and term != entry.term:
                 assert entry.index > self.commit_index, f"entry {entry.index} is committed"
                 self.log.truncate_from(entry.index)
-                # An acknowledgement that waits for its Write would promise what is gone now.
+                # A reply that is still waiting for its Write may acknowledge the deleted entries.
                 self._outbox = [m for m in self._outbox if not isinstance(m, AppendEntriesReply)]
             if term != entry.term:
                 self.log.append(entry)
@@ -232,7 +248,7 @@ class Figure2:
         )
 
     def on_append_reply(self, message: AppendEntriesReply) -> None:
-        """Success: move nextIndex and matchIndex forward. Refused: decrement nextIndex, try again."""
+        """On success, update nextIndex and matchIndex. On failure, lower nextIndex and retry (paper §5.3)."""
         peer = message.source
         if self.role is not Role.LEADER:
             return
@@ -245,16 +261,20 @@ class Figure2:
             self.send_append(peer)
 
     def advance_commit(self) -> None:
-        """§3.6.2: a majority's matchIndex >= N, and log[N].term is the current term."""
+        """Set commitIndex to N if a majority has matchIndex >= N and log[N].term == currentTerm.
+
+        The paper's Figure 8 shows why the term must match (paper §5.4.2, thesis §3.6.2). The leader counts
+        its own log only as far as it has been fsynced.
+        """
         matches = self.match_index | {self.node_id: self.log.durable_index}
         index = acknowledged_by_majority(self.configuration.voters, matches.__getitem__)
         if index > self.commit_index and self.log.term(index) == self.current_term:
             self.commit_index = index
 
-    # ---------------------------------------------------------------- the rest of the contract
+    # ---------------------------------------------------------------- the rest of the Consensus interface
 
     def propose(self, data: bytes) -> None:
-        """Append a command to the local log; clients are served by the leader only."""
+        """Append a client's command to the log and replicate it. Only the leader accepts commands."""
         if self.role is not Role.LEADER:
             raise NoLeader("this member does not lead, and this core does not forward")
         self._append(EntryKind.COMMAND, data)
@@ -265,27 +285,27 @@ class Figure2:
         self.log.append(Entry(self.current_term, self.log.last_index + 1, kind, data))
 
     def read_index(self, context: int) -> None:
-        """Refuse: figure 3.1 has no reads."""
+        """Raise NoLeader: Figure 2 has no read-only queries."""
         raise NoLeader("this core serves no reads but through the log")
 
     def propose_change(self, change: Change, context: bytes) -> None:
-        """Refuse: figure 3.1 has no changes of the members."""
+        """Raise NotLeader or ChangeRefused: Figure 2 has no membership changes."""
         if self.role is not Role.LEADER:
             raise NotLeader(self.leader)
         raise ChangeRefused("this core has a fixed configuration")
 
     def transfer_leadership(self, target: int) -> None:
-        """Refuse: figure 3.1 has no transfer."""
+        """Raise BadTransferee: Figure 2 has no leadership transfer."""
         raise BadTransferee("this core does not transfer leadership")
 
     def report(self, peer: int, event: PeerEvent) -> None:
-        """Ignore hints: the heartbeat repeats everything anyway."""
+        """Ignore the hint. Every heartbeat resends whatever a peer is missing."""
 
     def compacted(self, snapshot: Snapshot, first_index: int) -> None:
-        """Keep the log: figure 3.1 has no snapshots."""
+        """Keep the whole log: Figure 2 has no snapshots."""
 
     def ready(self) -> Ready | None:
-        """Give out one Write with everything that has to wait for it, and what is committed."""
+        """Return the next Write, which holds all outgoing messages, and the newly committed entries."""
         write = None if self._writing else self._next_write()
         high = min(self.commit_index, self.log.durable_index)
         committed = tuple(self.log.slice(self._given_out + 1, high)) if high > self._given_out else ()
@@ -309,18 +329,18 @@ class Figure2:
         return Write(self._number, hard_state, truncate_from, entries, after)
 
     def persisted(self, number: int) -> None:
-        """Take note that the Write is durable."""
+        """Record that the Write is on disk. A leader may now be able to commit more."""
         self.log.persisted(number)
         self._durable, self._writing = self._stored, False
         if self.role is Role.LEADER:
             self.advance_commit()
 
     def applied(self, index: int) -> None:
-        """Take note of lastApplied."""
+        """Update lastApplied."""
         self.last_applied = index
 
     def status(self) -> Status:
-        """Return the member as seen from outside."""
+        """Return the member's observable state."""
         peers = {
             peer: PeerStatus(self.match_index[peer], self.next_index[peer], "probe", True)  # noqa: FBT003
             for peer in (self._peers() if self.role is Role.LEADER else ())
@@ -361,4 +381,4 @@ class Figure2:
 
 
 MyRaft = Figure2
-"""The name that ``raftkv learn check 14`` looks for, so that a copy of this file is an answer."""
+"""The name that ``raftkv learn check 14`` looks for, so that a copy of this file is a valid answer."""

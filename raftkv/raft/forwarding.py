@@ -1,4 +1,4 @@
-"""What a follower passes to its leader (thesis §6.2, §6.4): commands, and reads that need an index."""
+"""Forwarding of proposals and ReadIndex requests from a follower to the leader (thesis §6.2, §6.4)."""
 
 from collections.abc import Iterator, Sequence
 
@@ -8,16 +8,16 @@ from raftkv.raft.types import NO_NODE
 
 
 class ForwardQueue:
-    """Commands and read contexts that wait for the next Ready, to leave in as few messages as possible."""
+    """Commands and read contexts that wait for the next Ready, so that they can be sent in batches."""
 
     def __init__(self) -> None:
         self.commands: list[bytes] = []
         self.reads: list[int] = []
 
     def take(self, source: int, leader: int, term: int) -> list[Message]:
-        """Return all that waits as messages of ``source`` to ``leader``, and forget it.
+        """Empty the queue and return its contents as messages from ``source`` to ``leader``.
 
-        Without another member as the leader it is lost, as on the wire: the host asks again.
+        If no other member is the leader, the contents are dropped like a lost message, and the host retries.
         """
         commands, self.commands = self.commands, []
         reads, self.reads = self.reads, []
@@ -32,7 +32,7 @@ class ForwardQueue:
 
 
 def in_batches(commands: Sequence[bytes]) -> Iterator[tuple[bytes, ...]]:
-    """Cut ``commands`` into batches that fit one message, at least one command in each."""
+    """Split ``commands`` into batches that each fit one message and hold at least one command."""
     batch: list[bytes] = []
     room = MAX_APPEND_BYTES
     for command in commands:

@@ -1,9 +1,11 @@
-"""The log in memory, and how much of it is where.
+"""The Raft log in memory, with a record of how much of it is on disk.
 
-One list of entries (the file is read at start only), with three frontiers that move over it:
-``durable_index`` (on this member's disk), the commit index (the core's) and what was handed to the
-disk but is not acknowledged yet. A conflicting suffix that is truncated takes the durable frontier
-back with it, also for writes still in flight: those must not count later for entries that are gone.
+All entries since the last compaction are kept in one list; the WAL is read only at startup. An entry is first
+appended here, then handed to the host in a ``Write``, and becomes durable when the host reports that Write as
+persisted. ``durable_index`` is the last entry that has got that far.
+
+Truncating a conflicting suffix moves ``durable_index`` back. It also adjusts the Writes in flight, so that
+their completion does not mark the replacement entries as durable.
 """
 
 from collections import deque
@@ -13,20 +15,20 @@ from raftkv.raft.types import Entry, Snapshot
 
 
 class RaftLog:
-    """Entries ``first_index..last_index`` after a snapshot; all recovered ones durable."""
+    """The entries from ``first_index`` to ``last_index``. Earlier entries are covered by a snapshot."""
 
     def __init__(self, entries: Sequence[Entry] = (), base_index: int = 0, base_term: int = 0) -> None:
-        """``base_index`` and ``base_term`` are those of the entry right before the first."""
+        """Start with durable ``entries`` that follow the entry at ``base_index`` of term ``base_term``."""
         self._entries = list(entries)
         self.first_index = base_index + 1
-        """Index of the first entry held (the index after the last, if none is)."""
+        """Index of the first entry in memory, or ``last_index + 1`` if there is none."""
         self._base_term = base_term
         self.last_index = base_index + len(entries)
         """Index of the last entry, 0 for an empty log."""
         assert all(e.index == i for i, e in enumerate(entries, base_index + 1)), "a gap in the log"
         self.durable_index = self._handed_over = self.last_index
         self._truncate_from = 0
-        # (number of the Write, last index of the log when it was handed over)
+        # For each Write in flight: its number, and the last index that is durable once it completes.
         self._in_flight: deque[tuple[int, int]] = deque()
 
     def __repr__(self) -> str:
@@ -40,14 +42,17 @@ class RaftLog:
         return self._entries[-1].term if self._entries else self._base_term
 
     def term(self, index: int) -> int | None:
-        """Return the term at ``index``; 0 at index 0; None where nothing is known of an entry."""
+        """Return the term of the entry at ``index``, or None if it is compacted or does not exist.
+
+        The term just before ``first_index`` is still known. For index 0 it is 0.
+        """
         position = index - self.first_index
         if 0 <= position < len(self._entries):
             return self._entries[position].term
         return self._base_term if position == -1 else None
 
     def slice(self, low: int, high: int, max_bytes: int | None = None) -> list[Entry]:
-        """Return entries ``low..high``: the first always, further ones while they fit."""
+        """Return entries ``low`` to ``high`` inclusive, up to ``max_bytes`` of data but at least one."""
         begin, end = low - self.first_index, high - self.first_index + 1
         assert begin >= 0, f"entry {low} is before {self.first_index}"
         if max_bytes is None:
@@ -62,9 +67,10 @@ class RaftLog:
         return taken
 
     def last_index_not_above(self, index: int, term: int) -> int:
-        """Return the last index at or before ``index`` whose term is at most ``term`` (fast backup).
+        """Return the highest index up to ``index`` whose term is at most ``term``, for fast backup.
 
-        It stops before the entry right before the first: of what is further back only a snapshot can tell.
+        The search stops at ``first_index - 2``, where terms are no longer known. A follower that is so far
+        behind needs a snapshot.
         """
         index = min(index, self.last_index)
         while index >= self.first_index - 1 and (self.term(index) or 0) > term:
@@ -78,7 +84,7 @@ class RaftLog:
         self.last_index = entry.index
 
     def truncate_from(self, index: int) -> None:
-        """Forget every entry from ``index`` on, also as durable or as on its way to the disk."""
+        """Delete the entry at ``index`` and all that follow it. They no longer count as durable."""
         assert self.first_index <= index <= self.last_index, f"no entry {index} to truncate"
         del self._entries[index - self.first_index :]
         self.last_index = index - 1
@@ -88,9 +94,10 @@ class RaftLog:
         self._not_durable_from(index)
 
     def restore(self, snapshot: Snapshot, committed: int) -> None:
-        """Forget everything; the log begins after ``snapshot``, once that is durable.
+        """Discard the whole log and restart it after ``snapshot``.
 
-        Of the old log only what is ``committed`` agrees with the snapshot for certain.
+        Only the old entries up to ``committed`` are certain to agree with the snapshot, so ``durable_index``
+        stays at or below that index until the snapshot is on disk.
         """
         self._entries = []
         self.first_index, self._base_term = snapshot.index + 1, snapshot.term
@@ -100,7 +107,7 @@ class RaftLog:
         self._not_durable_from(committed + 1)
 
     def compact(self, first_index: int) -> None:
-        """Give up the entries before ``first_index``."""
+        """Discard the entries before ``first_index``."""
         if first_index > self.first_index:
             term = self.term(first_index - 1)
             assert term is not None, f"no entry {first_index - 1} to end a snapshot"
@@ -113,19 +120,22 @@ class RaftLog:
 
     @property
     def has_unwritten(self) -> bool:
-        """Whether something waits to be handed to the disk."""
+        """Whether there are new entries or a truncation that no Write has carried yet."""
         return self._truncate_from > 0 or self._handed_over < self.last_index
 
     def hand_over(self, number: int) -> tuple[int, tuple[Entry, ...]]:
-        """Return (truncate from, entries) for Write ``number``, and regard them as on their way."""
+        """Return the truncation index (0 for none) and the new entries for Write ``number``.
+
+        From now on they count as in flight.
+        """
         entries = tuple(self._entries[self._handed_over + 1 - self.first_index :])
         truncate_from, self._truncate_from = self._truncate_from, 0
         self._handed_over = self.last_index
         if not self._in_flight or self._in_flight[-1][1] != self._handed_over:
-            self._in_flight.append((number, self._handed_over))  # else it is told by the Write before
+            self._in_flight.append((number, self._handed_over))  # otherwise an earlier Write covers it
         return truncate_from, entries
 
     def persisted(self, number: int) -> None:
-        """Take note that every Write up to ``number`` is durable."""
+        """Advance ``durable_index`` now that every Write up to ``number`` is on disk."""
         while self._in_flight and self._in_flight[0][0] <= number:
             self.durable_index = max(self.durable_index, self._in_flight.popleft()[1])

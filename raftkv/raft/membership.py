@@ -1,11 +1,11 @@
-"""Who is in the cluster: configuration entries, single-server changes, and what is in force (thesis §4).
+"""Cluster membership: configuration entries and single-server changes (thesis §4.1).
 
-The data of a configuration entry is msgpack ``[voters, learners, removed, context]``. The core reads
-the first three; ``context`` belongs to the state machine and passes through.
+The data of a configuration entry is the msgpack array ``[voters, learners, removed, context]``. The core
+reads the first three fields and passes ``context`` through to the state machine.
 
-A configuration takes force when it is *appended*, not when it is committed (§4.1), and a truncated one
-gives way to the one before. That is safe because two configurations that follow each other differ by
-one member, so that any majority of the one and any majority of the other share a member.
+A configuration takes effect when it is *appended*, not when it is committed. If its entry is truncated, the
+previous configuration applies again. This is safe because consecutive configurations differ by one member, so
+any majority of one overlaps any majority of the other. The joint consensus of paper §6 is not needed.
 """
 
 from bisect import insort
@@ -17,17 +17,17 @@ from raftkv.errors import ChangeRefused, LearnerNotReady, PeerProtocolError
 from raftkv.raft.types import Change, ChangeKind, Configuration, Entry, EntryKind
 
 CAUGHT_UP = 0.9
-"""A learner is promoted when it holds this share of the leader's log (as etcd)."""
+"""Fraction of the leader's log that a learner needs before it can be promoted, as in etcd."""
 
 
 def encode_configuration(configuration: Configuration, context: bytes) -> bytes:
-    """Return the data of a configuration entry."""
+    """Encode the data of a configuration entry."""
     packed: bytes = msgpack.packb((*configuration, context))
     return packed
 
 
 def decode_configuration(data: bytes) -> tuple[Configuration, bytes]:
-    """Return (configuration, context) from the data of a configuration entry. Raises PeerProtocolError."""
+    """Decode a configuration entry's data into (configuration, context). Raises PeerProtocolError."""
     try:
         values = msgpack.unpackb(data, use_list=False)
     except (ValueError, msgpack.UnpackException) as error:
@@ -41,16 +41,16 @@ def decode_configuration(data: bytes) -> tuple[Configuration, bytes]:
 
 
 def bootstrap_entry(voters: Sequence[int], context: bytes) -> Entry:
-    """Return the first entry of a new cluster's log, the same on all its members (thesis §4.4).
+    """Return the first log entry of a new cluster, which holds its initial configuration (thesis §4.4).
 
-    It is committed by construction: every member starts with it.
+    Every initial member starts with this same entry, so it is committed from the start.
     """
     configuration = Configuration(tuple(sorted(voters)))
     return Entry(1, 1, EntryKind.CONFIGURATION, encode_configuration(configuration, context))
 
 
 def changed(configuration: Configuration, change: Change) -> Configuration:
-    """Return the configuration after ``change``. Raises ChangeRefused if it makes no sense."""
+    """Return the configuration after ``change``. Raises ChangeRefused if the change is invalid."""
     voters, learners, removed = configuration
     kind, member = change
     check_member(configuration, change)
@@ -68,7 +68,7 @@ def changed(configuration: Configuration, change: Change) -> Configuration:
 
 
 def check_member(configuration: Configuration, change: Change) -> None:
-    """Raise ChangeRefused unless ``change`` fits what its member is now."""
+    """Raise ChangeRefused unless ``change`` is valid for the member's current role."""
     kind, member = change
     if member in configuration.removed:
         raise ChangeRefused(f"member {member:x} was removed; its id is never used again")
@@ -84,7 +84,7 @@ def check_member(configuration: Configuration, change: Change) -> None:
 
 
 def check_caught_up(learner: int, match_index: int, last_index: int) -> None:
-    """Raise LearnerNotReady unless a learner that holds the log to ``match_index`` may vote (§4.2.1)."""
+    """Raise LearnerNotReady if the learner is too far behind to become a voter (thesis §4.2.1)."""
     if match_index < CAUGHT_UP * last_index:
         raise LearnerNotReady(f"learner {learner:x} is at {match_index}: not caught up")
 
@@ -100,46 +100,46 @@ def _without(members: tuple[int, ...], member: int) -> tuple[int, ...]:
 
 
 class ConfigurationHistory:
-    """The configurations of one log, by index: the one in force is the last."""
+    """The configurations in a log, by index. The last one is the active configuration."""
 
     def __init__(self, base_index: int, base: Configuration, entries: Sequence[Entry]) -> None:
-        """Start from ``base``, the configuration at ``base_index``, right before ``entries``."""
+        """Start from ``base``, the configuration at ``base_index``, and add those in ``entries``."""
         self._history: list[tuple[int, Configuration]] = [(base_index, base)]
         for entry in entries:
             self.append(entry)
 
     @property
     def latest(self) -> Configuration:
-        """The configuration in force."""
+        """The active configuration."""
         return self._history[-1][1]
 
     @property
     def latest_index(self) -> int:
-        """Index of the entry that brought it."""
+        """Index of the entry that holds the active configuration."""
         return self._history[-1][0]
 
     def at(self, index: int) -> Configuration:
-        """Return the configuration in force after the entry at ``index``."""
+        """Return the latest configuration at or before ``index``."""
         for since, configuration in reversed(self._history):
             if since <= index:
                 return configuration
         return self._history[0][1]
 
     def append(self, entry: Entry) -> bool:
-        """Take note of an appended entry; return whether the configuration changed."""
+        """Process an appended entry, and return whether it is a new configuration."""
         if entry.kind != EntryKind.CONFIGURATION:
             return False
         self._history.append((entry.index, decode_configuration(entry.data)[0]))
         return True
 
     def truncate_from(self, index: int) -> bool:
-        """Forget configurations from ``index`` on (§4.1); return whether the latest changed."""
+        """Delete the configurations from ``index`` on, and return whether the active one changed."""
         before = self.latest_index
         while len(self._history) > 1 and self._history[-1][0] >= index:
             self._history.pop()
         return self.latest_index != before
 
     def compact(self, index: int) -> None:
-        """Forget configurations that were replaced at or before ``index``."""
+        """Discard the configurations that were replaced at or before ``index``."""
         while len(self._history) > 1 and self._history[1][0] <= index:
             self._history.pop(0)

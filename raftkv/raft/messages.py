@@ -1,7 +1,7 @@
-"""The messages of Raft, one small immutable type each, with the paper's names.
+"""The messages of Raft. Each RPC of the paper is two one-way messages here: a request and a reply.
 
-Every message names its ``source`` and ``target`` (member ids) and the sender's ``term``. ``codec``
-packs them.
+Every message has the member ids ``source`` and ``target``, and the sender's ``term``. The wire format is in
+``raftkv.server.peer.codec``.
 """
 
 from typing import NamedTuple
@@ -10,7 +10,10 @@ from raftkv.raft.types import Entry, Snapshot
 
 
 class RequestPreVote(NamedTuple):
-    """Would you vote for me in ``term`` (my term + 1)? Changes nothing anywhere (thesis §9.6)."""
+    """PreVote request: asks whether the receiver would vote for the sender (thesis §9.6).
+
+    ``term`` is the sender's currentTerm + 1. Neither side changes its term or its vote.
+    """
 
     source: int
     target: int
@@ -20,7 +23,7 @@ class RequestPreVote(NamedTuple):
 
 
 class PreVoteReply(NamedTuple):
-    """Answer to a RequestPreVote; ``term`` is the asked one if granted, else the voter's own."""
+    """Reply to RequestPreVote. ``term`` is the requested term if granted, else the voter's currentTerm."""
 
     source: int
     target: int
@@ -29,9 +32,10 @@ class PreVoteReply(NamedTuple):
 
 
 class RequestVote(NamedTuple):
-    """I stand for election in ``term`` (thesis §3.4).
+    """A candidate's request for a vote in ``term`` (paper §5.2, thesis §3.4).
 
-    ``transfer``: the leader asked for it, so members that hear it may vote all the same (§4.2.3).
+    ``transfer`` means that the leader asked for this election, so a member may vote even though it has
+    recently heard from that leader (thesis §4.2.3).
     """
 
     source: int
@@ -43,7 +47,7 @@ class RequestVote(NamedTuple):
 
 
 class RequestVoteReply(NamedTuple):
-    """My vote in ``term``."""
+    """Reply to RequestVote. ``granted`` is the paper's voteGranted."""
 
     source: int
     target: int
@@ -52,7 +56,10 @@ class RequestVoteReply(NamedTuple):
 
 
 class AppendEntries(NamedTuple):
-    """Entries that follow (``prev_index``, ``prev_term``), and how far all is committed (§3.5)."""
+    """A leader's request to append entries (paper §5.3, thesis §3.5).
+
+    ``prev_index``, ``prev_term`` and ``commit`` are the paper's prevLogIndex, prevLogTerm and leaderCommit.
+    """
 
     source: int
     target: int
@@ -64,11 +71,12 @@ class AppendEntries(NamedTuple):
 
 
 class AppendEntriesReply(NamedTuple):
-    """Answer to an AppendEntries.
+    """Reply to AppendEntries. It carries an index because replies can be lost or reordered.
 
-    ``success``: the sender's log equals the leader's up to ``index``, durably. Otherwise ``index`` is
-    the refused ``prev_index``, and (``hint_index``, ``hint_term``) the last place in the sender's log
-    that could match: fast backup by conflicting term (thesis §3.5, last paragraphs).
+    On success, the sender's log matches the leader's up to ``index``, and those entries are on its disk. On
+    failure, ``index`` is the rejected ``prev_index``, and (``hint_index``, ``hint_term``) is the last entry
+    in the sender's log that could still match. The hint lets the leader move nextIndex back by whole terms
+    (fast backup: end of paper §5.3 and thesis §3.5).
     """
 
     source: int
@@ -81,7 +89,10 @@ class AppendEntriesReply(NamedTuple):
 
 
 class Heartbeat(NamedTuple):
-    """I lead ``term``. ``round`` numbers the confirmations that reads wait for (thesis §6.4)."""
+    """A leader's heartbeat. The paper uses an empty AppendEntries; as in etcd, this has no log check.
+
+    ``round`` numbers the broadcasts, so that reads can wait for a majority to answer one (thesis §6.4).
+    """
 
     source: int
     target: int
@@ -91,7 +102,7 @@ class Heartbeat(NamedTuple):
 
 
 class HeartbeatReply(NamedTuple):
-    """I follow you in ``term``; echoes ``round``."""
+    """Reply to Heartbeat, echoing its ``round``."""
 
     source: int
     target: int
@@ -100,10 +111,10 @@ class HeartbeatReply(NamedTuple):
 
 
 class InstallSnapshot(NamedTuple):
-    """What you lack is no longer in my log: take this snapshot (thesis §5.3).
+    """A leader's snapshot, for a follower that needs compacted entries (paper §7, thesis §5.1).
 
-    Only what it stands for travels here; the host brings the file, and passes the message on when the
-    file has arrived. The answer is an AppendEntriesReply at the snapshot's index.
+    The message holds only the metadata. The host transfers the file, and passes the message to the core once
+    the file has arrived. The reply is an AppendEntriesReply with the snapshot's index.
     """
 
     source: int
@@ -113,7 +124,7 @@ class InstallSnapshot(NamedTuple):
 
 
 class TimeoutNow(NamedTuple):
-    """Your log is as mine: stand for election at once (leadership transfer, thesis §3.10)."""
+    """A leader's request that an up-to-date follower start an election immediately (thesis §3.10)."""
 
     source: int
     target: int
@@ -121,7 +132,10 @@ class TimeoutNow(NamedTuple):
 
 
 class RemovedNotice(NamedTuple):
-    """You were removed from the cluster by a committed change; it goes on without you (§4.2.3)."""
+    """Notice that a committed change has removed the receiver, which must stop.
+
+    This is not in the paper. It keeps a removed member from campaigning forever (see thesis §4.2.3).
+    """
 
     source: int
     target: int
@@ -129,7 +143,7 @@ class RemovedNotice(NamedTuple):
 
 
 class ForwardProposals(NamedTuple):
-    """Commands proposed at a follower, on their way to the leader (thesis §6.2)."""
+    """Commands that were proposed at a follower, forwarded to the leader (thesis §6.2)."""
 
     source: int
     target: int
@@ -138,7 +152,7 @@ class ForwardProposals(NamedTuple):
 
 
 class ReadIndex(NamedTuple):
-    """A follower asks for an index that is safe to read at; ``contexts`` come back (thesis §6.4)."""
+    """A follower's request for a read index (thesis §6.4). ``contexts`` identify the reads in the reply."""
 
     source: int
     target: int
@@ -147,7 +161,7 @@ class ReadIndex(NamedTuple):
 
 
 class ReadIndexReply(NamedTuple):
-    """Reads named by ``contexts`` may be served once ``index`` is applied."""
+    """Reply to ReadIndex: the reads in ``contexts`` may be served once ``index`` has been applied."""
 
     source: int
     target: int

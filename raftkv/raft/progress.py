@@ -1,13 +1,15 @@
-"""A leader's idea of one peer (thesis §3.5, §5.3, §10.2.2; the states follow etcd's tracker).
+"""A leader's replication state for one peer: nextIndex, matchIndex and flow control.
 
-PROBE: where the logs agree is not known; one AppendEntries at a time looks for it.
-REPLICATE: the logs agree up to ``next_index - 1`` as far as is known; entries are sent ahead of their
-acknowledgement (pipelining), within a window of messages.
-SNAPSHOT: what the peer lacks is gone from the log; a snapshot is on its way and no entries are sent. An
-AppendEntries without any, one a tick, asks whether it arrived: its own answer may be lost.
+See paper §5.3 and thesis §3.5 and §10.2.2. The three states are those of etcd's progress tracker:
 
-``match_index`` is a fact (durable there), and never goes back. ``next_index`` is a guess;
-``match_index < next_index`` always holds. A new leadership or a restart of the peer gets a new ``Progress``.
+- PROBE: the leader does not know where the logs match. It sends one AppendEntries at a time to find out.
+- REPLICATE: the logs are believed to match up to ``next_index - 1``. The leader sends entries without waiting
+  for replies (pipelining), up to ``MAX_IN_FLIGHT`` messages.
+- SNAPSHOT: the peer needs entries that were compacted, and a snapshot is in flight. The leader sends no
+  entries. The peer's reply may be lost, so at most one empty AppendEntries per tick checks on the snapshot.
+
+``match_index`` is a fact about the peer's disk and never decreases. ``next_index`` is a guess, and is always
+greater than ``match_index``. A new term of leadership, or a restart of the peer, gets a new ``Progress``.
 """
 
 from collections import deque
@@ -16,17 +18,23 @@ from enum import StrEnum
 from raftkv.raft.types import PeerStatus
 
 MAX_IN_FLIGHT = 64
-"""AppendEntries that may be under way to one peer."""
+"""Maximum number of unacknowledged AppendEntries per peer. Further entries wait for a reply."""
 
 MAX_APPEND_BYTES = 1024 * 1024
-"""Entry data in one AppendEntries, in one ForwardProposals, and in one batch of committed entries."""
+"""Maximum bytes of entry data per AppendEntries, ForwardProposals or batch of committed entries.
+
+The rest goes in the next one. A single larger entry is sent on its own.
+"""
 
 MAX_APPEND_ENTRIES = 2048
-"""Entries in one AppendEntries, and commands in one ForwardProposals: tiny ones cost time, not bytes."""
+"""Maximum number of entries per AppendEntries or ForwardProposals. The rest go in the next message.
+
+The byte limit is not enough, because many tiny entries take long to process.
+"""
 
 
 class ProgressState(StrEnum):
-    """How entries are sent to a peer."""
+    """The way a leader currently sends entries to a peer."""
 
     PROBE = "probe"
     REPLICATE = "replicate"
@@ -34,7 +42,7 @@ class ProgressState(StrEnum):
 
 
 class Progress:
-    """What the leader knows and guesses about one peer, in one leadership."""
+    """A leader's replication state for one peer, during one term."""
 
     __slots__ = (
         "commit_sent",
@@ -54,32 +62,32 @@ class Progress:
         self.match_index = 0
         self.next_index = next_index
         self.state = ProgressState.PROBE
-        self.probe_sent = False  # one is under way; in SNAPSHOT: none more in this tick
-        self.in_flight: deque[int] = deque()  # last index of each AppendEntries under way
+        self.probe_sent = False  # a probe is in flight; in SNAPSHOT, one was sent in this tick
+        self.in_flight: deque[int] = deque()  # last index of each unacknowledged AppendEntries
         self.recently_active = False
         self.commit_sent = 0
         self.confirmed_round = 0
-        self.patience = 0  # ticks until a snapshot on its way is given up
-        self.removal = 0  # index of the change that removed the peer
-        self.stay = 0  # ticks until a removed peer is let go all the same
+        self.patience = 0  # until the snapshot in flight times out
+        self.removal = 0  # of the entry that removed the peer; 0 if it is a member
+        self.stay = 0  # until a removed peer is dropped even without a reply
 
     def __repr__(self) -> str:
         return f"Progress({self.state} match={self.match_index} next={self.next_index})"
 
     @property
     def replicating(self) -> bool:
-        """Whether entries may be sent ahead of acknowledgements."""
+        """Whether entries may be sent without waiting for replies."""
         return self.state is ProgressState.REPLICATE
 
     @property
     def may_send(self) -> bool:
-        """Whether another AppendEntries with entries may leave now."""
+        """Whether flow control allows another AppendEntries with entries."""
         if self.state is ProgressState.PROBE:
             return not self.probe_sent
         return self.state is ProgressState.REPLICATE and len(self.in_flight) < MAX_IN_FLIGHT
 
     def sent(self, last_index: int) -> None:
-        """Take note of an AppendEntries that ends at ``last_index``."""
+        """Record that an AppendEntries with entries up to ``last_index`` was sent."""
         if self.state is ProgressState.REPLICATE:
             self.next_index = last_index + 1
             self.in_flight.append(last_index)
@@ -87,9 +95,9 @@ class Progress:
             self.probe_sent = True
 
     def acknowledged(self, index: int) -> bool:
-        """Take note that the peer holds everything up to ``index``; return whether that is news.
+        """Record that the peer has stored the log up to ``index``. Return whether matchIndex advanced.
 
-        Answers may come late or out of order: ``match_index`` only grows.
+        Replies can arrive late or out of order, so ``match_index`` never decreases.
         """
         if news := index > self.match_index:
             self.match_index = index
@@ -102,7 +110,7 @@ class Progress:
         return news
 
     def refused(self, prev_index: int, next_index: int) -> bool:
-        """Take note of a refusal at ``prev_index``; probe at ``next_index``. False if it is stale."""
+        """Handle a rejection of ``prev_index`` by probing at ``next_index``. Return False if it is stale."""
         if prev_index <= self.match_index or prev_index >= self.next_index:
             return False
         if self.state is ProgressState.SNAPSHOT:
@@ -113,20 +121,20 @@ class Progress:
         return True
 
     def probe_from(self, next_index: int) -> None:
-        """Go back to probing, with ``next_index`` as the guess."""
+        """Return to the PROBE state, with ``next_index`` as the new guess."""
         self.state, self.probe_sent = ProgressState.PROBE, False
         self.next_index = max(next_index, self.match_index + 1)
         self.in_flight.clear()
 
     def snapshot_sent(self, index: int, patience: int) -> None:
-        """Wait for the snapshot up to ``index`` to arrive, for ``patience`` ticks."""
-        self.state, self.probe_sent = ProgressState.SNAPSHOT, True  # too early to ask
+        """Wait at most ``timeout_ticks`` for the peer to install the snapshot that ends at ``index``."""
+        self.state, self.probe_sent = ProgressState.SNAPSHOT, True  # no probe until the next tick
         self.next_index = index + 1
         self.in_flight.clear()
         self.patience = patience
 
     def lost_patience(self) -> bool:
-        """Let a tick pass for a snapshot on its way; return whether it is waited for no longer."""
+        """Count one tick for a snapshot in flight, and return whether it has timed out."""
         if self.state is not ProgressState.SNAPSHOT:
             return False
         self.probe_sent = False
@@ -134,16 +142,16 @@ class Progress:
         return self.patience <= 0
 
     def leave(self, removal: int, stay: int) -> None:
-        """Take note that the change at ``removal`` removes the peer: it stays for ``stay`` ticks at most."""
+        """Record that the entry at ``index`` removes the peer. Track it for ``timeout_ticks`` at most."""
         self.removal, self.stay = removal, stay
 
     def has_left(self) -> bool:
-        """Let a tick pass for a removed peer; return whether its time is over."""
+        """Count one tick for a removed peer, and return whether it should be dropped."""
         if not self.removal:
             return False
         self.stay -= 1
         return self.stay <= 0
 
     def status(self) -> PeerStatus:
-        """Return the view from outside."""
+        """Return the part of this state that ``Status`` exposes."""
         return PeerStatus(self.match_index, self.next_index, self.state, self.recently_active)

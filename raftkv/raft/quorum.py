@@ -1,11 +1,14 @@
-"""The arithmetic of majorities (thesis §3.4, §3.6). Pure functions over member ids."""
+"""Majority arithmetic for elections and commitment (paper §5.2 and §5.3, thesis §3.4 and §3.5).
+
+Any two majorities of the same voters have a member in common. All of Raft's safety rests on that.
+"""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import Enum
 
 
 class VoteResult(Enum):
-    """How an election stands."""
+    """The state of an election."""
 
     PENDING = "pending"
     WON = "won"
@@ -13,22 +16,22 @@ class VoteResult(Enum):
 
 
 def majority(voters: Sequence[int]) -> int:
-    """Return how many of ``voters`` are a majority."""
+    """Return the size of the smallest majority of ``voters``."""
     return len(voters) // 2 + 1
 
 
 def acknowledged_by_majority(voters: Sequence[int], acknowledged: Callable[[int], int]) -> int:
-    """Return the largest number that a majority of ``voters`` acknowledged.
+    """Return the largest N such that ``acknowledged(voter) >= N`` for a majority of ``voters``.
 
-    The same sum gives the commit index from match indexes (§3.6) and the confirmed read round from
-    heartbeat replies (§6.4).
+    Applied to matchIndex, this gives the candidate for commitIndex (paper Figure 2). Applied to heartbeat
+    rounds, it gives the latest round that a majority has confirmed (thesis §6.4).
     """
     values = sorted(map(acknowledged, voters), reverse=True)
     return values[majority(voters) - 1]
 
 
 def vote_result(voters: Sequence[int], votes: Mapping[int, bool]) -> VoteResult:
-    """Return how an election stands, given the votes of those who answered."""
+    """Return the state of an election, given the votes received so far."""
     granted = sum(1 for voter in voters if votes.get(voter) is True)
     refused = sum(1 for voter in voters if votes.get(voter) is False)
     if granted >= majority(voters):
@@ -39,6 +42,6 @@ def vote_result(voters: Sequence[int], votes: Mapping[int, bool]) -> VoteResult:
 
 
 def is_majority(voters: Sequence[int], members: Iterable[int]) -> bool:
-    """Return whether ``members`` hold a majority of ``voters``."""
+    """Return whether ``members`` include a majority of ``voters``."""
     present = frozenset(members)
     return sum(1 for voter in voters if voter in present) >= majority(voters)

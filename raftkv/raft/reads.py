@@ -1,13 +1,14 @@
-"""Linearizable reads without log entries: ReadIndex, and the leader's lease (thesis §6.4).
+"""Linearizable reads that bypass the log: ReadIndex and leader leases (paper §8, thesis §6.4).
 
-A leader may serve a read at its commit index once (1) an entry of its own term is committed, so that
-this index is not behind what an earlier leader acknowledged, and (2) a round of heartbeats that began
-*after* the read arrived was answered by a majority, so that no later leader existed when the index was
-taken. All reads that wait share the round that starts next.
+A leader may serve a read at its commit index on two conditions:
 
-With a lease (§6.4.1, off by default) the round before the read does: whoever answered a heartbeat gives
-no vote for an election time-out after it, so no other leader can exist for that long, *if* the ticks of
-all members pass at the same rate. See ``LeaderLease`` for the margin.
+1. It has committed an entry of its own term, so its commit index covers all that earlier leaders committed.
+2. A majority has answered a round of heartbeats that started *after* the read arrived, so no newer leader
+   existed when the index was chosen. All waiting reads share the next round.
+
+With a lease (thesis §6.4.1, off by default), a round from before the read is enough. A member that answers a
+heartbeat grants no vote for an election timeout, so no other leader can be elected in that time. This assumes
+that all members' clocks run at about the same rate; see ``LeaderLease``.
 """
 
 from collections import deque
@@ -16,22 +17,24 @@ from typing import NamedTuple
 from raftkv.raft.types import NO_NODE
 
 LEASE_MARGIN_TICKS = 4
-"""Ticks a lease ends before the followers' promise: two because a follower's first tick after a
-heartbeat may have been due before it, one for the time the host has not reported yet, and one for clocks
-that drift apart (at the default of 10 ticks: 10 %)."""
+"""Ticks by which a lease is shorter than the election timeout.
+
+Two because a follower's first tick after a heartbeat may have been due before it, one for time that the host
+has not reported yet, and one for clock drift (10 % at the default election timeout of 10 ticks).
+"""
 
 
 class ReadRequest(NamedTuple):
-    """Reads of one member (``source`` NO_NODE = of this one), named by their contexts."""
+    """Reads from one member, identified by their contexts. ``source`` is NO_NODE for local reads."""
 
     source: int
     contexts: tuple[int, ...]
 
 
 class ReadQueue:
-    """Reads of one leadership: those that wait for a round, and those whose round is under way.
+    """A leader's pending reads: those waiting for a heartbeat round, and those whose round is in flight.
 
-    Every broadcast of heartbeats is a round with a number of its own; a later one confirms as well.
+    Every heartbeat broadcast is a numbered round. A later round also confirms the reads of an earlier one.
     """
 
     def __init__(self) -> None:
@@ -42,40 +45,40 @@ class ReadQueue:
         self._under_way: list[ReadRequest] = []
 
     def add(self, contexts: tuple[int, ...], source: int = NO_NODE) -> None:
-        """Let reads wait for the next round."""
+        """Queue reads for the next round."""
         self.waiting.append(ReadRequest(source, contexts))
 
     @property
     def may_start(self) -> bool:
-        """Whether reads wait and none is under way."""
+        """Whether reads are waiting and no round of reads is in flight."""
         return bool(self.waiting) and not self._under_way
 
     def start(self, commit_index: int) -> None:
-        """Put all that wait under way, at ``commit_index``: the next broadcast is theirs."""
+        """Assign ``commit_index`` to all waiting reads, to be confirmed by the next heartbeat broadcast."""
         assert self.may_start, "no round to start"
         self.index = commit_index
         self._needed = self.round + 1
         self._under_way, self.waiting = self.waiting, []
 
     def confirm(self, confirmed_round: int) -> list[ReadRequest]:
-        """Return the reads whose round, or a later one, a majority has answered."""
+        """Remove and return the reads in flight, if ``confirmed_round`` is their round or a later one."""
         if not self._under_way or confirmed_round < self._needed:
             return []
         done, self._under_way = self._under_way, []
         return done
 
     def take_waiting(self) -> list[ReadRequest]:
-        """Return the reads that wait, for a leader that needs no round."""
+        """Remove and return the waiting reads, for a leader whose lease makes a round unnecessary."""
         done, self.waiting = self.waiting, []
         return done
 
 
 class LeaderLease:
-    """Until which tick no other leader can exist, by the rounds a majority has answered.
+    """The period in which no other leader can be elected, measured in ticks.
 
-    Assumed: every member's ticks pass at the same rate within one tick in an election time-out, and
-    who restarts gives no vote for an election time-out. The host reports how much time really passed
-    between ticks, so a pause of the process ends the lease.
+    The lease assumes that clocks drift apart by at most one tick per election timeout, and that a restarted
+    member grants no vote for an election timeout. The host reports the time that really passed between ticks,
+    so the lease also expires while the process is paused.
     """
 
     def __init__(self, election_ticks: int) -> None:
@@ -85,19 +88,19 @@ class LeaderLease:
         self._sent: deque[tuple[int, int]] = deque()
 
     def passed(self, intervals: int) -> None:
-        """Let ``intervals`` heartbeat intervals pass."""
+        """Advance the lease's clock by ``intervals`` heartbeat intervals."""
         self._now += intervals
 
     def sent(self, round_: int) -> None:
-        """Take note that a round of heartbeats leaves now."""
+        """Record that a round of heartbeats is being sent now."""
         self._sent.append((round_, self._now))
 
     def confirmed(self, round_: int) -> None:
-        """Take note that a majority answered a round: the lease runs from when it *left*."""
+        """Extend the lease after a majority answered a round. It counts from when the round was *sent*."""
         while self._sent and self._sent[0][0] <= round_:
             self._until = self._sent.popleft()[1] + self._length
 
     @property
     def holds(self) -> bool:
-        """Whether a read may be served without a round."""
+        """Whether the lease is valid, so that reads need no heartbeat round."""
         return self._now < self._until

@@ -1,10 +1,12 @@
-"""What a core wants done, with the order of the effects in the type.
+"""The output of a core: messages to send, state to store and entries to apply.
 
-A message may leave only when every fact it asserts *about its sender* is durable: its term, its own
-vote (so a RequestVote too), the entries it acknowledges. Messages whose facts are still on their way
-to the disk live inside ``Write.after``, so they cannot leave early; those in ``Ready.messages`` may
-leave at once. A leader's AppendEntries assert nothing about its own disk but its term, and so may
-overtake its own fsync (thesis §10.2.1).
+Figure 2 requires persistent state to be "updated on stable storage before responding to RPCs". These types
+enforce that order. A message may be sent only when everything it claims *about its sender* is on disk: the
+term, the vote (a candidate's vote for itself too) and any entries that it acknowledges.
+
+A message that has to wait for an fsync is inside ``Write.after``, so the host cannot send it early by
+accident. Those in ``Ready.messages`` can be sent immediately. A leader's AppendEntries claims nothing about
+the leader's disk except its term, so it can be sent in parallel with the leader's own fsync (thesis §10.2.1).
 """
 
 from typing import NamedTuple
@@ -14,14 +16,18 @@ from raftkv.raft.types import Configuration, Entry, HardState, Snapshot
 
 
 class Write(NamedTuple):
-    """One numbered step for the disk; steps are carried out and acknowledged in order.
+    """One atomic update of the disk. Writes are numbered, and are stored and acknowledged in order.
 
-    Durable means: ``hard_state`` (None = unchanged) stored; if there is a ``snapshot``, its file
-    published and the whole log forgotten, so that it begins after it; if ``truncate_from`` is not 0,
-    every entry from that index on forgotten; ``entries`` appended. Then ``after`` may leave. A Write
-    with nothing to store only orders its ``after`` behind the Writes before it.
+    To store a Write, the host does the following as one step:
 
-    A ``snapshot`` also replaces the state machine: the host loads it before it calls ``persisted``.
+    1. Store ``hard_state``, unless it is None (unchanged).
+    2. If ``snapshot`` is set, publish its file and discard the whole log, which now starts after it.
+    3. If ``truncate_from`` is not 0, delete the entry at that index and all that follow it.
+    4. Append ``entries``.
+
+    After the fsync it sends the messages in ``after``. A Write with nothing to store only makes its messages
+    wait for earlier Writes. A ``snapshot`` also replaces the state machine: the host loads it before it calls
+    ``persisted``.
     """
 
     number: int
@@ -33,17 +39,18 @@ class Write(NamedTuple):
 
 
 class ReadState(NamedTuple):
-    """The read named by ``context`` may be served once ``index`` is applied here (thesis §6.4)."""
+    """Permission to serve the read ``context`` once this member has applied ``index`` (thesis §6.4)."""
 
     context: int
     index: int  # type: ignore[assignment]  # the paper's name wins over tuple.index
 
 
 class Ready(NamedTuple):
-    """A batch of effects. ``committed`` are durable here and to be applied in this order.
+    """A batch of work for the host, like ``Ready`` in etcd's Raft library.
 
-    ``configuration`` is the one in force from now on, when it changed: it is the last one *appended*,
-    so it may also go back to an earlier one.
+    ``messages`` can be sent immediately. ``committed`` entries are already on this member's disk and must be
+    applied in order. ``configuration`` is set only when the active configuration has changed. The active one
+    is the latest in the log, committed or not, so a truncation can bring back an earlier one.
     """
 
     messages: tuple[Message, ...]

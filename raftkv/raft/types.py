@@ -1,7 +1,7 @@
-"""The nouns of Raft: entries, roles, what is durable, and the view from outside.
+"""The basic types of Raft: roles, log entries, persistent state, configurations and snapshots.
 
-All are plain immutable values, so they can be compared, packed and printed. Terms and indexes are
-integers from 1 on; 0 stands for "none" (the log before its first entry, no vote, no leader).
+They are immutable values, so they can be compared, serialized and printed. Terms, indexes and member ids
+start at 1. Zero means "none": the position before the first entry, no vote, or no known leader.
 """
 
 from collections.abc import Mapping
@@ -9,11 +9,11 @@ from enum import Enum, IntEnum
 from typing import NamedTuple, Protocol
 
 NO_NODE = 0
-"""Nobody: no vote, no leader known."""
+"""The member id that means "no vote" or "no known leader" (null in the paper's Figure 2)."""
 
 
 class Role(Enum):
-    """What a member is to the others (thesis §3.3, §9.6 for the pre-candidate)."""
+    """The server states (paper §5.1, thesis §3.3), plus the pre-candidate of PreVote (thesis §9.6)."""
 
     FOLLOWER = "follower"
     PRE_CANDIDATE = "pre-candidate"
@@ -22,7 +22,7 @@ class Role(Enum):
 
 
 class EntryKind(IntEnum):
-    """What an entry means to whoever applies it."""
+    """The kind of a log entry: a client command, a cluster configuration, or a new leader's no-op."""
 
     COMMAND = 0
     CONFIGURATION = 1
@@ -30,7 +30,7 @@ class EntryKind(IntEnum):
 
 
 class Entry(NamedTuple):
-    """One slot of the log. ``data`` stays the same bytes in memory, on the wire and on disk."""
+    """One log entry. ``data`` is opaque, and is the same bytes in memory, on the wire and on disk."""
 
     term: int
     index: int  # type: ignore[assignment]  # the paper's name wins over tuple.index
@@ -39,10 +39,10 @@ class Entry(NamedTuple):
 
 
 class HardState(NamedTuple):
-    """What a member must never forget (thesis §3.8): its term and its vote in that term.
+    """currentTerm and votedFor, which must survive a crash (paper Figure 2, thesis §3.8).
 
-    ``commit`` is a hint that lets a restarted member serve what it had applied; nothing is promised
-    on it, so it rides along with other writes.
+    ``commit`` is only a hint. It lets a restarted member apply its log again without waiting for a leader.
+    Safety does not depend on it, so it needs no fsync of its own and is stored along with other writes.
     """
 
     term: int = 0
@@ -51,7 +51,10 @@ class HardState(NamedTuple):
 
 
 class Configuration(NamedTuple):
-    """Who votes, who only listens, and who never comes back (thesis §4); ids in ascending order."""
+    """The cluster's membership (paper §6, thesis §4). Each tuple holds member ids in ascending order.
+
+    Learners receive the log but do not vote. The id of a removed member is never used again.
+    """
 
     voters: tuple[int, ...]
     learners: tuple[int, ...] = ()
@@ -59,12 +62,12 @@ class Configuration(NamedTuple):
 
     @property
     def members(self) -> tuple[int, ...]:
-        """Voters and learners."""
+        """The voters and the learners."""
         return self.voters + self.learners
 
 
 class ChangeKind(Enum):
-    """What a configuration change does to one member (single-server changes, thesis §4.1)."""
+    """The operation of a single-server membership change (thesis §4.1)."""
 
     ADD_VOTER = "add-voter"
     ADD_LEARNER = "add-learner"
@@ -74,14 +77,17 @@ class ChangeKind(Enum):
 
 
 class Change(NamedTuple):
-    """One configuration change; UPDATE leaves everybody's role alone (only the context is new)."""
+    """A membership change. UPDATE keeps every member's role and only carries a new context, such as a URL."""
 
     kind: ChangeKind
     member: int
 
 
 class Snapshot(NamedTuple):
-    """What a snapshot stands for: the log up to ``index``, and the configuration there (§5.1)."""
+    """Snapshot metadata: the last included index and term, and the configuration at that index.
+
+    The snapshot replaces the log up to ``index`` (paper §7, thesis §5.1). The core never sees its contents.
+    """
 
     index: int  # type: ignore[assignment]  # the paper's name wins over tuple.index
     term: int
@@ -89,25 +95,25 @@ class Snapshot(NamedTuple):
 
 
 class LogView(Protocol):
-    """A read-only view of a log, for rules that are checked from outside."""
+    """A read-only view of a member's log, used to check invariants from outside the core."""
 
     @property
     def first_index(self) -> int:
-        """Index of the first entry still held."""
+        """Index of the first entry that has not been compacted."""
 
     @property
     def last_index(self) -> int:
         """Index of the last entry, 0 for an empty log."""
 
     def term(self, index: int) -> int | None:
-        """Term of the entry at ``index``; 0 at index 0; None where there is no such entry."""
+        """Return the term of the entry at ``index``: 0 for index 0, None if there is no such entry."""
 
     def slice(self, low: int, high: int, max_bytes: int | None = None) -> list[Entry]:
-        """Entries ``low..high``, both included; the first always, then while they fit."""
+        """Return entries ``low`` to ``high`` inclusive, up to ``max_bytes`` of data but at least one."""
 
 
 class PeerStatus(NamedTuple):
-    """A leader's idea of one peer."""
+    """A leader's replication state for one peer, including matchIndex and nextIndex."""
 
     match_index: int
     next_index: int
@@ -116,7 +122,7 @@ class PeerStatus(NamedTuple):
 
 
 class Status(NamedTuple):
-    """A member as seen from outside: enough to check every rule without looking inside."""
+    """A member's observable state. It is enough to check every invariant without access to the core."""
 
     node_id: int
     role: Role
@@ -137,19 +143,19 @@ class Status(NamedTuple):
 
 
 class PeerEvent(Enum):
-    """What the transport tells the core about a peer (only a hint; safety never rests on it)."""
+    """A hint from the transport about a peer. Raft's safety never depends on these hints."""
 
     UNREACHABLE = "unreachable"
     CONNECTED = "connected"
     SNAPSHOT_FAILED = "snapshot-failed"
     GONE = "gone"
-    """Its process seems to have ended: both streams broke, and nobody listens at its address."""
+    """The peer's process seems to have exited: both streams broke and nothing listens at its address."""
     RESTARTED = "restarted"
-    """It has restarted, perhaps with less than it acknowledged. No older message is delivered afterwards."""
+    """The peer restarted and may have lost entries that it acknowledged. No older message arrives later."""
 
 
 class Part(Enum):
-    """A part of Raft that a core may do without; claims about it are made of those that have it."""
+    """An optional feature beyond Figure 2. A core is tested only on the features that it declares."""
 
     PRE_VOTE = "pre-vote"
     CHECK_QUORUM = "check-quorum"

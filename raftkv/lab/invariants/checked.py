@@ -1,9 +1,9 @@
-"""A core whose every call is held against the rules: an option for a live member.
+"""A wrapper that checks the invariants after every call of a live member's core (``--check-rules``).
 
-The observer of one member knows nothing of the others, so only the rules about a single member apply. It
-keeps what is not settled and a window of what is (the last ``WINDOW`` entries that are committed, durable and
-applied), and costs some tens of microseconds a call: it is for finding bugs, not for speed. A broken rule is
-an own bug: ``RuleViolated`` is an AssertionError, and the member stops.
+It sees only one member, so it checks only the invariants about a single member. It keeps all unsettled state
+and the last ``WINDOW`` entries that are committed, durable and applied. A check costs tens of microseconds
+per call, so this is a debugging aid. A violation is an internal error: ``RuleViolated`` is an AssertionError,
+and the member stops.
 """
 
 from collections import deque
@@ -31,14 +31,14 @@ from raftkv.raft.ready import Ready, Write
 from raftkv.raft.types import Change, Entry, HardState, Part, PeerEvent, Snapshot, Status
 
 WINDOW = 10_000
-"""Settled entries, and votes, leaders and reads, that the observer of a live member keeps."""
+"""Number of settled entries, and of votes, leaders and reads, to remember. Older ones are discarded."""
 
 OWN_RULES = tuple(rule for rule in RULES if not rule.whole_cluster)
-"""The rules that hold for one member, whatever the others do."""
+"""The invariants that can be checked on one member without seeing the others."""
 
 
 class CheckedCore:
-    """Passes every call on to ``core`` and checks what came of it."""
+    """Wrapper that forwards every call to ``core`` and checks the result. Implements ``Consensus``."""
 
     parts: ClassVar[frozenset[Part]] = frozenset()
 
@@ -52,7 +52,10 @@ class CheckedCore:
         window: int = WINDOW,
         observer: Observer | None = None,
     ) -> None:
-        """Watch ``core``, which was just made from this disk; ``observer`` sees all members of a cluster."""
+        """Wrap ``core``, just created from this disk state.
+
+        Share an ``observer`` to check a whole cluster.
+        """
         self._core = core
         self.parts = core.parts  # type: ignore[misc]  # those of the core inside
         self._observer = observer or Observer(OWN_RULES, window)
@@ -66,19 +69,19 @@ class CheckedCore:
         else:
             self._observer.ledger.adopt(self._node_id, hard_state, entries, snapshot)
         if observer is None:
-            # An answer may come late, to a question of an earlier start, which this observer did not see.
+            # A late reply may answer a read from before the restart, which this observer did not see.
             self._observer.ledger.reads_forgotten = True
         self._check(self._event, before=None)
-        self._event = Ticked(0)  # the effects of the start are seen as of a moment later: it starts once
+        self._event = Ticked(0)  # attribute the first Ready to a later step, so the start is recorded once
 
     @property
     def leader(self) -> int:
-        """See ``Consensus``: what was true after the last call, as in ``status``."""
+        """See ``Consensus``. Cached after each call."""
         return self._status.leader
 
     @property
     def current_term(self) -> int:
-        """See ``Consensus``: what was true after the last call, as in ``status``."""
+        """See ``Consensus``. Cached after each call."""
         return self._status.term
 
     def tick(self, intervals: int = 1) -> None:
@@ -117,7 +120,7 @@ class CheckedCore:
         self._check(Reported(peer, event), self._status)
 
     def ready(self) -> Ready | None:
-        """See ``Consensus``; the effects belong to the last call before."""
+        """See ``Consensus``. The effects are attributed to the preceding call."""
         ready = self._core.ready()
         if ready is not None:
             if ready.write is not None:
@@ -126,7 +129,7 @@ class CheckedCore:
         return ready
 
     def persisted(self, number: int) -> None:
-        """See ``Consensus``; what waited for the Writes leaves now."""
+        """See ``Consensus``. The messages that waited for these Writes now count as sent."""
         sent: list[Message] = []
         while self._writes and self._writes[0].number <= number:
             sent += self._writes.popleft().after
@@ -144,7 +147,7 @@ class CheckedCore:
         self._check(Compacted(snapshot, first_index), self._status)
 
     def status(self) -> Status:
-        """See ``Consensus``: what was true after the last call, as nothing changes between two."""
+        """See ``Consensus``. Cached, because the state cannot change between calls."""
         return self._status
 
     def _check(

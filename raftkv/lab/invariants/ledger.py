@@ -1,17 +1,16 @@
-"""What an observer of members knows: each step, and the ledger across members and restarts.
+"""The observed history of a cluster, against which the invariants are checked.
 
-A ``Step`` is what one call of the contract did: two ``Status`` of the member, what came in and what went
-out. The ``Ledger`` holds what follows from all steps so far: what each disk holds (from the Writes and
-their acknowledgements, not from what the core claims), who led which term, who voted for whom, which
-entry is committed where. Taking in a step costs a look at the touched member and at the entries that
-changed, never at the whole log.
+A ``Step`` describes one call of a core: its input, its output, and the member's ``Status`` before and after.
+The ``Ledger`` accumulates the steps of all members, across restarts. It knows what each disk holds (from the
+Writes and their acknowledgements, not from the core's claims), the leader of each term, every vote, and the
+committed entry at each index. Recording a step examines only that member's changed entries, never a whole
+log.
 
-A snapshot stands for a committed prefix, and the ledger knows what is committed: logs and disks are kept
-whole here, as if nothing had been compacted. An observer who came later does not know what a snapshot
-stands for, and takes it as given.
+Logs and disks are modelled as if nothing had been compacted: a snapshot is expanded to the committed entries
+that it covers. An observer that started later does not know those entries, and trusts the snapshot.
 
-With a ``window`` the ledger forgets: of what is committed, durable and applied it keeps the last ``window``
-entries, and as many votes, leaders and reads. So it can watch a live member for as long as that runs.
+With a ``window``, the ledger keeps only that many entries that are committed, durable and applied, and as
+many votes, leaders and reads. Its memory is then bounded, so it can observe a live member indefinitely.
 """
 
 from collections import deque
@@ -37,11 +36,11 @@ from raftkv.raft.types import (
 )
 
 _VOTING = (RequestVote, RequestVoteReply)
-_LEADER = Role.LEADER  # every step asks for it, and an Enum of Python 3.11 is slow to tell
+_LEADER = Role.LEADER  # needed in every step, and Enum attribute access is slow in Python 3.11
 
 
 class Started(NamedTuple):
-    """The member came up with this from its disk; ``entries`` begin after ``snapshot``."""
+    """The member started with this state from its disk. ``entries`` begin after ``snapshot``."""
 
     hard_state: HardState
     entries: Sequence[Entry]
@@ -105,7 +104,7 @@ class Persisted(NamedTuple):
 
 
 History = list[tuple[int, Configuration]]
-"""Configurations with the index of the entry that brought each, in order."""
+"""Configurations in log order, each with the index of its entry."""
 
 Event = (
     Started
@@ -122,9 +121,9 @@ Event = (
 
 
 class Step(NamedTuple):
-    """One call of the contract. ``before`` is None for a start; ``sent`` are the messages that left.
+    """One call of a core. ``before`` is None for a start. ``sent`` are the messages actually sent.
 
-    The log of a ``Status`` is a live view, so only ``after.log`` may be read.
+    ``Status.log`` is a live view, so only ``after.log`` is meaningful.
     """
 
     node_id: int
@@ -136,13 +135,13 @@ class Step(NamedTuple):
 
     @property
     def goes_on_leading(self) -> bool:
-        """Whether the member led the same term before and after."""
+        """Whether the member was the leader of the same term before and after the step."""
         before, after = self.before, self.after
         return before is not None and before.role is after.role is _LEADER and before.term == after.term
 
     @property
     def begins_to_lead(self) -> bool:
-        """Whether this step made the member a leader."""
+        """Whether the member became leader in this step."""
         return self.after.role is Role.LEADER and not self.goes_on_leading
 
     @property
@@ -153,7 +152,7 @@ class Step(NamedTuple):
 
     @property
     def committed(self) -> list[Entry]:
-        """The entries handed out to be applied."""
+        """The entries that the core returned to be applied."""
         entries: list[Entry] = []
         for ready in self.effects:
             entries += ready.committed
@@ -161,7 +160,7 @@ class Step(NamedTuple):
 
     @property
     def installed(self) -> Snapshot | None:
-        """The snapshot that replaces the state machine, if the step asks for that."""
+        """The snapshot that replaces the state machine in this step, if any."""
         for ready in reversed(self.effects):
             if ready.write is not None and ready.write.snapshot is not None:
                 return ready.write.snapshot
@@ -169,7 +168,7 @@ class Step(NamedTuple):
 
 
 class DiskState(NamedTuple):
-    """A member's disk at one moment: what is durable, and the Writes in flight."""
+    """A member's disk at one moment: the durable state and the Writes in flight."""
 
     hard_state: HardState
     entries: PartialLog
@@ -177,31 +176,31 @@ class DiskState(NamedTuple):
 
 
 class MemberRecord:
-    """What the observer knows of one member: its disk, its log, and where it changed last."""
+    """The observed state of one member: its disk, its log, and what its last step changed."""
 
     def __init__(self) -> None:
         self.hard_state = HardState()
         self.disk = PartialLog()
         self.pending: deque[Write] = deque()
         self.log = PartialLog()
-        self.configurations: History = []  # those of the log, by index
+        self.configurations: History = []  # the configurations in the log
         self.changed_from = 1
         self.truncated = False
-        self.changed = False  # whether anything of the log may have
-        self.rebased = False  # whether the member's log begins elsewhere than before
+        self.changed = False  # whether the last step may have changed the log
+        self.rebased = False  # whether the last step changed the log's first index
         self._first_index = 1
         self.applied = 0
         self.applied_before = 0
-        self.leads = 0  # the term it leads, 0 for none
-        self.led = 0  # the same before its last step
+        self.leads = 0  # the term in which it is the leader, or 0
+        self.led = 0  # the value of ``leads`` before the last step
         self.surviving: tuple[HardState, PartialLog] | None = None
         self.peer_disks_before_rollback: dict[int, PartialLog] = {}  # until it learns of the peer's restart
-        self.restarts_delivered: set[int] = set()  # peers from whose new start a message has arrived
+        self.restarts_delivered: set[int] = set()  # restarted peers from which a new message has arrived
         self.losses_seen = 0
-        self.peers_may_lack = True  # whether a disk lost something since this member's last step
+        self.peers_may_lack = True  # whether any disk lost data since this member's last step
 
     def disk_state(self) -> DiskState:
-        """Return a copy of what is known of the disk."""
+        """Return a copy of the disk's observed state."""
         return DiskState(self.hard_state, self.disk.copy(), tuple(self.pending))
 
     def learn_of_restart(self, step: Step) -> bool:
@@ -213,7 +212,7 @@ class MemberRecord:
         return self.peer_disks_before_rollback.pop(peer, None) is not None
 
     def take_effects(self, effects: Sequence[Ready]) -> None:
-        """Take note of the Writes that are under way now, and of how far the member has applied."""
+        """Record the new Writes in flight, and how far the member has applied its log."""
         for ready in effects:
             if (write := ready.write) is not None:
                 self.pending.append(write)
@@ -224,7 +223,7 @@ class MemberRecord:
                 self.applied = max(self.applied, entry.index)
 
     def make_durable(self, number: int, committed: PartialLog) -> bool:
-        """Let the Writes up to ``number`` reach the disk; return whether it may have lost entries by that."""
+        """Apply the Writes up to ``number`` to the disk. Return whether that may have deleted entries."""
         loses = False
         while self.pending and self.pending[0].number <= number:
             write = self.pending.popleft()
@@ -235,7 +234,7 @@ class MemberRecord:
         return loses
 
     def disk_after(self, kept: int, committed: PartialLog) -> PartialLog:
-        """Return what the disk holds if the first ``kept`` Writes under way reach it."""
+        """Return the entries on disk if the first ``kept`` Writes in flight complete."""
         disk = self.disk.copy()
         for write in list(self.pending)[:kept]:
             disk = written(disk, write, committed)
@@ -243,7 +242,7 @@ class MemberRecord:
 
     @staticmethod
     def recovered_disk(started: Started, committed: PartialLog) -> PartialLog:
-        """Return what the disk holds, by what was recovered from it."""
+        """Return the entries on disk, according to the state that the member recovered."""
         disk = PartialLog()
         if started.snapshot is not None:
             disk = stood_for(started.snapshot, committed)
@@ -251,14 +250,14 @@ class MemberRecord:
         return disk
 
     def follow_log(self, log: LogView, committed: PartialLog) -> None:
-        """Copy what changed in the log since the last step."""
+        """Update the copy of the log with the changes since the last step."""
         first, last, known = log.first_index, log.last_index, self.log
         if (
             first == self._first_index
             and known.end == last >= first
             and known.ends_with(log.slice(last, last))
         ):
-            # The same end stands for all that is before it; nearly every step leaves the log so.
+            # The common case: the last entry is unchanged, so by Log Matching the whole log is.
             self.changed_from, self.truncated, self.changed, self.rebased = last + 1, False, False, False
             return
         self.rebased, self._first_index = first != self._first_index, first
@@ -269,7 +268,7 @@ class MemberRecord:
             self.changed = True
 
     def _is_as_before(self, log: LogView, base: int, last: int) -> bool:
-        """Whether the log has the same end, which stands for all that is before it."""
+        """Return whether the log has the same last entry as before, and so is unchanged."""
         known = self.log
         return (
             known.end == last > base
@@ -293,7 +292,7 @@ class MemberRecord:
         self._follow_configurations()
 
     def _agreed(self, prefix: PartialLog, same: int) -> int:
-        """Return up to where the log agrees with what was compacted; it stands for what is not known."""
+        """Return how far the log agrees with a compacted prefix. An unknown prefix replaces the log."""
         if prefix.start == len(prefix):
             self.log.begin_after(prefix.start, prefix.start_term)
             return prefix.start
@@ -316,13 +315,13 @@ class MemberRecord:
         return self.disk.holds(entry)
 
     def holds_log_up_to(self, index: int) -> bool:
-        """Whether the disk agrees with the member's own log up to ``index`` (> 0)."""
+        """Return whether the disk matches the member's in-memory log up to ``index`` (at least 1)."""
         if index <= self.log.start:
             return index <= self.disk.end
         return index <= self.log.end and self.holds(self.log[index - 1])
 
     def restart(self, started: Started, committed: PartialLog) -> None:
-        """Begin again from what was recovered; what was not durable is forgotten."""
+        """Reset to the recovered state. Writes that were not durable are lost."""
         self.surviving = (self.hard_state, self.disk) if self.disk else None
         self.hard_state, self.disk = started.hard_state, self.recovered_disk(started, committed)
         self.leads = 0
@@ -331,28 +330,28 @@ class MemberRecord:
         self.pending.clear()
 
     def forget(self, end: int) -> None:
-        """Forget the entries up to index ``end``, and the configurations before the one in force there."""
+        """Discard the entries up to index ``end``, and the configurations that were replaced by then."""
         self.log.forget(end)
         self.disk.forget(end)
         self.configurations = in_force_from(self.configurations, end)
 
 
 class Ledger:
-    """What an observer knows across members and restarts."""
+    """The observed history of all members, across restarts."""
 
     def __init__(self, window: int | None = None) -> None:
         self.window = window
         self.members: dict[int, MemberRecord] = {}
         self.entries: dict[int, dict[int, tuple[Entry, int]]] = {}  # by index, by term
         self.committed = PartialLog()
-        self.configurations: History = []  # the committed ones, by index
+        self.configurations: History = []  # the committed configurations
         self.newly_committed = 0
-        self.commits: dict[int, int] = {}  # by term: up to where a member of that term was the first to know
+        self.commits: dict[int, int] = {}  # by term: the highest index first seen committed in that term
         self.leaders: dict[int, int] = {}
         self.votes: dict[tuple[int, int], int] = {}
         self.read_floors: dict[tuple[int, int], int] = {}
         self.reads_forgotten = False
-        self.losses = 0  # how often some disk may have lost entries, or came to be known
+        self.losses = 0  # counts the times a disk may have lost entries or was first seen
 
     def adopt(
         self,
@@ -361,7 +360,7 @@ class Ledger:
         entries: Sequence[Entry],
         snapshot: Snapshot | None = None,
     ) -> None:
-        """Take a member's disk as given (a log made by hand, or known from elsewhere)."""
+        """Accept a member's disk without checking its history, such as a log set up by a test."""
         record = self.members[node_id] = MemberRecord()
         self.losses += 1
         record.hard_state = hard_state
@@ -373,7 +372,7 @@ class Ledger:
         self._enter(record.log, 1)
 
     def crashed(self, node_id: int, *, kept: int = 0) -> None:
-        """Take note of a crash; the first ``kept`` Writes under way had reached the disk."""
+        """Record a crash in which the first ``kept`` Writes in flight had reached the disk."""
         record = self.members[node_id]
         self.losses += 1
         if kept:
@@ -381,15 +380,15 @@ class Ledger:
         record.pending.clear()
         record.leads = 0
         for entry in record.log[len(record.disk) :]:
-            # A lone member's entries of a term that is not durable yet: nobody was told of either, so
-            # the term may be used again, for other entries.
+            # A single voter can append entries in a term that is not durable yet. No other member saw the
+            # term or the entries, so the term may be reused for different entries.
             if entry.term > record.hard_state.term:
                 self.entries.get(entry.index, {}).pop(entry.term, None)
 
     def rolled_back(self, node_id: int, earlier: DiskState) -> None:
-        """Take note that a member that is down has an earlier copy of its disk again.
+        """Record that a stopped member's disk was replaced with an earlier copy.
 
-        Until another member learns of the restart, its match index describes the disk that was replaced.
+        Until another member learns of the restart, its matchIndex describes the disk that was replaced.
         """
         record = self.members[node_id]
         for other in self.members.values():
@@ -400,10 +399,10 @@ class Ledger:
         self.losses += 1
 
     def recovered(self, node_id: int, started: Started) -> None:
-        """Take note of a crash of which nobody saw how much was kept: find out from what was recovered.
+        """Record an unobserved crash, inferring from the recovered state which Writes had completed.
 
-        The disk keeps a prefix of the Writes under way; a term and a vote may have gone ahead of entries for
-        which there was no room.
+        The disk holds a prefix of the Writes in flight. On a full disk, the term and vote may have been
+        stored ahead of the entries.
         """
         record = self.members[node_id]
         states = [write.hard_state for write in record.pending if write.hard_state is not None]
@@ -418,7 +417,7 @@ class Ledger:
         self.crashed(node_id)
 
     def record(self, step: Step) -> None:
-        """Take in one step, before the rules look at it. What was known first is kept."""
+        """Add a step, before the invariants are checked. On a conflict, the earlier observation is kept."""
         node_id, _, event, after, effects, sent = step
         if (member := self.members.get(node_id)) is None:
             member = self.members[node_id] = MemberRecord()
@@ -461,11 +460,11 @@ class Ledger:
             self.commits[status.term] = self.committed.end
 
     def committed_before(self, term: int) -> int:
-        """Return up to which index entries were committed in terms before ``term``."""
+        """Return the highest index that was committed in a term before ``term``."""
         return max((end for since, end in self.commits.items() if since < term), default=0)
 
     def forget(self) -> None:
-        """Forget what is older than the window; some entries at a time, as that costs a look at all."""
+        """Discard history older than the window. This scans everything, so it is done in batches."""
         if self.window is None:
             return
         first = self.committed.start
@@ -483,7 +482,7 @@ class Ledger:
             keep_newest(one, self.window)
 
     def configuration_at(self, index: int) -> Configuration:
-        """Return the configuration after the committed entry at ``index``."""
+        """Return the latest committed configuration at or before ``index``."""
         fitting = (one for since, one in reversed(self.configurations) if since <= index)
         return next(fitting, Configuration(()))
 
@@ -501,7 +500,7 @@ class Ledger:
 
 
 def written(disk: PartialLog, write: Write, committed: PartialLog) -> PartialLog:
-    """Return a disk after a Write; ``disk`` itself may be changed."""
+    """Return the entries on disk after a Write. May modify ``disk``."""
     if write.snapshot is not None:
         disk = stood_for(write.snapshot, committed)
     if write.truncate_from:
@@ -511,32 +510,32 @@ def written(disk: PartialLog, write: Write, committed: PartialLog) -> PartialLog
 
 
 def stood_for(snapshot: Snapshot, committed: PartialLog) -> PartialLog:
-    """Return the log that a snapshot stands for; what is not known of it counts as forgotten."""
+    """Return the entries that a snapshot covers. Those that were not observed count as discarded."""
     if len(committed) < snapshot.index or committed.start >= snapshot.index:
         return PartialLog((), snapshot.index, snapshot.term)
     return PartialLog(committed[: snapshot.index], committed.start, committed.start_term)
 
 
 def in_force_from(configurations: History, index: int) -> History:
-    """Return the configurations after ``index``, and the one in force there."""
+    """Return the configuration that is active at ``index``, and all later ones."""
     earlier = [since for since, _ in configurations if since <= index]
     return [one for one in configurations if not earlier or one[0] >= earlier[-1]]
 
 
 def keep_newest(known: dict[Any, Any], size: int) -> None:
-    """Leave the ``size`` keys that came last."""
+    """Delete all but the ``size`` most recently inserted keys."""
     while len(known) > size:
         del known[next(iter(known))]
 
 
 def configurations_in(entries: Sequence[Entry]) -> History:
-    """Return the configurations that ``entries`` bring, by index."""
+    """Return the configurations in ``entries``, each with its index."""
     change = EntryKind.CONFIGURATION
     return [(entry.index, decode_configuration(entry.data)[0]) for entry in entries if entry.kind == change]
 
 
 def vote_in(message: Message) -> int:
-    """Return for whom ``message`` says its sender has voted in its term, or NO_NODE."""
+    """Return the candidate that ``message`` shows its sender to have voted for, or NO_NODE."""
     match message:
         case RequestVote():
             return message.source

@@ -1,6 +1,6 @@
-"""A log whose beginning may be forgotten, for who watches a member for long.
+"""A log whose prefix can be discarded, so that a long-running observer needs bounded memory.
 
-What is forgotten counts as held: it was committed, durable and applied, and the rules had seen it.
+Discarded entries count as present: they were committed, durable and applied, and had already been checked.
 """
 
 from collections.abc import Iterable, Sequence
@@ -10,10 +10,10 @@ from raftkv.raft.types import Entry
 
 
 class PartialLog:
-    """Entries by position (the entry with index 1 at 0); those before ``start`` are forgotten.
+    """Entries by position (index 1 is at position 0). Those before ``start`` have been discarded.
 
-    Positions count from the beginning of the whole log. A slice leaves out what is forgotten; to ask for one
-    entry there raises IndexError. Of the last forgotten entry the term is kept, for rules about neighbours.
+    Positions count from the beginning of the whole log. A slice omits discarded entries, and indexing one
+    raises IndexError. The term of the last discarded entry is kept, for invariants about adjacent entries.
     """
 
     __slots__ = ("_kept", "end", "start", "start_term")
@@ -22,7 +22,7 @@ class PartialLog:
         self._kept = list(entries)
         self.start = start
         self.start_term = start_term
-        self.end = start + len(self._kept)  # the length: asked for so often that it is kept at hand
+        self.end = start + len(self._kept)  # the length, cached because it is read so often
 
     def __len__(self) -> int:
         return self.end
@@ -43,7 +43,7 @@ class PartialLog:
         return self._kept[position - self.start]
 
     def __eq__(self, other: object) -> bool:
-        """Whether both have the same length, and the same entries as far as both know them."""
+        """Compare the lengths, and the entries that neither log has discarded."""
         if isinstance(other, list):
             other = PartialLog(other)
         if not isinstance(other, PartialLog):
@@ -57,7 +57,7 @@ class PartialLog:
         return f"PartialLog({self._kept}, {self.start}, {self.start_term})"
 
     def term_before(self, position: int) -> int:
-        """Return the term of the entry before ``position``, 0 for none."""
+        """Return the term of the entry before ``position``, or 0 if there is none."""
         if position <= self.start:
             return self.start_term
         return self._kept[position - self.start - 1].term
@@ -68,27 +68,27 @@ class PartialLog:
         return position < 0 or (entry.index <= self.end and self._kept[position] == entry)
 
     def ends_with(self, entries: Sequence[Entry]) -> bool:
-        """Whether the last entry that is known is the last one of ``entries``."""
+        """Return whether this log and ``entries`` have the same last entry."""
         return bool(self._kept and entries) and self._kept[-1] == entries[-1]
 
     def replace(self, position: int, entries: Iterable[Entry]) -> None:
-        """Put ``entries`` in place of all from ``position`` on."""
+        """Replace everything from ``position`` on with ``entries``."""
         if position < self.start:
             self.start, self.start_term = position, 0
         self._kept[position - self.start :] = entries
         self.end = self.start + len(self._kept)
 
     def begin_after(self, position: int, term: int) -> None:
-        """Forget the whole log: it stands for ``position`` entries, the last one of ``term``."""
+        """Reset to a log of ``position`` discarded entries, the last of which has ``term``."""
         self._kept, self.start, self.start_term = [], position, term
         self.end = position
 
     def copy(self) -> "PartialLog":
-        """Return a log of its own with the same entries."""
+        """Return an independent copy."""
         return PartialLog(self._kept, self.start, self.start_term)
 
     def forget(self, position: int) -> None:
-        """Forget the entries before ``position``, as far as there are any."""
+        """Discard the entries before ``position``."""
         count = min(position - self.start, len(self._kept))
         if count > 0:
             self.start_term = self._kept[count - 1].term

@@ -1,12 +1,21 @@
-"""The safety rules of Raft as data, checked from outside after every step of a member.
+"""The safety invariants of Raft, checked from outside after every step of a member.
 
-A rule is a section of the thesis, a sentence (its docstring), and a function of (step, ledger) that
-returns what is wrong, or None. The contract alone is used, so the rules hold for any core. Those with
-``whole_cluster`` need an observer who sees every member; one who sees a single live member leaves them
-out.
+An invariant (a ``Rule``) is a function of a step and the ledger that describes a violation or returns None.
+Its docstring states it in one sentence, which is shown to students. The five properties of the paper's Figure
+3 (thesis Figure 3.2) are:
+
+- Election Safety: ``one_leader_a_term``
+- Leader Append-Only: ``leader_appends_only``
+- Log Matching: ``log_matching``
+- Leader Completeness: ``leader_completeness``
+- State Machine Safety: ``committed_is_the_same``
+
+The other invariants check the mechanisms behind these five, and so catch a bug closer to its cause. All use
+only the ``Consensus`` interface, so they apply to any core. Those marked ``whole_cluster`` need an observer
+that sees every member, and are skipped on a single live member.
 """
 
-# ruff: noqa: D401 (the docstring of a rule states the rule)
+# ruff: noqa: D401 (the docstring of an invariant states the invariant)
 
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
@@ -44,16 +53,31 @@ from raftkv.raft.messages import (
     RequestVote,
 )
 from raftkv.raft.quorum import majority
-from raftkv.raft.types import NO_NODE, Configuration, Role
+from raftkv.raft.types import NO_NODE, Configuration, Entry, Role
 from raftkv.text.values import plain
 
 Check = Callable[[Step, Ledger], str | None]
 
+PAPER_SECTIONS = {
+    "figure 3.1": "Figure 2",
+    "§3.3": "§5.1",
+    "§3.4": "§5.2",
+    "§3.5": "§5.3",
+    "§3.6.1": "§5.4.1",
+    "§3.6.2": "§5.4.2",
+    "§3.6.3": "§5.4.3",
+    "§3.8": "Figure 2",
+    "§4.2.2": "§6",
+    "§5.1": "§7",
+    "§6.4": "§8",
+}
+"""The place in the paper for a section of the thesis. PreVote and some other topics are only in the thesis."""
+
 
 class Rule(NamedTuple):
-    """A sentence of the thesis that can be checked.
+    """An invariant: its name, its section of the thesis, its statement and its check.
 
-    ``concerns``: the aspects of a step (``raftkv.lab.invariants.triggers``) without which it has nothing to say.
+    ``concerns`` is the mask of triggers (see ``triggers``) after which it must be checked.
     """
 
     name: str
@@ -63,20 +87,26 @@ class Rule(NamedTuple):
     check: Check
     concerns: int
 
+    @property
+    def citation(self) -> str:
+        """Where to read about the invariant, e.g. ``paper §5.2, thesis §3.4``."""
+        paper = PAPER_SECTIONS.get(self.section)
+        return f"paper {paper}, thesis {self.section}" if paper else f"thesis {self.section}"
+
 
 class Violation(NamedTuple):
-    """A rule that a step broke."""
+    """A violation of an invariant by one member."""
 
     rule: Rule
     node_id: int
     detail: str
 
     def __str__(self) -> str:
-        return f"{self.rule.section}: {self.rule.text} Member {self.node_id}: {self.detail}"
+        return f"{self.rule.citation}: {self.rule.text} Member {self.node_id}: {self.detail}"
 
 
 class RuleViolated(AssertionError):
-    """Raised by ``Observer``; ``violation`` says which rule."""
+    """Raised by ``Observer`` when an invariant is violated."""
 
     def __init__(self, violation: Violation) -> None:
         super().__init__(str(violation))
@@ -84,35 +114,45 @@ class RuleViolated(AssertionError):
 
 
 def rule(section: str, concerns: int, *, whole_cluster: bool = False) -> Callable[[Check], Rule]:
-    """Make a rule of a function that returns what is wrong, or None; its docstring is the sentence."""
+    """Return a decorator that turns a check into a ``Rule``. The check's docstring is its statement."""
 
     def make(check: Check) -> Rule:
-        assert check.__doc__ is not None, f"{check} states no rule"
+        assert check.__doc__ is not None, f"{check} has no docstring"
         return Rule(check.__name__, section, check.__doc__, whole_cluster, check, concerns)
 
     return make
 
 
+def _named(entry: Entry) -> str:
+    return f"entry {entry.index} of term {entry.term}"
+
+
+def _committed_at(ledger: Ledger, index: int) -> str:
+    """Describe what is committed at ``index``, for a message about a conflict with it."""
+    known = ledger.committed[index - 1 : index]
+    return f"a different {_named(known[0])} is committed" if known else f"entry {index} is not committed"
+
+
 @rule("§3.3", VOTE)
 def term_grows(step: Step, ledger: Ledger) -> str | None:
-    """A member's term never goes back."""
+    """A member's currentTerm never decreases."""
     if step.before is not None and step.after.term < step.before.term:
-        return f"term {step.before.term}, then {step.after.term}"
+        return f"currentTerm went from {step.before.term} back to {step.after.term}"
     return None
 
 
 @rule("§3.4", VOTE)
 def vote_stays(step: Step, ledger: Ledger) -> str | None:
-    """A vote once given in a term stays."""
+    """Once set, votedFor does not change within a term."""
     before, after = step.before, step.after
     if before is None or before.term != after.term or before.vote in (NO_NODE, after.vote):
         return None
-    return f"voted for {before.vote}, then for {after.vote} in term {after.term}"
+    return f"votedFor changed from {before.vote} to {after.vote} in term {after.term}"
 
 
 @rule("§3.4", SENT_VOTE)
 def one_vote_a_term(step: Step, ledger: Ledger) -> str | None:
-    """A member votes for at most one candidate in a term, restarts included."""
+    """A member votes for at most one candidate per term, even across restarts."""
     for message in step.sent:
         candidate = vote_in(message)
         known = ledger.votes.get((message.source, message.term), candidate)
@@ -123,7 +163,7 @@ def one_vote_a_term(step: Step, ledger: Ledger) -> str | None:
 
 @rule("§3.6.1", VOTE)
 def vote_for_up_to_date_log(step: Step, ledger: Ledger) -> str | None:
-    """A vote goes only to a candidate whose log is at least as up to date."""
+    """Election restriction: a vote goes only to a candidate whose log is at least as up-to-date."""
     if not isinstance(step.event, Received) or not isinstance(step.event.message, RequestVote):
         return None
     asked, before = step.event.message, step.before
@@ -131,84 +171,90 @@ def vote_for_up_to_date_log(step: Step, ledger: Ledger) -> str | None:
     log = ledger.members[step.node_id].log
     own = log.term_before(len(log)), len(log)
     if fresh and step.after.vote == asked.source and (asked.last_log_term, asked.last_log_index) < own:
-        return f"own log ends at {own}, the candidate's at {asked.last_log_term, asked.last_log_index}"
+        return (
+            f"voted for a candidate whose last (term, index) is {asked.last_log_term, asked.last_log_index}, "
+            f"although its own is {own}"
+        )
     return None
 
 
 @rule("§9.6", VOTE)
 def pre_vote_changes_nothing(step: Step, ledger: Ledger) -> str | None:
-    """A request for a pre-vote changes neither term nor vote."""
+    """A PreVote request changes neither currentTerm nor votedFor."""
     if step.before is None or not isinstance(step.event, Received):
         return None
     before, after = step.before, step.after
     if isinstance(step.event.message, RequestPreVote) and before[2:4] != after[2:4]:
-        return f"(term, vote) {before[2:4]} became {after[2:4]}"
+        return f"(currentTerm, votedFor) changed from {before[2:4]} to {after[2:4]}"
     return None
 
 
 @rule("§3.4", ELECTED)
 def one_leader_a_term(step: Step, ledger: Ledger) -> str | None:
-    """Election safety: at most one leader in a term."""
+    """Election Safety: at most one leader is elected in a term."""
     if step.after.role is Role.LEADER and ledger.leaders[step.after.term] != step.node_id:
-        return f"member {ledger.leaders[step.after.term]} leads term {step.after.term} too"
+        return f"member {ledger.leaders[step.after.term]} was already elected in term {step.after.term}"
     return None
 
 
 @rule("§3.4", ELECTED, whole_cluster=True)
 def leader_has_majority(step: Step, ledger: Ledger) -> str | None:
-    """A leader has the votes of a majority."""
+    """A candidate becomes leader only with votes from a majority."""
     if not step.begins_to_lead:
         return None
     voters, term = step.after.configuration.voters, step.after.term
     votes = [v for v in voters if v == step.node_id or ledger.votes.get((v, term)) == step.node_id]
     if len(votes) < majority(voters):
-        return f"leads term {term} with the votes of {votes} only"
+        return f"became leader of term {term} with votes from only {votes}"
     return None
 
 
 @rule("§3.5", LOG)
 def leader_appends_only(step: Step, ledger: Ledger) -> str | None:
-    """Leader append-only: a leader neither overwrites nor deletes entries of its log."""
+    """Leader Append-Only: a leader never overwrites or deletes entries in its log."""
     member = ledger.members[step.node_id]
     if step.goes_on_leading and member.truncated:
-        return f"entry {member.changed_from} was replaced"
+        return f"the leader overwrote or deleted entry {member.changed_from}"
     return None
 
 
 @rule("§3.5", LOG)
 def leader_uses_own_term(step: Step, ledger: Ledger) -> str | None:
-    """A leader's new entries carry its term."""
+    """A leader gives its currentTerm to every entry that it appends."""
     member = ledger.members[step.node_id]
     new = member.log[member.changed_from - 1 :] if step.goes_on_leading else []
     wrong = [entry.index for entry in new if entry.term != step.after.term]
-    return f"entries {wrong} are of another term than {step.after.term}" if wrong else None
+    return f"the new entries {wrong} do not have the leader's term {step.after.term}" if wrong else None
 
 
 @rule("§3.5", LOG)
 def log_matching(step: Step, ledger: Ledger) -> str | None:
-    """Log matching: the same index and term means the same entries up to there."""
+    """Log Matching: two logs with an entry of the same index and term are identical up to that entry."""
     member = ledger.members[step.node_id]
     for position in range(member.changed_from - 1, len(member.log)):
         entry, previous = member.log[position], member.log.term_before(position)
         if ledger.entries[entry.index][entry.term] != (entry, previous):
-            return f"entry {entry.index} of term {entry.term} differs, or what is before it"
+            return f"entry {entry.index} of term {entry.term}, or the one before it, differs in another log"
     return None
 
 
 @rule("§3.5", LOG)
 def log_is_ordered(step: Step, ledger: Ledger) -> str | None:
-    """Indexes follow each other and terms never fall along a log."""
+    """In a log, indexes are consecutive, and terms never decrease or exceed currentTerm."""
     member = ledger.members[step.node_id]
     for position in range(member.changed_from - 1, len(member.log)):
         entry, previous = member.log[position], member.log.term_before(position)
         if entry.index != position + 1 or not previous <= entry.term <= step.after.term:
-            return f"{entry[:2]} at {position + 1}, after term {previous}, in term {step.after.term}"
+            return (
+                f"position {position + 1} holds {_named(entry)} after an entry of term {previous}, "
+                f"and currentTerm is {step.after.term}"
+            )
     return None
 
 
 @rule("§3.6.3", ELECTED | NEWS)
 def leader_completeness(step: Step, ledger: Ledger) -> str | None:
-    """Leader completeness: a leader has every entry committed in earlier terms."""
+    """Leader Completeness: a leader has every entry that was committed in an earlier term."""
     if step.begins_to_lead:
         return _lacks_committed(ledger, step.node_id)
     if ledger.newly_committed:
@@ -218,51 +264,53 @@ def leader_completeness(step: Step, ledger: Ledger) -> str | None:
 
 
 def _lacks_committed(ledger: Ledger, leader: int) -> str | None:
-    """Look for what was committed before the term of a leader, who may have come to lead after later ones."""
+    """Check a leader for the entries committed before its term. Later terms may already exist."""
     record = ledger.members[leader]
     index = ledger.committed_before(record.leads)
     known = ledger.committed[index - 1 : index] if index else []
     if known and not record.log.holds(known[0]):
-        return f"committed entry {known[0][:2]} is not in the log of leader {leader}"
+        return f"the log of leader {leader} lacks the committed {_named(known[0])}"
     return None
 
 
 @rule("figure 3.1", COMMIT | LOG)
 def commit_grows(step: Step, ledger: Ledger) -> str | None:
-    """The commit index never goes back nor past the log's end."""
+    """commitIndex never decreases and never exceeds the last log index."""
     after = step.after
     earlier = step.before.commit_index if step.before is not None else 0
     if not earlier <= after.commit_index <= after.log.last_index:
-        return f"commit {earlier}, then {after.commit_index}, the log ends at {after.log.last_index}"
+        return (
+            f"commitIndex went from {earlier} to {after.commit_index}; the log ends at {after.log.last_index}"
+        )
     return None
 
 
 @rule("§3.6.2", COMMIT)
 def commit_own_term(step: Step, ledger: Ledger) -> str | None:
-    """A leader commits by counting only entries of its own term."""
+    """A leader commits by counting replicas only for entries of its current term (Figure 8)."""
     if not step.goes_on_leading or step.before is None:
         return None
     index, log = step.after.commit_index, ledger.members[step.node_id].log
     if index > step.before.commit_index and log.term_before(index) != step.after.term:
-        return f"entry {index} of an older term was committed in term {step.after.term}"
+        return f"entry {index} is from an older term, and was committed directly in term {step.after.term}"
     return None
 
 
 @rule("§3.5", NEWS, whole_cluster=True)
 def committed_is_on_majority(step: Step, ledger: Ledger) -> str | None:
-    """What is committed is on the disks of a majority."""
+    """A committed entry is on the disks of a majority."""
     if not ledger.newly_committed or isinstance(step.event, Started):
         return None
     entry, voters = ledger.committed[-1], step.after.configuration.voters
     holders = [v for v in voters if v in ledger.members and ledger.members[v].holds(entry)]
     if len(holders) < majority(voters):
-        return f"entry {entry[:2]} is committed and on the disks of {holders} only"
+        return f"{_named(entry)} was committed while only members {holders} had it on disk"
     return None
 
 
 @rule("§3.6.3", COMMIT | HANDED)
 def committed_is_the_same(step: Step, ledger: Ledger) -> str | None:
-    """State machine safety: at an index all members have the same committed entry."""
+    """State Machine Safety: no two members commit or apply different entries at the same index."""
     log = ledger.members[step.node_id].log
     earlier = step.before.commit_index if step.before is not None else 0
     for entries in (log[earlier : step.after.commit_index], step.committed):
@@ -271,178 +319,185 @@ def committed_is_the_same(step: Step, ledger: Ledger) -> str | None:
         for entry in entries:
             known = ledger.committed[entry.index - 1 : entry.index]
             if known != [entry]:
-                return f"entry {entry[:2]}, where {[other[:2] for other in known]} is committed"
+                return f"it has {_named(entry)}, but {_committed_at(ledger, entry.index)}"
     return None
 
 
 @rule("§3.6.3", LOG)
 def committed_stays(step: Step, ledger: Ledger) -> str | None:
-    """What a member knows to be committed is never replaced in its log."""
+    """A member never overwrites or deletes an entry at or below its commitIndex."""
     member, before = ledger.members[step.node_id], step.before
     if before is not None and member.truncated and member.changed_from <= before.commit_index:
-        return f"entry {member.changed_from} was replaced, {before.commit_index} were committed"
+        return f"entry {member.changed_from} was replaced although commitIndex was {before.commit_index}"
     return None
 
 
 @rule("figure 3.1", HANDED)
 def applied_in_order(step: Step, ledger: Ledger) -> str | None:
-    """Committed entries are handed out once, in order, without a gap."""
+    """Committed entries are applied exactly once, in log order, without gaps."""
     member = ledger.members[step.node_id]
     for expected, entry in enumerate(step.committed, member.applied_before + 1):
         if entry.index != expected:
-            return f"entry {entry.index} where {expected} is due"
+            return f"entry {entry.index} was applied when entry {expected} was next"
     return None
 
 
 @rule("§3.8", HANDED)
 def applied_is_durable(step: Step, ledger: Ledger) -> str | None:
-    """An entry is handed out only when this member's own disk holds it."""
+    """A member applies an entry only after storing it on its own disk."""
     member = ledger.members[step.node_id]
     missing = [entry.index for entry in step.committed if not member.holds(entry)]
-    return f"entries {missing} are not on its disk" if missing else None
+    return f"entries {missing} were applied but are not on its disk" if missing else None
 
 
 @rule("§3.8", SENT)
 def sent_term_is_durable(step: Step, ledger: Ledger) -> str | None:
-    """No message speaks of a term that the sender's disk does not hold."""
+    """A member fsyncs its currentTerm before it sends a message with that term."""
     term = ledger.members[step.node_id].hard_state.term
     for message in step.sent:
         if message.term <= term or isinstance(message, RequestPreVote):
             continue
         if not (isinstance(message, PreVoteReply) and message.granted):
-            return f"{plain(message)} left with term {term} on disk"
+            return f"sent {plain(message)} while the term on disk was {term}"
     return None
 
 
 @rule("§3.8", SENT_VOTE)
 def sent_vote_is_durable(step: Step, ledger: Ledger) -> str | None:
-    """No vote leaves before it is on the voter's disk."""
+    """A member fsyncs votedFor before it grants a vote or asks for votes."""
     term, vote, _ = ledger.members[step.node_id].hard_state
     for message in step.sent:
         if message.term == term and vote_in(message) not in (NO_NODE, vote):
-            return f"{plain(message)} left with vote {vote} on disk"
+            return f"sent {plain(message)} while votedFor on disk was {vote}"
     return None
 
 
 @rule("§3.8", SENT_ACK)
 def acknowledged_is_durable(step: Step, ledger: Ledger) -> str | None:
-    """No acknowledgement leaves before the entries are on the sender's disk."""
+    """A follower fsyncs entries before it acknowledges them."""
     member = ledger.members[step.node_id]
     for message in step.sent:
         if not isinstance(message, AppendEntriesReply) or not message.success:
             continue
         index, term = message.index, member.hard_state.term
-        # An answer of an older term is a fact of that term; a later leader may have replaced the entry.
+        # A reply from an older term was true in that term. A later leader may have replaced the entry.
         if message.term == term and index > len(member.disk):
-            return f"acknowledged up to {index}, the disk ends at {len(member.disk)}"
+            return f"acknowledged up to index {index}, but its disk ends at {len(member.disk)}"
         if message.term == step.after.term and index and not member.holds_log_up_to(index):
-            return f"acknowledged up to {index}, the disk holds another entry there"
+            return f"acknowledged up to index {index}, but its disk has a different entry there"
     return None
 
 
 @rule("§3.8", DISK | LOG)
 def durable_claims_hold(step: Step, ledger: Ledger) -> str | None:
-    """What a member takes for durable is on its disk."""
+    """The term, vote and entries that a member reports as durable are on its disk."""
     member, after = ledger.members[step.node_id], step.after
     if (after.durable_term, after.durable_vote) != member.hard_state[:2]:
-        return f"claims {after.durable_term, after.durable_vote}, the disk holds {member.hard_state[:2]}"
+        return (
+            f"reports (term, vote) {after.durable_term, after.durable_vote} as durable, "
+            f"but its disk has {member.hard_state[:2]}"
+        )
     index = after.durable_index
     if index and not member.holds_log_up_to(index):
-        return f"claims entries up to {index}, the disk ends at {len(member.disk)}"
+        return f"reports entries up to {index} as durable, but its disk differs or ends at {len(member.disk)}"
     return None
 
 
 @rule("§3.8", WRITE | DISK)
 def writes_fit(step: Step, ledger: Ledger) -> str | None:
-    """Writes are numbered in order and leave no gap in the log."""
+    """Writes are numbered consecutively and leave no gap in the log."""
     member = ledger.members[step.node_id]
     length, number = len(member.disk), 0
     for write in member.pending:
         if number and write.number != number + 1:
-            return f"write {write.number} after {number}"
+            return f"write {write.number} follows write {number}"
         number = write.number
         if write.snapshot is not None:
             length = write.snapshot.index
         length = write.truncate_from - 1 if write.truncate_from else length
         if write.entries and write.entries[0].index != length + 1:
-            return f"write {number} puts entry {write.entries[0].index} after {length}"
+            return f"write {number} appends entry {write.entries[0].index} after entry {length}"
         length += len(write.entries)
     return None
 
 
 @rule("§3.8", START)
 def restart_recovers(step: Step, ledger: Ledger) -> str | None:
-    """A restarted member has all that its disk held."""
+    """A restarted member recovers currentTerm, votedFor and the log from its disk."""
     survived = ledger.members[step.node_id].surviving
     if not isinstance(step.event, Started) or survived is None:
         return None
     hard_state, entries = survived
     if hard_state[:2] != (step.after.term, step.after.vote):
-        return f"the disk held {hard_state[:2]}, it begins with {step.after.term, step.after.vote}"
+        return (
+            f"restarted with (term, vote) {step.after.term, step.after.vote}; its disk had {hard_state[:2]}"
+        )
     if entries != ledger.members[step.node_id].log:
-        return f"the disk held {len(entries)} entries, it begins with others"
+        return f"restarted with a log that differs from the {len(entries)} entries on its disk"
     return None
 
 
 @rule("§3.5", PEERS, whole_cluster=True)
 def match_is_durable(step: Step, ledger: Ledger) -> str | None:
-    """A match index is a fact: the peer's disk holds the leader's log up to it."""
+    """A follower's disk holds the leader's log up to that follower's matchIndex."""
     member = ledger.members[step.node_id]
     log = member.log
     for peer, progress in step.after.peers.items():
         known = ledger.members.get(peer)
         index = progress.match_index
-        # A peer in a later term may have replaced what it acknowledged; then this leader is deposed.
+        # A peer in a later term may have replaced the entries. This leader is then already deposed.
         if known is None or index == 0 or known.hard_state.term > step.after.term:
             continue
         disks = (known.disk, member.peer_disks_before_rollback.get(peer, known.disk))
         if index > log.end or not any(disk.holds(log[index - 1]) for disk in disks):
-            return f"match index {index} of member {peer}, whose disk ends at {len(known.disk)}"
+            return (
+                f"matchIndex of member {peer} is {index}, but its disk differs or ends at {len(known.disk)}"
+            )
     return None
 
 
 @rule("§3.5", ELECTED)
 def match_begins_at_zero(step: Step, ledger: Ledger) -> str | None:
-    """A new leader knows nothing of the others' logs: what they held may have been replaced since."""
+    """A new leader resets every matchIndex to 0, because followers' logs may have changed."""
     for peer, progress in step.after.peers.items() if step.begins_to_lead else ():
         if progress.match_index:
-            return f"match index {progress.match_index} of member {peer}, who has not answered yet"
+            return f"matchIndex of member {peer} is {progress.match_index} before any reply"
     return None
 
 
 @rule("§3.5", PEERS)
 def match_grows(step: Step, ledger: Ledger) -> str | None:
-    """Within a leadership a match index never goes back, and stays below the next index."""
+    """Within a term, matchIndex never decreases and stays below nextIndex."""
     before = step.before.peers if step.before is not None and step.goes_on_leading else {}
     for peer, progress in step.after.peers.items():
         if progress.match_index >= progress.next_index:
-            return f"match {progress.match_index}, next {progress.next_index} of member {peer}"
+            return f"member {peer} has matchIndex {progress.match_index} and nextIndex {progress.next_index}"
         same_start = peer in before and peer != step.restarted_peer  # a restarted peer is a new follower
         if same_start and progress.match_index < (earlier := before[peer].match_index):
-            return f"match {earlier}, then {progress.match_index} of member {peer}"
+            return f"matchIndex of member {peer} went from {earlier} back to {progress.match_index}"
     return None
 
 
 @rule("§4.1", CONFIGURATION | LOG, whole_cluster=True)
 def configuration_follows_log(step: Step, ledger: Ledger) -> str | None:
-    """The configuration in force is the last one in the log, committed or not."""
+    """A member uses the latest configuration in its log, whether or not it is committed."""
     latest = ledger.members[step.node_id].configuration
     if step.after.configuration != latest:
-        return f"{plain(step.after.configuration)} is in force, the log ends with {plain(latest)}"
+        return f"it uses {plain(step.after.configuration)}, but the latest in its log is {plain(latest)}"
     return None
 
 
 @rule("§4.1", LOG)
 def one_change_at_a_time(step: Step, ledger: Ledger) -> str | None:
-    """At most one change of the members is uncommitted, in any log."""
+    """A log holds at most one uncommitted membership change."""
     known = ledger.committed.end
     waiting = [index for index, _ in ledger.members[step.node_id].configurations if index > known]
-    return f"the changes {waiting} are not committed" if len(waiting) > 1 else None
+    return f"the changes at indexes {waiting} are all uncommitted" if len(waiting) > 1 else None
 
 
 @rule("§4.1", LOG)
 def changes_one_member(step: Step, ledger: Ledger) -> str | None:
-    """A configuration differs by at most one member from the one before, and brings no removed id back."""
+    """Consecutive configurations differ by at most one member, and a removed id is never reused."""
     history = ledger.members[step.node_id].configurations
     first = ledger.members[step.node_id].changed_from
     for position in range(len(history) - 1, 0, -1):
@@ -450,7 +505,7 @@ def changes_one_member(step: Step, ledger: Ledger) -> str | None:
         if index < first:
             break
         if detail := _wrong_change(history[position - 1][1], new):
-            return f"the change at {index} {detail}"
+            return f"the change at index {index} {detail}"
     return None
 
 
@@ -459,50 +514,50 @@ def _wrong_change(old: Configuration, new: Configuration) -> str | None:
     moved |= set(old.learners) ^ set(new.learners)
     moved |= set(old.removed) ^ set(new.removed)
     if not set(old.removed) <= set(new.removed):
-        return "forgets who was removed"
+        return "drops an id from the list of removed members"
     if back := set(new.removed) & set(new.members):
         return f"brings {sorted(back)} back"
-    return f"moves {sorted(moved)} at once" if len(moved) > 1 else None
+    return f"changes members {sorted(moved)} in one step" if len(moved) > 1 else None
 
 
 @rule("§4.1 (2015)", LOG)
 def change_waits_for_own_term(step: Step, ledger: Ledger) -> str | None:
-    """A leader changes the members only after an entry of its own term is committed."""
+    """A leader appends a membership change only after committing an entry of its own term."""
     if not step.goes_on_leading or step.before is None:
         return None
     member, commit = ledger.members[step.node_id], step.before.commit_index
     changes = [index for index, _ in member.configurations if index >= member.changed_from]
     if changes and (not commit or member.log.term_before(commit) != step.after.term):
-        return f"change {changes} in term {step.after.term}, of which nothing is committed"
+        return f"appended a change at {changes} before committing an entry of term {step.after.term}"
     return None
 
 
 @rule("§4.2.3", SENT_NOTICE, whole_cluster=True)
 def notice_is_true(step: Step, ledger: Ledger) -> str | None:
-    """Only who was removed by a committed change is told so."""
+    """A RemovedNotice is sent only to a member whose removal is committed."""
     removed = ledger.configuration_at(len(ledger.committed)).removed
     for message in step.sent:
         if isinstance(message, RemovedNotice) and message.target not in removed:
-            return f"{plain(message)}, where {removed} are removed"
+            return f"sent {plain(message)}, but the removed members are {removed}"
     return None
 
 
 @rule("§4.2.2", COMMIT | CONFIGURATION | ELECTED)
 def removed_leader_leaves(step: Step, ledger: Ledger) -> str | None:
-    """A leader that knows its own removal committed leads no more."""
+    """A leader steps down once it knows that its own removal is committed."""
     after = step.after
     if after.node_id in after.configuration.voters or after.role is not Role.LEADER:
         return None
     if after.configuration_index > after.commit_index:
         return None
     if after.node_id in after.configuration.learners and after.log.term(after.commit_index) != after.term:
-        return None  # a learner that stood in leads until an entry of its term is committed
-    return f"leads term {after.term}, and entry {after.configuration_index}, committed, removed it"
+        return None  # a learner that campaigned leads until an entry of its term is committed
+    return f"still leads term {after.term} although its removal at {after.configuration_index} is committed"
 
 
 @rule("§3.10", LOG)
 def moving_leader_appends_nothing(step: Step, ledger: Ledger) -> str | None:
-    """While leadership moves, the leader takes no new entries."""
+    """A leader appends no entries during a leadership transfer."""
     member, before = ledger.members[step.node_id], step.before
     moves = before is not None and NO_NODE not in (before.transferee, step.after.transferee)
     if moves and step.goes_on_leading and member.changed_from <= len(member.log):
@@ -512,43 +567,43 @@ def moving_leader_appends_nothing(step: Step, ledger: Ledger) -> str | None:
 
 @rule("§5.1", BASE | SENT_SNAPSHOT | INSTALL, whole_cluster=True)
 def snapshot_is_committed_prefix(step: Step, ledger: Ledger) -> str | None:
-    """A snapshot stands for a committed prefix, and names the configuration at its end."""
+    """A snapshot covers only committed entries, and holds the configuration at its last index."""
     sent = [message.snapshot for message in step.sent if isinstance(message, InstallSnapshot)]
     known = step.before.snapshot if step.before is not None else None
     fresh = step.after.snapshot if step.after.snapshot != known else None
     for snapshot in filter(None, (fresh, step.installed, *sent)):
         end = ledger.committed[snapshot.index - 1 : snapshot.index]
         if not end or end[0].term != snapshot.term:
-            return f"{plain(snapshot)}, where {[entry[:2] for entry in end]} is committed"
+            return f"it has {plain(snapshot)}, but {_committed_at(ledger, snapshot.index)}"
         if snapshot.configuration != ledger.configuration_at(snapshot.index):
-            return f"{plain(snapshot)}, where {plain(ledger.configuration_at(snapshot.index))} was in force"
+            return f"it has {plain(snapshot)}; expected {plain(ledger.configuration_at(snapshot.index))}"
     return None
 
 
 @rule("§5.1", BASE)
 def snapshot_covers_the_gap(step: Step, ledger: Ledger) -> str | None:
-    """What the log no longer holds is in the snapshot, and the snapshot never gets older."""
+    """Every compacted entry is covered by the snapshot, and the snapshot's index never decreases."""
     snapshot = step.after.snapshot
     index = snapshot.index if snapshot is not None else 0
     if step.after.log.first_index > index + 1:
-        return f"the log begins at {step.after.log.first_index}, the snapshot ends at {index}"
+        return f"the log begins at {step.after.log.first_index}, but the snapshot ends at {index}"
     if step.before is not None and step.before.snapshot is not None and step.before.snapshot.index > index:
-        return f"snapshot {step.before.snapshot.index}, then {index}"
+        return f"the snapshot index went from {step.before.snapshot.index} back to {index}"
     return None
 
 
 @rule("§6.4", READS)
 def read_is_fresh(step: Step, ledger: Ledger) -> str | None:
-    """A read is served at an index that covers all that was committed when it was asked."""
+    """A read index covers every entry that was committed before the read was requested."""
     for ready in step.effects:
         for context, index in ready.reads:
             floor = ledger.read_floors.get((step.node_id, context))
             if floor is None and ledger.reads_forgotten:
                 continue
             if floor is None:
-                return f"nobody asked for read {context}"
+                return f"read {context} was released but never requested"
             if index < floor:
-                return f"read {context} at {index}; {floor} was committed when it was asked"
+                return f"read {context} got index {index}, but {floor} was committed before the request"
     return None
 
 
@@ -592,14 +647,14 @@ RULES: tuple[Rule, ...] = (
     snapshot_covers_the_gap,
     read_is_fresh,
 )
-"""All rules, in the order in which a broken one is named first."""
+"""All invariants. If a step violates several, the first in this order is reported."""
 
 
 class Observer:
-    """Checks each step against the rules and keeps the ledger.
+    """Records each step in a ``Ledger`` and checks the invariants.
 
-    With a ``window`` the ledger stays bounded: see there. ``every_rule`` asks also those rules that a step
-    does not concern, to show that they never have anything to say.
+    ``window`` bounds the ledger's memory. ``every_rule`` ignores the triggers and checks every invariant
+    after every step, to test the triggers.
     """
 
     def __init__(
@@ -611,7 +666,7 @@ class Observer:
         self._concerned: dict[int, tuple[Rule, ...]] = {}
 
     def observe(self, step: Step) -> None:
-        """Take in a step; raises RuleViolated for the first rule it breaks."""
+        """Record a step, and raise RuleViolated for the first invariant that it violates."""
         ledger = self.ledger
         ledger.record(step)
         aspects = ALL if self._every_rule else aspects_of(step, ledger.members[step.node_id], ledger)
@@ -624,7 +679,7 @@ class Observer:
             ledger.forget()
 
     def _concerned_by(self, aspects: int) -> tuple[Rule, ...]:
-        """Return the rules that look at one of the aspects, in order."""
+        """Return the invariants that have one of these triggers, in order, and cache the result."""
         concerned = tuple(one for one in self.rules if one.concerns & aspects)
         self._concerned[aspects] = concerned
         return concerned

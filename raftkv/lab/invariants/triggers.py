@@ -1,9 +1,9 @@
-"""What a step touched, so that only the rules that this concerns need to be asked.
+"""Triggers: flags for what a step changed, so that only the relevant invariants are checked.
 
-A rule is a function of a step and the ledger. Most steps touch next to nothing: a tick of a follower, a
-heartbeat. A rule that looks at, say, the messages that left has nothing to say about a step that sent
-none. So each rule names the aspects it looks at, and is asked when a step has one of them. That this leaves
-nothing unseen is what ``Observer(..., every_rule=True)`` is for: it asks all, always.
+Most steps, such as a follower's tick or a heartbeat, change almost nothing. An invariant about sent messages,
+for example, cannot be violated by a step that sent none. Each invariant therefore lists its triggers, and is
+checked only after a step that sets one of them. ``Observer(..., every_rule=True)`` checks everything after
+every step; the tests use it to show that the triggers miss nothing.
 """
 
 from typing import Final
@@ -21,61 +21,61 @@ from raftkv.raft.ready import Ready
 from raftkv.raft.types import Role, Status
 
 VOTE: Final = 1 << 0
-"""The term or the vote is another one."""
+"""The term or the vote changed."""
 
 INSTALL: Final = 1 << 1
-"""A snapshot is to take the place of the state machine."""
+"""A snapshot replaces the state machine."""
 
 ELECTED: Final = 1 << 2
-"""The step made a leader of the member."""
+"""The member became leader."""
 
 LOG: Final = 1 << 3
-"""Entries were appended to the log, or replaced or taken off it."""
+"""Entries were appended, replaced or deleted."""
 
 BASE: Final = 1 << 4
-"""The log begins elsewhere, or the snapshot is another one."""
+"""The log's first index or the snapshot changed."""
 
 COMMIT: Final = 1 << 5
-"""The member's commit index is another one."""
+"""The member's commit index changed."""
 
 NEWS: Final = 1 << 6
-"""An entry is committed of which no member knew that."""
+"""An entry was committed that no member had known to be committed."""
 
 DISK: Final = 1 << 7
-"""What is on the member's disk, or what it takes for durable, is something else."""
+"""The member's disk changed, or the state that the member regards as durable."""
 
 PEERS: Final = 1 << 8
-"""What the member knows of its peers is something else, or what they hold may be."""
+"""The leader's replication state changed, or a peer's disk may have."""
 
 CONFIGURATION: Final = 1 << 9
-"""Another configuration is in force."""
+"""The active configuration changed."""
 
 SENT: Final = 1 << 10
-"""Messages left."""
+"""A message was sent."""
 
 SENT_VOTE: Final = 1 << 11
-"""A message left that tells of a vote."""
+"""A RequestVote or its reply was sent."""
 
 SENT_ACK: Final = 1 << 12
-"""An answer to AppendEntries left."""
+"""An AppendEntriesReply was sent."""
 
 SENT_SNAPSHOT: Final = 1 << 13
-"""The offer of a snapshot left."""
+"""An InstallSnapshot was sent."""
 
 SENT_NOTICE: Final = 1 << 14
-"""Somebody was told that it was removed."""
+"""A RemovedNotice was sent."""
 
 WRITE: Final = 1 << 15
-"""There is something to write."""
+"""The core returned a Write."""
 
 HANDED: Final = 1 << 16
-"""Entries were handed out to be applied."""
+"""The core returned committed entries to apply."""
 
 READS: Final = 1 << 17
-"""Reads may be served."""
+"""The core released reads."""
 
 START: Final = 1 << 18
-"""The member came up."""
+"""The member started."""
 
 ALL: Final = (1 << 19) - 1
 
@@ -89,14 +89,14 @@ _OF_MESSAGES: Final[dict[type, int]] = {
 
 
 def aspects_of(step: Step, member: MemberRecord, ledger: Ledger) -> int:
-    """Return what a step touched that ``ledger`` has taken in just now; all of it for a start."""
+    """Return the triggers of the step that ``ledger`` has just recorded. A start sets all of them."""
     _, before, event, after, effects, sent = step
     if before is None:
         return ALL
     found = 0 if before == after else _differences(before, after)
     if effects or sent:
         found |= _effects(effects, sent)
-    if member.leads and member.leads != member.led:  # also where no step saw it begin, as in ``applied``
+    if member.leads and member.leads != member.led:  # also if no step showed it, as in ``applied``
         found |= ELECTED
     if member.changed:
         found |= LOG
@@ -112,7 +112,7 @@ def aspects_of(step: Step, member: MemberRecord, ledger: Ledger) -> int:
 
 
 def _effects(effects: tuple[Ready, ...], sent: tuple[Message, ...]) -> int:
-    """Return the aspects of what went out."""
+    """Return the triggers set by a step's output."""
     found = 0
     for message in sent:
         found |= _OF_MESSAGES.get(type(message), SENT)
@@ -127,7 +127,7 @@ def _effects(effects: tuple[Ready, ...], sent: tuple[Message, ...]) -> int:
 
 
 def _differences(before: Status, after: Status) -> int:
-    """Return the aspects in which two views of a member differ."""
+    """Return the triggers set by the difference between two statuses."""
     found = 0
     if before.term != after.term or before.vote != after.vote:
         found |= VOTE

@@ -1,1 +1,1 @@
-"""Bare cores driven by hand: scenarios as text, and random ones, for tests and exercises."""
+"""Bare Raft cores driven step by step, from scripts or random schedules, like etcd's ``rafttest``."""

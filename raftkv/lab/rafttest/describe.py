@@ -1,4 +1,7 @@
-"""Members, entries, messages and events in one readable line each: the language of the scenarios."""
+"""One-line descriptions of members, entries, messages and events, as they appear in a script's output.
+
+The wording is a stable format: the ``expect`` lines in an exercise's ``cases.txt`` match against it.
+"""
 
 from collections.abc import Sequence
 
@@ -34,7 +37,7 @@ from raftkv.trace import Event, LeaderChanged, LogTruncated, RoleChanged, VoteCa
 
 
 def name(node_id: int) -> str:
-    """Return ``n1`` for member 1, and ``nobody`` for none."""
+    """Return ``n1`` for member 1, and ``nobody`` for NO_NODE."""
     return f"n{node_id}" if node_id != NO_NODE else "nobody"
 
 
@@ -55,7 +58,7 @@ def describe_snapshot(snapshot: Snapshot) -> str:
 
 
 def describe_entry(entry: Entry) -> str:
-    """Return an entry as ``index:term`` and what it holds, e.g. ``4:2 x``."""
+    """Return an entry as ``index:term`` and its contents, e.g. ``4:2 x``."""
     kind = EntryKind(entry.kind)
     content = entry.data[:12].decode(errors="replace") if kind is EntryKind.COMMAND else kind.name.lower()
     if kind is EntryKind.CONFIGURATION and entry.index > 1:
@@ -66,7 +69,7 @@ def describe_entry(entry: Entry) -> str:
 
 
 def describe_entries(entries: Sequence[Entry]) -> str:
-    """Return entries in brackets, the middle of a long row left out."""
+    """Return entries in brackets, omitting the middle of a long list."""
     shown = [describe_entry(entry) for entry in entries]
     if len(shown) > 6:
         shown = [*shown[:3], "...", *shown[-2:]]
@@ -74,7 +77,7 @@ def describe_entries(entries: Sequence[Entry]) -> str:
 
 
 def describe_message(message: Message) -> str:
-    """Return e.g. ``n1 -> n2 RequestVote term 2, last 1:1`` (places in the log as ``index:term``)."""
+    """Return e.g. ``n1 -> n2 RequestVote term 2, last 1:1``. Log positions are ``index:term``."""
     kind = type(message).__name__
     return f"{name(message.source)} -> {name(message.target)} {kind} {_describe_content(message)}"
 
@@ -110,7 +113,7 @@ def _describe_content(message: Message) -> str:  # noqa: C901 (a flat table)
 
 
 def describe_event(node_id: int, event: Event) -> str:
-    """Return what happened at a member, e.g. ``n2 becomes leader of term 3``."""
+    """Describe an event at a member, e.g. ``n2 becomes leader of term 3``."""
     member = name(node_id)
     match event:
         case RoleChanged(role="leader"):
@@ -131,7 +134,7 @@ def describe_event(node_id: int, event: Event) -> str:
 
 
 def describe_write(node_id: int, write: Write) -> str:
-    """Return what a Write stores, e.g. ``n1 writes #2: term 3 vote n1, entries [2:3 noop]``."""
+    """Describe a Write, e.g. ``n1 writes #2: term 3 vote n1, entries [2:3 noop]``."""
     parts = []
     if write.hard_state is not None:
         parts.append(f"term {write.hard_state.term} vote {name(write.hard_state.vote)}")
@@ -145,7 +148,7 @@ def describe_write(node_id: int, write: Write) -> str:
 
 
 def describe_status(status: Status) -> str:
-    """Return one line about a member: role, term, log as a row of terms, frontiers."""
+    """Describe a member: its role, its term, the terms in its log, and its durable and commit indexes."""
     who = f"{name(status.node_id)} {status.role.value} in term {status.term}"
     if status.role is not Role.LEADER:
         who += f" of {name(status.leader)}"

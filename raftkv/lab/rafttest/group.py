@@ -1,13 +1,13 @@
-"""A group of cores under a hand-driven network and hand-driven disks: nothing happens by itself.
+"""A test cluster of bare cores, whose network, disks and clocks advance only on command.
 
-Each member's ``Ready`` is carried out exactly as a host must: messages at once, ``Write.after`` only once
-the Write is durable, committed entries applied in order. A Write becomes durable when ``persist`` says
-so (at once with ``instant_disks``); a crash loses what is not. Messages wait in one queue a link until
-they are delivered, dropped or copied. After every step all rules of ``raftkv.lab.invariants.rules`` are checked.
+``Group`` is the host of every core and follows the contract exactly. It sends ``Ready.messages`` immediately,
+sends ``Write.after`` once the Write is durable, and applies committed entries in order. A Write becomes
+durable when ``persist`` is called, or immediately with ``instant_disks``; a crash loses the others. Each link
+has a queue in which messages wait until they are delivered, dropped or duplicated. A snapshot's file is
+modelled as the list of entries that it covers, and arrives with its InstallSnapshot.
 
-A snapshot's file is the list of the entries it stands for, and comes with its InstallSnapshot.
-
-Works with anything that fulfils ``raftkv.raft.Consensus`` and is built like ``make_core``.
+The invariants of ``raftkv.lab.invariants`` are checked after every step. Any core works that implements
+``raftkv.raft.Consensus`` and is constructed like ``make_core``.
 """
 
 from collections import defaultdict, deque
@@ -68,16 +68,16 @@ from raftkv.trace import Emit, LeaderChanged
 ELECTION_TICKS = 10
 
 MAX_READY = 1000
-"""Results of ``ready`` after one call, beyond which a core counts as never running out of effects."""
+"""Maximum number of Readys after one call. A core that returns more fails the test as an endless loop."""
 
 Link = tuple[int, int]
 Narrate = Callable[[str], None]
 
 
 class CoreMaker(Protocol):
-    """Builds a core from what the disk held: ``make_core``, or a class of the same signature.
+    """Factory that creates a core from its disk state: ``make_core``, or a class with that signature.
 
-    ``snapshot`` and ``lease_reads`` are passed only where there is something to pass.
+    ``snapshot`` and ``lease_reads`` are passed only when they are set.
     """
 
     def __call__(
@@ -97,33 +97,36 @@ class CoreMaker(Protocol):
 
 
 def parts_of(make: CoreMaker) -> frozenset[Part]:
-    """Return what the cores that ``make`` builds have; all, if it does not say."""
+    """Return the features that a factory's cores declare, or all features if it declares nothing."""
     parts: frozenset[Part] = getattr(make, "parts", frozenset(Part))
     return parts
 
 
 class Impossible(AssertionError):
-    """A command that makes no sense now: about a member that is down, or a message that is not there."""
+    """A command cannot be executed in this state, for example because its member is down."""
 
 
 class LongestTimeouts(Random):
-    """Chance that always draws the longest election time-out, so that a story decides who is first."""
+    """A ``Random`` that always picks the longest election timeout, so the script decides who times out."""
 
     def randrange(self, start: int, stop: int | None = None, step: int = 1) -> int:
-        """Return the highest."""
+        """Return the highest possible value."""
         return (start if stop is None else stop) - 1
 
     def random(self) -> float:
-        """Return the highest."""
+        """Return the highest possible value."""
         return 1 - 2**-53
 
     def _randbelow(self, n: int) -> int:
-        """Return the highest; ``choice`` and ``shuffle`` would loop forever on a constant ``random``."""
+        """Return the highest value.
+
+        ``choice`` and ``shuffle`` would loop forever on a constant ``random``.
+        """
         return n - 1
 
 
 class SimulatedDisk:
-    """What survives a crash."""
+    """The state of a member that survives a crash."""
 
     def __init__(
         self, hard_state: HardState, entries: Sequence[Entry], snapshot: Snapshot | None = None
@@ -134,31 +137,31 @@ class SimulatedDisk:
 
     @property
     def base(self) -> int:
-        """Index that the snapshot ends at; the entries begin after it."""
+        """The snapshot's last index, or 0. ``entries`` begin after it."""
         return self.snapshot.index if self.snapshot is not None else 0
 
     def store(self, write: Write) -> None:
-        """Carry out one Write."""
+        """Apply one Write."""
         self.hard_state = write.hard_state or self.hard_state
         if write.snapshot is not None:
             assert write.snapshot.index > self.base, f"{write.snapshot} replaces {self.snapshot}"
             self.snapshot, self.entries = write.snapshot, []
         if write.truncate_from:
-            assert write.truncate_from > self.base, f"{write} cuts into {self.snapshot}"
+            assert write.truncate_from > self.base, f"{write} truncates into {self.snapshot}"
             del self.entries[write.truncate_from - self.base - 1 :]
         for entry in write.entries:
             assert entry.index == self.base + len(self.entries) + 1, f"a gap before {entry}"
             self.entries.append(entry)
 
     def publish(self, snapshot: Snapshot) -> None:
-        """Keep a snapshot of the own state machine, unless a newer one is there already."""
+        """Store the member's own snapshot, unless the disk already has a newer one."""
         if snapshot.index > self.base:
             self.entries = [entry for entry in self.entries if entry.index > snapshot.index]
             self.snapshot = snapshot
 
 
 class Member:
-    """One member: its disk, its core while it runs, and what its host has done."""
+    """One member: its disk, its core while it is running, and the state of its host."""
 
     def __init__(self, node_id: int, disk: SimulatedDisk) -> None:
         self.node_id = node_id
@@ -167,26 +170,26 @@ class Member:
         self.writes: deque[Write] = deque()
         self.applied: list[Entry] = []
         self.reads: list[ReadState] = []
-        self.configuration: Configuration | None = None  # the last one its core told of
-        self.making: Snapshot | None = None  # taken, and not on disk yet
-        self.removed = False  # told so; it never comes back
+        self.configuration: Configuration | None = None  # the last one in a Ready
+        self.making: Snapshot | None = None  # a snapshot that is not on disk yet
+        self.removed = False  # it received a RemovedNotice and never restarts
 
     def cut(self) -> Snapshot:
-        """Return what a snapshot of the state machine stands for now."""
+        """Return the metadata of a snapshot of the state machine's current state."""
         last = self.applied[-1]
         changes = [entry for entry in self.applied if entry.kind == EntryKind.CONFIGURATION]
         return Snapshot(last.index, last.term, decode_configuration(changes[-1].data)[0])
 
     @property
     def running(self) -> Consensus:
-        """The core; the member must not be down."""
+        """The core. Raises Impossible if the member is down."""
         if self.core is None:
             raise Impossible(f"{name(self.node_id)} is down")
         return self.core
 
     @property
     def status(self) -> Status:
-        """The core's status; the member must not be down."""
+        """The core's status. Raises Impossible if the member is down."""
         return self.running.status()
 
 
@@ -198,7 +201,7 @@ class Members(dict[int, Member]):
 
 
 def figure_log(terms: Sequence[int], voters: Sequence[int]) -> list[Entry]:
-    """Return a log as the paper's figures draw it: a row of terms; the first entry is the bootstrap one."""
+    """Build a log from a row of terms, as in the paper's figures. The first is the bootstrap entry."""
     assert terms and terms[0] == 1, "every log begins with the bootstrap entry of term 1"
     rest = [
         Entry(term, index, EntryKind.COMMAND, b"%d.%d" % (index, term))
@@ -208,7 +211,7 @@ def figure_log(terms: Sequence[int], voters: Sequence[int]) -> list[Entry]:
 
 
 class Group:
-    """Members 1..size, their links, and one observer who checks every step."""
+    """A Raft group of members 1 to ``size``, their links, and an observer that checks every step."""
 
     def __init__(
         self,
@@ -244,7 +247,7 @@ class Group:
     # ---------------------------------------------------------------- members
 
     def set_log(self, node: int, terms: Sequence[int], hard_state: HardState | None = None) -> None:
-        """Let ``node`` start anew with a log made by hand, as if it had always been so."""
+        """Restart ``node`` with a log that has these terms, without checking how it could have arisen."""
         entries = figure_log(terms, self.voters)
         self.members[node].disk = SimulatedDisk(hard_state or HardState(terms[-1], 0, 1), entries)
         self.members[node].core = None
@@ -252,9 +255,9 @@ class Group:
         self.restart(node)
 
     def start(self, node: int) -> None:
-        """Start a new member with an empty disk; somebody must add it to the cluster."""
+        """Start a new member with an empty disk. A membership change must add it to the cluster."""
         if node in self.members:
-            raise Impossible(f"{name(node)} is there already")
+            raise Impossible(f"{name(node)} already exists")
         self.members[node] = Member(node, SimulatedDisk(HardState(), []))
         self.restart(node)
 
@@ -263,10 +266,10 @@ class Group:
         self.observer.ledger.adopt(node, disk.hard_state, disk.entries)
 
     def crash(self, node: int, kept: int = 0) -> None:
-        """Stop a member. Of its Writes under way the first ``kept`` had reached the disk."""
+        """Crash a member. The first ``kept`` of its Writes in flight reach the disk."""
         member = self.members[node]
         if member.core is None or kept > len(member.writes):
-            raise Impossible(f"{name(node)} is down, or has fewer writes under way")
+            raise Impossible(f"{name(node)} is down, or has fewer writes in flight")
         for write in list(member.writes)[:kept]:
             member.disk.store(write)
         member.writes.clear()
@@ -275,7 +278,7 @@ class Group:
         self.tape.crashed(node)
 
     def restart(self, node: int) -> None:
-        """Start a member from what its disk holds."""
+        """Start a member from the state on its disk."""
         member = self.members[node]
         if member.core is not None:
             raise Impossible(f"{name(node)} is running")
@@ -302,7 +305,7 @@ class Group:
         self.tape.happened(node, event)
         if self.narrate and not (
             isinstance(event, LeaderChanged) and event.leader == node
-        ):  # that a leader follows itself is not news
+        ):  # do not report that a leader follows itself
             self.narrate(describe_event(node, event))
 
     def running(self) -> list[int]:
@@ -310,23 +313,23 @@ class Group:
         return [node for node, member in self.members.items() if member.core is not None]
 
     def leaders(self) -> list[int]:
-        """Return the members that take themselves for the leader."""
+        """Return the members that believe they are the leader."""
         return [node for node in self.running() if self.members[node].status.role is Role.LEADER]
 
-    # ---------------------------------------------------------------- what a host calls
+    # ---------------------------------------------------------------- calls of the core
 
     def tick(self, node: int, count: int = 1) -> None:
-        """Let ``count`` heartbeat intervals pass at ``node``."""
+        """Advance the clock of ``node`` by ``count`` heartbeat intervals."""
         for _ in range(count):
             self._call(node, Ticked(), self.members[node].running.tick)
 
     def wake(self, node: int, intervals: int) -> None:
-        """Let ``node`` go on after a pause of ``intervals``: one tick, which tells how long it was."""
+        """Resume ``node`` after a pause of ``intervals``, with one tick that reports the pause's length."""
         core = self.members[node].running
         self._call(node, Ticked(intervals), lambda: core.tick(intervals))
 
     def timeout(self, node: int) -> None:
-        """Let time pass at ``node`` until its election timer fires."""
+        """Tick ``node`` until its election timer fires."""
         term = self.members[node].status.term
         for _ in range(4 * ELECTION_TICKS):
             asked = self._call(node, Ticked(), self.members[node].running.tick)
@@ -336,7 +339,7 @@ class Group:
         raise AssertionError(f"{name(node)} does not stand for election")
 
     def stand(self, node: int) -> None:
-        """Let ``node`` stand for election at once, as if a leader had asked it to (thesis §3.10)."""
+        """Make ``node`` start an election immediately, by giving it a TimeoutNow (thesis §3.10)."""
         core = self.members[node].running
         message = TimeoutNow(node, node, core.current_term)
         self._call(node, Received(message), lambda: core.step(message))
@@ -346,24 +349,24 @@ class Group:
         self._call(node, Proposed(data), lambda: self.members[node].running.propose(data))
 
     def read(self, node: int) -> int:
-        """Ask ``node`` for a read index; return the read's context. Raises NoLeader."""
+        """Request a read index at ``node`` and return the read's context. Raises NoLeader."""
         self._last_context += 1
         context = self._last_context
         self._call(node, ReadAsked(context), lambda: self.members[node].running.read_index(context))
         return context
 
     def change(self, node: int, change: Change) -> None:
-        """Propose a change of the members at ``node``; raises what ``propose_change`` does."""
+        """Propose a membership change at ``node``. Raises the errors of ``propose_change``."""
         core = self.members[node].running
         self._call(node, ChangeProposed(change), lambda: core.propose_change(change, b""))
 
     def transfer(self, node: int, target: int) -> None:
-        """Ask ``node`` to let ``target`` lead; raises what ``transfer_leadership`` does."""
+        """Ask ``node`` to transfer leadership to ``target``. Raises the errors of ``transfer_leadership``."""
         core = self.members[node].running
         self._call(node, TransferAsked(target), lambda: core.transfer_leadership(target))
 
     def begin_snapshot(self, node: int) -> None:
-        """Let the host take a snapshot of what it has applied; it is not on disk yet."""
+        """Take a snapshot of the state machine of ``node``, without storing it yet."""
         member = self.members[node]
         if member.core is None or not member.applied:
             raise Impossible(f"{name(node)} is down, or has nothing to take a snapshot of")
@@ -371,27 +374,27 @@ class Group:
         self.files[member.making] = tuple(member.applied)
 
     def end_snapshot(self, node: int, keep: int = 0) -> None:
-        """Let the snapshot reach the disk; the last ``keep`` entries it stands for stay in the log."""
+        """Store the snapshot and compact the log, keeping the last ``keep`` entries that it covers."""
         member = self.members[node]
         snapshot, member.making = member.making, None
         if snapshot is None:
-            raise Impossible(f"{name(node)} takes no snapshot")
+            raise Impossible(f"{name(node)} has not begun a snapshot")
         member.disk.publish(snapshot)
         first = max(1, snapshot.index + 1 - keep)
         core = member.running
         self._call(node, Compacted(snapshot, first), lambda: core.compacted(snapshot, first))
 
     def snapshot(self, node: int, keep: int = 0) -> None:
-        """Let the host take a snapshot, done at once."""
+        """Take and store a snapshot in one step."""
         self.begin_snapshot(node)
         self.end_snapshot(node, keep)
 
     def report(self, node: int, peer: int, event: PeerEvent) -> None:
-        """Give ``node`` a hint of its transport."""
+        """Give ``node`` a transport hint about ``peer``."""
         self._call(node, Reported(peer, event), lambda: self.members[node].running.report(peer, event))
 
     def persist(self, node: int, count: int | None = None) -> None:
-        """Let the oldest ``count`` Writes (all) of ``node`` become durable, acknowledged together."""
+        """Make the oldest ``count`` Writes of ``node`` (default: all) durable, in one acknowledgement."""
         member = self.members[node]
         done = [member.writes.popleft() for _ in range(len(member.writes) if count is None else count)]
         if not done:
@@ -408,7 +411,7 @@ class Group:
     # ---------------------------------------------------------------- the network
 
     def deliver(self, source: int, target: int, position: int = 0) -> None:
-        """Deliver the message at ``position`` of a link; one for a member that is down is lost."""
+        """Deliver the message at ``position`` in a link's queue. It is lost if its target is down."""
         message = self._take(source, target, position)
         core = self.members[target].core if target in self.members else None
         if self.narrate:
@@ -420,72 +423,72 @@ class Group:
         self._call(target, Received(message), lambda: core.step(message))
 
     def drop(self, source: int, target: int, position: int = 0) -> None:
-        """Lose a message."""
+        """Drop the message at ``position`` in a link's queue."""
         message = self._take(source, target, position)
         self.tape.lost(message, "dropped")
         if self.narrate:
             self.narrate(f"{describe_message(message)} (lost)")
 
     def duplicate(self, source: int, target: int, position: int = 0) -> None:
-        """Put a copy of a message at the end of its link."""
+        """Append a copy of a message to its link's queue."""
         queue = self.links[source, target]
         if position >= len(queue):
-            raise Impossible(f"fewer messages from {name(source)} to {name(target)} are under way")
+            raise Impossible(f"there is no such message in flight from {name(source)} to {name(target)}")
         queue.append(queue[position])
         self.tape.sent(queue[position])
 
     def _take(self, source: int, target: int, position: int) -> Message:
         queue = self.links[source, target]
         if position >= len(queue):
-            raise Impossible(f"fewer messages from {name(source)} to {name(target)} are under way")
+            raise Impossible(f"there is no such message in flight from {name(source)} to {name(target)}")
         message = queue[position]
         del queue[position]
         return message
 
     def partition(self, *sides: Sequence[int]) -> None:
-        """Cut every link between members of different sides; what is under way there is lost."""
+        """Cut every link between members on different sides. Messages in flight on them are lost."""
         side_of = {node: number for number, side in enumerate(sides) for node in side}
         for source, target in permutations(side_of, 2):
             if side_of[source] != side_of[target]:
                 self.cut_link(source, target)
 
     def cut_link(self, source: int, target: int) -> None:
-        """Let a link lose everything until ``heal``."""
+        """Make a link drop all messages until ``heal``."""
         self.cut.add((source, target))
         for message in self.links[source, target]:
             self.tape.lost(message, "the link was cut")
         self.links[source, target].clear()
 
     def heal(self) -> None:
-        """Make every link whole again."""
+        """Restore all links."""
         self.cut.clear()
 
     def under_way(self) -> list[Link]:
-        """Return the links with messages on them."""
+        """Return the links that have messages in flight."""
         return [link for link, queue in self.links.items() if queue]
 
     def deliver_round(self) -> None:
-        """Deliver every message that is under way now, link by link; answers wait for the next round."""
+        """Deliver every message now in flight, link by link. Replies wait for the next round."""
         for link, count in [(link, len(queue)) for link, queue in self.links.items()]:
             for _ in range(count):
                 self.deliver(*link)
 
     def stabilize(self, rounds: int = 1000) -> None:
-        """Persist and deliver until nothing is under way; no time passes."""
+        """Persist and deliver until nothing is in flight. No time passes."""
         for _ in range(rounds):
             for node in self.running():
                 self.persist(node)
             if not self.under_way():
                 return
             self.deliver_round()
-        raise AssertionError("the group does not come to rest")
+        raise AssertionError("the members never stop sending messages, although no time passes")
 
     # ---------------------------------------------------------------- one step
 
     def _call(
         self, node: int, event: Event, call: Callable[[], None], after: tuple[Message, ...] = ()
     ) -> bool:
-        """Make one call of a core and carry out its effects; return whether it asked for votes."""
+        """Call a core and process its effects. Return whether it requested votes."""
         before = self.members[node].status
         return self._carry_out(node, before, event, call, after)
 
@@ -519,7 +522,7 @@ class Group:
         return any(isinstance(message, RequestVote | RequestPreVote) for message in (*sent, *written))
 
     def _leave(self, member: Member) -> None:
-        """Stop a member that was told that it is removed, for good."""
+        """Permanently stop a member that has received a RemovedNotice."""
         committed = self.observer.ledger.configurations[-1][1]
         assert member.node_id in committed.removed, f"{name(member.node_id)} is not removed"
         self.crash(member.node_id)

@@ -1,10 +1,11 @@
-"""Random schedules as scenarios.
+"""Random schedules: fuzzing a test cluster with generated script commands.
 
-Numbers choose among what is possible now, so that every list of numbers is a schedule, and a shorter
-list is a simpler one. What was done is kept as the commands of ``story``.
+Each step is a few numbers that select one of the actions possible at that moment. Any list of numbers is
+therefore a valid schedule, and a shorter list is a simpler one, which makes failures easy to shrink. The
+executed steps are kept as commands of the ``script`` language.
 """
 
-# ruff: noqa: D401 (the docstring of a kind says what happens)
+# ruff: noqa: D401 (the docstring of an action says what happens)
 
 from collections.abc import Callable, Iterator, Sequence
 from random import Random
@@ -19,7 +20,7 @@ from raftkv.raft.quorum import is_majority
 
 
 class Choice(NamedTuple):
-    """One step of a schedule: what kind of thing happens, to whom, and a detail."""
+    """One step of a schedule: numbers that select the action, its member or link, and a parameter."""
 
     kind: int
     who: int
@@ -27,12 +28,11 @@ class Choice(NamedTuple):
 
 
 class Schedule:
-    """Carries out choices on a fresh cluster; ``commands`` is the story so far.
+    """Executes choices on a new cluster. ``commands`` is the script so far.
 
-    ``seed`` is that of the election time-outs (None: always the longest), ``kinds`` what may happen.
-
-    With ``lease_reads`` time passes for all members alike, but for one tick that a clock may be ahead,
-    and for pauses, in which a member does nothing at all.
+    ``seed`` seeds the election timeouts (None: always the longest). ``kinds`` are the possible actions. With
+    ``lease_reads``, all clocks advance together, except that one may be a tick ahead and that a member may be
+    paused.
     """
 
     def __init__(
@@ -63,16 +63,16 @@ class Schedule:
 
     @property
     def group(self) -> Group:
-        """The members."""
+        """The test cluster."""
         return self.story.group
 
     def do(self, command: str) -> None:
-        """Carry out a command."""
+        """Execute a command and add it to the script."""
         self.commands.append(command)
         self.story.tell(command)
 
     def choose(self, choice: Choice) -> None:
-        """Carry out what ``choice`` stands for here; nothing, if that is not possible."""
+        """Execute the action that ``choice`` selects, or nothing if it is not possible now."""
         command = self.kinds[choice.kind % len(self.kinds)](self, choice.who, choice.detail)
         if command is not None:
             self.do(command)
@@ -82,22 +82,22 @@ class Schedule:
         return [node for node in self.group.running() if node not in self.paused]
 
     def running(self, who: int) -> str | None:
-        """Return one of the members that are up."""
+        """Return the name of one of the members that are up and not paused."""
         nodes = self.awake()
         return name(nodes[who % len(nodes)]) if nodes else None
 
     def leader(self, who: int) -> int | None:
-        """Return one of those that take themselves for the leader."""
+        """Return one of the members that believe they are the leader."""
         nodes = [node for node in self.group.leaders() if node not in self.paused]
         return nodes[who % len(nodes)] if nodes else None
 
     def down(self) -> list[int]:
-        """Return the members that are down and may come back."""
+        """Return the members that are down and have not been removed."""
         members = self.group.members.items()
         return [node for node, member in members if member.core is None and not member.removed]
 
     def pass_interval(self) -> None:
-        """Let one interval pass for all who are not paused or a tick ahead."""
+        """Tick every member that is neither paused nor a tick ahead."""
         self.now += 1
         for node in self.awake():
             if self.clocks.get(node, 0) < self.now:
@@ -105,7 +105,7 @@ class Schedule:
                 self.do(f"tick {name(node)} 1")
 
     def settle(self) -> None:
-        """End all faults and check that the group comes to one leader and goes on (liveness)."""
+        """End all faults and check liveness: the cluster elects one leader and commits new entries."""
         self.do("heal")
         for node in sorted(self.paused):
             self.do(f"wake {name(node)} {1 + self.now - self.clocks.get(node, 0)}")
@@ -123,9 +123,9 @@ class Schedule:
         self._check_progress()
 
     def settle_around(self, detail: int) -> None:
-        """Heal all but the links of one member that nobody needs: the others get a leader, and keep it.
+        """Heal all links but those of one dispensable member, and check that the rest keep a stable leader.
 
-        ``detail`` chooses the member and which of its links stay cut, in one direction or both.
+        ``detail`` selects the member, and which of its links stay cut in which direction.
         """
         self.do("heal")
         for node in self.down():
@@ -147,11 +147,13 @@ class Schedule:
             self.do(f"propose {name(node)} last")
         self._pass_quietly(60)
         after = self._terms_and_commit()
-        assert after[0] == before[0], f"terms {before[0]}, then {after[0]}, around {name(outcast)}"
-        assert after[1] > before[1], f"nothing is committed around {name(outcast)}"
+        assert after[0] == before[0], (
+            f"the term went from {before[0]} to {after[0]} while only {name(outcast)} was cut off"
+        )
+        assert after[1] > before[1], f"nothing was committed while only {name(outcast)} was cut off"
 
     def _can_do_without(self, outcast: int) -> bool:
-        """Whether all others are a majority of every configuration that somebody goes by."""
+        """Return whether the other members form a majority in every configuration that is in use."""
         configurations = [self.configuration(node) for node in self.group.running()]
         return all(
             is_majority(voters, [voter for voter in voters if voter != outcast])
@@ -170,13 +172,13 @@ class Schedule:
         return max(one.term for one in statuses), max(one.commit_index for one in statuses)
 
     def _start_who_is_missing(self) -> None:
-        """Start members that were added and never came."""
+        """Start the members that were added to the configuration but never started."""
         named = {one for node in self.group.running() for one in self.configuration(node).members}
         for node in sorted(named - self.group.members.keys()):
             self.do(f"start {name(node)}")
 
     def _report_lost_snapshots(self) -> None:
-        """Nothing is under way: a snapshot that a leader waits for was lost, and its transport knows."""
+        """Report awaited snapshots as failed. Nothing is in flight, so they were lost."""
         for node in self.group.leaders():
             for peer, progress in self.group.members[node].status.peers.items():
                 if progress.state == "snapshot":
@@ -192,7 +194,7 @@ class Schedule:
         return status.configuration_index <= status.commit_index and leaders[0] in status.configuration.voters
 
     def configuration(self, node: int) -> Configuration:
-        """Return the configuration that a member goes by."""
+        """Return a member's active configuration."""
         return self.group.members[node].status.configuration
 
     def _check_progress(self) -> None:
@@ -201,7 +203,7 @@ class Schedule:
             self.do("stabilize")
         leaders = self.group.leaders()
         who = " and ".join(map(name, leaders)) or "nobody"
-        assert len(leaders) == 1, f"all faults ended, and then {who} led"
+        assert len(leaders) == 1, f"expected one leader after all faults ended, but {who} led"
         leader = leaders[0]
         takes_forwarded = Part.FORWARDING in self.parts
         proposers = self.configuration(leader).members if takes_forwarded else (leader,)
@@ -214,33 +216,35 @@ class Schedule:
         self._check_equal(leader, proposers)
 
     def _check_equal(self, leader: int, proposers: Sequence[int]) -> None:
-        """Check that all members hold the same, with the last proposals at its end."""
+        """Check that all members applied the same entries, ending with the final proposals."""
         members = {node: self.group.members[node] for node in self.configuration(leader).members}
         applied = members[leader].applied
         fresh = [entry.data for entry in applied[-len(proposers) :] if entry.kind == EntryKind.COMMAND]
         assert fresh == [b"last%d" % node for node in proposers], f"the last entries are {fresh}"
         for node, member in members.items():
-            assert member.applied == applied, f"{name(node)} applied other entries than {name(leader)}"
+            assert member.applied == applied, f"{name(node)} and {name(leader)} applied different entries"
         if Part.READ_INDEX in self.parts:
             for position, node in enumerate(proposers, 1):
                 reads, index = members[node].reads, len(applied) - len(proposers) + position
-                assert reads and reads[-1].index >= index, f"the last read of {name(node)}"
+                assert reads and reads[-1].index >= index, (
+                    f"the last read of {name(node)} is missing or stale"
+                )
 
     def as_story(self) -> str:
-        """Return the schedule as a scenario."""
+        """Return the schedule as a script."""
         return "\n".join(self.commands)
 
 
-# ---------------------------------------------------------------- what may happen
+# ---------------------------------------------------------------- actions
 
 MOST_MEMBERS = 7
-"""Members that a schedule starts, the removed ones included."""
+"""Maximum number of members in a schedule, including removed ones. No more are added after that."""
 
 Kind = Callable[[Schedule, int, int], str | None]
 
 
 def nothing(schedule: Schedule, who: int, detail: int) -> str | None:
-    """Nothing happens: what every step shrinks to."""
+    """Nothing happens. Shrinking reduces steps to this action."""
     return None
 
 
@@ -256,7 +260,7 @@ def deliver_later_one(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def deliver_round(schedule: Schedule, who: int, detail: int) -> str | None:
-    """All that is under way arrives."""
+    """Every message in flight arrives."""
     return "deliver" if not schedule.paused else None
 
 
@@ -266,7 +270,7 @@ def drop(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def duplicate(schedule: Schedule, who: int, detail: int) -> str | None:
-    """A message is copied."""
+    """A message is duplicated."""
     return _on_link("duplicate", schedule, who, detail)
 
 
@@ -281,7 +285,7 @@ def persist(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def tick(schedule: Schedule, who: int, detail: int) -> str | None:
-    """Time passes somewhere, mostly little."""
+    """One member's clock advances, usually by little."""
     if schedule.lease_reads:
         return _tick_in_step(schedule, who, detail)
     node = schedule.running(who)
@@ -300,7 +304,7 @@ def _tick_in_step(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def timeout(schedule: Schedule, who: int, detail: int) -> str | None:
-    """A member that does not lead hears nobody for too long."""
+    """The election timer of a follower or candidate fires."""
     if schedule.lease_reads:
         for _ in range(10):
             schedule.pass_interval()
@@ -311,14 +315,14 @@ def timeout(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def stand(schedule: Schedule, who: int, detail: int) -> str | None:
-    """A member stands for election at once: many terms, and logs that part, in few steps."""
+    """A member starts an election immediately, which yields many terms and divergent logs in few steps."""
     led = schedule.group.leaders()
     nodes = [node for node in schedule.awake() if node not in led]
     return f"stand {name(nodes[who % len(nodes)])}" if nodes else None
 
 
 def _stands(schedule: Schedule, node: int) -> bool:
-    """Whether a member is of its own configuration (one that is being removed may stand as well)."""
+    """Return whether a member is a voter in its own configuration. (One being removed may campaign too.)"""
     status = schedule.group.members[node].status
     return node in status.configuration.voters
 
@@ -331,7 +335,7 @@ def propose(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def read(schedule: Schedule, who: int, detail: int) -> str | None:
-    """A client reads; where several members lead, mostly at one that does not know of the other."""
+    """A client reads. If several members believe they lead, it usually asks the stale one."""
     leaders = [node for node in schedule.group.leaders() if node not in schedule.paused]
     if len(leaders) > 1 and detail % 4:
         return f"read {name(min(leaders, key=lambda node: schedule.group.members[node].status.term))}"
@@ -340,7 +344,7 @@ def read(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def crash_or_restart(schedule: Schedule, who: int, detail: int) -> str | None:
-    """A member dies with some of its writes, or comes back."""
+    """A member crashes and keeps some of its writes in flight, or restarts."""
     nodes = [*schedule.awake(), *schedule.down()]
     if not nodes:
         return None
@@ -351,7 +355,7 @@ def crash_or_restart(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def restart_at_once(schedule: Schedule, who: int, detail: int) -> str | None:
-    """A member that is down comes back."""
+    """A member that is down restarts."""
     down = schedule.down()
     return _restart(schedule, down[who % len(down)]) if down else None
 
@@ -362,7 +366,7 @@ def _restart(schedule: Schedule, node: int) -> str:
 
 
 def partition_or_heal(schedule: Schedule, who: int, detail: int) -> str | None:
-    """The network falls in two, loses one direction, or is whole again."""
+    """The network is partitioned, loses one direction of a link, or heals."""
     group, nodes = schedule.group, sorted(schedule.group.members)
     if group.cut or len(nodes) == 1:
         return "heal"
@@ -376,7 +380,7 @@ def partition_or_heal(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def depose_unseen(schedule: Schedule, who: int, detail: int) -> str | None:
-    """A leader is cut off and goes on leading, as far as it knows, while the others elect another one."""
+    """A leader is isolated and still believes it leads, while the others elect a new one."""
     leader = schedule.leader(who)
     if leader is None or schedule.lease_reads:
         return None
@@ -395,7 +399,7 @@ def depose_unseen(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def hint(schedule: Schedule, who: int, detail: int) -> str | None:
-    """A transport tells something about a peer."""
+    """The transport gives a member a hint about a peer."""
     node, members = schedule.running(who), list(schedule.group.members)
     peer = name(members[detail % len(members)])
     if node in (None, peer):
@@ -404,7 +408,7 @@ def hint(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def snapshot(schedule: Schedule, who: int, detail: int) -> str | None:
-    """A host takes a snapshot, at once or in two steps; some entries it stands for stay in the log."""
+    """A member takes a snapshot, in one step or two, and may keep some of the covered entries."""
     nodes = [node for node in schedule.awake() if schedule.group.members[node].applied]
     if not nodes or Part.SNAPSHOTS not in schedule.parts:
         return None
@@ -416,7 +420,7 @@ def snapshot(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def change(schedule: Schedule, who: int, detail: int) -> str | None:
-    """The members of the cluster change: mostly something that makes sense."""
+    """The leader is asked for a membership change, usually a valid one."""
     leader = schedule.leader(who)
     if leader is None or Part.MEMBERSHIP not in schedule.parts:
         return None
@@ -431,14 +435,14 @@ def change(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def start(schedule: Schedule, who: int, detail: int) -> str | None:
-    """A member that was added comes up for the first time."""
+    """A member that was added starts for the first time."""
     named = [one for node in schedule.awake() for one in schedule.configuration(node).members]
     missing = sorted(set(named) - schedule.group.members.keys())
     return f"start {name(missing[0])}" if missing else None
 
 
 def transfer(schedule: Schedule, who: int, detail: int) -> str | None:
-    """Leadership is handed over."""
+    """The leader is asked to transfer leadership."""
     leader = schedule.leader(who)
     if leader is None or Part.TRANSFER not in schedule.parts:
         return None
@@ -447,7 +451,7 @@ def transfer(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def pause_or_wake(schedule: Schedule, who: int, detail: int) -> str | None:
-    """A process is stopped, or goes on (only where time passes for all alike)."""
+    """A process is paused or resumed (only with lease reads, where clocks advance together)."""
     if not schedule.lease_reads:
         return None
     if schedule.paused:
@@ -509,7 +513,7 @@ WEIGHTS: dict[Kind, int] = {
 
 
 def weighted(weights: dict[Kind, int]) -> tuple[Kind, ...]:
-    """Return what may happen, each as often as its weight says."""
+    """Return the actions, each repeated according to its weight."""
     return tuple(kind for kind, weight in weights.items() for _ in range(weight))
 
 
@@ -532,30 +536,30 @@ BRISK = weighted(
         partition_or_heal: 2,
     }
 )
-"""Elections, logs and crashes only, and plenty of them: for schedules that have to show a bug soon."""
+"""Only elections, replication and crashes, at a high rate, for schedules that must find a bug quickly."""
 
 
 def random_choices(rng: Random, length: int) -> Iterator[Choice]:
-    """Return ``length`` choices by chance."""
+    """Yield ``length`` random choices."""
     for _ in range(length):
         bits = rng.getrandbits(32)
         yield Choice(bits % 997, (bits >> 10) % 61, (bits >> 20) % 59)
 
 
 def play(schedule: Schedule, choices: Sequence[Choice] | Iterator[Choice]) -> None:
-    """Carry out all choices, then heal everything and demand progress."""
+    """Execute all choices, then end all faults and check liveness."""
     carry_out(schedule, choices)
     schedule.settle()
 
 
 def play_around(schedule: Schedule, choices: Sequence[Choice] | Iterator[Choice], detail: int) -> None:
-    """Carry out all choices, then heal all but the links of one member, and demand that the others go on."""
+    """Execute all choices, then check liveness with one member still partly cut off."""
     carry_out(schedule, choices)
     schedule.settle_around(detail)
 
 
 def carry_out(schedule: Schedule, choices: Sequence[Choice] | Iterator[Choice]) -> None:
-    """Let ``n1`` stand, and carry out all choices."""
+    """Let the election timer of ``n1`` fire, then execute all choices."""
     schedule.do("timeout n1")
     for choice in choices:
         schedule.choose(choice)

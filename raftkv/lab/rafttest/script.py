@@ -1,51 +1,50 @@
-"""Stories as text: a prose comment, a command, ``----``, and all that the command made happen.
+"""The script language for test clusters: a comment, commands, ``----``, and the commands' output.
 
 ::
 
-    # A follower that hears nobody stands for election.
+    # A follower that hears from no leader starts an election.
     cluster 3
-
     timeout n1
     ----
     n1 becomes pre-candidate in term 1
 
-A file is read block by block (blocks are parted by empty lines): lines of prose, then commands, and what
-follows ``----`` is their full output. Commands:
+Blank lines separate the blocks of a script. A block has comment lines, then commands, and after ``----``
+their complete output. The commands are:
 
-==================================  =========================================================================
-cluster 3 [slow disks] [chance 7]   three members; with slow disks a write waits for ``persist``
-cluster 3 lease reads               three members that read under the leader's lease
-start n4                            a new member with an empty disk; ``change`` adds it to the cluster
-set n1 1 1 4 [term 6 vote n2]       n1 starts anew with a log of entries of these terms
-tick n1 [n2 ...] 10                 ten heartbeat intervals pass there (``tick all 10``)
-wake n1 20                          n1 was paused for twenty intervals, and ticks once
-timeout n1                          time passes at n1 until its election timer fires
-stand n1                            n1 stands for election at once, without a pre-vote
-propose n1 x                        a client proposes x at n1 (``x*1000``: a thousand of them)
-read n1                             a client asks n1 for a linearizable read
-change n1 add-learner n4            n1 is asked to change the members (add-voter, promote, remove, update)
-transfer n1 n2                      n1 is asked to let n2 lead
-snapshot n1 [keeping 2]             n1 takes a snapshot; its log keeps two of the entries it stands for
-snapshot n1 begins, ... ends        the same in two steps: taken, and on disk
-unreachable n1 n2, connected n1 n2  the transport of n1 tells something about n2
-failed n1 n2                        the transport of n1 could not bring its snapshot to n2
-persist n1 [2]                      the oldest (two) writes of n1 become durable (all)
-deliver [4]                         all that is under way arrives, link by link (and the answers, four times)
-deliver n1->n2 [2|all]              the first (second, each) message of a link arrives
-drop n1->n2 [2|all], drop n1        it is lost; all from and to n1 is lost
-duplicate n1->n2 [2]                a copy of it goes to the end of the link
-crash n1 [keeping 1]                n1 dies; one of the writes under way had reached the disk
-restart n1                          it comes back with what its disk held
-partition n1 | n2 n3, cut n1->n2    links lose everything, also what is under way
-heal                                all links are whole
-stabilize                           persist and deliver until nothing is under way
-status, log n1, members n1          look
-messages, peers n1                  look at what is under way, and at what a leader knows of its peers
-quietly COMMAND                     do it without telling
-==================================  =========================================================================
+==================================  ========================================================================
+cluster 3 [slow disks] [chance 7]   create three members; with slow disks, each write waits for ``persist``
+cluster 3 lease reads               create three members that use lease reads
+start n4                            start a new member with an empty disk; ``change`` adds it to the cluster
+set n1 1 1 4 [term 6 vote n2]       restart n1 with a log whose entries have these terms
+tick n1 [n2 ...] 10                 advance their clocks by ten heartbeat intervals (also ``tick all 10``)
+wake n1 20                          resume n1 after a pause of twenty intervals, with one tick
+timeout n1                          tick n1 until its election timer fires
+stand n1                            make n1 start an election immediately, without PreVote
+propose n1 x                        propose the command x at n1 (``x*1000`` is one command of 1000 bytes)
+read n1                             request a linearizable read at n1
+change n1 add-learner n4            propose a membership change (also add-voter, promote, remove, update)
+transfer n1 n2                      ask n1 to transfer leadership to n2
+snapshot n1 [keeping 2]             take a snapshot at n1, keeping two of the covered entries in the log
+snapshot n1 begins, ... ends        the same in two steps: take it, then store it
+unreachable n1 n2, connected n1 n2  give n1 a transport hint about n2
+failed n1 n2                        report to n1 that its snapshot did not reach n2
+persist n1 [2]                      make all writes of n1 durable, or the oldest two
+deliver [4]                         deliver all messages in flight, link by link, for one round or four
+deliver n1->n2 [2|all]              deliver the first message on a link, or the second, or all
+drop n1->n2 [2|all], drop n1        drop such messages, or all messages from and to n1
+duplicate n1->n2 [2]                append a copy of such a message to the link
+crash n1 [keeping 1]                crash n1; one of its writes in flight reaches the disk
+restart n1                          start n1 from the state on its disk
+partition n1 | n2 n3, cut n1->n2    make links drop all messages, including those in flight
+heal                                restore all links
+stabilize                           persist and deliver until nothing is in flight
+status, log n1, members n1          print every member's state, or the log or configuration of n1
+messages, peers n1                  print what is in flight, or a leader's matchIndex and nextIndex
+quietly COMMAND                     run a command without output
+==================================  ========================================================================
 
-The election time-out is 10 to 19 ticks and always drawn as 19, so that stories say who is first; with
-``chance 7`` it is drawn by a Random of that seed.
+The election timeout ranges from 10 to 19 ticks. It is always 19, so that the script decides which member
+times out first, unless ``chance 7`` selects a random generator with that seed.
 """
 
 from collections.abc import Callable
@@ -66,18 +65,18 @@ from raftkv.raft import Change, ChangeKind, HardState, PeerEvent, make_core
 
 
 def member(word: str) -> int:
-    """Return 1 for ``n1`` and 0 for ``nobody``."""
+    """Parse a member's name: 1 for ``n1``, and 0 for ``nobody``."""
     return 0 if word == "nobody" else int(word.removeprefix("n"))
 
 
 def link(word: str) -> Link:
-    """Return (1, 2) for ``n1->n2``."""
+    """Parse a link: (1, 2) for ``n1->n2``."""
     source, _, target = word.partition("->")
     return member(source), member(target)
 
 
 class Story:
-    """Carries out commands on one group and collects what they made happen."""
+    """Interpreter that executes commands on one test cluster and collects their output."""
 
     def __init__(
         self,
@@ -89,7 +88,7 @@ class Story:
         self._make, self._observer = make, observer
         self._narrate = None if silent else self._tell
         self.lines: list[str] = []
-        """What the last command made happen, also if it ended in an error."""
+        """The output of the last command, even if it raised an error."""
         self.group = Group(0)
         self._verbs: dict[str, Callable[[list[str]], None]] = {
             "cluster": self._cluster,
@@ -126,14 +125,14 @@ class Story:
         }
 
     def run(self, command: str) -> list[str]:
-        """Carry out one command and return the lines it made."""
+        """Execute one command and return its output."""
         self.lines.clear()
         verb, *words = command.split()
         self._verbs[verb](words)
         return list(self.lines)
 
     def tell(self, command: str) -> list[str]:
-        """Do the same; a proposal or read that is refused is part of the story."""
+        """Like ``run``, but report a refused proposal or read as output instead of raising."""
         try:
             return self.run(command)
         except ProposalDropped as error:
@@ -243,7 +242,7 @@ class Story:
         for queue in self.group.links.values():
             self.lines += map(describe_message, queue)
         for node, one in self.group.members.items():
-            self.lines += [f"{describe_write(node, write)} (under way)" for write in one.writes]
+            self.lines += [f"{describe_write(node, write)} (in flight)" for write in one.writes]
 
     def _quietly(self, words: list[str]) -> None:
         self.run(" ".join(words))
@@ -251,7 +250,7 @@ class Story:
 
 
 def perform(text: str, make: CoreMaker = make_core) -> str:
-    """Return the story ``text`` with the output its commands have now."""
+    """Run the script ``text`` and return it with the actual output of each block."""
     story = Story(make)
     return "\n\n".join(_perform_block(story, block) for block in text.strip().split("\n\n")) + "\n"
 

@@ -6,26 +6,26 @@ from raftkv.trace import Event
 
 
 class Tape:
-    """Sees nothing; who wants to see something overrides what it wants to see."""
+    """Hooks for observing a ``Group``, for example to draw a timeline. They do nothing unless overridden."""
 
     def stepped(self, step: Step) -> None:
-        """See a call of a core and what came of it, before the rules are checked."""
+        """Observe a call of a core and its effects, before the invariants are checked."""
 
     def happened(self, node: int, event: Event) -> None:
-        """See an event that a core tells of; its step comes right after it."""
+        """Observe a trace event from a core. The step that caused it follows."""
 
     def sent(self, message: Message) -> None:
-        """See one copy of a message leave."""
+        """Observe that one copy of a message is sent."""
 
     def arrived(self, message: Message) -> None:
-        """See a message arrive, right before its target takes it."""
+        """Observe that a message arrives, just before its target processes it."""
 
     def lost(self, message: Message, why: str) -> None:
-        """See a message get lost."""
+        """Observe that a message is lost."""
 
     def crashed(self, node: int) -> None:
-        """See a member end."""
+        """Observe that a member crashes."""
 
 
 BLANK = Tape()
-"""Nobody watches."""
+"""The default hooks, which do nothing."""

@@ -1,9 +1,9 @@
-"""The record of a member's calls as a file: written as the member runs, read to be replayed.
+"""The file format of ``--record-core``: a member's core calls, written live and read for replay.
 
-Version 1 is a sequence of msgpack values. The first is ``["raftkv core record", 1]``; each other one is a
-``Record`` as an array: [sequence, member id, call, arguments, draws, effects, digest], the first of them
-the start of the core. A replay needs that start, so a file that is full ends, and does not give up its
-beginning as a ring would. The last value may be cut short by a crash.
+Version 1 is a sequence of msgpack values. The first is ``["raftkv core record", 1]``. Each later one is a
+``Record`` as an array: [sequence, member id, call, arguments, draws, effects, digest]. The first record is
+the core's start. Replay needs that record, so recording stops when the file is full instead of overwriting
+the beginning. A crash may truncate the last value.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -18,17 +18,17 @@ FORMAT = "raftkv core record"
 VERSION = 1
 
 MAX_RECORD_BYTES = 256 * 1024 * 1024
-"""What a file of one start may take; about a day of a member with little to do."""
+"""Maximum file size in bytes for one run, about a day of a mostly idle member. Recording then stops."""
 
 
 class RecordUnreadable(RaftKvError):
-    """A file that is no record, of another version, or damaged."""
+    """The file is not a core record, has an unsupported version, or is corrupt."""
 
 
 class RecordFile:
-    """Takes records like ``Recorder`` and writes them to ``stream``, up to ``limit`` bytes.
+    """Writes records to ``stream``, up to ``limit`` bytes. Has the same ``add`` as ``trace.Recorder``.
 
-    A stream that fails or is full ends the record, which ``emit`` is told once, and not the member.
+    An I/O error or the limit stops the recording and emits one ``RecordEnded``. The member keeps running.
     """
 
     def __init__(self, stream: BinaryIO, emit: Emit, limit: int = MAX_RECORD_BYTES) -> None:
@@ -55,18 +55,18 @@ class RecordFile:
         record = Record(self._next, node_id, call, arguments, tuple(draws), effects, digest)
         self._write(msgpack.packb(record))
         if call == "tick" and not self._ended:
-            self._trying(self._stream.flush)  # so that a kill costs no more than the last interval
+            self._trying(self._stream.flush)  # so that a kill loses at most one heartbeat interval
         self._next += not self._ended
 
     def close(self) -> None:
-        """Bring what is left to the file."""
+        """Flush and close the file."""
         self._trying(self._stream.close)
         self._ended = True
 
     def _write(self, packed: bytes) -> None:
         self._room -= len(packed)
         if self._room < 0:
-            self._end("the file is as large as it may be")
+            self._end("the file has reached its size limit")
         else:
             self._trying(lambda: self._stream.write(packed))
 
@@ -83,10 +83,10 @@ class RecordFile:
 
 
 def read_records(stream: BinaryIO, cut_short: Callable[[int], object] = lambda _: None) -> Iterator[Record]:
-    """Yield the records of a file, without a last one that was cut short.
+    """Yield the records in a file, except a truncated last one.
 
-    ``cut_short`` is told how many bytes there are of that one. Raises RecordUnreadable for what is no such
-    file, is of another version, or is damaged.
+    ``cut_short`` is called with the number of bytes in such a record. Raises RecordUnreadable if the file is
+    not a core record, has an unsupported version, or is corrupt.
     """
     values = msgpack.Unpacker(stream, use_list=False, max_buffer_size=MAX_RECORD_BYTES)
     try:
@@ -107,5 +107,5 @@ def read_records(stream: BinaryIO, cut_short: Callable[[int], object] = lambda _
 
 def _record(fields: object) -> Record:
     if not isinstance(fields, tuple) or len(fields) != len(Record._fields):
-        raise RecordUnreadable(f"damaged: {fields!r:.80} is no record")
+        raise RecordUnreadable(f"damaged: {fields!r:.80} is not a record")
     return Record(*fields)

@@ -1,20 +1,21 @@
-"""A core whose calls are recorded, and the replay of a record.
+"""Recording of a core's calls, and deterministic replay of a recording.
 
-A core takes values and gives values, so the calls of a member, with the chance it drew in each, determine
-all it did. ``RecordedCore`` stands between a host and any core and writes one record a call; ``replay``
-feeds the same calls and draws to a new core and compares what comes out, bit for bit. A record of a live
-member is so a test of one file: it shows the same run anywhere, or names the first call that differs.
+A core is a pure state machine, so its calls and its random numbers determine everything it does.
+``RecordedCore`` wraps any core and writes one record per call. ``replay`` feeds the same calls and random
+numbers to a new core and compares the output byte for byte. A live member's recording thus works as a
+regression test: it reproduces the run on any machine, or names the first call that differs.
 
-A record packs, with msgpack::
+The fields of a record are encoded with msgpack::
 
     start             [[entry, ...], hard state, snapshot or nil, {option: value}]
-    any other call    its arguments; messages as ``codec`` packs them, enumerations by value
-    effects           [] nothing, ["ready", ...], or ["raised", error's name, text]
+    any other call    its arguments; messages in the peer wire format, enumerations by value
+    effects           [] for none, ["ready", ...], or ["raised", error class, error text]
 
-A call that an assertion ended is recorded as well: it is the one that is looked for.
+Error texts are part of a record, so changing one in the core breaks the replay of older recordings. A call
+that fails an assertion is recorded too, since it is usually the one of interest.
 
-The digest is taken of the status: eight bytes. Of the log it holds the bounds and the last term, which
-by Log Matching (thesis §3.5) stand for all that was ever acknowledged.
+The digest is an eight-byte hash of the status. It includes the log's bounds and last term, which identify the
+whole log by Log Matching (paper §5.3, thesis §3.5).
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -53,11 +54,11 @@ DIGEST_BYTES = 8
 
 
 CoreMaker = Callable[..., Consensus]
-"""Builds a core: ``make(node_id, entries, hard_state, rng=..., **options)``; a class, most often."""
+"""Factory for cores, usually a class: ``make(node_id, entries, hard_state, rng=..., **options)``."""
 
 
 class Records(Protocol):
-    """What takes the records: a ring (``trace.Recorder``) or a file (``record_file.RecordFile``)."""
+    """A destination for records: a ring buffer (``trace.Recorder``) or a file (``RecordFile``)."""
 
     def add(
         self,
@@ -69,52 +70,52 @@ class Records(Protocol):
         effects: bytes,
         digest: bytes,
     ) -> None:
-        """Keep one call as the next record."""
+        """Store one call as the next record."""
 
 
 class RecordingRandom:
-    """The draws of ``Random`` that a core may use, each noted."""
+    """The methods of ``Random`` that a core may use, with every result recorded."""
 
     def __init__(self, rng: "Random") -> None:
         self._rng = rng
         self._drawn: list[int | float] = []
 
     def randrange(self, start: int, stop: int | None = None, step: int = 1) -> int:
-        """Draw from ``range(start, stop, step)``."""
+        """Return a random number from ``range(start, stop, step)``."""
         self._drawn.append(drawn := self._rng.randrange(start, stop, step))
         return drawn
 
     def randint(self, a: int, b: int) -> int:
-        """Draw from ``a..b``, both included."""
+        """Return a random integer from ``a`` to ``b`` inclusive."""
         return self.randrange(a, b + 1)
 
     def random(self) -> float:
-        """Draw from [0, 1)."""
+        """Return a random number in [0, 1)."""
         self._drawn.append(drawn := self._rng.random())
         return drawn
 
     def take(self) -> list[int | float]:
-        """Return what was drawn since the last call."""
+        """Return and clear the numbers generated since the previous call."""
         drawn, self._drawn = self._drawn, []
         return drawn
 
 
 class ReplayedRandom:
-    """Gives what was drawn once; raises DrawsUsedUp when a core draws more."""
+    """A stand-in for ``Random`` that returns recorded numbers, and raises DrawsUsedUp after the last."""
 
     def __init__(self) -> None:
         self.draws: list[int | float] = []
 
     def randrange(self, start: int, stop: int | None = None, step: int = 1) -> int:
-        """Return the next recorded draw."""
+        """Return the next recorded number."""
         return cast("int", self._next())
 
     def randint(self, a: int, b: int) -> int:
-        """Return the next recorded draw."""
+        """Return the next recorded number."""
         return cast("int", self._next())
 
     def random(self) -> float:
-        """Return the next recorded draw."""
+        """Return the next recorded number."""
         return self._next()
 
     def _next(self) -> int | float:
@@ -124,11 +125,11 @@ class ReplayedRandom:
 
 
 class DrawsUsedUp(RaftKvError):
-    """A replayed core wants more chance than the recorded one drew."""
+    """The replayed core requested more random numbers than the recorded core did."""
 
 
 class RecordedCore:
-    """Any core with a recorder; fulfils ``raftkv.raft.contract.Consensus``."""
+    """Wrapper that records every call of a core. Implements ``Consensus``."""
 
     parts: ClassVar[frozenset[Part]] = frozenset()
 
@@ -145,7 +146,7 @@ class RecordedCore:
         emit: Emit = discard,
         **options: int,
     ) -> None:
-        """Build the core of ``make`` and record its start; ``options`` are passed on (and recorded)."""
+        """Create a core with ``make`` and record its start. ``options`` are recorded and passed on."""
         self._recorder = recorder
         self._node_id = node_id
         self._chance = RecordingRandom(rng)
@@ -231,7 +232,7 @@ class RecordedCore:
 
 
 class Difference(NamedTuple):
-    """The first thing that is not as it was: ``what`` is "draws", "effects", "digest" or "sequence"."""
+    """The first mismatch in a replay. ``what`` is "draws", "effects", "digest" or "sequence"."""
 
     record: Record
     what: str
@@ -247,10 +248,10 @@ class Difference(NamedTuple):
 
 
 class Replay(NamedTuple):
-    """How a replay went.
+    """The result of a replay.
 
-    ``skipped`` are the calls of members whose start is not among the records (the ring gave it up): they
-    can't be replayed.
+    ``skipped`` counts the calls that could not be replayed because the ring buffer had dropped their member's
+    start record.
     """
 
     replayed: int
@@ -259,7 +260,7 @@ class Replay(NamedTuple):
 
 
 def replay(records: Iterable[Record], make: CoreMaker) -> Replay:
-    """Feed recorded calls to new cores of ``make``, up to the first difference."""
+    """Feed recorded calls to new cores created by ``make``, stopping at the first mismatch."""
     members: dict[int, ReplayedMember] = {}
     replayed = skipped = expected = 0
     for record in records:
@@ -278,7 +279,7 @@ def replay(records: Iterable[Record], make: CoreMaker) -> Replay:
 
 
 class ReplayedMember:
-    """One member from a start record on."""
+    """One member under replay, from its start record on."""
 
     def __init__(self, make: CoreMaker) -> None:
         self._make = make
@@ -286,7 +287,7 @@ class ReplayedMember:
         self._core: Consensus | None = None
 
     def repeat(self, record: Record) -> Difference | None:
-        """Make the recorded call; return the first difference."""
+        """Repeat a recorded call, and return the first mismatch, if any."""
         self._chance.draws = list(record.draws)
         try:
             effects = pack_effects(self._call(record))
@@ -300,7 +301,7 @@ class ReplayedMember:
             return Difference(record, "draws", f"{len(self._chance.draws)} of them not drawn")
         if effects != record.effects:
             return Difference(record, "effects", effects)
-        assert self._core is not None, "a member begins with its start"
+        assert self._core is not None, "a member's first record is its start"
         digest = digest_of(self._core.status())
         return None if digest == record.digest else Difference(record, "digest", digest)
 
@@ -309,7 +310,7 @@ class ReplayedMember:
         if record.call == START:
             self._start(record.node_id, *arguments)
             return None
-        assert self._core is not None, "a member begins with its start"
+        assert self._core is not None, "a member's first record is its start"
         if record.call == "ready":
             return self._core.ready()
         make_call(self._core, record.call, arguments)
@@ -323,7 +324,7 @@ class ReplayedMember:
 
 
 def make_call(core: Consensus, call: str, arguments: Any) -> None:
-    """Make the call of a record with its arguments as they were packed."""
+    """Decode a record's arguments and make its call on ``core``."""
     match call:
         case "step":
             core.step(decode_message(arguments[0]))
@@ -337,11 +338,11 @@ def make_call(core: Consensus, call: str, arguments: Any) -> None:
         case "tick" | "propose" | "read_index" | "transfer_leadership" | "persisted" | "applied":
             getattr(core, call)(*arguments)
         case _:
-            raise ValueError(f"no call of the contract: {call!r}")
+            raise ValueError(f"not a method of Consensus: {call!r}")
 
 
 def pack_effects(result: Ready | Any) -> bytes:
-    """Return the effects of a call as bytes."""
+    """Encode the result of a call."""
     if not isinstance(result, Ready):
         return NOTHING
     messages, write, *rest = result
@@ -350,30 +351,30 @@ def pack_effects(result: Ready | Any) -> bytes:
 
 
 def pack_write(write: Write) -> list[Any]:
-    """Return the fields of a Write, its messages as ``codec`` packs them."""
+    """Return the fields of a Write, with its messages in the peer wire format."""
     return list(write._replace(after=pack_messages(write.after)))  # type: ignore[arg-type]
 
 
 def pack_messages(messages: Sequence[Message]) -> list[bytes]:
-    """Return each message as ``codec`` packs it."""
+    """Encode each message in the peer wire format."""
     return [encode_message(message) for message in messages]
 
 
 def pack_error(error: RaftKvError | AssertionError) -> bytes:
-    """Return an error that a call raised as bytes; all failed assertions have one name in a record."""
+    """Encode an error raised by a call. Every subclass of AssertionError is recorded under that name."""
     kind = AssertionError if isinstance(error, AssertionError) else type(error)
     packed: bytes = msgpack.packb(["raised", kind.__name__, str(error)])
     return packed
 
 
 def unpack_snapshot(fields: Any) -> Snapshot:
-    """Return the snapshot whose fields were packed."""
+    """Rebuild a ``Snapshot`` from its decoded fields."""
     index, term, configuration = fields
     return Snapshot(index, term, Configuration(*configuration))
 
 
 def digest_of(status: Status) -> bytes:
-    """Return eight bytes that stand for a member's state."""
+    """Return an eight-byte hash of a member's state."""
     log = status.log
     bounds = log.first_index, log.last_index, log.term(log.last_index)
     peers = sorted((peer, *progress) for peer, progress in status.peers.items())
@@ -382,7 +383,7 @@ def digest_of(status: Status) -> bytes:
 
 
 def show(value: Any) -> str:
-    """Return a recorded value as short text."""
+    """Format a recorded value as short text."""
     if isinstance(value, bytes) and value[:1] > b"\x80" and len(value) != DIGEST_BYTES:
         return f"{plain(msgpack.unpackb(value, use_list=False)):.200}"
     return value.hex() if isinstance(value, bytes) else f"{plain(value):.200}"

@@ -1,4 +1,4 @@
-"""What some Writes do to the log, all together: the records to save, and the state they lead to. Pure."""
+"""Combines several Writes into one WAL delta: the records to store and the resulting state. No I/O."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -10,10 +10,10 @@ from raftkv.server.storage.snapshot_format import SnapshotRef
 
 
 class LogState(NamedTuple):
-    """What is durable.
+    """A summary of the WAL's durable contents.
 
-    ``boot``: number of the last start. ``last_index``: that of the last entry. ``snapshots``: those that
-    count, oldest first.
+    ``boot`` counts the times it was opened, ``last_index`` is the index of its last entry, and ``snapshots``
+    are the registered snapshots, oldest first.
     """
 
     boot: int
@@ -23,7 +23,7 @@ class LogState(NamedTuple):
 
 
 class Change(NamedTuple):
-    """The records of one batch, how many of them are entries, and the state once they are durable."""
+    """The records of one batch, the number of entries among them, and the state once they are durable."""
 
     records: list[bytes]
     entries: int
@@ -31,7 +31,7 @@ class Change(NamedTuple):
 
 
 def merge(state: LogState, writes: Sequence[Write], refs: Sequence[SnapshotRef]) -> Change:
-    """Return the change that ``writes`` make in order; ``refs`` has the file of each Write's snapshot."""
+    """Return the combined effect of ``writes``, in order. ``refs`` identify their snapshots' files."""
     records: list[bytes] = []
     boot, hard_state, last_index, snapshots = state
     count = 0
@@ -58,7 +58,7 @@ def merge(state: LogState, writes: Sequence[Write], refs: Sequence[SnapshotRef])
 
 
 def _newer(stored: HardState, given: HardState) -> HardState:
-    """Return ``given``, but never a term or vote from before the one that was saved ahead of its Write."""
+    """Return ``given``, but keep a newer term and vote that ``Wal.save_vote`` stored ahead of it."""
     if (given.term, given.vote != 0) < (stored.term, stored.vote != 0):
         return stored._replace(commit=given.commit)
     return given

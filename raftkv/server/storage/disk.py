@@ -1,16 +1,16 @@
-"""The port to the disk, and the real disk behind it.
+"""The ``Disk`` interface, and its implementation on the real file system.
 
-``Disk``, ``File`` and ``Lock`` are all that storage knows of files: every call can be awaited, so that a
-simulated disk can give each of them a delay, an error or a crash. Two rules hold for every disk:
+Storage code accesses files only through ``Disk``, ``File`` and ``Lock``. Every call is async, so that a
+simulated disk can delay it, fail it or crash during it. Two rules hold for every implementation:
 
-- Bytes are durable after ``sync`` (or ``write(..., sync=True)``) has returned, a name after
-  ``sync_directory`` has; neither is durable before, and neither makes the other durable.
-- After a failed sync nobody knows what is on the medium, and asking again would report success (the
-  kernel marks the pages clean). So a file whose sync failed fails every later call.
+- File contents are durable once ``sync`` or ``write(..., sync=True)`` has returned. A file name is durable
+  once ``sync_directory`` has returned. Neither is durable before that, and neither implies the other.
+- After a failed fsync, the contents of the disk are unknown, and a retry would report success because the
+  kernel has marked the pages clean. So every later call on that file fails.
 
-``FileDisk`` runs everything on one worker thread of its own: calls are carried out in the order in which
-they were made, and a write with its sync costs one thread hop. Where syncs are quicker than such a hop, they
-are done at once instead (docs/decisions/018-quick-syncs.md).
+``FileDisk`` runs its calls in order on one worker thread, and a write with its fsync costs one thread switch.
+On a disk whose fsync is about as fast as that switch, small writes run on the event loop instead
+(docs/decisions/018-quick-syncs.md).
 """
 
 import asyncio
@@ -31,29 +31,32 @@ from raftkv.errors import DataDirInUse, NoSpace, StorageError
 T = TypeVar("T")
 
 ZEROS = bytes(1 << 20)
-"""1 MiB: what is written, in steps, where a file system can't preallocate; and what unused room reads as."""
+"""1 MiB of zeros: the contents of unused space, written in steps where preallocation is unsupported."""
 
 
 QUICK_SECONDS = 0.002
-"""Writes with their sync that take no longer are not worth a thread hop, which takes 0.1 ms and more."""
+"""Average seconds per synced write up to which writes run on the event loop, not the worker thread.
+
+A thread switch takes 0.1 ms or more.
+"""
 
 QUICK_BYTES = 64 * 1024
-"""A longer write is never quick."""
+"""Maximum size in bytes of a write on the event loop. Larger ones always go to the worker thread."""
 
 SLOW_SECONDS = 0.016
-"""What a disk of which nothing is known is taken to need, and so is one that took longer just now."""
+"""Seconds per synced write assumed for a new disk. Any slower write resets the average to this value."""
 
 PROBATION = 24
-"""After so many quick ones, a disk of which nothing was known counts as quick."""
+"""Number of fast writes after which a new disk's average has fallen below ``FAST_SYNC_SECONDS``."""
 
 _SHARE = 1 / 8
-"""Of the last write in the average: one slow write among quick ones changes little."""
+"""Weight of the latest write in the moving average, so that one slow write changes it little."""
 
 
 class File(Protocol):
-    """An open file. Offsets and sizes in bytes. Every method raises ``StorageError``.
+    """An open file. Offsets and sizes are in bytes. Every method can raise ``StorageError``.
 
-    ``syncs`` counts the syncs of this file that the system said were done.
+    ``syncs`` counts this file's successful fsyncs.
     """
 
     syncs: int
@@ -62,75 +65,75 @@ class File(Protocol):
         """Return the length of the file."""
 
     async def read(self, offset: int, size: int) -> bytes:
-        """Return ``size`` bytes from ``offset`` on, fewer at the end of the file."""
+        """Read ``size`` bytes at ``offset``, or fewer at the end of the file."""
 
     async def write(self, offset: int, data: bytes, *, sync: bool) -> None:
-        """Write all of ``data`` at ``offset``; with ``sync``, return once it is durable."""
+        """Write all of ``data`` at ``offset``. With ``sync``, return only when it is durable."""
 
     async def preallocate(self, size: int) -> None:
-        """Make the file at least ``size`` long with room reserved; new bytes read as zero.
+        """Reserve disk space so that the file is at least ``size`` bytes long. New bytes read as zero.
 
-        Raises ``NoSpace`` when there is not enough room.
+        Raises ``NoSpace`` if the disk is too full.
         """
 
     async def sync(self) -> None:
-        """Return once everything written to the file is durable, its length included."""
+        """Make the file's contents and length durable (fsync)."""
 
     async def close(self) -> None:
-        """Give the file up without making anything durable. Never raises; may be repeated."""
+        """Close the file without an fsync. Idempotent, and never raises."""
 
 
 class Lock(Protocol):
-    """A lock held on a folder."""
+    """A lock on a directory."""
 
     async def release(self) -> None:
-        """Let it go. Never raises; may be repeated."""
+        """Release the lock. Idempotent, and never raises."""
 
 
 class Disk(Protocol):
-    """The file system. Paths are strings with ``/``. Every method raises ``StorageError``."""
+    """A file system. Paths are strings separated by ``/``. Every method can raise ``StorageError``."""
 
     async def list(self, directory: str) -> list[str]:
-        """Return the names in a folder, sorted; nothing when there is no such folder."""
+        """Return the sorted names in a directory, or an empty list if it does not exist."""
 
     async def make_directories(self, path: str) -> None:
-        """Make a folder (mode 0700) and those above it that are missing; durable on return."""
+        """Durably create a directory and any missing parents, with mode 0700."""
 
     async def create(self, path: str) -> File:
-        """Make an empty file (mode 0600), emptying one that is there."""
+        """Create an empty file with mode 0600, truncating an existing one."""
 
     async def open(self, path: str) -> File:
-        """Open a file that is there."""
+        """Open an existing file."""
 
     async def rename(self, source: str, target: str) -> None:
-        """Give a file another name, replacing what has that name."""
+        """Rename a file, replacing ``target`` if it exists."""
 
     async def remove(self, path: str) -> None:
-        """Remove a file; nothing happens when there is none."""
+        """Remove a file if it exists."""
 
     async def sync_directory(self, path: str) -> None:
-        """Return once the names in a folder are durable."""
+        """Make the names in a directory durable (fsync of the directory)."""
 
     async def lock(self, path: str) -> Lock:
-        """Take the lock file at ``path``; raises ``DataDirInUse`` when another process has it."""
+        """Lock the file at ``path``. Raises ``DataDirInUse`` if another process holds the lock."""
 
     async def nonce(self) -> bytes:
-        """Return eight bytes, not all zero, that nobody can guess."""
+        """Return eight unpredictable bytes that are not all zero."""
 
     async def close(self) -> None:
-        """Wait for what is under way and end. The files must have been closed."""
+        """Wait for calls in progress and shut down. All files must be closed first."""
 
 
 class FileDisk:
-    """The disk of this machine; ``writable=False`` opens files, lock files included, for reading only."""
+    """The real file system. With ``writable=False``, files and lock files are opened read-only."""
 
     def __init__(self, *, writable: bool = True, stopwatch: Callable[[], float] = perf_counter) -> None:
-        """``stopwatch`` tells seconds, to see how long synced writes take."""
+        """``stopwatch`` returns a time in seconds, and is used to measure synced writes."""
         self._stopwatch = stopwatch
         self._open_flags = os.O_RDWR if writable else os.O_RDONLY
         self._worker = ThreadPoolExecutor(1, thread_name_prefix="raftkv-disk")
         self._under_way = 0
-        self._usual_seconds = SLOW_SECONDS  # of synced writes: a moving average
+        self._usual_seconds = SLOW_SECONDS  # moving average of synced writes
 
     async def list(self, directory: str) -> list[str]:
         """See ``Disk``."""
@@ -138,7 +141,7 @@ class FileDisk:
 
     async def make_directories(self, path: str) -> None:
         """See ``Disk``."""
-        await self._run("make folder", path, lambda: _make_directories(Path(path)))
+        await self._run("make directory", path, lambda: _make_directories(Path(path)))
 
     async def create(self, path: str) -> File:
         """See ``Disk``."""
@@ -177,7 +180,7 @@ class FileDisk:
         self._worker.shutdown()
 
     async def run_soon(self, action: str, path: str, call: Callable[[], None]) -> None:
-        """Run ``call``: at once while its kind is quick and nothing else is under way, else on the worker."""
+        """Run a synced write: inline if the disk is fast and the worker is idle, else on the worker."""
         if self._usual_seconds > QUICK_SECONDS or self._under_way:
             await self._run(action, path, partial(self._time, call))
             return
@@ -196,7 +199,7 @@ class FileDisk:
             self._usual_seconds += _SHARE * (took - self._usual_seconds)
 
     async def _run(self, action: str, path: str, call: Callable[[], T]) -> T:
-        """Run ``call`` on the worker; an OSError comes back as a StorageError."""
+        """Run ``call`` on the worker thread, converting OSError to StorageError."""
         self._under_way += 1
         try:
             return await asyncio.get_running_loop().run_in_executor(self._worker, call)
@@ -206,7 +209,7 @@ class FileDisk:
             self._under_way -= 1
 
     async def _acquire(self, action: str, path: str, call: Callable[[], int]) -> int:
-        """Like ``_run`` for a call that returns a descriptor, which a cancelled caller must not leak."""
+        """Like ``_run``, for a call that returns a file descriptor. Cancellation does not leak it."""
         future = self._worker.submit(call)
         try:
             return await asyncio.wrap_future(future)
@@ -280,16 +283,16 @@ class _OpenFile:
         return await self._disk._run(action, self._path, lambda: self._checked(call))  # noqa: SLF001
 
     def _checked(self, call: Callable[[], T]) -> T:
-        """Run on the worker, so that a call queued behind a sync that fails fails too."""
+        """Run ``call`` unless an fsync has failed. The check is made late, so that queued calls fail too."""
         if self._failed:
             raise OSError(errno.EIO, "an earlier sync of this file failed")
         return call()
 
 
 def holder(path: str) -> int | None:
-    """Return the id of the process that has the lock file at ``path``, without touching the lock.
+    """Return the id of the process that holds the lock file at ``path``, without taking the lock.
 
-    It is the last one that had it, if that still runs; so it may, rarely, be a stranger of that id.
+    This is the last holder's id, if such a process is running. Rarely, another process has reused that id.
     """
     try:
         pid = int(Path(path).read_text("ascii"))
@@ -297,12 +300,12 @@ def holder(path: str) -> int | None:
     except (FileNotFoundError, ProcessLookupError, ValueError):
         return None
     except PermissionError:
-        pass  # it runs, as another user
+        pass  # the process exists and belongs to another user
     return None if _is_dead(pid) else pid
 
 
 def _is_dead(pid: int) -> bool:
-    """Whether a process has ended and only waits for its parent to notice, as far as the system tells."""
+    """Return whether ``/proc`` shows that a process has exited and is waiting to be reaped."""
     try:
         state = Path(f"/proc/{pid}/stat").read_text("utf-8", "replace").rpartition(")")[2].split()[0]
     except (OSError, IndexError):
@@ -311,7 +314,7 @@ def _is_dead(pid: int) -> bool:
 
 
 class _FileLock:
-    """A lock of a ``FileDisk``: gone with the process that holds it, however that ends."""
+    """A ``flock`` lock. The kernel releases it when the process exits, however that happens."""
 
     def __init__(self, disk: FileDisk, path: str, descriptor: int) -> None:
         self._disk = disk
@@ -329,24 +332,24 @@ def _storage_error(action: str, path: str, error: OSError) -> StorageError:
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
         return NoSpace(text)
     if error.errno == errno.EWOULDBLOCK and action == "lock":
-        return DataDirInUse(f"{path}: the folder is in use by {error.strerror}")
+        return DataDirInUse(f"{path}: the directory is in use by {error.strerror}")
     return StorageError(text)
 
 
 def _list(directory: str) -> list[str]:
     try:
-        return sorted(os.listdir(directory))  # noqa: PTH208 - names are wanted, not paths
+        return sorted(os.listdir(directory))  # noqa: PTH208 - returns names, not paths
     except FileNotFoundError:
         return []
 
 
 def _make_directories(path: Path) -> None:
-    """Make the folders and sync every name on the way, which an earlier, killed attempt may not have."""
+    """Create the directories and fsync every parent, which an earlier, killed attempt may not have done."""
     parents = path.absolute().parents
     for folder in (*reversed(parents), path):
         folder.mkdir(mode=0o700, exist_ok=True)
     for folder in parents:
-        if os.access(folder, os.R_OK | os.W_OK):  # elsewhere this process can't have made anything
+        if os.access(folder, os.R_OK | os.W_OK):  # this process cannot have created anything elsewhere
             _sync_directory(str(folder))
 
 
@@ -371,7 +374,7 @@ def _if_supported(call: Callable[[], object]) -> bool:
 
 
 def _sync_data(descriptor: int) -> None:
-    """Make the content durable, and of the metadata what is needed to find it."""
+    """Make the file's contents durable, with the metadata needed to read them (fdatasync)."""
     if hasattr(os, "fdatasync") and not hasattr(fcntl, "F_FULLFSYNC"):
         os.fdatasync(descriptor)
     else:
@@ -394,19 +397,19 @@ def _sync_directory(path: str) -> None:
 
 
 def _close(descriptor: int) -> None:
-    """Close; an error here says nothing new, because only a sync makes promises."""
+    """Close a descriptor and ignore errors. Durability depends only on fsync, never on close."""
     with contextlib.suppress(OSError):
         os.close(descriptor)
 
 
 def _close_result(future: Future[int]) -> None:
-    """Close the descriptor that nobody waits for any more."""
+    """Close the descriptor that a cancelled call has opened."""
     if not future.cancelled() and future.exception() is None:
         _close(future.result())
 
 
 def _lock(path: str) -> int:
-    """Lock the file at ``path`` and write the own pid into it."""
+    """Lock the file at ``path`` and write this process's id into it."""
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     _flock(descriptor, fcntl.LOCK_EX)
     try:

@@ -1,8 +1,8 @@
-"""Looking at a member's log without changing anything: for people, and for checks of a copy or a backup.
+"""Read-only inspection of a WAL, for ``raftkv wal`` and for verifying a copy or a backup.
 
-What is sound, torn or damaged is decided by the code that reads the log at a start. No lock is taken, so a
-member may be writing meanwhile; then what looks like damage may only be half of a picture, and is looked at
-again.
+It uses the recovery code, so it classifies a log as intact, torn or corrupt exactly as a starting member
+would. It takes no lock, so a member may be writing at the same time. Apparent corruption may then be an
+inconsistent read, and the log is read again.
 """
 
 from contextlib import AsyncExitStack, aclosing
@@ -17,12 +17,12 @@ from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.snapshots import SnapshotFolder
 
 ATTEMPTS = 5
-"""How often a log that a process writes to is read again until it is called damaged."""
+"""Number of times a log with a live writer is read again before it is reported as corrupt."""
 
 
 @dataclass(slots=True)
 class BatchFound:
-    """A good batch: where it is, its header, its records (none, unless they were asked for)."""
+    """A valid batch with its location. ``records`` is empty unless they were requested."""
 
     segment: int
     offset: int
@@ -32,9 +32,10 @@ class BatchFound:
 
 @dataclass(slots=True)
 class Inspection:
-    """What a log holds, as far as it could be read.
+    """The contents of a WAL, as far as it could be read.
 
-    ``damage``: why a member would refuse to start. ``bad_snapshots``: those that count and can't be used.
+    ``corruption`` is the error with which a member would refuse to start. ``bad_snapshots`` are the
+    registered snapshots that cannot be used.
     """
 
     log: RecoveredLog
@@ -44,20 +45,20 @@ class Inspection:
 
     @property
     def torn(self) -> Tear | None:
-        """The unfinished last save, if there is one."""
+        """The incomplete last batch, if there is one."""
         return self.log.tear if self.damage is None else None
 
     @property
     def is_sound(self) -> bool:
-        """Whether nothing that was acknowledged is damaged."""
+        """Whether all acknowledged data is intact."""
         return self.damage is None and not self.bad_snapshots
 
 
 async def inspect(disk: Disk, wal: str, snapshots: str, *, records: bool, written: bool) -> Inspection:
-    """Read the log in the folder ``wal`` and verify it and the snapshots that it names.
+    """Read and verify the WAL in the directory ``wal``, and the snapshots registered in it.
 
-    ``records``: keep them. ``written``: a process may be writing. Raises StorageError when there is
-    nothing to read, FormatTooNew.
+    ``records`` keeps the decoded records. ``written`` means that a process may be writing to the log. Raises
+    StorageError if there is no log, and FormatTooNew.
     """
     found = await _read(disk, wal, records=records)
     for _ in range(ATTEMPTS if written else 0):

@@ -1,12 +1,14 @@
-"""The bytes of the log: segment headers, batches, records. Pure: bytes in, values out.
+"""The WAL's binary format: segment headers, batches and records. No I/O.
 
-All integers are little-endian and unsigned. ``docs/formats.md`` describes the format in prose.
+All integers are unsigned and little-endian. ``docs/formats.md`` specifies the format.
 
-A segment starts with a header and goes on with batches. A batch is what one save wrote: a header of 64
-bytes and records. The header has a checksum of its own, which covers that of the records and that of the
-batch before: no batch of another place or of another life of the log can stand in for it. It begins with
-the log's *marker*, eight random bytes fixed when the log was created: a reader that lost its way finds
-later batches by it, and no value that a client stores can pass for a batch.
+A segment is a header followed by batches. A batch is the result of one write: a 64-byte header and then
+records. The header's checksum covers the checksum of the records and that of the previous header. This chain
+detects a batch that comes from another position or from an earlier use of the file.
+
+Each batch header starts with the log's *marker*, eight random bytes chosen when the log was created. After
+corrupt data, recovery finds later batches by searching for the marker. Clients cannot guess it, so no stored
+value can be mistaken for a batch.
 """
 
 import struct
@@ -28,7 +30,7 @@ CHECKSUM_BYTES = 32
 
 
 class RecordType(IntEnum):
-    """The first byte of a record; the numbers never change their meaning."""
+    """The first byte of a record. These numbers are part of the file format and never change."""
 
     ENTRY = 1
     TRUNCATE = 2
@@ -39,29 +41,32 @@ class RecordType(IntEnum):
 
 _PRELUDE = Struct("<8sII")  # magic, CRC, length of the whole header
 _SEGMENT = Struct("<IIQQQI8sQQQH")  # version, flags, sequence ... size, length of the name
-_CHECKED_FROM = 12  # both headers: the CRC covers everything behind itself
-_BATCH_CHECKED = Struct("<IIIQQQQQ")  # behind the marker and the CRC
-_BATCH = Struct("<IIIIQQQQQ")  # the CRC too
+_CHECKED_FROM = 12  # in both headers, the CRC covers everything after itself
+_BATCH_CHECKED = Struct("<IIIQQQQQ")  # the fields after the marker and the CRC
+_BATCH = Struct("<IIIIQQQQQ")  # the same fields with the CRC
 _RECORD = Struct("<BBHI")
 _ENTRY = Struct("<BBHIQQ")
 _PAIR = Struct("<QQ")
 _NUMBER = Struct("<BBHIQ")
 _U64 = Struct("<Q")
-_REF = Struct("<QQQ32sIII")  # index, term, size, checksum, how many voters, learners, removed
+_REF = Struct("<QQQ32sIII")  # index, term, size, checksum, counts of voters, learners, removed
 
 MIN_SEGMENT_HEADER_BYTES = _PRELUDE.size + _SEGMENT.size
-"""Of a member without a name."""
+"""Size in bytes of a segment header with an empty member name."""
 
 BATCH_HEADER_BYTES = _CHECKED_FROM + _BATCH_CHECKED.size
 MAX_PAYLOAD_BYTES = 0xFFFF_FFFF
 
 
 class BadFrame(StorageError):
-    """Bytes that are no frame of this log: a torn tail or damage, which the reader tells apart."""
+    """Bytes that are not a valid header, batch or record.
+
+    Recovery decides if it is a torn tail or corruption.
+    """
 
 
 class Metadata(NamedTuple):
-    """Whose log it is."""
+    """The identity of the member that owns a log."""
 
     cluster_id: int
     member_id: int
@@ -69,11 +74,11 @@ class Metadata(NamedTuple):
 
 
 class SegmentHeader(NamedTuple):
-    """What a segment says of itself and of what came before it.
+    """The header of a segment, which links it to the previous segment.
 
-    ``base``: position in the log (bytes of all segments before, their unused ends not counted).
-    ``number``: that of the first batch. ``chain``: checksum of the last batch before it. ``size``: bytes of
-    the file, all of them reserved before the header was written.
+    ``base`` is the segment's position in the log: the used bytes of all earlier segments. ``number`` is the
+    number of its first batch, and ``chain`` the checksum of the batch before that. ``size`` is the file's
+    length in bytes, all of it preallocated before the header was written.
     """
 
     sequence: int
@@ -86,10 +91,10 @@ class SegmentHeader(NamedTuple):
 
 
 class BatchHeader(NamedTuple):
-    """What a batch says besides its records.
+    """The header of a batch.
 
-    ``previous``: checksum of the header of the batch before. ``durable``: position up to which the log
-    was durable before this batch was written.
+    ``previous`` is the checksum of the previous batch's header. ``durable`` is the position up to which the
+    log had been fsynced before this batch was written.
     """
 
     number: int
@@ -99,7 +104,7 @@ class BatchHeader(NamedTuple):
 
 
 class Batch(NamedTuple):
-    """A batch found: its header and that header's checksum, and where and what its records are."""
+    """A decoded batch: its header, the header's checksum, and the offsets and checksum of its records."""
 
     header: BatchHeader
     chain: int
@@ -109,21 +114,21 @@ class Batch(NamedTuple):
 
 
 class Truncate(NamedTuple):
-    """Every entry from ``from_index`` on is forgotten."""
+    """Record that deletes the entry at ``from_index`` and all that follow it."""
 
     from_index: int
 
 
 class Boot(NamedTuple):
-    """The log was opened for the ``number``-th time."""
+    """Record that the log was opened for the ``number``-th time."""
 
     number: int
 
 
 class Snapshots(NamedTuple):
-    """The snapshots that count from now on, oldest first; all others don't.
+    """Record that replaces the list of registered snapshots. ``refs`` are ordered oldest first.
 
-    ``reset``: the log is forgotten and begins anew after the newest of them.
+    With ``reset``, all entries are discarded and the log restarts after the newest snapshot.
     """
 
     refs: tuple[SnapshotRef, ...]
@@ -131,10 +136,10 @@ class Snapshots(NamedTuple):
 
 
 class Checkpoint(NamedTuple):
-    """What a reader knows that has read all segments before this one: reading may begin here.
+    """Record that summarizes all earlier segments, so that recovery can start at this segment.
 
-    ``boot``: number of the last start. ``last_index``: that of the last entry. ``refs``: the snapshots
-    that count, oldest first.
+    ``boot`` counts the times the log was opened, ``last_index`` is the index of the last entry, and ``refs``
+    are the registered snapshots, oldest first.
     """
 
     boot: int
@@ -146,7 +151,7 @@ Record = Entry | Truncate | Boot | Snapshots | Checkpoint
 
 
 def encode_segment_header(header: SegmentHeader) -> bytes:
-    """Return the header's bytes; the first batch follows directly."""
+    """Encode a segment header. The first batch follows it directly."""
     name = header.metadata.name.encode()
     fields = _SEGMENT.pack(
         FORMAT_VERSION,
@@ -166,9 +171,9 @@ def encode_segment_header(header: SegmentHeader) -> bytes:
 
 
 def decode_segment_header(data: bytes) -> tuple[SegmentHeader, int]:
-    """Return the header at the start of ``data`` and its length.
+    """Decode the segment header at the start of ``data``, and return it with its length.
 
-    Raises ``BadFrame`` when there is none, ``FormatTooNew`` for a later version.
+    Raises ``BadFrame`` if it is invalid, and ``FormatTooNew`` for a newer format version.
     """
     if len(data) < _PRELUDE.size:
         raise BadFrame("the segment header is missing")
@@ -182,7 +187,7 @@ def decode_segment_header(data: bytes) -> tuple[SegmentHeader, int]:
         msg = f"the log has format version {version}; this raftkv reads up to version {FORMAT_VERSION}"
         raise FormatTooNew(msg)
     if version < 1 or length < MIN_SEGMENT_HEADER_BYTES:
-        raise BadFrame("the segment header makes no sense")
+        raise BadFrame("the segment header is malformed")
     return _segment_fields(data, length), length
 
 
@@ -192,7 +197,7 @@ def _segment_fields(data: bytes, length: int) -> SegmentHeader:
     )
     name = data[_PRELUDE.size + _SEGMENT.size : length]
     if flags or len(name) != name_length:
-        raise BadFrame("the segment header makes no sense")
+        raise BadFrame("the segment header is malformed")
     try:
         metadata = Metadata(cluster_id, member_id, name.decode())
     except UnicodeDecodeError as error:
@@ -208,23 +213,23 @@ def encode_entries(entries: Iterable[Entry], records: list[bytes]) -> None:
 
 
 def encode_truncate(index: int) -> bytes:
-    """Return the record that forgets every entry from ``index`` on."""
+    """Encode a ``Truncate`` record."""
     return _NUMBER.pack(RecordType.TRUNCATE, 0, 0, 8, index)
 
 
 def encode_boot(boot: int) -> bytes:
-    """Return the record of the ``boot``-th opening of the log."""
+    """Encode a ``Boot`` record."""
     return _NUMBER.pack(RecordType.BOOT, 0, 0, 8, boot)
 
 
 def encode_snapshots(refs: Sequence[SnapshotRef], *, reset: bool) -> bytes:
-    """Return the record that says which snapshots count; see ``Snapshots``."""
+    """Encode a ``Snapshots`` record."""
     body = _encode_refs(refs)
     return _RECORD.pack(RecordType.SNAPSHOTS, reset, 0, len(body)) + body
 
 
 def encode_checkpoint(checkpoint: Checkpoint) -> bytes:
-    """Return the record with which every segment but the first begins."""
+    """Encode a ``Checkpoint`` record. Every segment but the first begins with one."""
     body = _PAIR.pack(checkpoint.boot, checkpoint.last_index) + _encode_refs(checkpoint.refs)
     return _RECORD.pack(RecordType.CHECKPOINT, 0, 0, len(body)) + body
 
@@ -240,7 +245,7 @@ def _encode_refs(refs: Sequence[SnapshotRef]) -> bytes:
 
 
 def encode_batch(marker: bytes, header: BatchHeader, payload: bytes) -> tuple[bytes, int]:
-    """Return a batch's bytes and the checksum of its header, the ``previous`` of the next one."""
+    """Encode a batch. Also return its header's checksum, which is ``previous`` in the next batch."""
     assert len(payload) <= MAX_PAYLOAD_BYTES, f"a batch of {len(payload)} bytes"
     number, previous, durable, hard_state = header
     checked = _BATCH_CHECKED.pack(len(payload), previous, crc32(payload), number, durable, *hard_state)
@@ -249,10 +254,7 @@ def encode_batch(marker: bytes, header: BatchHeader, payload: bytes) -> tuple[by
 
 
 def decode_batch_header(data: bytes, offset: int, marker: bytes) -> Batch:
-    """Return the batch that starts at ``offset``, its header verified, its records not.
-
-    Raises ``BadFrame``.
-    """
+    """Decode the batch at ``offset``, verifying its header but not its records. Raises ``BadFrame``."""
     start = offset + BATCH_HEADER_BYTES
     if start > len(data) or not data.startswith(marker, offset):
         raise BadFrame("no batch starts here")
@@ -266,7 +268,7 @@ def decode_batch_header(data: bytes, offset: int, marker: bytes) -> Batch:
 
 
 def decode_batch(data: bytes, offset: int, marker: bytes) -> Batch:
-    """Return the batch that starts at ``offset``, all of it verified. Raises ``BadFrame``."""
+    """Decode the batch at ``offset``, verifying its header and its records. Raises ``BadFrame``."""
     batch = decode_batch_header(data, offset, marker)
     if batch.end > len(data):
         raise BadFrame("a batch runs beyond its segment")
@@ -278,18 +280,18 @@ def decode_batch(data: bytes, offset: int, marker: bytes) -> Batch:
 def decode_records(data: bytes, batch: Batch) -> Iterator[Record]:
     """Yield the records of a verified batch.
 
-    Raises ``BadFrame`` when they make no sense (the checksum is right, so it is no torn write) and
-    ``FormatTooNew`` for a record type of a later version.
+    Raises ``BadFrame`` if they are malformed (the checksum is correct, so this is not a torn write), and
+    ``FormatTooNew`` for an unknown record type.
     """
     offset, end = batch.start, batch.end
     while offset < end:
         if end - offset < _RECORD.size:
-            raise BadFrame("a record is cut off")
+            raise BadFrame("a record is truncated")
         record_type, kind, _, length = _RECORD.unpack_from(data, offset)
         body = offset + _RECORD.size
         offset = body + length
         if offset > end:
-            raise BadFrame("a record is cut off")
+            raise BadFrame("a record is truncated")
         if record_type == RecordType.ENTRY and length >= _PAIR.size:
             term, index = _PAIR.unpack_from(data, body)
             yield Entry(term, index, kind, data[body + _PAIR.size : offset])
@@ -317,13 +319,13 @@ def _decode_refs(body: bytes, offset: int) -> tuple[SnapshotRef, ...]:
     refs: list[SnapshotRef] = []
     while offset < len(body):
         if len(body) - offset < _REF.size:
-            raise BadFrame("a snapshot's marker is cut off")
+            raise BadFrame("a snapshot reference is truncated")
         index, term, size, checksum, *counts = _REF.unpack_from(body, offset)
         offset += _REF.size
         groups: list[tuple[int, ...]] = []
         for count in counts:
             if count > (len(body) - offset) // _U64.size:
-                raise BadFrame("a snapshot's configuration is cut off")
+                raise BadFrame("a snapshot's configuration is truncated")
             groups.append(struct.unpack_from(f"<{count}Q", body, offset))
             offset += count * _U64.size
         refs.append(SnapshotRef(Snapshot(index, term, Configuration(*groups)), size, checksum))

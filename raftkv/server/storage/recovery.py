@@ -1,21 +1,21 @@
-"""Reading the log at start: everything that was acknowledged, or a refusal.
+"""WAL recovery at startup: return everything that was acknowledged, or refuse to start.
 
-What can be found behind the last good batch, and what it means:
+The hard part is to distinguish an interrupted write from corruption. After the last valid batch there can be:
 
-- Only zeros: the end of the log.
-- The end of a file that was longer (each has its full size from the beginning): acknowledged data may have
-  been cut off. The log is refused.
-- Bytes that are no valid batch, and nothing behind them names them as durable: the save that the crash
-  interrupted. It was never acknowledged. A *torn tail*, cut and reported.
-- Bytes that are no valid batch, but the header of a later batch behind them, or a later segment with
-  content (both are written only once all before is durable), or the bytes are the first batch of all
-  (durable before its segment got its name, or before the segment in front of it was released):
-  acknowledged data is damaged. The log is refused, never shortened.
+- Only zeros. This is the normal end of the log.
+- The end of a file that used to be longer (segments are preallocated to their full size). Acknowledged data
+  may have been lost, so recovery fails.
+- Invalid bytes, and no later evidence that they were ever durable. This is a *torn tail*: the write that a
+  crash interrupted. It was never acknowledged, so it is erased and reported.
+- Invalid bytes that are known to have been durable. A later batch header or a later non-empty segment proves
+  that, because each is written only after everything before it was fsynced. The very first batch was also
+  durable, before its segment was named or the previous segment was deleted. This is *corruption* of
+  acknowledged data. Recovery fails; it never shortens the log.
 
-Segments are released from the first one on and one by one, so what is there has no holes; and only below
-the oldest snapshot that counts, so a log that begins later than that has lost something.
+Segments are deleted one at a time, oldest first, so their numbers have no gaps. They are deleted only below
+the oldest registered snapshot, so a log that starts later than that has lost data.
 
-Reading changes nothing on the disk; ``repair`` does, before anything else is written.
+``read_log`` does not modify the disk. ``repair`` does, and runs before anything else is written.
 """
 
 from collections.abc import Callable
@@ -50,12 +50,12 @@ NOBODY = Metadata(0, 0, "")
 
 
 Observer = Callable[[Segment, Batch, bytes], None]
-"""Called with a segment, a good batch in it and the segment's content."""
+"""Callback that receives a segment, a valid batch in it, and the segment's contents."""
 
 
 @dataclass(slots=True)
 class Tear:
-    """Bytes ``start`` to ``end`` of a segment that are no batch; ``fault``: where that was seen."""
+    """Invalid bytes from ``start`` to ``end`` of a segment. ``fault`` is the offset where decoding failed."""
 
     segment: Segment
     start: int
@@ -64,12 +64,12 @@ class Tear:
     reason: str
 
     def damage(self) -> StorageCorrupt:
-        """Return the refusal, for when the bytes turn out to have been durable."""
+        """Return the error to raise if these bytes turn out to have been durable."""
         return StorageCorrupt(self.segment.path, self.fault, self.reason)
 
 
 class LastSave(NamedTuple):
-    """What the last good batch was written as: ``data`` at ``start`` of a segment."""
+    """The bytes of the last valid batch, and their offset in a segment."""
 
     segment: Segment
     start: int
@@ -78,11 +78,11 @@ class LastSave(NamedTuple):
 
 @dataclass(slots=True)
 class RecoveredLog:
-    """Where reading has come to; at the end, the whole log.
+    """The state of recovery so far; when it has finished, the whole log.
 
-    ``segments``: those with content; the last one, ``current``, takes the next batch, its number
-    ``number``, after the checksum ``chain``. ``unused``: segments without content behind it.
-    ``observe`` is shown each good batch.
+    ``segments`` are the non-empty segments. The next batch goes into the last of them, with the batch number
+    ``number`` and the previous checksum ``chain``. ``unused`` are the empty segments after it. ``observe`` is
+    called for each valid batch.
     """
 
     observe: Observer = lambda _segment, _batch, _data: None
@@ -98,17 +98,17 @@ class RecoveredLog:
 
     @property
     def current(self) -> Segment | None:
-        """The last segment with content."""
+        """The last non-empty segment."""
         return self.segments[-1] if self.segments else None
 
     @property
     def position(self) -> int:
-        """The end of the last good batch, as a position in the log."""
+        """The log position of the end of the last valid batch."""
         return self.segments[-1].base + self.segments[-1].offset if self.segments else 0
 
 
 class _Image:
-    """A segment's content. ``data`` leaves out the zeros at its end; ``used_end`` is where they begin."""
+    """A segment's contents in memory. Trailing zeros start at ``used_end``, and ``data`` may omit them."""
 
     def __init__(self, data: bytes, used_end: int, size: int) -> None:
         self.data = data
@@ -129,10 +129,10 @@ class _Image:
 async def read_log(
     disk: Disk, directory: str, stack: AsyncExitStack, *, into: RecoveredLog | None = None, sync: bool = True
 ) -> RecoveredLog:
-    """Read and verify every segment, and with ``sync`` make durable what was read.
+    """Read and verify every segment. With ``sync``, also fsync what was read.
 
-    ``stack`` closes the files left open. ``into``: an empty one, which also shows how far reading came
-    when it ends with an error. Raises ``StorageCorrupt``, ``FormatTooNew``, ``StorageError``.
+    Files that stay open are registered on ``stack``. Pass an empty ``RecoveredLog`` as ``into`` to see how
+    far recovery got if it fails. Raises ``StorageCorrupt``, ``FormatTooNew`` or ``StorageError``.
     """
     names = await disk.list(directory)
     sequences = [number for name in names if (number := parse_segment_name(name)) is not None]
@@ -148,7 +148,7 @@ async def read_log(
         segment = Segment(sequence, path, file, await file.size())
         image = await _read_image(segment)
         if sync:
-            await file.sync()  # what a killed process wrote may be in the page cache only
+            await file.sync()  # a killed process may have left data in the page cache only
         try:
             await _take_segment(log, segment, image)
         except FormatTooNew as error:
@@ -163,10 +163,10 @@ def _missing(directory: str, sequence: int) -> StorageCorrupt:
 
 
 async def repair(disk: Disk, directory: str, log: RecoveredLog) -> TornTailCut | None:
-    """Cut the torn tail, remove drafts, and make that durable. Returns what was cut.
+    """Durably erase the torn tail and remove draft segments. Return a report of the tail, if any.
 
-    The last save is written once more: if its sync failed, the kernel has marked its pages as clean. They
-    are still read back, and another sync reports success, but they are not on the medium.
+    The last batch is also written again. If its fsync had failed, the kernel marked its pages clean: they can
+    still be read, and another fsync reports success, but they are not on the disk.
     """
     for name in await disk.list(directory):
         if name.endswith(DRAFT_SUFFIX):
@@ -182,24 +182,24 @@ async def repair(disk: Disk, directory: str, log: RecoveredLog) -> TornTailCut |
 
 
 async def _read_image(segment: Segment) -> _Image:
-    # Not a list of chunks to be joined: memory that is touched for the first time costs more than reading.
+    # Joining a list of chunks would need twice the memory, and page faults cost more than the reads.
     content = BytesIO()
     last, last_offset = b"", 0
     for offset in range(0, segment.size, CHUNK_BYTES):
         chunk = await segment.file.read(offset, CHUNK_BYTES)
         if not ZEROS.startswith(chunk):
-            content.seek(offset)  # what is skipped is filled with zeros
+            content.seek(offset)  # BytesIO fills the gap with zeros
             content.write(chunk)
             last, last_offset = chunk, offset
     return _Image(content.getvalue(), last_offset + len(last.rstrip(b"\0")), segment.size)
 
 
 async def _take_segment(log: RecoveredLog, segment: Segment, image: _Image) -> None:
-    """Add the next segment to ``log``."""
+    """Verify the next segment and add it to ``log``."""
     if image.used_end == 0 and segment.sequence > 1:
-        if segment.size < MIN_SEGMENT_HEADER_BYTES:  # an unused one has its full size
+        if segment.size < MIN_SEGMENT_HEADER_BYTES:  # even an unused segment has its full size
             raise StorageCorrupt(segment.path, segment.size, "the file ends where its header should be")
-        if log.current is None:  # one without content is never the first
+        if log.current is None:  # the first segment is never empty
             raise _missing(segment.path.rpartition("/")[0], segment.sequence - 1)
         log.unused.append(segment)
         return
@@ -207,7 +207,7 @@ async def _take_segment(log: RecoveredLog, segment: Segment, image: _Image) -> N
     try:
         header, fault = decode_segment_header(image.data)
         _check_continuity(log, segment, header)
-        log.tear = None  # what is behind the end that the header proves was never written by a save
+        log.tear = None  # this header shows where the previous segment ends; bytes after that are no batch
         _check_first(header, image, fault, segment)
     except BadFrame as error:
         _take_torn_segment(log, Tear(segment, 0, image.used_end, fault, str(error)), image)
@@ -223,9 +223,9 @@ async def _take_segment(log: RecoveredLog, segment: Segment, image: _Image) -> N
 
 
 def _check_size(log: RecoveredLog, segment: Segment, size: int) -> None:
-    """Refuse a segment that was cut short where batches were, or may have been.
+    """Raise StorageCorrupt if a segment was truncated where it may have held batches.
 
-    They follow one another directly, so behind zeros there was nothing.
+    Batches are contiguous, so nothing is lost if the remaining file ends in zeros.
     """
     ends_in_zeros = log.tear is None and segment.size - segment.offset >= MARKER_BYTES
     if segment.size < size and not ends_in_zeros:
@@ -233,32 +233,36 @@ def _check_size(log: RecoveredLog, segment: Segment, size: int) -> None:
 
 
 def _cut_short(segment: Segment, size: int) -> StorageCorrupt:
-    return StorageCorrupt(segment.path, segment.size, f"the file ends here and had {size} bytes")
+    return StorageCorrupt(segment.path, segment.size, f"the file ends here, but should have {size} bytes")
 
 
 def _take_torn_segment(log: RecoveredLog, tear: Tear, image: _Image) -> None:
-    """Take a segment without a good header and first batch, which are one write.
+    """Handle a segment whose header or first batch is invalid. Both are stored by one write.
 
-    The crash came while it was taken into use, or it is damaged. In the first segment there is it is
-    always damage: they were durable before it got its name, or before the one in front was released.
+    Either a crash interrupted that write, or the segment is corrupt. In the oldest segment it is always
+    corruption, because the write was durable before the segment was named or its predecessor was deleted.
     """
     if log.tear is not None:
         raise log.tear.damage()
     if log.current is None or log.unused or _proves_durable(log, image, 0):
         raise tear.damage()
-    if tear.segment.size - tear.end < BATCH_HEADER_BYTES:  # the reserve follows what one write takes
-        raise StorageCorrupt(tear.segment.path, tear.end, "the file is cut short here")
+    if (
+        tear.segment.size - tear.end < BATCH_HEADER_BYTES
+    ):  # a segment always has a reserve after its first write
+        raise StorageCorrupt(tear.segment.path, tear.end, "the file is truncated here")
     log.tear = tear
     log.unused.append(tear.segment)
 
 
 def _check_continuity(log: RecoveredLog, segment: Segment, header: SegmentHeader) -> None:
-    """Check that all is there that was there when the segment was begun."""
+    """Verify that a segment continues exactly where the previous one ends."""
     current = log.current
     if header.sequence != segment.sequence:
-        raise StorageCorrupt(segment.path, 0, f"it is segment {header.sequence} under another name")
+        raise StorageCorrupt(
+            segment.path, 0, f"the file was renamed: its header says segment {header.sequence}"
+        )
     if current is None and segment.sequence > 1:
-        return  # what was before it is released
+        return  # the earlier segments were deleted after a snapshot
     if current is not None and (header.metadata, header.marker) != (log.metadata, log.marker):
         raise StorageCorrupt(segment.path, 0, "the segment belongs to another log")
     if not log.unused and (header.base, header.number, header.chain) == (log.position, log.number, log.chain):
@@ -271,7 +275,7 @@ def _check_continuity(log: RecoveredLog, segment: Segment, header: SegmentHeader
 
 
 def _check_first(header: SegmentHeader, image: _Image, start: int, segment: Segment) -> None:
-    """Check the batch that was written together with the segment's header."""
+    """Verify the batch that was written together with the segment header."""
     if segment.size < header.size and segment.size == image.used_end:
         raise _cut_short(segment, header.size)
     batch = image.batch_at(start, header.marker).header
@@ -314,17 +318,17 @@ def _check_chain(log: RecoveredLog, header: BatchHeader) -> None:
 
 
 def _proves_durable(log: RecoveredLog, image: _Image, start: int) -> bool:
-    """Whether a batch header behind ``start`` names what is at ``start`` as durable.
+    """Return whether a later batch header proves that the bytes at ``start`` were once durable.
 
-    The header is proof whatever became of the batch's records: it was written after the batch before it
-    was durable.
+    A valid header is proof even if its records are torn, because it was written only after the previous batch
+    had been fsynced.
     """
     found = image.data.find(log.marker, start)
     while found >= 0:
         try:
             header = decode_batch_header(image.data, found, log.marker).header
         except BadFrame:
-            pass  # a torn header proves nothing; another may
+            pass  # a torn header proves nothing, but a later one may
         else:
             if header.durable > log.position:
                 return True

@@ -1,9 +1,8 @@
-"""The log as built up by its records: what survives of everything that was ever saved. Pure.
+"""Rebuilds the Raft log and hard state by applying WAL records in order. No I/O.
 
-A log whose first segments were released is read from a later one on, which begins with a *checkpoint*:
-what a reader would know that had read the segments before. The entries in them it can't know, so it may
-meet a truncation that reaches back into what is gone. That is harmless: nothing below the oldest snapshot
-that counts is needed, and ``is_covered`` says whether all that is missing is below it.
+If the oldest segments were deleted, replay starts at a later segment, whose *checkpoint* summarizes them.
+Their entries are unknown, so a truncation may reach back into the deleted part. That is harmless as long as
+all missing entries are covered by the oldest registered snapshot, which ``is_covered`` checks.
 """
 
 from collections.abc import Iterable
@@ -15,9 +14,9 @@ from raftkv.server.storage.snapshot_format import SnapshotRef
 
 
 class Replay:
-    """The state that the records read so far leave.
+    """The state after the records applied so far.
 
-    ``entries`` follow ``base_index``. ``snapshots``: those that count, oldest first.
+    ``entries`` follow ``base_index``. ``snapshots`` are the registered snapshots, oldest first.
     """
 
     def __init__(self) -> None:
@@ -29,17 +28,17 @@ class Replay:
 
     @property
     def last_index(self) -> int:
-        """Index of the last entry, or of what the log begins after."""
+        """Index of the last entry, or ``base_index`` if there are no entries."""
         return self.base_index + len(self.entries)
 
     @property
     def is_covered(self) -> bool:
-        """Whether every snapshot that counts can be gone on from, so that no entry is missed."""
+        """Whether the entries continue from every registered snapshot without a gap."""
         oldest = self.snapshots[0].snapshot.index if self.snapshots else 0
         return self.base_index <= oldest
 
     def take(self, hard_state: HardState, records: Iterable[Record]) -> None:
-        """Carry out the records of a batch. Raises ``BadFrame`` when they don't fit what was before."""
+        """Apply the records of one batch. Raises ``BadFrame`` if they contradict earlier records."""
         expected = self.last_index + 1
         for record in records:
             if type(record) is Entry:
@@ -58,14 +57,14 @@ class Replay:
                 self._truncate(record.from_index)
             case Boot():
                 if record.number != self.boot + 1:
-                    raise BadFrame(f"start {record.number} of the member follows start {self.boot}")
+                    raise BadFrame(f"boot record {record.number} follows boot record {self.boot}")
                 self.boot = record.number
             case Snapshots():
                 self._keep(record)
             case Checkpoint():
                 self._check(record)
             case Entry():
-                raise AssertionError("entries are taken by the caller")
+                raise AssertionError("the caller handles entries")
             case _:
                 assert_never(record)
 
@@ -74,7 +73,7 @@ class Replay:
         if not newest < index <= self.last_index + 1:
             msg = f"truncation at index {index}, the log ends at {self.last_index}, a snapshot at {newest}"
             raise BadFrame(msg)
-        if index <= self.base_index:  # into what was released
+        if index <= self.base_index:  # the truncation reaches into deleted segments
             self.base_index = index - 1
         del self.entries[index - 1 - self.base_index :]
 
@@ -86,14 +85,14 @@ class Replay:
         self._check_snapshots(least=1)
 
     def _check(self, checkpoint: Checkpoint) -> None:
-        if self.boot == 0:  # reading begins here: even the first segment has a start before it ends
+        if self.boot == 0:  # replay starts here: any earlier segment would have had a boot record
             self.boot, self.base_index, self.snapshots = checkpoint
             self._check_snapshots(least=0)
         if checkpoint != (self.boot, self.last_index, self.snapshots) or self.boot == 0:
-            raise BadFrame(f"a checkpoint that does not fit the records before it: {checkpoint!r:.200}")
+            raise BadFrame(f"a checkpoint contradicts the records before it: {checkpoint!r:.200}")
 
     def _check_snapshots(self, least: int) -> None:
         indexes = [ref.snapshot.index for ref in self.snapshots]
         ordered = indexes == sorted(set(indexes)) and 0 not in indexes
         if not ordered or len(indexes) < least or (indexes and indexes[-1] > self.last_index):
-            raise BadFrame(f"snapshots at the indexes {indexes} in a log to {self.last_index}")
+            raise BadFrame(f"invalid snapshot indexes {indexes} in a log that ends at {self.last_index}")

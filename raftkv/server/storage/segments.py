@@ -1,8 +1,8 @@
-"""The files of the log: their names, and the next one prepared ahead.
+"""WAL segment files: naming, creation and preallocation.
 
-A segment is made under a draft name, given its full size, synced, and only then gets its name; an empty
-one (all zero) is a spare. The rule of this file: **space is reserved before it is promised**. A spare is
-prepared as soon as the one before it is taken into use, so a full disk is known a whole segment early.
+A segment is created under a draft name, preallocated, fsynced and only then renamed. An empty segment (all
+zeros) is a *spare*. **Space is reserved before a proposal is accepted**: a new spare is created as soon as
+the previous one goes into use, so a full disk is detected a whole segment in advance.
 """
 
 import asyncio
@@ -19,10 +19,10 @@ SEQUENCE_DIGITS = 16
 
 @dataclass(slots=True)
 class Segment:
-    """A segment of the log.
+    """An open segment file.
 
-    ``offset``: where the next batch goes. ``base``: its position in the log. ``last_index``: that of the
-    last entry before it.
+    ``offset`` is where the next batch goes. ``base`` is the segment's position in the log, and ``last_index``
+    the index of the last entry before the segment.
     """
 
     sequence: int
@@ -35,12 +35,12 @@ class Segment:
 
 
 def segment_name(sequence: int) -> str:
-    """Return the file name of a segment; names sort as their numbers do."""
+    """Return a segment's file name. Names sort in the order of their sequence numbers."""
     return f"{sequence:0{SEQUENCE_DIGITS}d}{SUFFIX}"
 
 
 def parse_segment_name(name: str) -> int | None:
-    """Return the number in a segment's file name, None when it is no segment."""
+    """Return the sequence number in a file name, or None if it is not a segment's name."""
     digits = name.removesuffix(SUFFIX)
     if len(digits) != SEQUENCE_DIGITS or not (digits.isascii() and digits.isdigit()) or digits == name:
         return None
@@ -48,9 +48,9 @@ def parse_segment_name(name: str) -> int | None:
 
 
 async def publish_segment(disk: Disk, directory: str, sequence: int, size: int, content: bytes) -> None:
-    """Make a segment of ``size`` bytes that begins with ``content``, durable with its name.
+    """Durably create a segment of ``size`` bytes that starts with ``content``.
 
-    The name appears only after everything in it is durable. Raises ``NoSpace``; then nothing is left.
+    The file gets its name only after its contents are durable. Raises ``NoSpace``, leaving no file behind.
     """
     path = f"{directory}/{segment_name(sequence)}"
     draft = path + DRAFT_SUFFIX
@@ -70,10 +70,9 @@ async def publish_segment(disk: Disk, directory: str, sequence: int, size: int, 
 
 
 class SegmentSupply:
-    """Keeps one empty segment ready.
+    """Keeps one preallocated spare segment ready.
 
-    ``has_room`` is False from the moment on at which the next segment could not be reserved, until it
-    could be.
+    ``has_space`` is False from a failed attempt to create the spare until an attempt succeeds.
     """
 
     def __init__(self, disk: Disk, directory: str, segment_bytes: int, retry_seconds: float) -> None:
@@ -90,18 +89,18 @@ class SegmentSupply:
 
     @property
     def has_spare(self) -> bool:
-        """Whether the next segment is there, durably."""
+        """Whether the next segment exists and is durable."""
         return self._spare is not None
 
     async def begin(self, sequence: int, spare: Segment | None) -> None:
-        """Start with ``sequence`` as the next segment; ``spare`` is it, if it is there already."""
+        """Start with ``sequence`` as the next segment. ``spare`` is that segment, if it already exists."""
         self._next = sequence
         self._spare = spare
         if not await self.reserve():
             self.prepare()
 
     async def reserve(self) -> bool:
-        """Make sure of the next segment and return whether there is one."""
+        """Create the next segment if necessary, and return whether it exists."""
         self.check()
         async with self._preparing:
             if self._spare is None:
@@ -117,20 +116,20 @@ class SegmentSupply:
             return True
 
     def prepare(self) -> None:
-        """Prepare the next segment in the background, trying again until there is room."""
+        """Create the next segment in the background, retrying until there is enough space."""
         if self._task is None or self._task.done():
             self._task = asyncio.create_task(self._prepare(), name="wal-prepare")
 
     def check(self) -> None:
-        """Raise what went wrong in the background, other than a lack of room."""
+        """Raise the error from an earlier attempt, if one failed for a reason other than a full disk."""
         if self._failure is not None:
-            raise StorageError(f"the next segment could not be made: {self._failure}") from self._failure
+            raise StorageError(f"the next segment could not be created: {self._failure}") from self._failure
 
     async def take(self, minimum: int) -> Segment:
-        """Hand out the next segment, at least ``minimum`` bytes long. Raises ``NoSpace``."""
+        """Return the next segment, grown to at least ``minimum`` bytes. Raises ``NoSpace``."""
         if not await self.reserve() or self._spare is None:
             raise NoSpace(
-                f"{self._directory}: no room for segment {self._next} of {self._segment_bytes} bytes"
+                f"{self._directory}: no space for segment {self._next} of {self._segment_bytes} bytes"
             )
         spare = self._spare
         if spare.size < minimum:
@@ -142,7 +141,7 @@ class SegmentSupply:
         return spare
 
     async def close(self) -> None:
-        """End the background work and close the spare."""
+        """Stop the background task and close the spare."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
@@ -156,6 +155,6 @@ class SegmentSupply:
         return Segment(sequence, path, await self._disk.open(path), size)
 
     async def _prepare(self) -> None:
-        with contextlib.suppress(StorageError):  # reserve keeps it, and the next save tells it
-            while not await self.reserve():  # noqa: ASYNC110 - no event tells that a disk has room again
+        with contextlib.suppress(StorageError):  # reserve() stores the error, and the next save raises it
+            while not await self.reserve():  # noqa: ASYNC110 - no event signals free disk space
                 await asyncio.sleep(self._retry_seconds)

@@ -1,11 +1,11 @@
-"""The bytes of a snapshot: a header, blocks, an end. Pure: bytes in, values out.
+"""The binary format of a snapshot: a header, blocks and a trailer. No I/O.
 
-All integers are little-endian; ``docs/formats.md`` describes the format in prose. The same bytes make a
-snapshot file, a snapshot on its way to another member and a backup.
+All integers are little-endian, and ``docs/formats.md`` specifies the format. Snapshot files, snapshots sent
+to peers and backups all use it.
 
-Two rules hold. Nothing is believed before its checksum is right: a length that was read is bounded, and
-no memory is taken for what has not arrived. And every block is tied to the one before it and, by the
-SHA-256 at the end, to the whole: no byte can change, and nothing can be left out, added or moved.
+The decoder trusts no field before its checksum is verified. Lengths are bounded, and no memory is allocated
+for data that has not arrived. Each block is chained to the previous one, and a SHA-256 at the end covers the
+whole, so any changed, missing, added or reordered byte is detected.
 """
 
 import re
@@ -22,16 +22,19 @@ MAGIC = b"raftkvsn"
 CHECKSUM_BYTES = 32
 
 MAX_BLOCK_BYTES = 64 << 20
-"""Most bytes of one block's data, so that a reader's memory is bounded.
+"""Maximum bytes of data in one block, which bounds a reader's memory. A larger block counts as corruption.
 
-Writers stay near 256 KiB, unless one value is larger (``--max-request-bytes`` goes up to 32 MiB).
+Writers stay near 256 KiB unless a single value is larger (``--max-request-bytes`` goes up to 32 MiB).
 """
 
 MAX_HEADER_BYTES = 1 << 20
-"""Most bytes of the header, of which all but some 80 are the ids of members, removed ones included."""
+"""Maximum bytes in the header; more counts as corruption.
+
+All but about 80 are ids of current or removed members.
+"""
 
 _PRELUDE = Struct("<8sII")  # magic, CRC, length of the whole header
-_CHECKED_FROM = 12  # the header's CRC covers everything behind itself
+_CHECKED_FROM = 12  # the header's CRC covers everything after itself
 _META = Struct("<IIQQQqqQIII4x")
 _FRAME = Struct("<IIIIIB3x")  # CRC, previous, length, CRC of the data, version, length of the name
 _FRAME_CHECKED_FROM = 4
@@ -40,10 +43,9 @@ _NAME = re.compile(rb"[a-z][a-z0-9_]{0,31}")
 
 
 class SnapshotMeta(NamedTuple):
-    """Of which cluster and of which place of its log a snapshot is.
+    """The header of a snapshot: its cluster, its log position and a summary of the store.
 
-    ``revision`` and ``compact_revision`` (-1: never compacted) are the store's, ``keys`` counts its live
-    keys.
+    ``compact_revision`` is -1 if the store was never compacted. ``keys`` is the number of live keys.
     """
 
     cluster_id: int
@@ -54,7 +56,7 @@ class SnapshotMeta(NamedTuple):
 
 
 class Block(NamedTuple):
-    """A piece of one part of the state machine, in that part's own format ``version``."""
+    """A piece of one section (``part``) of the state machine, in that section's format ``version``."""
 
     part: str
     version: int
@@ -62,9 +64,9 @@ class Block(NamedTuple):
 
 
 class SnapshotRef(NamedTuple):
-    """One snapshot file and no other: its place in the log, its size in bytes, and its checksum.
+    """The identity of a snapshot file: its log position, its size in bytes and its checksum.
 
-    ``checksum``: the 32 bytes at its end, the SHA-256 of all before.
+    ``checksum`` is the file's last 32 bytes, the SHA-256 of everything before them.
     """
 
     snapshot: Snapshot
@@ -73,9 +75,9 @@ class SnapshotRef(NamedTuple):
 
 
 class SnapshotEncoder:
-    """Turns a snapshot into bytes: ``begin`` once, ``block`` for each, ``end`` once, in this order.
+    """Encodes a snapshot. Call ``begin`` once, ``block`` for each block, and ``end`` once.
 
-    ``size`` is how many bytes were returned so far. ``checksum`` is valid after ``end``.
+    ``size`` is the number of bytes returned so far. ``checksum`` is valid after ``end``.
     """
 
     def __init__(self, meta: SnapshotMeta) -> None:
@@ -94,7 +96,7 @@ class SnapshotEncoder:
         return self._take(header)
 
     def block(self, block: Block) -> bytes:
-        """Return a block's bytes."""
+        """Return an encoded block."""
         name = block.part.encode()
         assert _NAME.fullmatch(name), f"{block.part!r} can't be the name of a part"
         assert len(block.data) <= MAX_BLOCK_BYTES, f"a block of {len(block.data)} bytes"
@@ -102,7 +104,7 @@ class SnapshotEncoder:
         return self._frame(name, block.version, block.data)
 
     def end(self) -> bytes:
-        """Return what closes the snapshot."""
+        """Return the trailer: the block count and the SHA-256."""
         last = self._frame(b"", 0, _COUNT.pack(self._blocks))
         self.checksum = self._sha.digest()
         self.size += CHECKSUM_BYTES
@@ -123,7 +125,7 @@ class SnapshotEncoder:
 
 
 class _Frame(NamedTuple):
-    """A frame's header, verified. ``start`` and ``end``: where its data is, from the frame's first byte."""
+    """A verified frame header. ``start`` and ``end`` locate its data, relative to the start of the frame."""
 
     chain: int
     name: str
@@ -134,12 +136,14 @@ class _Frame(NamedTuple):
 
 
 class SnapshotDecoder:
-    """Reads a snapshot that arrives in pieces of any size.
+    """Incremental decoder for a snapshot that arrives in chunks of any size.
 
-    ``name`` says in errors what is read. ``padding``: most zero bytes that may follow the end. ``meta`` is
-    there once the header was read. ``checksum`` is the snapshot's once it ended, b"" before. What ``feed``
-    returned may be used for good only when ``finish`` has not raised. Memory: what was fed in last, and never
-    more than one block beside it.
+    ``name`` identifies the source in error messages. ``padding`` is the number of zero bytes allowed after
+    the end. ``meta`` is set once the header has been read, and ``checksum`` once the trailer has (b""
+    before).
+
+    The blocks that ``feed`` returns are provisional until ``finish`` has succeeded. The decoder buffers the
+    latest chunk and at most one block.
     """
 
     def __init__(self, name: str = "snapshot", padding: int = 0) -> None:
@@ -155,9 +159,9 @@ class SnapshotDecoder:
         self._ending = False
 
     def feed(self, data: bytes) -> list[Block]:
-        """Take the next bytes; return the blocks that are complete now.
+        """Consume the next chunk and return the blocks that it completes.
 
-        Raises SnapshotDamaged, and FormatTooNew for a later version of the format.
+        Raises SnapshotDamaged, or FormatTooNew for a newer format version.
         """
         self._buffer += data
         if self.meta is None and not self._read_header():
@@ -170,7 +174,7 @@ class SnapshotDecoder:
         return blocks
 
     def finish(self) -> None:
-        """Raise SnapshotDamaged unless the whole snapshot was fed in and all of it is right."""
+        """Raise SnapshotDamaged unless the whole snapshot has been received and verified."""
         if not self.checksum:
             raise self._damaged("the end of the snapshot is missing")
 
@@ -199,7 +203,7 @@ class SnapshotDecoder:
             )
         meta = _decode_meta(data) if version else None
         if meta is None:
-            raise self._damaged("the header makes no sense")
+            raise self._damaged("the header is malformed")
         return meta
 
     def _read_data(self, frame: _Frame, blocks: list[Block]) -> None:
@@ -218,7 +222,7 @@ class SnapshotDecoder:
         self._consume(frame.end)
 
     def _read_frame(self) -> _Frame | None:
-        """Return the frame at the start of the buffer once it is complete."""
+        """Return the frame at the start of the buffer, or None if it is incomplete."""
         buffer = self._buffer
         if len(buffer) < _FRAME.size:
             return None
@@ -283,7 +287,7 @@ def _encode_header(meta: SnapshotMeta) -> bytes:
 
 
 def _decode_meta(data: bytes) -> SnapshotMeta | None:
-    """Return what follows a header's length, None when it makes no sense."""
+    """Decode the header fields that follow the length, or return None if they are malformed."""
     if len(data) < _META.size or len(data) % _COUNT.size:
         return None
     _, flags, cluster_id, index, term, revision, compact_revision, keys, *counts = _META.unpack_from(data)

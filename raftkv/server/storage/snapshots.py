@@ -1,12 +1,12 @@
-"""Snapshot files: made, published, read, received and thrown away.
+"""Snapshot files: creating, receiving, publishing, reading and deleting them.
 
-``INDEX-TERM.snap`` (both as 16 hex digits) is a snapshot. A name that ends in ``.draft`` is one being
-made here, in ``.part`` one that arrives from another member, in ``.damaged`` one that was found damaged and
-is kept for people to look at. The rule of this file: **a name that ends in .snap is given only to what is
-complete and durable**. Which of these files count is not said here but by the markers in the log.
+A snapshot is named ``INDEX-TERM.snap``, with 16 hex digits each. The suffix ``.draft`` marks one that is
+being created, ``.part`` one that is being received, and ``.damaged`` a corrupt one that is kept for
+inspection. **Only a complete and durable file gets the suffix .snap.** A member uses such a file only once it
+is registered in the WAL.
 
-Writes go out in pieces and are synced every few MiB: one large sync at the end would hold back
-everything else on the device for as long as it takes.
+Files are written in pieces and fsynced every few MiB. One large fsync at the end would stall all other writes
+to the device, including the WAL's.
 """
 
 from collections.abc import AsyncGenerator, Sequence
@@ -29,24 +29,24 @@ PART_SUFFIX = ".part"
 DAMAGED_SUFFIX = ".damaged"
 
 WRITE_BYTES = 1 << 20
-"""Blocks are gathered into writes of about this size, and larger ones cut."""
+"""Bytes per write. Smaller blocks are combined, and larger ones are split."""
 
 SYNC_BYTES = 8 << 20
-"""At most about this much is written and not synced while a snapshot is made or received."""
+"""Bytes written to a snapshot file after which it is fsynced."""
 
 READ_BYTES = 1 << 20
-"""A file is read and checked in pieces of this size: some 1 ms each."""
+"""Bytes read and verified at a time, which takes about 1 ms."""
 
 
 def snapshot_name(snapshot: Snapshot) -> str:
-    """Return the file name of a snapshot; names sort as their indexes do."""
+    """Return a snapshot's file name. Names sort in the order of their indexes."""
     return f"{snapshot.index:016x}-{snapshot.term:016x}{SUFFIX}"
 
 
 class UnpublishedSnapshot:
-    """A file that is being filled. Whoever has one publishes or discards it.
+    """A snapshot file under a temporary name. Its owner must publish or discard it.
 
-    ``ref`` is there once it is finished: complete and durable under its passing name.
+    ``ref`` is set once the file is complete and durable.
     """
 
     def __init__(self, folder: "SnapshotFolder", path: str, file: File) -> None:
@@ -57,11 +57,11 @@ class UnpublishedSnapshot:
         self._unsynced = 0
 
     async def discard(self) -> None:
-        """Close and remove the file; may be repeated. Raises StorageError."""
+        """Close and remove the file. Idempotent. Raises StorageError."""
         await self._folder.forget(self)
 
     async def _write_at(self, offset: int, data: bytes) -> None:
-        """Write, and sync now and then. When there is no room, nothing is left."""
+        """Write ``data``, with an fsync every ``SYNC_BYTES``. Remove the file if the disk is full."""
         try:
             for start in range(0, len(data), WRITE_BYTES):
                 piece = data[start : start + WRITE_BYTES]
@@ -83,9 +83,9 @@ class UnpublishedSnapshot:
 
 
 class SnapshotDraft(UnpublishedSnapshot):
-    """A snapshot being made: ``write`` each block, then ``finish``.
+    """A snapshot being created: ``write`` each block, then call ``finish``.
 
-    Both raise ``NoSpace``, after which the file is gone, and ``StorageError``.
+    Both can raise ``StorageError``. After ``NoSpace`` the file has been removed.
     """
 
     def __init__(self, folder: "SnapshotFolder", path: str, file: File, meta: SnapshotMeta) -> None:
@@ -96,13 +96,13 @@ class SnapshotDraft(UnpublishedSnapshot):
         self._written = 0
 
     async def write(self, block: Block) -> None:
-        """Add a block; it is on its way to the disk some blocks later."""
+        """Add a block. Small blocks are buffered and written together."""
         self._pending.append(self._encoder.block(block))
         if self._encoder.size - self._written >= WRITE_BYTES:
             await self._flush()
 
     async def finish(self) -> SnapshotRef:
-        """Write the end and make all of it durable, still under the draft's name."""
+        """Write the trailer and fsync the file, which keeps its temporary name."""
         self._pending.append(self._encoder.end())
         await self._flush()
         await self._sync()
@@ -117,7 +117,7 @@ class SnapshotDraft(UnpublishedSnapshot):
 
 
 class IncomingSnapshot(UnpublishedSnapshot):
-    """A snapshot arriving in chunks. ``offset``: where the next chunk belongs, in bytes."""
+    """A snapshot being received in chunks. ``offset`` is the byte offset of the next chunk."""
 
     def __init__(self, folder: "SnapshotFolder", path: str, file: File, wanted: SnapshotRef) -> None:
         super().__init__(folder, path, file)
@@ -131,10 +131,10 @@ class IncomingSnapshot(UnpublishedSnapshot):
         return self.offset == self.wanted.size
 
     async def write(self, offset: int, data: bytes) -> None:
-        """Add the chunk that belongs at ``offset``.
+        """Write the chunk that starts at ``offset``.
 
-        Raises PeerProtocolError for one that doesn't belong there or reaches beyond the end, ``NoSpace``
-        (the file is gone then) and ``StorageError``.
+        Raises PeerProtocolError if the chunk is out of order or extends past the end, and ``StorageError``.
+        After ``NoSpace`` the file has been removed.
         """
         if offset != self.offset or offset + len(data) > self.wanted.size:
             raise PeerProtocolError(
@@ -145,9 +145,9 @@ class IncomingSnapshot(UnpublishedSnapshot):
         self.offset += len(data)
 
     async def blocks(self) -> AsyncGenerator[Block, None]:
-        """Yield the blocks of what has arrived; all are right only when the end was reached.
+        """Yield the received blocks. They are verified only once the iteration has finished.
 
-        Raises SnapshotDamaged and FormatTooNew; the file is gone then.
+        Raises SnapshotDamaged or FormatTooNew, after removing the file.
         """
         try:
             async with aclosing(_verified(self.file, self.path, self.wanted)) as blocks:
@@ -159,9 +159,9 @@ class IncomingSnapshot(UnpublishedSnapshot):
         self._verified = True
 
     async def finish(self) -> SnapshotRef:
-        """Verify the file, unless ``blocks`` has, and make it durable, still under its passing name.
+        """Verify the file, unless ``blocks`` already has, and fsync it. It keeps its temporary name.
 
-        Raises SnapshotDamaged, FormatTooNew and ``NoSpace``, and the file is gone then; ``StorageError``.
+        Raises ``StorageError``. After SnapshotDamaged, FormatTooNew or ``NoSpace`` the file has been removed.
         """
         if not self._verified:
             async with aclosing(self.blocks()) as blocks:
@@ -173,9 +173,9 @@ class IncomingSnapshot(UnpublishedSnapshot):
 
 
 class SnapshotFolder:
-    """The folder of a member's snapshots. Its methods raise ``StorageError``.
+    """A member's snapshot directory. Every method can raise ``StorageError``.
 
-    Used by one task at a time, but for ``open`` and the files themselves.
+    Only one task may use it at a time, except for ``open`` and operations on the files themselves.
     """
 
     def __init__(self, disk: Disk, directory: str) -> None:
@@ -188,7 +188,7 @@ class SnapshotFolder:
         self._published: dict[str, SnapshotRef] = {}
 
     async def create(self, meta: SnapshotMeta) -> SnapshotDraft:
-        """Begin a snapshot. Several may be under way at once (one of them for a backup)."""
+        """Start a new snapshot. Several can be in progress concurrently, such as one for a backup."""
         self._drafts += 1
         name = f"{snapshot_name(meta.snapshot)}.{self._drafts}{DRAFT_SUFFIX}"
         draft = SnapshotDraft(self, self._path(name), await self._create(name), meta)
@@ -196,9 +196,9 @@ class SnapshotFolder:
         return draft
 
     async def receive(self, wanted: SnapshotRef) -> IncomingSnapshot:
-        """Begin to receive a snapshot, or go on with it where an earlier attempt stopped.
+        """Start receiving a snapshot, or resume where an earlier attempt stopped.
 
-        What has arrived of any other snapshot is thrown away.
+        Any other partly received snapshot is discarded.
         """
         incoming = self._incoming
         if incoming is not None and incoming.wanted == wanted and incoming.ref is None:
@@ -211,10 +211,10 @@ class SnapshotFolder:
         return self._incoming
 
     async def publish(self, finished: UnpublishedSnapshot) -> SnapshotRef:
-        """Give a finished snapshot its name, durably, and return what it is known by from now on.
+        """Durably rename a finished snapshot to its final name, and return its reference.
 
-        When there is a published one of the same index and term already, which has the same content, it
-        stays (the log may name it by its checksum) and is returned, and the new file is removed.
+        If one with the same index and term is already published, it has the same state, and the WAL may refer
+        to it by its checksum. In that case the new file is removed and the existing reference is returned.
         """
         ref = finished.ref
         assert ref is not None, "published before it was finished"
@@ -229,10 +229,10 @@ class SnapshotFolder:
         return ref
 
     async def read(self, ref: SnapshotRef) -> AsyncGenerator[Block, None]:
-        """Yield the blocks of a snapshot; all are right only when the end was reached.
+        """Yield the blocks of a snapshot. They are verified only once the iteration has finished.
 
-        Raises SnapshotDamaged when the file is missing, can't be read, is damaged or is not the one of
-        ``ref``, and FormatTooNew. Close the iterator when it is left early.
+        Raises SnapshotDamaged if the file is missing, unreadable, corrupt or does not match ``ref``, and
+        FormatTooNew. Close the iterator if you stop early.
         """
         path = self._path(snapshot_name(ref.snapshot))
         file = await self.open(ref)
@@ -244,14 +244,17 @@ class SnapshotFolder:
             await file.close()
 
     async def open(self, ref: SnapshotRef) -> File:
-        """Open a snapshot's file as it is, to be closed by the caller. Raises SnapshotDamaged: missing."""
+        """Open a snapshot file without verifying it.
+
+        The caller closes it. Raises SnapshotDamaged if missing.
+        """
         name = snapshot_name(ref.snapshot)
         if name not in await self._disk.list(self._directory):
             raise SnapshotDamaged(self._path(name), 0, "the file is missing")
         return await self._disk.open(self._path(name))
 
     async def mark_damaged(self, ref: SnapshotRef) -> None:
-        """Put a snapshot aside under a name that says so; nothing happens when the file is missing."""
+        """Rename a corrupt snapshot to ``.damaged``, if its file exists."""
         name = snapshot_name(ref.snapshot)
         self._published.pop(name, None)
         if name in await self._disk.list(self._directory):
@@ -259,9 +262,10 @@ class SnapshotFolder:
             await self._disk.sync_directory(self._directory)
 
     async def keep(self, refs: Sequence[SnapshotRef]) -> None:
-        """Remove every snapshot but ``refs``, and every leftover of an earlier start.
+        """Remove all snapshots except ``refs``, and all temporary files left by an earlier run.
 
-        What is being made or received now stays. To be called at the start, with all that the log names.
+        Files that are being created or received stay. Call this at startup with the snapshots registered in
+        the WAL.
         """
         self._published = {snapshot_name(ref.snapshot): ref for ref in refs}
         doomed = [
@@ -277,17 +281,17 @@ class SnapshotFolder:
             await self._disk.sync_directory(self._directory)
 
     async def forget(self, unpublished: UnpublishedSnapshot) -> None:
-        """Close and remove a file that is not published; nothing happens when it is gone already."""
+        """Close and remove an unpublished file, if it still exists."""
         if await self._release(unpublished):
             await self._disk.remove(unpublished.path)
 
     async def close(self) -> None:
-        """Close what is still being made or received; the next start removes it."""
+        """Close the files that are still being created or received. The next startup removes them."""
         for unpublished in list(self._unpublished.values()):
             await self._release(unpublished)
 
     async def _release(self, unpublished: UnpublishedSnapshot) -> bool:
-        """Close a file and forget its passing name; return whether it still had one."""
+        """Close a temporary file and stop tracking it. Return whether it was still tracked."""
         await unpublished.file.close()
         if unpublished is self._incoming:
             self._incoming = None
@@ -305,7 +309,7 @@ class SnapshotFolder:
 
 
 async def _verified(file: File, path: str, ref: SnapshotRef) -> AsyncGenerator[Block, None]:
-    """Yield the blocks of an open file while it proves to be the snapshot ``ref``, to its last byte."""
+    """Yield the blocks of an open file, while verifying that the whole file matches ``ref``."""
     if (size := await file.size()) != ref.size:
         raise SnapshotDamaged(path, min(size, ref.size), f"it has {size} bytes where it had {ref.size}")
     decoder = SnapshotDecoder(path)
@@ -314,16 +318,16 @@ async def _verified(file: File, path: str, ref: SnapshotRef) -> AsyncGenerator[B
         offset += len(data)
         blocks = decoder.feed(data)
         if decoder.meta is not None and decoder.meta.snapshot != ref.snapshot:
-            raise SnapshotDamaged(path, 0, "it is of another place in the log")
+            raise SnapshotDamaged(path, 0, "its index, term or configuration is not the expected one")
         for block in blocks:
             yield block
     decoder.finish()
     if decoder.checksum != ref.checksum:
-        raise SnapshotDamaged(path, 0, "it is another snapshot than the one of that checksum")
+        raise SnapshotDamaged(path, 0, "its checksum is not the expected one")
 
 
 async def _read(file: File, path: str, offset: int) -> bytes:
     try:
         return await file.read(offset, READ_BYTES)
-    except StorageError as error:  # a sector that can't be read is damage like any other
+    except StorageError as error:  # an unreadable sector counts as corruption
         raise SnapshotDamaged(path, offset, str(error)) from error

@@ -1,15 +1,16 @@
-"""The write-ahead log: what a member must not forget, durable before anyone hears of it.
+"""The write-ahead log (WAL), which stores Raft's persistent state: currentTerm, votedFor and the log.
 
-The two rules of this file:
+A member must have this state on disk before it replies to an RPC (paper Figure 2, thesis §3.8). The WAL is a
+series of preallocated segment files, to which checksummed batches are appended. Two rules make it safe:
 
-- One save is one batch, one write and one sync, whatever it holds: after a crash the whole save is there
-  or nothing of it. Term and vote are in every batch header, so they can't come apart.
-- A save whose outcome is unknown (an error, a cancellation) ends the log: every later call fails. What is
-  on the disk is then found out by ``open``, never assumed.
+- Each ``save`` is one batch, one write and one fsync. After a crash, the batch is recovered completely or not
+  at all. Every batch header holds both the term and the vote, so they are always stored together.
+- If the outcome of a write is unknown, after an error or a cancellation, every later call fails. A failed
+  fsync is never retried. Only ``open`` can find out what is on the disk.
 
-The log is read by ``open`` only; while a member runs, its entries are in memory. A snapshot counts from
-``mark`` on, and what the oldest one that counts stands for can be given up by ``release``.
-``docs/formats.md`` has the format.
+Only ``open`` reads the WAL; a running member keeps its entries in memory. To compact the log, the host
+registers a snapshot with ``register_snapshots`` and deletes the segments that it covers with ``release``.
+``docs/formats.md`` specifies the format.
 """
 
 from collections.abc import Sequence
@@ -53,10 +54,11 @@ LOCK_NAME = "lock"
 
 
 class Recovered(NamedTuple):
-    """What was found in a log.
+    """The state recovered from a WAL.
 
-    ``boot``: how often it was opened, this time included. ``snapshots``: those that count, oldest first;
-    each can be gone on from. ``entries``: all that are there, following ``base_index``.
+    ``boot`` counts the times it was opened, including this one. ``snapshots`` are the registered snapshots,
+    oldest first; the log continues from each of them. ``entries`` follow ``base_index``. ``torn`` reports an
+    incomplete last batch that was erased.
     """
 
     metadata: Metadata
@@ -68,14 +70,14 @@ class Recovered(NamedTuple):
     torn: TornTailCut | None
 
     def entries_after(self, index: int) -> list[Entry]:
-        """Return the entries that follow ``index``: 0 if the log is whole, else that of a snapshot."""
+        """Return the entries after ``index``, which is a snapshot's index, or 0 if nothing was compacted."""
         assert self.base_index <= index <= self.base_index + len(self.entries), f"{index} is not in the log"
         return self.entries[index - self.base_index :]
 
 
 @dataclass(slots=True)
 class WalCounters:
-    """What was written since the log was opened; ``fsyncs`` are those the disk counted meanwhile."""
+    """Totals since the WAL was opened. ``fsyncs`` is taken from the disk's own count."""
 
     fsyncs: int = 0
     batches: int = 0
@@ -84,7 +86,7 @@ class WalCounters:
 
 
 class Wal:
-    """One member's log. One save at a time; it belongs to whoever called ``create`` or ``open``."""
+    """One member's WAL. Get one from ``create`` or ``open``, and run only one save at a time."""
 
     def __init__(self, disk: Disk, directory: str, lock: Lock, log: RecoveredLog, segment_bytes: int) -> None:
         assert log.current is not None, "a log has a segment"
@@ -108,7 +110,7 @@ class Wal:
 
     @classmethod
     async def exists(cls, disk: Disk, directory: str) -> bool:
-        """Return whether a log was created in ``directory``; a creation that a crash cut short was not."""
+        """Return whether ``directory`` holds a WAL. One whose creation was interrupted does not count."""
         return any(parse_segment_name(name) is not None for name in await disk.list(directory))
 
     @classmethod
@@ -123,10 +125,10 @@ class Wal:
         snapshot: SnapshotRef | None = None,
         segment_bytes: int = SEGMENT_BYTES,
     ) -> tuple["Wal", Recovered]:
-        """Make a log that holds ``entries`` and open it for the first time; all or nothing.
+        """Atomically create a WAL that holds ``entries``, and open it.
 
-        With a ``snapshot``, whose file is durable, the log begins after it, and so do ``entries``.
-        Raises ``StorageError`` when there is a log already, ``DataDirInUse``, ``NoSpace``.
+        If ``snapshot`` is given, its file must be durable and ``entries`` must follow it. Raises
+        ``DataDirInUse``, ``NoSpace``, or ``StorageError`` if a WAL already exists.
         """
         await disk.make_directories(directory)
         async with AsyncExitStack() as stack:
@@ -151,10 +153,10 @@ class Wal:
     async def open(
         cls, disk: Disk, directory: str, *, segment_bytes: int = SEGMENT_BYTES
     ) -> tuple["Wal", Recovered]:
-        """Open the log in ``directory`` and return what it holds, all of it durable.
+        """Open the WAL in ``directory`` and recover its contents. Everything returned is durable.
 
-        Raises ``StorageCorrupt`` when something that was durable is damaged, ``FormatTooNew``,
-        ``DataDirInUse``, ``NoSpace``, ``StorageError``.
+        Raises ``StorageCorrupt`` if data that was once durable is corrupt. Also raises ``FormatTooNew``,
+        ``DataDirInUse``, ``NoSpace`` and ``StorageError``.
         """
         async with AsyncExitStack() as stack:
             lock = await disk.lock(f"{directory}/{LOCK_NAME}")
@@ -187,43 +189,49 @@ class Wal:
 
     @property
     def storage_id(self) -> int:
-        """A number above 0 that identifies this log among all others, fixed when it was created.
+        """A positive number that identifies this WAL, fixed when it was created.
 
-        It is a hash of the marker, which must not appear in an entry (``raftkv.server.storage.records``).
+        It is a hash of the batch marker, because the marker itself must never appear in an entry (see
+        ``records``).
         """
         return int.from_bytes(sha256(self._marker).digest()[:8], "big") or 1
 
     @property
     def has_room(self) -> bool:
-        """False while the next segment can't be reserved: propose nothing more. Turns True by itself."""
+        """Whether the next segment is reserved. While False, the host must not accept proposals.
+
+        A background task retries, so it becomes True again when disk space is freed.
+        """
         return self._supply.has_room
 
     async def reserve(self) -> bool:
-        """Try now to reserve the next segment; return ``has_room``."""
+        """Try to reserve the next segment now, and return ``has_space``."""
         self._check_usable()
         return await self._supply.reserve()
 
     @property
     def hard_state(self) -> HardState:
-        """Term and vote that are durable, and a commit index that what is durable can bear."""
+        """The durable term and vote, with a commit index that is valid for the durable entries."""
         return self._state.hard_state
 
     @property
     def last_index(self) -> int:
-        """Index of the last entry that is durable."""
+        """Index of the last durable entry."""
         return self._state.last_index
 
     @property
     def log_bytes(self) -> int:
-        """Bytes on the disk of the segments in use; they are given up as a whole."""
+        """Total size in bytes of the segments in use. Space is freed one whole segment at a time."""
         return sum(segment.size for segment in self._segments)
 
     async def save(self, writes: Sequence[Write], refs: Sequence[SnapshotRef] = ()) -> None:
-        """Make ``writes`` durable, in order and all together, before returning.
+        """Store ``writes`` in order as one atomic batch, and return after the fsync.
 
-        One write and one sync; nothing at all when nothing changed (a new commit hint alone waits for
-        company). ``refs`` has the file of each Write's snapshot: durable, with its name. Raises ``NoSpace``:
-        nothing was written and the log goes on; any other ``StorageError`` is the end of the log.
+        If only the commit index changed, nothing is written; it is stored with the next batch. ``refs``
+        identify the files of the Writes' snapshots, which must already be published.
+
+        Raises ``NoSpace`` if nothing was written; the WAL stays usable. After any other ``StorageError`` it
+        is unusable.
         """
         self._check_usable()
         assert not self._saving, "one save at a time"
@@ -234,10 +242,11 @@ class Wal:
         await self._append(change)
 
     async def save_vote(self, term: int, vote: int) -> None:
-        """Make term and vote durable ahead of Writes that wait for room; these may then go back on them.
+        """Store the term and vote ahead of Writes that are waiting for disk space.
 
-        The commit index stays: the log on the disk may still hold what a Write that waits removes. Raises as
-        ``save``.
+        This lets a member with a full disk take part in elections. Those Writes may hold an older term or
+        vote, which ``save`` then ignores. The commit index is left unchanged, because the disk may still hold
+        entries that a waiting Write truncates. Raises the same errors as ``save``.
         """
         self._check_usable()
         assert not self._saving, "one save at a time"
@@ -247,10 +256,11 @@ class Wal:
             await self._append(Change([], 0, self._state._replace(hard_state=hard_state)))
 
     async def mark(self, kept: Sequence[SnapshotRef]) -> None:
-        """Let exactly the snapshots ``kept`` count from now on, oldest first; their files are durable.
+        """Record ``kept``, oldest first, as the snapshots from which this member can recover.
 
-        They stand for a part of this log that is durable, and the log can be gone on from each. Takes from
-        the reserve if it must, because it is what makes room. Raises as ``save``.
+        Their files must be durable, and the durable log must continue from each of them. This call may use
+        the segment's reserve, because it is the step that allows space to be freed. Raises the same errors as
+        ``save``.
         """
         self._check_usable()
         assert not self._saving, "one save at a time"
@@ -262,26 +272,27 @@ class Wal:
         await self._append(Change([encode_snapshots(kept, reset=False)], 0, state))
 
     async def release(self, index: int) -> None:
-        """Remove the segments that hold nothing above ``index``, at most that of the oldest snapshot.
+        """Delete the segments that hold no entry after ``index``.
 
-        May run beside saves. Raises ``StorageError``.
+        ``index`` must not exceed that of the oldest registered snapshot. May run concurrently with ``save``.
+        Raises ``StorageError``.
         """
         oldest = self._state.snapshots[0].snapshot.index if self._state.snapshots else 0
         assert index <= oldest, f"release to {index}, the oldest snapshot is at {oldest}"
         while len(self._segments) > 1 and any(s.last_index <= index for s in self._segments[1:]):
             self._check_open()
-            # Names are made durable one by one: else a power loss could leave a hole in the numbers.
+            # Fsync each removal separately, or a power loss could leave a gap in the sequence numbers.
             await self._disk.remove(self._segments[0].path)
             await self._disk.sync_directory(self._directory)
-            # Not where the next segment begins: entries from before that may have been replaced since.
+            # Use ``index``, not the next segment's start: entries before that may have been replaced since.
             self._floor = max(self._floor, index)
             del self._segments[0]
 
     async def close(self) -> None:
-        """End the log; may be repeated.
+        """Close the WAL. Idempotent.
 
-        A last batch without records proves the ones before it durable, so that after an orderly end
-        damage to any of them is told from a torn tail.
+        A final empty batch proves that all earlier batches were durable. After a clean shutdown, recovery can
+        therefore distinguish corruption of the last real batch from a torn tail.
         """
         orderly = self._failure is None and not self._saving
         try:
@@ -291,19 +302,19 @@ class Wal:
             await self._abandon()
 
     async def _start(self, unused: list[Segment], segment_bytes: int) -> None:
-        """Take over the segments prepared before, as far as they are of the size wanted now."""
+        """Reuse an empty segment from the previous run as the spare, if it is large enough."""
         spare = unused[0] if unused and unused[0].size >= segment_bytes else None
         for segment in unused:
             if segment is not spare:
                 await segment.file.close()
         if spare is not None:
-            # The sync that made it as long as it reads may have failed, and the length with it.
+            # The fsync after its preallocation may have failed, so its length may not be durable.
             await spare.file.preallocate(spare.size)
             await spare.file.sync()
         await self._supply.begin(self._segment.sequence + 1, spare)
 
     async def _abandon(self) -> None:
-        """Give up files, lock and background work, writing nothing."""
+        """Close the files, release the lock and stop the background task, without writing anything."""
         self._failure = self._failure or "it is closed"
         await self._supply.close()
         await self._segment.file.close()
@@ -315,13 +326,13 @@ class Wal:
 
     def _check_open(self) -> None:
         if self._failure is not None:
-            raise StorageError(f"{self._segment.path}: the log takes no more: {self._failure}")
+            raise StorageError(f"{self._segment.path}: the log accepts no more writes: {self._failure}")
 
     def _fits(self, size: int, spare_room: int) -> bool:
         return self._segment.offset + size + spare_room <= self._segment.size
 
     async def _append(self, change: Change) -> None:
-        """Write ``change`` as one batch, in the next segment when this one is full."""
+        """Write ``delta`` as one batch, starting a new segment if the current one is full."""
         payload = b"".join(change.records)
         self._saving = True
         try:
@@ -343,14 +354,15 @@ class Wal:
 
     @property
     def _position(self) -> int:
-        """Where the log ends; everything before is durable, because saves don't overlap."""
+        """The log position of the next batch. Everything before it is durable, as saves never overlap."""
         return self._segment.base + self._segment.offset
 
     async def _place(self, payload: bytes, change: Change) -> tuple[Segment, bytes, bytes]:
-        """Return the segment for a batch, and if it is a new one its header; and what the batch holds there.
+        """Choose the segment for a batch. Return it, its header if it is new, and the batch's payload.
 
-        Entries leave the reserve free unless the next segment is there: so there is always room for a
-        vote, and for the boot record of the next start.
+        In a new segment the payload starts with a checkpoint. Unless a spare exists, entries may not use the
+        reserve at the end of a segment. That leaves space for a vote, and for the boot record of the next
+        start.
         """
         keep = self._reserve if change.entries and not self._supply.has_spare else 0
         if self._fits(BATCH_HEADER_BYTES + len(payload), keep):
@@ -373,17 +385,17 @@ class Wal:
         return segment, encode_segment_header(fields._replace(size=segment.size)), payload
 
     async def _write(self, segment: Segment, data: bytes) -> None:
-        """One write, one sync; anything but success ends the log."""
+        """Write and fsync ``data``. Any failure or cancellation makes the WAL unusable."""
         syncs = segment.file.syncs
         try:
-            self._check_open()  # it may have been closed while the next segment was made
+            self._check_open()  # the WAL may have been closed while we waited for a new segment
             await segment.file.write(segment.offset, data, sync=True)
         except BaseException as error:
             self._failure = self._failure or str(error) or "a save was interrupted"
             if segment is not self._segment:
                 await segment.file.close()
             if isinstance(error, NoSpace):
-                raise StorageError(f"room that had been reserved was not there: {error}") from error
+                raise StorageError(f"the disk is full although space had been reserved: {error}") from error
             raise
         segment.offset += len(data)
         self.counters.fsyncs += segment.file.syncs - syncs

@@ -189,7 +189,7 @@ async def test_after_an_error_nothing_more_is_taken_and_what_was_acknowledged_is
     with pytest.raises(StorageError, match="input/output error"):
         await wal.save([append(3)])
     for _ in range(2):
-        with pytest.raises(StorageError, match="takes no more: input/output error"):
+        with pytest.raises(StorageError, match="accepts no more writes: input/output error"):
             await wal.save([append(3)])
     await wal.close()
     expected = FIRST_MODEL.after([append(2)])
