@@ -63,7 +63,7 @@ class Cluster:
         self.cores: dict[int, Consensus] = {
             node: make(node, entries, hard_state, rng=Random(node)) for node in VOTERS
         }
-        self.under_way: list[bytes] = []
+        self.busy_links: list[bytes] = []
         self.applied = dict.fromkeys(VOTERS, 0)
         self.messages = 0
         self.leader = self.elect()
@@ -81,8 +81,8 @@ class Cluster:
         """Carry out effects and messages until there are no more."""
         for node in VOTERS:
             self.carry_out(node)
-        while self.under_way:
-            arrived, self.under_way = self.under_way, []
+        while self.busy_links:
+            arrived, self.busy_links = self.busy_links, []
             self.messages += len(arrived)
             for data in arrived:
                 message = decode_message(data)
@@ -104,7 +104,7 @@ class Cluster:
 
     def send(self, messages: tuple[Message, ...]) -> None:
         """Put messages under way as bytes."""
-        self.under_way += [encode_message(message) for message in messages]
+        self.busy_links += [encode_message(message) for message in messages]
 
 
 def run(cluster: Cluster, entries: int, batch: int, size: int) -> float:

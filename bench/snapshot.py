@@ -30,7 +30,7 @@ from raftkv.server.state.machine import Machine
 from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.snapshot_format import Block, SnapshotMeta, SnapshotRef
-from raftkv.server.storage.snapshots import SnapshotFolder
+from raftkv.server.storage.snapshots import SnapshotDirectory
 
 KEYS = 1_000_000
 VALUE_BYTES = 256
@@ -90,7 +90,7 @@ def built(keys: int, versions: int, *, compacted: bool) -> Machine:
 async def write(machine: Machine, directory: str) -> tuple[Figures, SnapshotRef]:
     cutting, reading = Steps(), Steps()
     disk = FileDisk()
-    folder = SnapshotFolder(disk, directory)
+    folder = SnapshotDirectory(disk, directory)
     view = cutting.run(machine.view)
     start = time.perf_counter()
     configuration = Configuration((1, 2, 3))
@@ -128,7 +128,7 @@ async def read(ref: SnapshotRef, directory: str) -> tuple[Figures, SnapshotLoade
     disk = FileDisk()
     loader = SnapshotLoader()
     before, start = resident_bytes(), time.perf_counter()
-    async for part, version, data in SnapshotFolder(disk, directory).read(ref):
+    async for part, version, data in SnapshotDirectory(disk, directory).read(ref):
         adding.run(lambda: loader.add(part, version, data))  # noqa: B023 - called at once
     while finishing.run(loader.finish_step):
         pass

@@ -13,7 +13,7 @@ from raftkv.classroom.script import EXPECT
 from raftkv.classroom.script_check import checks_of
 from raftkv.lab.invariants.ledger import Started, Step
 from raftkv.lab.rafttest.group import Impossible
-from raftkv.lab.rafttest.tape import Tape
+from raftkv.lab.rafttest.tape import Tracer
 from raftkv.lab.sim.scenario import member_name
 from raftkv.lab.sim.timeline import Timeline
 from raftkv.raft import Message
@@ -24,7 +24,7 @@ COMMAND_SECONDS, STEP_SECONDS = 0.03, 0.002
 """Spacing on the time axis between commands, and between the steps of one. Scripts have no real clock."""
 
 
-class _DrawingTape(Tape):
+class _DrawingTape(Tracer):
     """Adds the events of a run to a timeline. ``now`` is the current position on its time axis."""
 
     def __init__(self) -> None:
@@ -79,7 +79,7 @@ def _draw(check: CoreRules, code: Any, card: Card, title: str, *, failed: bool) 
     group = stage.schedule.group
     for node, member in group.members.items():
         tape.stepped(Step(node, None, Started(member.disk.hard_state, ()), member.status, (), ()))
-    group.tape = tape
+    group.tracer = tape
     for number, step in enumerate(card.steps[1:], 1):
         tape.now = max(tape.now, number * COMMAND_SECONDS)
         if step.instead:

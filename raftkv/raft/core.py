@@ -29,6 +29,7 @@ from raftkv.errors import (
     NotLeader,
     TooManyRequests,
 )
+from raftkv.raft._renamed import RenamedMethods
 from raftkv.raft.forwarding import ForwardQueue
 from raftkv.raft.log import RaftLog
 from raftkv.raft.membership import ConfigurationHistory, changed, check_caught_up, encode_configuration
@@ -81,11 +82,11 @@ MAX_UNCOMMITTED_BYTES = 64 * 1024 * 1024
 FIRST_TERM = 1
 """The term of the bootstrap entry. It never has a leader."""
 
-PATIENCE = 10
+PEER_WAIT_TIMEOUTS = 10
 """Election timeouts until an unacknowledged snapshot is sent again, or a silent removed peer is dropped."""
 
 
-class Raft:
+class Raft(RenamedMethods):
     """One member's Raft state machine. Implements ``raftkv.raft.contract.Consensus``."""
 
     parts: ClassVar[frozenset[Part]] = frozenset(Part)
@@ -149,7 +150,7 @@ class Raft:
         self._configuration_changed = True
         self._hint_due = False
         self._handlers = self._handler_table()
-        self._begin_to_wait()
+        self._start_election_timer()
 
     def _handler_table(self) -> dict[type, Callable[[Any], None]]:
         return {
@@ -184,8 +185,8 @@ class Raft:
         self._hint_due = self.commit_index > self._handed_over.commit
         if self.role is Role.LEADER:
             self.send_heartbeats()
-            self.lose_patience()
-            self.give_up_transfer()
+            self.expire_peer_timers()
+            self.expire_transfer()
             if self._election_elapsed >= self.election_ticks:
                 self._election_elapsed = 0
                 self.check_quorum()
@@ -279,9 +280,9 @@ class Raft:
         election timeout.
         """
         if event is PeerEvent.GONE:
-            self.lose_leader(peer)
+            self.on_leader_gone(peer)
         if event is PeerEvent.CONNECTED and self.current_term == FIRST_TERM and self.leader == NO_NODE:
-            self.stand_in_turn()
+            self.stagger_election()
         progress = self.progress.get(peer)
         if progress is None:
             return
@@ -293,7 +294,7 @@ class Raft:
             case PeerEvent.UNREACHABLE if progress.replicating:
                 progress.probe_from(progress.match_index + 1)
             case PeerEvent.SNAPSHOT_FAILED:
-                progress.patience = min(progress.patience, self.election_ticks)
+                progress.snapshot_ticks_left = min(progress.snapshot_ticks_left, self.election_ticks)
             case _:
                 pass
 
@@ -302,9 +303,9 @@ class Raft:
         before = self.progress[peer]
         progress = self.progress[peer] = Progress(self.log.last_index)
         progress.recently_active = True
-        progress.leave(before.removal, before.stay)
+        progress.mark_removed(before.removal_index, before.removal_ticks_left)
 
-    def lose_leader(self, peer: int) -> None:
+    def on_leader_gone(self, peer: int) -> None:
         """Shorten the election timeout if ``peer`` is our leader and its process seems to have exited.
 
         A wrong hint is harmless. The other members refuse the PreVote if they still hear from the leader, and
@@ -313,15 +314,15 @@ class Raft:
         if peer != self.leader or self.role is not Role.FOLLOWER or self._promised:
             return  # a promise made for a lease ends only by the clock (thesis §6.4.1)
         self._change_leader(NO_NODE)
-        self.stand_in_turn(gone=peer)
+        self.stagger_election(gone=peer)
 
-    def _begin_to_wait(self) -> None:
+    def _start_election_timer(self) -> None:
         """Start the election timer. The only voter of a cluster has no leader to wait for."""
         self.reset_election_timer()
         if self.configuration.voters == (self.node_id,):
-            self.stand_in_turn()
+            self.stagger_election()
 
-    def stand_in_turn(self, gone: int = NO_NODE) -> None:
+    def stagger_election(self, gone: int = NO_NODE) -> None:
         """Shorten the election timeout when there can be no leader, as in a new cluster.
 
         The voters other than ``gone`` time out one tick apart, in the order of their ids, to avoid a split
@@ -382,9 +383,9 @@ class Raft:
         term = message.term if granted else self.current_term
         self._emit(VoteCast(message.source, message.term, granted, pre_vote=True))
         self._send(PreVoteReply(self.node_id, message.source, term, granted))
-        self.stand_in(message)
+        self.campaign_as_learner(message)
 
-    def stand_in(self, message: RequestPreVote) -> None:
+    def campaign_as_learner(self, message: RequestPreVote) -> None:
         """Start a PreVote as a learner, if a candidate with an older log asks for our vote.
 
         The candidate's log has this learner's uncommitted promotion, so it may need the learner's vote. The
@@ -548,8 +549,8 @@ class Raft:
         self._verified = max(self._verified, (self.current_term, last_new))
         before = self.commit_index
         self.follow_commit(message.commit, last_new)
-        told = not message.entries and self.commit_index > before
-        if not told or self.node_id not in self.configuration.members:
+        commit_only = not message.entries and self.commit_index > before
+        if not commit_only or self.node_id not in self.configuration.members:
             self._send_append_reply(message.source, last_new, success=True)
         # Otherwise the message only announced a commit index and needs no reply; if it was also a probe, the
         # leader repeats it. A removed member always replies, so that the leader can stop tracking it.
@@ -634,7 +635,7 @@ class Raft:
                 self.advance_commit()
         if self.role is Role.LEADER:
             self.finish_transfer(message.source)
-            self.let_go(message.source)
+            self.drop_removed_peer(message.source)
 
     def backup_next_index(self, message: AppendEntriesReply) -> int:
         """Return the nextIndex to try after a rejection, skipping the terms that cannot match the hint.
@@ -679,7 +680,7 @@ class Raft:
         progress.confirmed_round = max(progress.confirmed_round, message.round)
         self.release_reads()
         if progress.state is ProgressState.SNAPSHOT:
-            self.ask_what_arrived(message.source, progress)
+            self.probe_after_snapshot(message.source, progress)
             return
         progress.probe_sent = False
         lags = progress.match_index < self.log.last_index
@@ -703,9 +704,9 @@ class Raft:
         """Send InstallSnapshot to a peer whose nextIndex has been compacted (paper §7, thesis §5.1)."""
         assert self.snapshot is not None, f"{progress} is outside {self.log}"
         self._send(InstallSnapshot(self.node_id, peer, self.current_term, self.snapshot))
-        progress.snapshot_sent(self.snapshot.index, PATIENCE * self.election_ticks)
+        progress.snapshot_sent(self.snapshot.index, PEER_WAIT_TIMEOUTS * self.election_ticks)
 
-    def ask_what_arrived(self, peer: int, progress: Progress) -> None:
+    def probe_after_snapshot(self, peer: int, progress: Progress) -> None:
         """Check, at most once per tick, whether a peer installed a snapshot whose reply was lost.
 
         The probe is an empty AppendEntries at the start of our log. A peer that has the snapshot, or an older
@@ -741,12 +742,12 @@ class Raft:
         self._after = [m for m in self._after if not isinstance(m, AppendEntriesReply)]
         self._configuration_changed = True
 
-    def lose_patience(self) -> None:
+    def expire_peer_timers(self) -> None:
         """Retry snapshots that have timed out, and drop removed peers that have not replied in time."""
         for peer, progress in list(self.progress.items()):
-            if progress.lost_patience():
+            if progress.snapshot_timed_out():
                 progress.probe_from(progress.match_index + 1)
-            if progress.has_left():
+            if progress.removal_timed_out():
                 del self.progress[peer]
 
     # ---------------------------------------------------------------- membership changes
@@ -761,7 +762,7 @@ class Raft:
         before = self.configuration
         configuration = changed(before, change)
         self._append(EntryKind.CONFIGURATION, encode_configuration(configuration, context))
-        self.follow_configuration(before, configuration)
+        self.update_progress(before, configuration)
         self.advance_commit()
 
     def check_change(self, change: Change) -> None:
@@ -778,7 +779,7 @@ class Raft:
             match_index = self.progress[change.member].match_index
             check_caught_up(change.member, match_index, self.log.last_index)
 
-    def follow_configuration(self, before: Configuration, after: Configuration) -> None:
+    def update_progress(self, before: Configuration, after: Configuration) -> None:
         """Start replicating to new members. Keep replicating to removed ones until they learn of it."""
         for member in after.members:
             if member not in before.members and member != self.node_id:
@@ -786,12 +787,17 @@ class Raft:
                 self.progress[member].recently_active = True
         for member in before.members:
             if member not in after.members and member != self.node_id:
-                self.progress[member].leave(self.configurations.latest_index, PATIENCE * self.election_ticks)
+                self.progress[member].mark_removed(
+                    self.configurations.latest_index, PEER_WAIT_TIMEOUTS * self.election_ticks
+                )
 
-    def let_go(self, peer: int) -> None:
+    def drop_removed_peer(self, peer: int) -> None:
         """Stop tracking a removed peer once it has its removal entry and was sent that entry's commit."""
         progress = self.progress[peer]
-        if progress.removal and min(progress.match_index, progress.commit_sent) >= progress.removal:
+        if (
+            progress.removal_index
+            and min(progress.match_index, progress.commit_sent) >= progress.removal_index
+        ):
             del self.progress[peer]
 
     def is_removed(self, member: int) -> bool:
@@ -835,7 +841,7 @@ class Raft:
         if peer == self.transferee and self.progress[peer].match_index == self.log.last_index:
             self._send(TimeoutNow(self.node_id, peer, self.current_term))
 
-    def give_up_transfer(self) -> None:
+    def expire_transfer(self) -> None:
         """Abort a transfer after an election timeout (thesis §3.10). Repeated requests do not extend it."""
         self._transfer_elapsed += 1
         if self._transfer_elapsed >= self.election_ticks:

@@ -79,15 +79,16 @@ class Figure2:
         # Volatile state on leaders.
         self.next_index: dict[int, int] = {}
         self.match_index: dict[int, int] = {}
+        # Not in the figure: vote counting, the election timer, and the state of the next Ready.
         self._votes: dict[int, bool] = {}
         self._rng, self._election_ticks, self._emit = rng, election_ticks, emit
         self._elapsed = self._timeout = 0
         self._durable = self._stored = hard_state
-        self._number = 0
+        self._write_number = 0
         self._writing = False
         self._outbox: list[Message] = []
-        self._given_out = 0
-        self._told_configuration = False
+        self._last_returned = 0
+        self._configuration_reported = False
         self._reset_timer()
 
     # ---------------------------------------------------------------- Rules for Servers: all servers
@@ -182,10 +183,9 @@ class Figure2:
         The first condition gives Election Safety (paper §5.2, thesis §3.4). The second is the election
         restriction, which gives Leader Completeness (paper §5.4.1, thesis §3.6.1).
         """
-        return self.voted_for in (NO_NODE, message.source) and (
-            message.last_log_term,
-            message.last_log_index,
-        ) >= (self.log.last_term, self.log.last_index)
+        candidate_log = (message.last_log_term, message.last_log_index)
+        own_log = (self.log.last_term, self.log.last_index)
+        return self.voted_for in (NO_NODE, message.source) and candidate_log >= own_log
 
     # ---------------------------------------------------------------- AppendEntries RPC
 
@@ -308,10 +308,10 @@ class Figure2:
         """Return the next Write, which holds all outgoing messages, and the newly committed entries."""
         write = None if self._writing else self._next_write()
         high = min(self.commit_index, self.log.durable_index)
-        committed = tuple(self.log.slice(self._given_out + 1, high)) if high > self._given_out else ()
-        self._given_out = max(self._given_out, high)
-        configuration = None if self._told_configuration else self.configuration
-        self._told_configuration = True
+        committed = tuple(self.log.slice(self._last_returned + 1, high)) if high > self._last_returned else ()
+        self._last_returned = max(self._last_returned, high)
+        configuration = None if self._configuration_reported else self.configuration
+        self._configuration_reported = True
         if not (write or committed or configuration):
             return None
         return Ready((), write, committed, (), configuration)
@@ -321,12 +321,12 @@ class Figure2:
         changed = hard_state[:2] != self._stored[:2]
         if not (changed or self._outbox or self.log.has_unwritten):
             return None
-        self._number += 1
+        self._write_number += 1
         self._writing = True
         self._stored = hard_state
-        truncate_from, entries = self.log.hand_over(self._number)
+        truncate_from, entries = self.log.hand_over(self._write_number)
         after, self._outbox = tuple(self._outbox), []
-        return Write(self._number, hard_state, truncate_from, entries, after)
+        return Write(self._write_number, hard_state, truncate_from, entries, after)
 
     def persisted(self, number: int) -> None:
         """Record that the Write is on disk. A leader may now be able to commit more."""

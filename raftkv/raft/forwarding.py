@@ -34,12 +34,12 @@ class ForwardQueue:
 def in_batches(commands: Sequence[bytes]) -> Iterator[tuple[bytes, ...]]:
     """Split ``commands`` into batches that each fit one message and hold at least one command."""
     batch: list[bytes] = []
-    room = MAX_APPEND_BYTES
+    bytes_left = MAX_APPEND_BYTES
     for command in commands:
-        if batch and (len(command) > room or len(batch) == MAX_APPEND_ENTRIES):
+        if batch and (len(command) > bytes_left or len(batch) == MAX_APPEND_ENTRIES):
             yield tuple(batch)
-            batch, room = [], MAX_APPEND_BYTES
+            batch, bytes_left = [], MAX_APPEND_BYTES
         batch.append(command)
-        room -= len(command)
+        bytes_left -= len(command)
     if batch:
         yield tuple(batch)

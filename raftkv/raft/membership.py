@@ -16,7 +16,7 @@ import msgpack
 from raftkv.errors import ChangeRefused, LearnerNotReady, PeerProtocolError
 from raftkv.raft.types import Change, ChangeKind, Configuration, Entry, EntryKind
 
-CAUGHT_UP = 0.9
+CAUGHT_UP_FRACTION = 0.9
 """Fraction of the leader's log that a learner needs before it can be promoted, as in etcd."""
 
 
@@ -85,7 +85,7 @@ def check_member(configuration: Configuration, change: Change) -> None:
 
 def check_caught_up(learner: int, match_index: int, last_index: int) -> None:
     """Raise LearnerNotReady if the learner is too far behind to become a voter (thesis §4.2.1)."""
-    if match_index < CAUGHT_UP * last_index:
+    if match_index < CAUGHT_UP_FRACTION * last_index:
         raise LearnerNotReady(f"learner {learner:x} is at {match_index}: not caught up")
 
 

@@ -50,12 +50,12 @@ class Progress:
         "in_flight",
         "match_index",
         "next_index",
-        "patience",
         "probe_sent",
         "recently_active",
-        "removal",
+        "removal_index",
+        "removal_ticks_left",
+        "snapshot_ticks_left",
         "state",
-        "stay",
     )
 
     def __init__(self, next_index: int) -> None:
@@ -67,9 +67,9 @@ class Progress:
         self.recently_active = False
         self.commit_sent = 0
         self.confirmed_round = 0
-        self.patience = 0  # until the snapshot in flight times out
-        self.removal = 0  # of the entry that removed the peer; 0 if it is a member
-        self.stay = 0  # until a removed peer is dropped even without a reply
+        self.snapshot_ticks_left = 0  # until the snapshot in flight times out
+        self.removal_index = 0  # of the entry that removed the peer; 0 if it is a member
+        self.removal_ticks_left = 0  # until a removed peer is dropped even without a reply
 
     def __repr__(self) -> str:
         return f"Progress({self.state} match={self.match_index} next={self.next_index})"
@@ -99,7 +99,7 @@ class Progress:
 
         Replies can arrive late or out of order, so ``match_index`` never decreases.
         """
-        if news := index > self.match_index:
+        if advanced := index > self.match_index:
             self.match_index = index
         if index >= self.next_index - 1:
             if self.state is not ProgressState.REPLICATE:
@@ -107,7 +107,7 @@ class Progress:
             self.next_index = index + 1
         while self.in_flight and self.in_flight[0] <= index:
             self.in_flight.popleft()
-        return news
+        return advanced
 
     def refused(self, prev_index: int, next_index: int) -> bool:
         """Handle a rejection of ``prev_index`` by probing at ``next_index``. Return False if it is stale."""
@@ -126,31 +126,31 @@ class Progress:
         self.next_index = max(next_index, self.match_index + 1)
         self.in_flight.clear()
 
-    def snapshot_sent(self, index: int, patience: int) -> None:
+    def snapshot_sent(self, index: int, timeout_ticks: int) -> None:
         """Wait at most ``timeout_ticks`` for the peer to install the snapshot that ends at ``index``."""
         self.state, self.probe_sent = ProgressState.SNAPSHOT, True  # no probe until the next tick
         self.next_index = index + 1
         self.in_flight.clear()
-        self.patience = patience
+        self.snapshot_ticks_left = timeout_ticks
 
-    def lost_patience(self) -> bool:
+    def snapshot_timed_out(self) -> bool:
         """Count one tick for a snapshot in flight, and return whether it has timed out."""
         if self.state is not ProgressState.SNAPSHOT:
             return False
         self.probe_sent = False
-        self.patience -= 1
-        return self.patience <= 0
+        self.snapshot_ticks_left -= 1
+        return self.snapshot_ticks_left <= 0
 
-    def leave(self, removal: int, stay: int) -> None:
+    def mark_removed(self, index: int, timeout_ticks: int) -> None:
         """Record that the entry at ``index`` removes the peer. Track it for ``timeout_ticks`` at most."""
-        self.removal, self.stay = removal, stay
+        self.removal_index, self.removal_ticks_left = index, timeout_ticks
 
-    def has_left(self) -> bool:
+    def removal_timed_out(self) -> bool:
         """Count one tick for a removed peer, and return whether it should be dropped."""
-        if not self.removal:
+        if not self.removal_index:
             return False
-        self.stay -= 1
-        return self.stay <= 0
+        self.removal_ticks_left -= 1
+        return self.removal_ticks_left <= 0
 
     def status(self) -> PeerStatus:
         """Return the part of this state that ``Status`` exposes."""

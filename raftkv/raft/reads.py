@@ -42,7 +42,7 @@ class ReadQueue:
         self.index = 0
         self._needed = 0
         self.waiting: list[ReadRequest] = []
-        self._under_way: list[ReadRequest] = []
+        self._in_flight: list[ReadRequest] = []
 
     def add(self, contexts: tuple[int, ...], source: int = NO_NODE) -> None:
         """Queue reads for the next round."""
@@ -51,20 +51,20 @@ class ReadQueue:
     @property
     def may_start(self) -> bool:
         """Whether reads are waiting and no round of reads is in flight."""
-        return bool(self.waiting) and not self._under_way
+        return bool(self.waiting) and not self._in_flight
 
     def start(self, commit_index: int) -> None:
         """Assign ``commit_index`` to all waiting reads, to be confirmed by the next heartbeat broadcast."""
         assert self.may_start, "no round to start"
         self.index = commit_index
         self._needed = self.round + 1
-        self._under_way, self.waiting = self.waiting, []
+        self._in_flight, self.waiting = self.waiting, []
 
     def confirm(self, confirmed_round: int) -> list[ReadRequest]:
         """Remove and return the reads in flight, if ``confirmed_round`` is their round or a later one."""
-        if not self._under_way or confirmed_round < self._needed:
+        if not self._in_flight or confirmed_round < self._needed:
             return []
-        done, self._under_way = self._under_way, []
+        done, self._in_flight = self._in_flight, []
         return done
 
     def take_waiting(self) -> list[ReadRequest]:
@@ -82,7 +82,7 @@ class LeaderLease:
     """
 
     def __init__(self, election_ticks: int) -> None:
-        self._length = election_ticks - LEASE_MARGIN_TICKS
+        self._duration_ticks = election_ticks - LEASE_MARGIN_TICKS
         self._now = 0
         self._until = 0
         self._sent: deque[tuple[int, int]] = deque()
@@ -98,7 +98,7 @@ class LeaderLease:
     def confirmed(self, round_: int) -> None:
         """Extend the lease after a majority answered a round. It counts from when the round was *sent*."""
         while self._sent and self._sent[0][0] <= round_:
-            self._until = self._sent.popleft()[1] + self._length
+            self._until = self._sent.popleft()[1] + self._duration_ticks
 
     @property
     def holds(self) -> bool:

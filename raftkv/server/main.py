@@ -40,7 +40,7 @@ from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.service.maintenance import CLUSTER_VERSION, ETCD_VERSION
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.records import Metadata
-from raftkv.server.storage.snapshots import SnapshotFolder
+from raftkv.server.storage.snapshots import SnapshotDirectory
 from raftkv.server.storage.wal import Recovered
 from raftkv.tls.config import Both, Side
 from raftkv.tls.contexts import Context
@@ -292,11 +292,11 @@ def names_of(node: Node, named: Mapping[int, str]) -> dict[int, str]:
     return {member.id: member.name or named.get(member.id, "") for member in members} or dict(named)
 
 
-async def open_snapshots(config: Config, hooks: Hooks, resources: AsyncExitStack) -> SnapshotFolder:
+async def open_snapshots(config: Config, hooks: Hooks, resources: AsyncExitStack) -> SnapshotDirectory:
     """Return the folder of snapshots, on a disk of its own: the log must not wait behind large files."""
     disk = hooks.disk(SNAPSHOTS, FileDisk())
     resources.push_async_callback(disk.close)
-    folder = SnapshotFolder(disk, DataDir(config.data_folder).snap)
+    folder = SnapshotDirectory(disk, DataDir(config.data_folder).snap)
     resources.push_async_callback(folder.close)
     return folder
 

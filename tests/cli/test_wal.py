@@ -20,7 +20,7 @@ from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.segments import segment_name
 from raftkv.server.storage.snapshot_format import Block, SnapshotMeta, SnapshotRef
-from raftkv.server.storage.snapshots import SnapshotFolder, snapshot_name
+from raftkv.server.storage.snapshots import SnapshotDirectory, snapshot_name
 from raftkv.server.storage.wal import Wal
 
 SEGMENT = 4096
@@ -51,13 +51,13 @@ async def make_log(folder: Path) -> SnapshotRef:
             entries.append(Entry(term, index := index + 1, EntryKind.COMMAND, data))
         await wal.save([Write(1, HardState(term, 0xA1, index), 0, tuple(entries), ())])
         snapshot = Snapshot(index, term, CONFIGURATION)
-        snapshots = SnapshotFolder(disk, str(folder / "member" / "snap"))
+        snapshots = SnapshotDirectory(disk, str(folder / "member" / "snap"))
         draft = await snapshots.create(SnapshotMeta(0xC1, snapshot, 5, 3, 1))
         await draft.write(Block("store", 1, b"content"))
         await draft.finish()
         refs.append(await snapshots.publish(draft))
-        await wal.mark(refs)
-    await wal.mark(refs[-1:])
+        await wal.register_snapshots(refs)
+    await wal.register_snapshots(refs[-1:])
     await wal.release(index)
     await wal.save([Write(1, HardState(4, 0xA1, index), 0, (Entry(4, index + 1, EntryKind.NOOP, b""),), ())])
     await wal._abandon()

@@ -225,7 +225,7 @@ class LearnerHoldsOn(Raft):
 class NobodyStandsIn(Raft):
     """A learner never stands, though nobody else can win."""
 
-    def stand_in(self, message: RequestPreVote) -> None:
+    def campaign_as_learner(self, message: RequestPreVote) -> None:
         pass
 
 
@@ -395,8 +395,8 @@ class EmptyLogIsOldest(Raft):
 class TracksVotersOnly(Raft):
     """A new member that is no voter is not sent anything."""
 
-    def follow_configuration(self, before: Configuration, after: Configuration) -> None:
-        super().follow_configuration(before, after._replace(learners=before.learners))
+    def update_progress(self, before: Configuration, after: Configuration) -> None:
+        super().update_progress(before, after._replace(learners=before.learners))
 
 
 class BeginsAtTheStart(Raft):
@@ -751,7 +751,7 @@ class FailuresPostpone(Raft):
     def report(self, peer: int, event: PeerEvent) -> None:
         super().report(peer, event)
         if event is PeerEvent.SNAPSHOT_FAILED and peer in self.progress:
-            self.progress[peer].patience = self.election_ticks
+            self.progress[peer].snapshot_ticks_left = self.election_ticks
 
 
 class BrokenLinksLoseSnapshots(Raft):
@@ -796,36 +796,36 @@ class LaterSnapshotNeeded(Raft):
 class AnswersToSnapshotsAreNeverLost(Raft):
     """Whether a snapshot arrived is told by its answer alone."""
 
-    def ask_what_arrived(self, peer: int, progress: Progress) -> None:
+    def probe_after_snapshot(self, peer: int, progress: Progress) -> None:
         pass
 
 
 class AsksForTheLatestSnapshot(Raft):
     """A peer is asked whether it has the snapshot it was sent last."""
 
-    def ask_what_arrived(self, peer: int, progress: Progress) -> None:
+    def probe_after_snapshot(self, peer: int, progress: Progress) -> None:
         self.send_append(peer, progress, with_entries=False)
 
 
 class AsksWithEveryAnswer(Raft):
     """How often a peer is asked depends on how many reads there are."""
 
-    def ask_what_arrived(self, peer: int, progress: Progress) -> None:
+    def probe_after_snapshot(self, peer: int, progress: Progress) -> None:
         progress.probe_sent = False
-        super().ask_what_arrived(peer, progress)
+        super().probe_after_snapshot(peer, progress)
 
 
 class AsksWithTheSnapshot(Raft):
     """The snapshot is sent again to see whether it arrived."""
 
-    def ask_what_arrived(self, peer: int, progress: Progress) -> None:
+    def probe_after_snapshot(self, peer: int, progress: Progress) -> None:
         self.send_snapshot(peer, progress)
 
 
 class AsksWithEntries(Raft):
     """Entries go out before the snapshot that they follow has arrived."""
 
-    def ask_what_arrived(self, peer: int, progress: Progress) -> None:
+    def probe_after_snapshot(self, peer: int, progress: Progress) -> None:
         self.send_append(peer, progress)
 
 
@@ -833,7 +833,7 @@ class HintsAreForLeaders(Raft):
     """A hint takes it for granted that the peer is tracked."""
 
     def report(self, peer: int, event: PeerEvent) -> None:
-        self.progress[peer].patience += 0
+        self.progress[peer].snapshot_ticks_left += 0
         super().report(peer, event)
 
 
@@ -1018,7 +1018,7 @@ class AppliesBehindSnapshot(Raft):
 class PatienceWithoutEnd(Raft):
     """What does not arrive is waited for for ever."""
 
-    def lose_patience(self) -> None:
+    def expire_peer_timers(self) -> None:
         pass
 
 
@@ -1070,10 +1070,10 @@ class ForgetsTheRemoved(Raft):
 class LetsGoAtOnce(Raft):
     """Who is removed hears nothing more."""
 
-    def follow_configuration(self, before: Configuration, after: Configuration) -> None:
-        super().follow_configuration(before, after)
+    def update_progress(self, before: Configuration, after: Configuration) -> None:
+        super().update_progress(before, after)
         for peer, progress in list(self.progress.items()):
-            if progress.removal:
+            if progress.removal_index:
                 del self.progress[peer]
 
 
@@ -1082,7 +1082,7 @@ class SnapshotsLengthenTheStay(Raft):
 
     def send_snapshot(self, peer: int, progress: Progress) -> None:
         super().send_snapshot(peer, progress)
-        progress.stay = progress.patience
+        progress.removal_ticks_left = progress.snapshot_ticks_left
 
 
 class HandsOverToTheFirst(Raft):
@@ -1112,7 +1112,7 @@ class HandsOverToTheSlowest(Raft):
 class NeverLetsGo(Raft):
     """Who was removed is told for ever."""
 
-    def let_go(self, peer: int) -> None:
+    def drop_removed_peer(self, peer: int) -> None:
         pass
 
 

@@ -7,7 +7,7 @@ import pytest
 from raftkv.errors import RaftKvError
 from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.invariants.rules import RULES, Observer, RuleViolated, Violation
-from raftkv.lab.invariants.triggers import ALL, aspects_of
+from raftkv.lab.invariants.triggers import ALL, triggers_of
 from raftkv.lab.rafttest.group import CoreMaker
 from raftkv.lab.rafttest.schedules import Schedule, play, random_choices
 from raftkv.raft.core import Raft
@@ -25,15 +25,15 @@ class AsksAll(Observer):
 
     def observe(self, step: Step) -> None:
         self.ledger.record(step)
-        aspects = aspects_of(step, self.ledger.members[step.node_id], self.ledger)
+        triggers = triggers_of(step, self.ledger.members[step.node_id], self.ledger)
         broken = [(rule, detail) for rule in self.rules if (detail := rule.check(step, self.ledger))]
-        unseen = [rule.name for rule, _ in broken if not rule.concerns & aspects]
+        unseen = [rule.name for rule, _ in broken if not rule.concerns & triggers]
         if unseen:
             raise Unseen(f"{unseen} would not have been asked about {step}")
         if broken:
             rule, detail = broken[0]
             raise RuleViolated(Violation(rule, step.node_id, detail))
-        AsksAll.skipped += sum(not rule.concerns & aspects for rule in self.rules)
+        AsksAll.skipped += sum(not rule.concerns & triggers for rule in self.rules)
 
 
 def play_some(make: CoreMaker, seeds: range) -> None:

@@ -45,7 +45,7 @@ class Clocks:
             for node in [node for node, due in self.due.items() if due <= self.now]:
                 self.due[node] += self.period[node]
                 self.group.tick(node)
-            for source, target in self.group.under_way():
+            for source, target in self.group.busy_links():
                 if self.chance.random() < 0.7 and not (self.paused and target == SLOW):
                     self.group.deliver(source, target)
             for node in self.group.leaders():

@@ -1180,7 +1180,7 @@ def test_backup_takes_one_message_a_term_and_not_one_an_entry(
     group.heal()
     group.tick(1)
     appends = 0
-    while group.under_way():
+    while group.busy_links():
         appends += sum(isinstance(m, AppendEntries) and bool(m.entries) for m in group.links[1, 2])
         group.deliver_round()
     assert appends <= most

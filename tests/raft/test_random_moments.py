@@ -10,7 +10,7 @@ import pytest
 
 from raftkv.lab.rafttest.group import ELECTION_TICKS, CoreMaker, Group, parts_of
 from raftkv.raft import Change, ChangeKind, Part
-from raftkv.raft.core import PATIENCE
+from raftkv.raft.core import PEER_WAIT_TIMEOUTS
 from tests.raft.mutants import M6, M8, S4
 
 SEEDS = range(25)
@@ -66,7 +66,7 @@ def removed_member_stops(seed: int, make: CoreMaker) -> None:
     if seed % 3 == 0:
         group.snapshot(moments.leader)
     waited = seed % 2 == 1
-    moments.pass_time(PATIENCE * ELECTION_TICKS + 1 if waited else 5)
+    moments.pass_time(PEER_WAIT_TIMEOUTS * ELECTION_TICKS + 1 if waited else 5)
     term = group.members[moments.leader].status.term
     group.heal()
     moments.pass_time(60)

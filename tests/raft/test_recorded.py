@@ -48,7 +48,7 @@ class Run:
         self.make, self.recorder, self.options = make, recorder, options
         self.chance = Random(seed)
         self.disks: dict[int, tuple[HardState, list[Entry]]] = {n: (FRESH, list(LOG)) for n in VOTERS}
-        self.under_way: list[Message] = []
+        self.busy_links: list[Message] = []
         self.cores = {node: self.start(node) for node in VOTERS}
         self.committed = 0
 
@@ -61,14 +61,14 @@ class Run:
     def carry_out(self, node: int) -> None:
         core = self.cores[node]
         while (ready := core.ready()) is not None:
-            self.under_way += ready.messages
+            self.busy_links += ready.messages
             if ready.write is not None:
                 hard_state, entries = self.disks[node]
                 if ready.write.truncate_from:
                     entries = entries[: ready.write.truncate_from - 1]
                 self.disks[node] = ready.write.hard_state or hard_state, [*entries, *ready.write.entries]
                 core.persisted(ready.write.number)
-                self.under_way += ready.write.after
+                self.busy_links += ready.write.after
             if ready.committed:
                 self.committed += 1
                 core.applied(ready.committed[-1].index)
@@ -76,8 +76,8 @@ class Run:
     def act(self) -> None:
         node, dice = self.chance.choice(VOTERS), self.chance.random()
         core = self.cores[node]
-        if self.under_way and dice < 0.7:
-            message = self.under_way.pop(self.chance.randrange(len(self.under_way)))
+        if self.busy_links and dice < 0.7:
+            message = self.busy_links.pop(self.chance.randrange(len(self.busy_links)))
             node, core = message.target, self.cores[message.target]
             if dice < 0.68:
                 core.step(message)

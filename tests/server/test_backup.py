@@ -23,7 +23,7 @@ from raftkv.server.state.membership import MemberInfo, encode_bootstrap
 from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.snapshot_format import Block, SnapshotEncoder, SnapshotMeta
-from raftkv.server.storage.snapshots import SnapshotFolder
+from raftkv.server.storage.snapshots import SnapshotDirectory
 from raftkv.server.storage.wal import Recovered, Wal
 
 URLS = {name: f"http://127.0.0.1:{port}" for name, port in (("n1", 2380), ("n2", 22380), ("n3", 32380))}
@@ -99,7 +99,7 @@ async def recovered(folder: Path) -> tuple[Recovered, Machine]:
     disk = FileDisk()
     wal, log = await Wal.open(disk, f"{folder}/member/wal", segment_bytes=SEGMENT_BYTES)
     loader = SnapshotLoader()
-    async with aclosing(SnapshotFolder(disk, f"{folder}/member/snap").read(log.snapshots[-1])) as blocks:
+    async with aclosing(SnapshotDirectory(disk, f"{folder}/member/snap").read(log.snapshots[-1])) as blocks:
         async for block in blocks:
             loader.add(*block)
     while loader.finish_step():

@@ -11,7 +11,7 @@ from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json
 from raftkv.errors import ConfigError, StorageCorrupt
 from raftkv.raft.types import Entry
-from raftkv.server.storage.disk import FileDisk, holder
+from raftkv.server.storage.disk import FileDisk, lock_holder
 from raftkv.server.storage.inspection import BatchFound, Inspection, inspect
 from raftkv.server.storage.records import Boot, Checkpoint, Record, Snapshots, Truncate
 from raftkv.server.storage.segments import parse_segment_name, segment_name
@@ -22,7 +22,7 @@ from raftkv.server.storage.wal import LOCK_NAME
 def run(verb: str, arguments: argparse.Namespace) -> int:
     """Run one of the verbs of this module."""
     folder = find_log(Path(arguments.folder))
-    pid = holder(str(folder / LOCK_NAME))
+    pid = lock_holder(str(folder / LOCK_NAME))
     found = asyncio.run(_inspect(folder, records=verb == "dump", written=pid is not None))
     if verb == "dump" and arguments.limit is not None:
         _keep_last(found, arguments.limit)
@@ -34,7 +34,7 @@ def run(verb: str, arguments: argparse.Namespace) -> int:
     else:
         for line in _lines(report):
             print(line)
-    return Exit.OK if found.is_sound else Exit.FAILED
+    return Exit.OK if found.is_intact else Exit.FAILED
 
 
 def find_log(folder: Path) -> Path:
@@ -74,7 +74,7 @@ def _summary(found: Inspection) -> dict[str, Any]:
             "name": log.metadata.name,
             "cluster": f"{log.metadata.cluster_id:x}",
         },
-        "sound": found.is_sound,
+        "sound": found.is_intact,
         "starts": replay.boot,
         "term": term,
         "vote": f"{vote:x}",
@@ -89,7 +89,7 @@ def _summary(found: Inspection) -> dict[str, Any]:
             {**_snapshot(ref), "damage": _damage(found.bad_snapshots.get(ref))} for ref in replay.snapshots
         ],
         "torn": _torn(found),
-        "damage": _damage(found.damage),
+        "damage": _damage(found.corruption),
     }
 
 

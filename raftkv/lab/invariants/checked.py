@@ -33,7 +33,7 @@ from raftkv.raft.types import Change, Entry, HardState, Part, PeerEvent, Snapsho
 WINDOW = 10_000
 """Number of settled entries, and of votes, leaders and reads, to remember. Older ones are discarded."""
 
-OWN_RULES = tuple(rule for rule in RULES if not rule.whole_cluster)
+SINGLE_MEMBER_RULES = tuple(rule for rule in RULES if not rule.whole_cluster)
 """The invariants that can be checked on one member without seeing the others."""
 
 
@@ -58,7 +58,7 @@ class CheckedCore:
         """
         self._core = core
         self.parts = core.parts  # type: ignore[misc]  # those of the core inside
-        self._observer = observer or Observer(OWN_RULES, window)
+        self._observer = observer or Observer(SINGLE_MEMBER_RULES, window)
         self._writes: deque[Write] = deque()
         started = Started(hard_state, entries, snapshot)
         self._event: Event = started

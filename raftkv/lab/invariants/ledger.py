@@ -230,14 +230,14 @@ class MemberRecord:
             goes_back = write.hard_state is not None and write.hard_state.term < self.hard_state.term
             loses |= bool(write.truncate_from or write.snapshot is not None or goes_back)
             self.hard_state = write.hard_state or self.hard_state
-            self.disk = written(self.disk, write, committed)
+            self.disk = after_write(self.disk, write, committed)
         return loses
 
     def disk_after(self, kept: int, committed: PartialLog) -> PartialLog:
         """Return the entries on disk if the first ``kept`` Writes in flight complete."""
         disk = self.disk.copy()
         for write in list(self.pending)[:kept]:
-            disk = written(disk, write, committed)
+            disk = after_write(disk, write, committed)
         return disk
 
     @staticmethod
@@ -245,7 +245,7 @@ class MemberRecord:
         """Return the entries on disk, according to the state that the member recovered."""
         disk = PartialLog()
         if started.snapshot is not None:
-            disk = stood_for(started.snapshot, committed)
+            disk = covered_by(started.snapshot, committed)
         disk.replace(len(disk), started.entries)
         return disk
 
@@ -284,7 +284,7 @@ class MemberRecord:
             same -= 1
         prefix: Sequence[Entry] = ()
         if base > self.log.start and (same < base or self.log.term_before(base) != log.term(base)):
-            known = stood_for(Snapshot(base, log.term(base) or 0, Configuration(())), committed)
+            known = covered_by(Snapshot(base, log.term(base) or 0, Configuration(())), committed)
             same = self._agreed(known, same)
             prefix = known[same:]
         self.changed_from, self.truncated = same + 1, same < len(self.log)
@@ -333,7 +333,7 @@ class MemberRecord:
         """Discard the entries up to index ``end``, and the configurations that were replaced by then."""
         self.log.forget(end)
         self.disk.forget(end)
-        self.configurations = in_force_from(self.configurations, end)
+        self.configurations = active_from(self.configurations, end)
 
 
 class Ledger:
@@ -474,7 +474,7 @@ class Ledger:
             for index in range(first + 1, end + 1):
                 self.entries.pop(index, None)
             self.committed.forget(end)
-            self.configurations = in_force_from(self.configurations, end)
+            self.configurations = active_from(self.configurations, end)
             for record in self.members.values():
                 record.forget(end)
         self.reads_forgotten |= len(self.read_floors) > self.window
@@ -499,24 +499,24 @@ class Ledger:
                 self.votes.setdefault((message.source, message.term), candidate)
 
 
-def written(disk: PartialLog, write: Write, committed: PartialLog) -> PartialLog:
+def after_write(disk: PartialLog, write: Write, committed: PartialLog) -> PartialLog:
     """Return the entries on disk after a Write. May modify ``disk``."""
     if write.snapshot is not None:
-        disk = stood_for(write.snapshot, committed)
+        disk = covered_by(write.snapshot, committed)
     if write.truncate_from:
         disk.replace(write.truncate_from - 1, ())
     disk.replace(len(disk), write.entries)
     return disk
 
 
-def stood_for(snapshot: Snapshot, committed: PartialLog) -> PartialLog:
+def covered_by(snapshot: Snapshot, committed: PartialLog) -> PartialLog:
     """Return the entries that a snapshot covers. Those that were not observed count as discarded."""
     if len(committed) < snapshot.index or committed.start >= snapshot.index:
         return PartialLog((), snapshot.index, snapshot.term)
     return PartialLog(committed[: snapshot.index], committed.start, committed.start_term)
 
 
-def in_force_from(configurations: History, index: int) -> History:
+def active_from(configurations: History, index: int) -> History:
     """Return the configuration that is active at ``index``, and all later ones."""
     earlier = [since for since, _ in configurations if since <= index]
     return [one for one in configurations if not earlier or one[0] >= earlier[-1]]

@@ -23,15 +23,15 @@ from typing import NamedTuple
 from raftkv.lab.invariants.ledger import Ledger, Received, Started, Step, vote_in
 from raftkv.lab.invariants.triggers import (
     ALL,
+    APPLY,
     BASE,
     COMMIT,
     CONFIGURATION,
     DISK,
     ELECTED,
-    HANDED,
     INSTALL,
     LOG,
-    NEWS,
+    NEW_COMMIT,
     PEERS,
     READS,
     SENT,
@@ -42,7 +42,7 @@ from raftkv.lab.invariants.triggers import (
     START,
     VOTE,
     WRITE,
-    aspects_of,
+    triggers_of,
 )
 from raftkv.raft.messages import (
     AppendEntriesReply,
@@ -252,7 +252,7 @@ def log_is_ordered(step: Step, ledger: Ledger) -> str | None:
     return None
 
 
-@rule("§3.6.3", ELECTED | NEWS)
+@rule("§3.6.3", ELECTED | NEW_COMMIT)
 def leader_completeness(step: Step, ledger: Ledger) -> str | None:
     """Leader Completeness: a leader has every entry that was committed in an earlier term."""
     if step.begins_to_lead:
@@ -296,7 +296,7 @@ def commit_own_term(step: Step, ledger: Ledger) -> str | None:
     return None
 
 
-@rule("§3.5", NEWS, whole_cluster=True)
+@rule("§3.5", NEW_COMMIT, whole_cluster=True)
 def committed_is_on_majority(step: Step, ledger: Ledger) -> str | None:
     """A committed entry is on the disks of a majority."""
     if not ledger.newly_committed or isinstance(step.event, Started):
@@ -308,7 +308,7 @@ def committed_is_on_majority(step: Step, ledger: Ledger) -> str | None:
     return None
 
 
-@rule("§3.6.3", COMMIT | HANDED)
+@rule("§3.6.3", COMMIT | APPLY)
 def committed_is_the_same(step: Step, ledger: Ledger) -> str | None:
     """State Machine Safety: no two members commit or apply different entries at the same index."""
     log = ledger.members[step.node_id].log
@@ -332,7 +332,7 @@ def committed_stays(step: Step, ledger: Ledger) -> str | None:
     return None
 
 
-@rule("figure 3.1", HANDED)
+@rule("figure 3.1", APPLY)
 def applied_in_order(step: Step, ledger: Ledger) -> str | None:
     """Committed entries are applied exactly once, in log order, without gaps."""
     member = ledger.members[step.node_id]
@@ -342,7 +342,7 @@ def applied_in_order(step: Step, ledger: Ledger) -> str | None:
     return None
 
 
-@rule("§3.8", HANDED)
+@rule("§3.8", APPLY)
 def applied_is_durable(step: Step, ledger: Ledger) -> str | None:
     """A member applies an entry only after storing it on its own disk."""
     member = ledger.members[step.node_id]
@@ -663,23 +663,23 @@ class Observer:
         self.rules = rules
         self.ledger = Ledger(window)
         self._every_rule = every_rule
-        self._concerned: dict[int, tuple[Rule, ...]] = {}
+        self._triggered: dict[int, tuple[Rule, ...]] = {}
 
     def observe(self, step: Step) -> None:
         """Record a step, and raise RuleViolated for the first invariant that it violates."""
         ledger = self.ledger
         ledger.record(step)
-        aspects = ALL if self._every_rule else aspects_of(step, ledger.members[step.node_id], ledger)
-        if (concerned := self._concerned.get(aspects)) is None:
-            concerned = self._concerned_by(aspects)
-        for candidate in concerned:
+        triggers = ALL if self._every_rule else triggers_of(step, ledger.members[step.node_id], ledger)
+        if (triggered := self._triggered.get(triggers)) is None:
+            triggered = self._triggered_by(triggers)
+        for candidate in triggered:
             if detail := candidate.check(step, ledger):
                 raise RuleViolated(Violation(candidate, step.node_id, detail))
         if ledger.window is not None:
             ledger.forget()
 
-    def _concerned_by(self, aspects: int) -> tuple[Rule, ...]:
+    def _triggered_by(self, triggers: int) -> tuple[Rule, ...]:
         """Return the invariants that have one of these triggers, in order, and cache the result."""
-        concerned = tuple(one for one in self.rules if one.concerns & aspects)
-        self._concerned[aspects] = concerned
-        return concerned
+        triggered = tuple(one for one in self.rules if one.concerns & triggers)
+        self._triggered[triggers] = triggered
+        return triggered

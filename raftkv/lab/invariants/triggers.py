@@ -38,7 +38,7 @@ BASE: Final = 1 << 4
 COMMIT: Final = 1 << 5
 """The member's commit index changed."""
 
-NEWS: Final = 1 << 6
+NEW_COMMIT: Final = 1 << 6
 """An entry was committed that no member had known to be committed."""
 
 DISK: Final = 1 << 7
@@ -68,7 +68,7 @@ SENT_NOTICE: Final = 1 << 14
 WRITE: Final = 1 << 15
 """The core returned a Write."""
 
-HANDED: Final = 1 << 16
+APPLY: Final = 1 << 16
 """The core returned committed entries to apply."""
 
 READS: Final = 1 << 17
@@ -79,7 +79,7 @@ START: Final = 1 << 18
 
 ALL: Final = (1 << 19) - 1
 
-_OF_MESSAGES: Final[dict[type, int]] = {
+_MESSAGE_TRIGGERS: Final[dict[type, int]] = {
     RequestVote: SENT | SENT_VOTE,
     RequestVoteReply: SENT | SENT_VOTE,
     AppendEntriesReply: SENT | SENT_ACK,
@@ -88,7 +88,7 @@ _OF_MESSAGES: Final[dict[type, int]] = {
 }
 
 
-def aspects_of(step: Step, member: MemberRecord, ledger: Ledger) -> int:
+def triggers_of(step: Step, member: MemberRecord, ledger: Ledger) -> int:
     """Return the triggers of the step that ``ledger`` has just recorded. A start sets all of them."""
     _, before, event, after, effects, sent = step
     if before is None:
@@ -103,7 +103,7 @@ def aspects_of(step: Step, member: MemberRecord, ledger: Ledger) -> int:
     if member.rebased:
         found |= BASE
     if ledger.newly_committed:
-        found |= NEWS
+        found |= NEW_COMMIT
     if type(event) is Persisted:
         found |= DISK
     if (member.changed or member.peers_may_lack) and after.peers:
@@ -115,12 +115,12 @@ def _effects(effects: tuple[Ready, ...], sent: tuple[Message, ...]) -> int:
     """Return the triggers set by a step's output."""
     found = 0
     for message in sent:
-        found |= _OF_MESSAGES.get(type(message), SENT)
+        found |= _MESSAGE_TRIGGERS.get(type(message), SENT)
     for ready in effects:
         if ready.write is not None:
             found |= WRITE if ready.write.snapshot is None else WRITE | INSTALL
         if ready.committed:
-            found |= HANDED
+            found |= APPLY
         if ready.reads:
             found |= READS
     return found

@@ -18,7 +18,7 @@ from raftkv.raft.messages import RequestPreVote, RequestVote, RequestVoteReply
 from raftkv.raft.quorum import VoteResult, majority, vote_result
 from raftkv.raft.types import NO_NODE
 from raftkv.server.storage import wal
-from raftkv.server.storage.changes import Change
+from raftkv.server.storage.changes import Delta
 from raftkv.server.storage.records import BatchHeader, encode_batch
 from raftkv.server.storage.wal import Wal
 
@@ -56,11 +56,11 @@ def e4_term_and_vote_apart(patch: Patch) -> None:
     """Persist term and vote in two writes. A crash between them leaves the old vote in the new term."""
     append = Wal._append
 
-    async def twice(self: Wal, change: Change) -> None:
+    async def twice(self: Wal, change: Delta) -> None:
         term = change.state.hard_state.term
         if term > self.hard_state.term:
             half = self.hard_state._replace(term=term)
-            await append(self, Change([], 0, self._state._replace(hard_state=half)))
+            await append(self, Delta([], 0, self._state._replace(hard_state=half)))
         await append(self, change)
 
     patch.set(Wal, "_append", twice)

@@ -62,7 +62,7 @@ def b2_no_check_quorum(patch: Patch) -> None:
 
 def b3_snapshot_never_resent(patch: Patch) -> None:
     """Never resend a snapshot that was lost."""
-    patch.set(Progress, "lost_patience", lambda _: False)
+    patch.set(Progress, "snapshot_timed_out", lambda _: False)
 
 
 def b4_base_term_of_the_next(patch: Patch) -> None:

@@ -41,7 +41,7 @@ from raftkv.lab.rafttest.describe import (
     describe_write,
     name,
 )
-from raftkv.lab.rafttest.tape import BLANK
+from raftkv.lab.rafttest.tape import NO_TRACER
 from raftkv.raft import (
     Change,
     Configuration,
@@ -231,7 +231,7 @@ class Group:
         self.instant_disks = instant_disks
         self.narrate = narrate
         self.observer = observer()
-        self.tape = BLANK
+        self.tracer = NO_TRACER
         self.voters = tuple(range(1, size + 1))
         self.links: defaultdict[Link, deque[Message]] = defaultdict(deque)
         self.links |= {(one, other): deque() for one in self.voters for other in self.voters if one != other}
@@ -275,7 +275,7 @@ class Group:
         member.writes.clear()
         member.core = member.making = None
         self.observer.ledger.crashed(node, kept=kept)
-        self.tape.crashed(node)
+        self.tracer.crashed(node)
 
     def restart(self, node: int) -> None:
         """Start a member from the state on its disk."""
@@ -296,13 +296,13 @@ class Group:
             disk.hard_state,
             rng=self.rng,
             election_ticks=ELECTION_TICKS,
-            emit=lambda event: self._tell(node, event),
+            emit=lambda event: self._emit(node, event),
             **options,
         )
-        self._carry_out(node, None, Started(disk.hard_state, entries, disk.snapshot), lambda: None)
+        self._run_step(node, None, Started(disk.hard_state, entries, disk.snapshot), lambda: None)
 
-    def _tell(self, node: int, event: trace.Event) -> None:
-        self.tape.happened(node, event)
+    def _emit(self, node: int, event: trace.Event) -> None:
+        self.tracer.happened(node, event)
         if self.narrate and not (
             isinstance(event, LeaderChanged) and event.leader == node
         ):  # do not report that a leader follows itself
@@ -417,15 +417,15 @@ class Group:
         if self.narrate:
             self.narrate(describe_message(message) + ("" if core else " (lost)"))
         if core is None:
-            self.tape.lost(message, f"{name(target)} is down")
+            self.tracer.lost(message, f"{name(target)} is down")
             return
-        self.tape.arrived(message)
+        self.tracer.arrived(message)
         self._call(target, Received(message), lambda: core.step(message))
 
     def drop(self, source: int, target: int, position: int = 0) -> None:
         """Drop the message at ``position`` in a link's queue."""
         message = self._take(source, target, position)
-        self.tape.lost(message, "dropped")
+        self.tracer.lost(message, "dropped")
         if self.narrate:
             self.narrate(f"{describe_message(message)} (lost)")
 
@@ -435,7 +435,7 @@ class Group:
         if position >= len(queue):
             raise Impossible(f"there is no such message in flight from {name(source)} to {name(target)}")
         queue.append(queue[position])
-        self.tape.sent(queue[position])
+        self.tracer.sent(queue[position])
 
     def _take(self, source: int, target: int, position: int) -> Message:
         queue = self.links[source, target]
@@ -456,14 +456,14 @@ class Group:
         """Make a link drop all messages until ``heal``."""
         self.cut.add((source, target))
         for message in self.links[source, target]:
-            self.tape.lost(message, "the link was cut")
+            self.tracer.lost(message, "the link was cut")
         self.links[source, target].clear()
 
     def heal(self) -> None:
         """Restore all links."""
         self.cut.clear()
 
-    def under_way(self) -> list[Link]:
+    def busy_links(self) -> list[Link]:
         """Return the links that have messages in flight."""
         return [link for link, queue in self.links.items() if queue]
 
@@ -478,7 +478,7 @@ class Group:
         for _ in range(rounds):
             for node in self.running():
                 self.persist(node)
-            if not self.under_way():
+            if not self.busy_links():
                 return
             self.deliver_round()
         raise AssertionError("the members never stop sending messages, although no time passes")
@@ -490,9 +490,9 @@ class Group:
     ) -> bool:
         """Call a core and process its effects. Return whether it requested votes."""
         before = self.members[node].status
-        return self._carry_out(node, before, event, call, after)
+        return self._run_step(node, before, event, call, after)
 
-    def _carry_out(
+    def _run_step(
         self,
         node: int,
         before: Status | None,
@@ -506,12 +506,12 @@ class Group:
         except ProposalDropped as error:
             refusal = error
         except MemberRemoved:
-            self._leave(member)
+            self._stop_removed(member)
             return False
         effects = self._drain(member)
         sent = (*after, *(message for ready in effects for message in ready.messages))
         step = Step(node, before, event, member.status, tuple(effects), sent)
-        self.tape.stepped(step)
+        self.tracer.stepped(step)
         self._send(sent)
         self.observer.observe(step)
         if refusal is not None:
@@ -521,7 +521,7 @@ class Group:
         written = [message for ready in effects if ready.write for message in ready.write.after]
         return any(isinstance(message, RequestVote | RequestPreVote) for message in (*sent, *written))
 
-    def _leave(self, member: Member) -> None:
+    def _stop_removed(self, member: Member) -> None:
         """Permanently stop a member that has received a RemovedNotice."""
         committed = self.observer.ledger.configurations[-1][1]
         assert member.node_id in committed.removed, f"{name(member.node_id)} is not removed"
@@ -542,11 +542,11 @@ class Group:
             if ready.committed:
                 member.running.applied(ready.committed[-1].index)
             if self.narrate:
-                self._tell_effects(member, ready, self.narrate)
+                self._narrate_effects(member, ready, self.narrate)
             member.configuration = ready.configuration or member.configuration
         return effects
 
-    def _tell_effects(self, member: Member, ready: Ready, narrate: Narrate) -> None:
+    def _narrate_effects(self, member: Member, ready: Ready, narrate: Narrate) -> None:
         node = member.node_id
         if ready.configuration not in (None, member.configuration) and member.configuration:
             narrate(f"{name(node)} goes by {describe_configuration(ready.configuration)}")
@@ -560,8 +560,8 @@ class Group:
     def _send(self, messages: Sequence[Message]) -> None:
         for message in messages:
             link = message.source, message.target
-            self.tape.sent(message)
+            self.tracer.sent(message)
             if link in self.cut:
-                self.tape.lost(message, "the link is cut")
+                self.tracer.lost(message, "the link is cut")
             else:
                 self.links[link].append(message)

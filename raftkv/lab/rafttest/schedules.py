@@ -113,12 +113,12 @@ class Schedule:
         for node in self.down():
             self.do(f"restart {name(node)}")
         for _ in range(60):
-            self._start_who_is_missing()
+            self._start_added_members()
             for _ in range(5):
                 self.pass_interval()
             self.do("stabilize")
             self._report_lost_snapshots()
-            if self._is_at_rest():
+            if self._is_stable():
                 break
         self._check_progress()
 
@@ -130,48 +130,48 @@ class Schedule:
         self.do("heal")
         for node in self.down():
             self.do(f"restart {name(node)}")
-        self._start_who_is_missing()
+        self._start_added_members()
         spare = [node for node in self.group.running() if self._can_do_without(node)]
         if not spare:
             return
-        outcast = spare[detail % len(spare)]
+        isolated = spare[detail % len(spare)]
         for node in self.group.members:
             cut_to, cut_from = ((1, 0), (0, 1), (detail + node & 1, detail + node & 2))[detail % 3]
-            if node != outcast and cut_to:
-                self.do(f"cut {name(node)}->{name(outcast)}")
-            if node != outcast and cut_from:
-                self.do(f"cut {name(outcast)}->{name(node)}")
-        self._pass_quietly(200)
+            if node != isolated and cut_to:
+                self.do(f"cut {name(node)}->{name(isolated)}")
+            if node != isolated and cut_from:
+                self.do(f"cut {name(isolated)}->{name(node)}")
+        self._run_without_faults(200)
         before = self._terms_and_commit()
         for node in self.group.leaders():
             self.do(f"propose {name(node)} last")
-        self._pass_quietly(60)
+        self._run_without_faults(60)
         after = self._terms_and_commit()
         assert after[0] == before[0], (
-            f"the term went from {before[0]} to {after[0]} while only {name(outcast)} was cut off"
+            f"the term went from {before[0]} to {after[0]} while only {name(isolated)} was cut off"
         )
-        assert after[1] > before[1], f"nothing was committed while only {name(outcast)} was cut off"
+        assert after[1] > before[1], f"nothing was committed while only {name(isolated)} was cut off"
 
-    def _can_do_without(self, outcast: int) -> bool:
+    def _can_do_without(self, isolated: int) -> bool:
         """Return whether the other members form a majority in every configuration that is in use."""
         configurations = [self.configuration(node) for node in self.group.running()]
         return all(
-            is_majority(voters, [voter for voter in voters if voter != outcast])
+            is_majority(voters, [voter for voter in voters if voter != isolated])
             for voters, *_ in configurations
             if voters
         )
 
-    def _pass_quietly(self, intervals: int) -> None:
+    def _run_without_faults(self, intervals: int) -> None:
         for _ in range(intervals):
             self.pass_interval()
             self.do("stabilize")
-            self._start_who_is_missing()
+            self._start_added_members()
 
     def _terms_and_commit(self) -> tuple[int, int]:
         statuses = [self.group.members[node].status for node in self.group.running()]
         return max(one.term for one in statuses), max(one.commit_index for one in statuses)
 
-    def _start_who_is_missing(self) -> None:
+    def _start_added_members(self) -> None:
         """Start the members that were added to the configuration but never started."""
         named = {one for node in self.group.running() for one in self.configuration(node).members}
         for node in sorted(named - self.group.members.keys()):
@@ -184,7 +184,7 @@ class Schedule:
                 if progress.state == "snapshot":
                     self.do(f"failed {name(node)} {name(peer)}")
 
-    def _is_at_rest(self) -> bool:
+    def _is_stable(self) -> bool:
         leaders = self.group.leaders()
         if len(leaders) != 1:
             return False
@@ -237,7 +237,7 @@ class Schedule:
 
 # ---------------------------------------------------------------- actions
 
-MOST_MEMBERS = 7
+MAX_MEMBERS = 7
 """Maximum number of members in a schedule, including removed ones. No more are added after that."""
 
 Kind = Callable[[Schedule, int, int], str | None]
@@ -310,7 +310,7 @@ def timeout(schedule: Schedule, who: int, detail: int) -> str | None:
             schedule.pass_interval()
         return None
     led = schedule.group.leaders()
-    nodes = [node for node in schedule.group.running() if node not in led and _stands(schedule, node)]
+    nodes = [node for node in schedule.group.running() if node not in led and _is_voter(schedule, node)]
     return f"timeout {name(nodes[who % len(nodes)])}" if nodes else None
 
 
@@ -321,7 +321,7 @@ def stand(schedule: Schedule, who: int, detail: int) -> str | None:
     return f"stand {name(nodes[who % len(nodes)])}" if nodes else None
 
 
-def _stands(schedule: Schedule, node: int) -> bool:
+def _is_voter(schedule: Schedule, node: int) -> bool:
     """Return whether a member is a voter in its own configuration. (One being removed may campaign too.)"""
     status = schedule.group.members[node].status
     return node in status.configuration.voters
@@ -384,7 +384,7 @@ def depose_unseen(schedule: Schedule, who: int, detail: int) -> str | None:
     leader = schedule.leader(who)
     if leader is None or schedule.lease_reads:
         return None
-    rest = [node for node in schedule.awake() if node != leader and _stands(schedule, node)]
+    rest = [node for node in schedule.awake() if node != leader and _is_voter(schedule, node)]
     others = [name(node) for node in schedule.group.members if node != leader]
     if not rest or set(rest) & set(schedule.group.leaders()):
         return None
@@ -427,7 +427,7 @@ def change(schedule: Schedule, who: int, detail: int) -> str | None:
     configuration = schedule.group.members[leader].status.configuration
     kind = ("add-learner", "add-voter", "promote", "remove", "remove", "update")[detail % 6]
     if kind.startswith("add"):
-        if len(schedule.group.members) >= MOST_MEMBERS:
+        if len(schedule.group.members) >= MAX_MEMBERS:
             return None
         return f"change {name(leader)} {kind} {name(max(schedule.group.members) + (detail % 7 > 0))}"
     members = configuration.learners if kind == "promote" else configuration.members
@@ -467,7 +467,7 @@ def pause_or_wake(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def _links(schedule: Schedule) -> list[Link]:
-    return [link for link in schedule.group.under_way() if link[1] not in schedule.paused]
+    return [link for link in schedule.group.busy_links() if link[1] not in schedule.paused]
 
 
 def _link(schedule: Schedule, who: int) -> str | None:

@@ -86,11 +86,11 @@ class Story:
         observer: Callable[[], Observer] = Observer,
     ) -> None:
         self._make, self._observer = make, observer
-        self._narrate = None if silent else self._tell
+        self._narrate = None if silent else self._print
         self.lines: list[str] = []
         """The output of the last command, even if it raised an error."""
         self.group = Group(0)
-        self._verbs: dict[str, Callable[[list[str]], None]] = {
+        self._commands: dict[str, Callable[[list[str]], None]] = {
             "cluster": self._cluster,
             "set": self._set,
             "start": lambda words: self.group.start(member(words[0])),
@@ -128,7 +128,7 @@ class Story:
         """Execute one command and return its output."""
         self.lines.clear()
         verb, *words = command.split()
-        self._verbs[verb](words)
+        self._commands[verb](words)
         return list(self.lines)
 
     def tell(self, command: str) -> list[str]:
@@ -139,7 +139,7 @@ class Story:
             self.lines[:] = [f"refused: {error}"]
             return list(self.lines)
 
-    def _tell(self, line: str) -> None:
+    def _print(self, line: str) -> None:
         self.lines.append(line)
 
     def _cluster(self, words: list[str]) -> None:
@@ -204,7 +204,7 @@ class Story:
         if "->" in words[0]:
             self._on_link(words, self.group.drop)
             return
-        for source, target in self.group.under_way():
+        for source, target in self.group.busy_links():
             if member(words[0]) in (source, target):
                 self._on_link([f"n{source}->n{target}", "all"], self.group.drop)
 
@@ -223,20 +223,20 @@ class Story:
 
     def _status(self, words: list[str]) -> None:
         for node, one in self.group.members.items():
-            self._tell(describe_status(one.status) if one.core is not None else f"{name(node)} is down")
+            self._print(describe_status(one.status) if one.core is not None else f"{name(node)} is down")
 
     def _log(self, words: list[str]) -> None:
         log = self.group.members[member(words[0])].status.log
         for entry in log.slice(log.first_index, log.last_index):
-            self._tell(describe_entry(entry))
+            self._print(describe_entry(entry))
 
     def _members(self, words: list[str]) -> None:
-        self._tell(describe_configuration(self.group.members[member(words[0])].status.configuration))
+        self._print(describe_configuration(self.group.members[member(words[0])].status.configuration))
 
     def _peers(self, words: list[str]) -> None:
         for peer, progress in sorted(self.group.members[member(words[0])].status.peers.items()):
             frontiers = f"holds {progress.match_index}, next {progress.next_index}"
-            self._tell(f"{name(peer)} {progress.state}: {frontiers}")
+            self._print(f"{name(peer)} {progress.state}: {frontiers}")
 
     def _messages(self, words: list[str]) -> None:
         for queue in self.group.links.values():

@@ -5,7 +5,7 @@ from raftkv.raft import Message
 from raftkv.trace import Event
 
 
-class Tape:
+class Tracer:
     """Hooks for observing a ``Group``, for example to draw a timeline. They do nothing unless overridden."""
 
     def stepped(self, step: Step) -> None:
@@ -27,5 +27,5 @@ class Tape:
         """Observe that a member crashes."""
 
 
-BLANK = Tape()
+NO_TRACER = Tracer()
 """The default hooks, which do nothing."""

@@ -34,7 +34,7 @@ class RecordFile:
     def __init__(self, stream: BinaryIO, emit: Emit, limit: int = MAX_RECORD_BYTES) -> None:
         self._stream = stream
         self._emit = emit
-        self._room = limit
+        self._bytes_left = limit
         self._next = 1
         self._ended = False
         self._write(msgpack.packb([FORMAT, VERSION]))
@@ -55,22 +55,22 @@ class RecordFile:
         record = Record(self._next, node_id, call, arguments, tuple(draws), effects, digest)
         self._write(msgpack.packb(record))
         if call == "tick" and not self._ended:
-            self._trying(self._stream.flush)  # so that a kill loses at most one heartbeat interval
+            self._guarded(self._stream.flush)  # so that a kill loses at most one heartbeat interval
         self._next += not self._ended
 
     def close(self) -> None:
         """Flush and close the file."""
-        self._trying(self._stream.close)
+        self._guarded(self._stream.close)
         self._ended = True
 
     def _write(self, packed: bytes) -> None:
-        self._room -= len(packed)
-        if self._room < 0:
+        self._bytes_left -= len(packed)
+        if self._bytes_left < 0:
             self._end("the file has reached its size limit")
         else:
-            self._trying(lambda: self._stream.write(packed))
+            self._guarded(lambda: self._stream.write(packed))
 
-    def _trying(self, act: Callable[[], object]) -> None:
+    def _guarded(self, act: Callable[[], object]) -> None:
         try:
             act()
         except OSError as error:

@@ -149,10 +149,10 @@ class RecordedCore:
         """Create a core with ``make`` and record its start. ``options`` are recorded and passed on."""
         self._recorder = recorder
         self._node_id = node_id
-        self._chance = RecordingRandom(rng)
+        self._rng_log = RecordingRandom(rng)
         known = {**options, "snapshot": snapshot} if snapshot else dict(options)
-        chance = cast("Random", self._chance)
-        self._core = make(node_id, entries, hard_state, rng=chance, emit=emit, **known)
+        core_rng = cast("Random", self._rng_log)
+        self._core = make(node_id, entries, hard_state, rng=core_rng, emit=emit, **known)
         self.parts = self._core.parts  # type: ignore[misc]  # those of the core inside
         self._record(START, [list(entries), hard_state, snapshot, options], NOTHING)
 
@@ -227,7 +227,7 @@ class RecordedCore:
 
     def _record(self, call: str, arguments: Any, effects: bytes) -> None:
         packed = msgpack.packb(arguments)
-        draws, digest = self._chance.take(), digest_of(self._core.status())
+        draws, digest = self._rng_log.take(), digest_of(self._core.status())
         self._recorder.add(self._node_id, call, arguments=packed, draws=draws, effects=effects, digest=digest)
 
 
@@ -283,12 +283,12 @@ class ReplayedMember:
 
     def __init__(self, make: CoreMaker) -> None:
         self._make = make
-        self._chance = ReplayedRandom()
+        self._rng_log = ReplayedRandom()
         self._core: Consensus | None = None
 
     def repeat(self, record: Record) -> Difference | None:
         """Repeat a recorded call, and return the first mismatch, if any."""
-        self._chance.draws = list(record.draws)
+        self._rng_log.draws = list(record.draws)
         try:
             effects = pack_effects(self._call(record))
         except DrawsUsedUp as used_up:
@@ -297,8 +297,8 @@ class ReplayedMember:
             effects = pack_error(error)
         except AssertionError as broken:
             effects = pack_error(broken)
-        if self._chance.draws:
-            return Difference(record, "draws", f"{len(self._chance.draws)} of them not drawn")
+        if self._rng_log.draws:
+            return Difference(record, "draws", f"{len(self._rng_log.draws)} of them not drawn")
         if effects != record.effects:
             return Difference(record, "effects", effects)
         assert self._core is not None, "a member's first record is its start"
@@ -319,8 +319,8 @@ class ReplayedMember:
     def _start(self, node_id: int, entries: Any, hard_state: Any, snapshot: Any, options: Any) -> None:
         known = {**options, "snapshot": unpack_snapshot(snapshot)} if snapshot else options
         log = [Entry(*entry) for entry in entries]
-        chance = cast("Random", self._chance)
-        self._core = self._make(node_id, log, HardState(*hard_state), rng=chance, **known)
+        core_rng = cast("Random", self._rng_log)
+        self._core = self._make(node_id, log, HardState(*hard_state), rng=core_rng, **known)
 
 
 def make_call(core: Consensus, call: str, arguments: Any) -> None:

@@ -20,7 +20,7 @@ from raftkv.server.node.snapshots.restore import Restored, restore
 from raftkv.server.node.transport import Transport
 from raftkv.server.state.membership import MemberInfo, encode_bootstrap
 from raftkv.server.storage.records import Metadata
-from raftkv.server.storage.snapshots import SnapshotFolder
+from raftkv.server.storage.snapshots import SnapshotDirectory
 from raftkv.server.storage.wal import Recovered, Wal
 from raftkv.trace import Emit
 
@@ -158,7 +158,7 @@ class MemberFactory:
             resources.push_async_callback(wal.close)
             if recovered.torn is not None:
                 emit(recovered.torn)
-            folder = SnapshotFolder(disk, SNAPSHOTS)
+            folder = SnapshotDirectory(disk, SNAPSHOTS)
             resources.push_async_callback(folder.close)
             restored = await restore(wal, recovered, folder, emit)
             running.restored = restored.snapshot

@@ -12,7 +12,7 @@ from raftkv.server.state.storage_ids import StorageIds
 from raftkv.server.storage.disk import Disk
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.snapshot_format import Block, SnapshotMeta
-from raftkv.server.storage.snapshots import SnapshotFolder
+from raftkv.server.storage.snapshots import SnapshotDirectory
 from raftkv.server.storage.wal import Wal
 
 
@@ -51,7 +51,7 @@ async def write_new_cluster(
     """Write one member of a new cluster to ``path``: a snapshot of ``machine``, then an empty log."""
     reset_membership(machine, members, index)
     position = Snapshot(index, term, Configuration(tuple(sorted(member.id for member in members))))
-    snapshots = SnapshotFolder(disk, f"{path}/snap")
+    snapshots = SnapshotDirectory(disk, f"{path}/snap")
     async with AsyncExitStack() as stack:
         stack.push_async_callback(snapshots.close)
         view = stack.enter_context(closing(machine.view()))

@@ -17,7 +17,7 @@ from raftkv.server.state.machine import Machine
 from raftkv.server.storage.disk import Disk
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.recovery import read_log
-from raftkv.server.storage.snapshots import SnapshotFolder
+from raftkv.server.storage.snapshots import SnapshotDirectory
 from raftkv.server.storage.wal import Wal
 
 
@@ -50,7 +50,7 @@ async def replay_log(disk: Disk, directory: DataDir) -> Replayed:
             f"{directory.path} belongs to a member that joined but never received data: recover from another "
             f"member's data directory, or from a backup"
         )
-    snapshots = SnapshotFolder(disk, directory.snap)
+    snapshots = SnapshotDirectory(disk, directory.snap)
     machine, intact, _ = await load_newest(snapshots, stored.snapshots, stored.base_index)
     index, term, configuration = intact[-1].snapshot if intact else Snapshot(0, 0, Configuration(()))
     with gc.gc_suspended():

@@ -705,7 +705,7 @@ class Node:
         if standing is not Standing.MEMBER:
             self._standings.refuse_commands(message.source)
             return message._replace(commands=())
-        if not self.wal.has_room and self._writer.waiting_bytes > MAX_UNWRITTEN_BYTES:
+        if not self.wal.has_space and self._writer.waiting_bytes > MAX_UNWRITTEN_BYTES:
             # The others commit them without this disk, so nothing else bounds what waits for it in memory.
             return message._replace(commands=())
         commands = tuple(data for data in message.commands if is_command(data))
@@ -923,7 +923,7 @@ class Node:
             self._advance_level()
             self._waiters.stay_ahead_of(*self.machine.sessions.newest(self.member_id))
             self._connect_peers()  # a removed member is let go when it knows
-            self._hand_over.tick(has_room=self.wal.has_room, writing_for=self._writer.writing_for)
+            self._hand_over.tick(has_room=self.wal.has_space, writing_for=self._writer.writing_for)
             self._waiters.expire()
             self._notices.calm()
             self._barrier.tick()

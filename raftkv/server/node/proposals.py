@@ -54,7 +54,7 @@ class Proposals:
             raise TooManyWrites(f"{self._most} proposals are waiting")
         if self._waiters.waiting_bytes > self._most_bytes:
             raise TooManyRequests(f"{self._waiters.waiting_bytes} bytes of proposals are waiting")
-        if not self._wal.has_room:
+        if not self._wal.has_space:
             raise NoSpace("no room for more log on this member's disk; nothing was written")
 
     async def propose(self, request: Any, principal: Principal) -> Any:

@@ -78,7 +78,7 @@ class Writer:
         self._wake.ring()
 
     async def mark(self, kept: Sequence[SnapshotRef]) -> None:
-        """Let exactly the snapshots ``kept`` count (see ``Wal.mark``), after all Writes submitted before.
+        """Let exactly the snapshots ``kept`` count (see ``Wal.register_snapshots``), after all Writes submitted before.
 
         Returns once that is durable.
         """
@@ -132,7 +132,7 @@ class Writer:
             self._metrics.saves.observe(self._metrics.now() - begin)
 
     async def _mark(self, mark: _Mark) -> None:
-        await self._wal.mark(mark.kept)
+        await self._wal.register_snapshots(mark.kept)
         self._queue.remove(mark)
         if not mark.done.done():
             mark.done.set_result(None)

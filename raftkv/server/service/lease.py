@@ -175,7 +175,7 @@ class RenewalCheck:
         try:
             while not barrier.done():
                 await asyncio.wait({barrier}, timeout=node.config.heartbeat_interval / 1000)
-                if not barrier.done() and (node.is_disk_stalled or not node.wal.has_room):
+                if not barrier.done() and (node.is_disk_stalled or not node.wal.has_space):
                     return
             barrier.result()
         finally:

@@ -22,7 +22,7 @@ class LogState(NamedTuple):
     snapshots: tuple[SnapshotRef, ...]
 
 
-class Change(NamedTuple):
+class Delta(NamedTuple):
     """The records of one batch, the number of entries among them, and the state once they are durable."""
 
     records: list[bytes]
@@ -30,7 +30,7 @@ class Change(NamedTuple):
     state: LogState
 
 
-def merge(state: LogState, writes: Sequence[Write], refs: Sequence[SnapshotRef]) -> Change:
+def combine_writes(state: LogState, writes: Sequence[Write], refs: Sequence[SnapshotRef]) -> Delta:
     """Return the combined effect of ``writes``, in order. ``refs`` identify their snapshots' files."""
     records: list[bytes] = []
     boot, hard_state, last_index, snapshots = state
@@ -54,7 +54,7 @@ def merge(state: LogState, writes: Sequence[Write], refs: Sequence[SnapshotRef])
             last_index += len(write.entries)
             count += len(write.entries)
             assert write.entries[-1].index == last_index, "entries have consecutive indexes"
-    return Change(records, count, LogState(boot, hard_state, last_index, snapshots))
+    return Delta(records, count, LogState(boot, hard_state, last_index, snapshots))
 
 
 def _newer(stored: HardState, given: HardState) -> HardState:

@@ -34,22 +34,22 @@ ZEROS = bytes(1 << 20)
 """1 MiB of zeros: the contents of unused space, written in steps where preallocation is unsupported."""
 
 
-QUICK_SECONDS = 0.002
+FAST_SYNC_SECONDS = 0.002
 """Average seconds per synced write up to which writes run on the event loop, not the worker thread.
 
 A thread switch takes 0.1 ms or more.
 """
 
-QUICK_BYTES = 64 * 1024
+MAX_INLINE_BYTES = 64 * 1024
 """Maximum size in bytes of a write on the event loop. Larger ones always go to the worker thread."""
 
-SLOW_SECONDS = 0.016
+SLOW_SYNC_SECONDS = 0.016
 """Seconds per synced write assumed for a new disk. Any slower write resets the average to this value."""
 
-PROBATION = 24
+WARM_UP_WRITES = 24
 """Number of fast writes after which a new disk's average has fallen below ``FAST_SYNC_SECONDS``."""
 
-_SHARE = 1 / 8
+_AVERAGE_WEIGHT = 1 / 8
 """Weight of the latest write in the moving average, so that one slow write changes it little."""
 
 
@@ -132,8 +132,8 @@ class FileDisk:
         self._stopwatch = stopwatch
         self._open_flags = os.O_RDWR if writable else os.O_RDONLY
         self._worker = ThreadPoolExecutor(1, thread_name_prefix="raftkv-disk")
-        self._under_way = 0
-        self._usual_seconds = SLOW_SECONDS  # moving average of synced writes
+        self._in_flight = 0
+        self._average_seconds = SLOW_SYNC_SECONDS  # moving average of synced writes
 
     async def list(self, directory: str) -> list[str]:
         """See ``Disk``."""
@@ -179,9 +179,9 @@ class FileDisk:
         await self._run("close", "disk", lambda: None)
         self._worker.shutdown()
 
-    async def run_soon(self, action: str, path: str, call: Callable[[], None]) -> None:
+    async def run_synced(self, action: str, path: str, call: Callable[[], None]) -> None:
         """Run a synced write: inline if the disk is fast and the worker is idle, else on the worker."""
-        if self._usual_seconds > QUICK_SECONDS or self._under_way:
+        if self._average_seconds > FAST_SYNC_SECONDS or self._in_flight:
             await self._run(action, path, partial(self._time, call))
             return
         try:
@@ -193,20 +193,20 @@ class FileDisk:
         begin = self._stopwatch()
         call()
         took = self._stopwatch() - begin
-        if took >= SLOW_SECONDS:
-            self._usual_seconds = SLOW_SECONDS
+        if took >= SLOW_SYNC_SECONDS:
+            self._average_seconds = SLOW_SYNC_SECONDS
         else:
-            self._usual_seconds += _SHARE * (took - self._usual_seconds)
+            self._average_seconds += _AVERAGE_WEIGHT * (took - self._average_seconds)
 
     async def _run(self, action: str, path: str, call: Callable[[], T]) -> T:
         """Run ``call`` on the worker thread, converting OSError to StorageError."""
-        self._under_way += 1
+        self._in_flight += 1
         try:
             return await asyncio.get_running_loop().run_in_executor(self._worker, call)
         except OSError as error:
             raise _storage_error(action, path, error) from error
         finally:
-            self._under_way -= 1
+            self._in_flight -= 1
 
     async def _acquire(self, action: str, path: str, call: Callable[[], int]) -> int:
         """Like ``_run``, for a call that returns a file descriptor. Cancellation does not leak it."""
@@ -238,8 +238,8 @@ class _OpenFile:
 
     async def write(self, offset: int, data: bytes, *, sync: bool) -> None:
         call = partial(self._write, offset, data, sync=sync)
-        if sync and len(data) <= QUICK_BYTES:
-            await self._disk.run_soon("write", self._path, partial(self._checked, call))
+        if sync and len(data) <= MAX_INLINE_BYTES:
+            await self._disk.run_synced("write", self._path, partial(self._checked, call))
         else:
             await self._run("write", call)
 
@@ -289,7 +289,7 @@ class _OpenFile:
         return call()
 
 
-def holder(path: str) -> int | None:
+def lock_holder(path: str) -> int | None:
     """Return the id of the process that holds the lock file at ``path``, without taking the lock.
 
     This is the last holder's id, if such a process is running. Rarely, another process has reused that id.
@@ -301,10 +301,10 @@ def holder(path: str) -> int | None:
         return None
     except PermissionError:
         pass  # the process exists and belongs to another user
-    return None if _is_dead(pid) else pid
+    return None if _is_zombie(pid) else pid
 
 
-def _is_dead(pid: int) -> bool:
+def _is_zombie(pid: int) -> bool:
     """Return whether ``/proc`` shows that a process has exited and is waiting to be reaped."""
     try:
         state = Path(f"/proc/{pid}/stat").read_text("utf-8", "replace").rpartition(")")[2].split()[0]
@@ -346,11 +346,11 @@ def _list(directory: str) -> list[str]:
 def _make_directories(path: Path) -> None:
     """Create the directories and fsync every parent, which an earlier, killed attempt may not have done."""
     parents = path.absolute().parents
-    for folder in (*reversed(parents), path):
-        folder.mkdir(mode=0o700, exist_ok=True)
-    for folder in parents:
-        if os.access(folder, os.R_OK | os.W_OK):  # this process cannot have created anything elsewhere
-            _sync_directory(str(folder))
+    for directory in (*reversed(parents), path):
+        directory.mkdir(mode=0o700, exist_ok=True)
+    for directory in parents:
+        if os.access(directory, os.R_OK | os.W_OK):  # this process cannot have created anything elsewhere
+            _sync_directory(str(directory))
 
 
 def _read(descriptor: int, offset: int, size: int) -> bytes:
@@ -433,9 +433,9 @@ def _flock(descriptor: int, mode: int) -> None:
     try:
         fcntl.flock(descriptor, mode | fcntl.LOCK_NB)
     except BlockingIOError as error:
-        holder = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
+        lock_holder = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
         os.close(descriptor)
-        raise BlockingIOError(errno.EWOULDBLOCK, f"process {holder}") from error
+        raise BlockingIOError(errno.EWOULDBLOCK, f"process {lock_holder}") from error
     except OSError:
         os.close(descriptor)
         raise

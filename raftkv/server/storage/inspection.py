@@ -11,12 +11,12 @@ from dataclasses import dataclass, field
 from raftkv.errors import SnapshotDamaged, StorageCorrupt
 from raftkv.server.storage.disk import Disk
 from raftkv.server.storage.records import BATCH_HEADER_BYTES, Batch, BatchHeader, Record, decode_records
-from raftkv.server.storage.recovery import RecoveredLog, Tear, read_log
+from raftkv.server.storage.recovery import RecoveredLog, TornTail, read_log
 from raftkv.server.storage.segments import Segment
 from raftkv.server.storage.snapshot_format import SnapshotRef
-from raftkv.server.storage.snapshots import SnapshotFolder
+from raftkv.server.storage.snapshots import SnapshotDirectory
 
-ATTEMPTS = 5
+MAX_REREADS = 5
 """Number of times a log with a live writer is read again before it is reported as corrupt."""
 
 
@@ -40,18 +40,18 @@ class Inspection:
 
     log: RecoveredLog
     batches: list[BatchFound] = field(default_factory=list)
-    damage: StorageCorrupt | None = None
+    corruption: StorageCorrupt | None = None
     bad_snapshots: dict[SnapshotRef, SnapshotDamaged] = field(default_factory=dict)
 
     @property
-    def torn(self) -> Tear | None:
+    def torn(self) -> TornTail | None:
         """The incomplete last batch, if there is one."""
-        return self.log.tear if self.damage is None else None
+        return self.log.tear if self.corruption is None else None
 
     @property
-    def is_sound(self) -> bool:
+    def is_intact(self) -> bool:
         """Whether all acknowledged data is intact."""
-        return self.damage is None and not self.bad_snapshots
+        return self.corruption is None and not self.bad_snapshots
 
 
 async def inspect(disk: Disk, wal: str, snapshots: str, *, records: bool, written: bool) -> Inspection:
@@ -61,14 +61,14 @@ async def inspect(disk: Disk, wal: str, snapshots: str, *, records: bool, writte
     StorageError if there is no log, and FormatTooNew.
     """
     found = await _read(disk, wal, records=records)
-    for _ in range(ATTEMPTS if written else 0):
-        if found.damage is None:
+    for _ in range(MAX_REREADS if written else 0):
+        if found.corruption is None:
             break
         found = await _read(disk, wal, records=records)
-    folder = SnapshotFolder(disk, snapshots)
+    directory = SnapshotDirectory(disk, snapshots)
     for ref in found.log.replay.snapshots:
         try:
-            async with aclosing(folder.read(ref)) as blocks:
+            async with aclosing(directory.read(ref)) as blocks:
                 async for _ in blocks:
                     pass
         except SnapshotDamaged as error:
@@ -89,5 +89,5 @@ async def _read(disk: Disk, directory: str, *, records: bool) -> Inspection:
         try:
             await read_log(disk, directory, stack, into=found.log, sync=False)
         except StorageCorrupt as error:
-            found.damage = error
+            found.corruption = error
     return found

@@ -296,10 +296,10 @@ def decode_records(data: bytes, batch: Batch) -> Iterator[Record]:
             term, index = _PAIR.unpack_from(data, body)
             yield Entry(term, index, kind, data[body + _PAIR.size : offset])
         else:
-            yield _decode_rare(record_type, kind, data[body:offset])
+            yield _decode_control_record(record_type, kind, data[body:offset])
 
 
-def _decode_rare(record_type: int, kind: int, body: bytes) -> Record:
+def _decode_control_record(record_type: int, kind: int, body: bytes) -> Record:
     match record_type:
         case RecordType.TRUNCATE if len(body) == _U64.size:
             return Truncate(*_U64.unpack(body))

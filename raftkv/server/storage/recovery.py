@@ -46,15 +46,15 @@ from raftkv.server.storage.segments import DRAFT_SUFFIX, Segment, parse_segment_
 from raftkv.trace import TornTailCut
 
 CHUNK_BYTES = len(ZEROS)
-NOBODY = Metadata(0, 0, "")
+NO_METADATA = Metadata(0, 0, "")
 
 
-Observer = Callable[[Segment, Batch, bytes], None]
+BatchCallback = Callable[[Segment, Batch, bytes], None]
 """Callback that receives a segment, a valid batch in it, and the segment's contents."""
 
 
 @dataclass(slots=True)
-class Tear:
+class TornTail:
     """Invalid bytes from ``start`` to ``end`` of a segment. ``fault`` is the offset where decoding failed."""
 
     segment: Segment
@@ -63,12 +63,12 @@ class Tear:
     fault: int
     reason: str
 
-    def damage(self) -> StorageCorrupt:
+    def corruption(self) -> StorageCorrupt:
         """Return the error to raise if these bytes turn out to have been durable."""
         return StorageCorrupt(self.segment.path, self.fault, self.reason)
 
 
-class LastSave(NamedTuple):
+class LastBatch(NamedTuple):
     """The bytes of the last valid batch, and their offset in a segment."""
 
     segment: Segment
@@ -85,16 +85,16 @@ class RecoveredLog:
     called for each valid batch.
     """
 
-    observe: Observer = lambda _segment, _batch, _data: None
+    observe: BatchCallback = lambda _segment, _batch, _data: None
     replay: Replay = field(default_factory=Replay)
     segments: list[Segment] = field(default_factory=list)
     unused: list[Segment] = field(default_factory=list)
-    metadata: Metadata = NOBODY
+    metadata: Metadata = NO_METADATA
     marker: bytes = b""
     number: int = 1
     chain: int = 0
-    tear: Tear | None = None
-    last_save: LastSave | None = None
+    tear: TornTail | None = None
+    last_batch: LastBatch | None = None
 
     @property
     def current(self) -> Segment | None:
@@ -150,7 +150,7 @@ async def read_log(
         if sync:
             await file.sync()  # a killed process may have left data in the page cache only
         try:
-            await _take_segment(log, segment, image)
+            await _add_segment(log, segment, image)
         except FormatTooNew as error:
             raise FormatTooNew(f"{path}: {error}") from error
     if not log.replay.is_covered:
@@ -172,8 +172,8 @@ async def repair(disk: Disk, directory: str, log: RecoveredLog) -> TornTailCut |
         if name.endswith(DRAFT_SUFFIX):
             await disk.remove(f"{directory}/{name}")
     await disk.sync_directory(directory)
-    if (save := log.last_save) is not None:
-        await save.segment.file.write(save.start, save.data, sync=True)
+    if (last := log.last_batch) is not None:
+        await last.segment.file.write(last.start, last.data, sync=True)
     if (tear := log.tear) is None:
         return None
     length = tear.end - tear.start
@@ -194,7 +194,7 @@ async def _read_image(segment: Segment) -> _Image:
     return _Image(content.getvalue(), last_offset + len(last.rstrip(b"\0")), segment.size)
 
 
-async def _take_segment(log: RecoveredLog, segment: Segment, image: _Image) -> None:
+async def _add_segment(log: RecoveredLog, segment: Segment, image: _Image) -> None:
     """Verify the next segment and add it to ``log``."""
     if image.used_end == 0 and segment.sequence > 1:
         if segment.size < MIN_SEGMENT_HEADER_BYTES:  # even an unused segment has its full size
@@ -208,9 +208,9 @@ async def _take_segment(log: RecoveredLog, segment: Segment, image: _Image) -> N
         header, fault = decode_segment_header(image.data)
         _check_continuity(log, segment, header)
         log.tear = None  # this header shows where the previous segment ends; bytes after that are no batch
-        _check_first(header, image, fault, segment)
+        _check_first_batch(header, image, fault, segment)
     except BadFrame as error:
-        _take_torn_segment(log, Tear(segment, 0, image.used_end, fault, str(error)), image)
+        _add_torn_segment(log, TornTail(segment, 0, image.used_end, fault, str(error)), image)
         return
     if log.current is not None:
         await log.current.file.close()
@@ -229,23 +229,23 @@ def _check_size(log: RecoveredLog, segment: Segment, size: int) -> None:
     """
     ends_in_zeros = log.tear is None and segment.size - segment.offset >= MARKER_BYTES
     if segment.size < size and not ends_in_zeros:
-        raise _cut_short(segment, size)
+        raise _truncated(segment, size)
 
 
-def _cut_short(segment: Segment, size: int) -> StorageCorrupt:
+def _truncated(segment: Segment, size: int) -> StorageCorrupt:
     return StorageCorrupt(segment.path, segment.size, f"the file ends here, but should have {size} bytes")
 
 
-def _take_torn_segment(log: RecoveredLog, tear: Tear, image: _Image) -> None:
+def _add_torn_segment(log: RecoveredLog, tear: TornTail, image: _Image) -> None:
     """Handle a segment whose header or first batch is invalid. Both are stored by one write.
 
     Either a crash interrupted that write, or the segment is corrupt. In the oldest segment it is always
     corruption, because the write was durable before the segment was named or its predecessor was deleted.
     """
     if log.tear is not None:
-        raise log.tear.damage()
+        raise log.tear.corruption()
     if log.current is None or log.unused or _proves_durable(log, image, 0):
-        raise tear.damage()
+        raise tear.corruption()
     if (
         tear.segment.size - tear.end < BATCH_HEADER_BYTES
     ):  # a segment always has a reserve after its first write
@@ -268,16 +268,16 @@ def _check_continuity(log: RecoveredLog, segment: Segment, header: SegmentHeader
     if not log.unused and (header.base, header.number, header.chain) == (log.position, log.number, log.chain):
         return
     if log.tear is not None:
-        raise log.tear.damage()
+        raise log.tear.corruption()
     if current is None:
         raise StorageCorrupt(segment.path, 0, "the log does not begin with this segment")
     raise StorageCorrupt(current.path, current.offset, "batches are missing before the next segment")
 
 
-def _check_first(header: SegmentHeader, image: _Image, start: int, segment: Segment) -> None:
+def _check_first_batch(header: SegmentHeader, image: _Image, start: int, segment: Segment) -> None:
     """Verify the batch that was written together with the segment header."""
     if segment.size < header.size and segment.size == image.used_end:
-        raise _cut_short(segment, header.size)
+        raise _truncated(segment, header.size)
     batch = image.batch_at(start, header.marker).header
     if (batch.number, batch.previous, batch.durable) != (header.number, header.chain, header.base):
         raise BadFrame("the first batch does not continue the one before")
@@ -290,24 +290,24 @@ def _read_batches(log: RecoveredLog, segment: Segment, image: _Image) -> None:
             batch = image.batch_at(segment.offset, log.marker)
             _check_chain(log, batch.header)
         except BadFrame as error:
-            log.tear = Tear(segment, segment.offset, image.used_end, segment.offset, str(error))
+            log.tear = TornTail(segment, segment.offset, image.used_end, segment.offset, str(error))
             if _proves_durable(log, image, segment.offset):
-                raise log.tear.damage() from error
+                raise log.tear.corruption() from error
             break
         try:
             if segment.offset == start and segment.sequence > 1:
-                _check_begin(batch, image.data)
-            log.replay.take(batch.header.hard_state, decode_records(image.data, batch))
+                _check_checkpoint(batch, image.data)
+            log.replay.apply(batch.header.hard_state, decode_records(image.data, batch))
         except BadFrame as error:
             raise StorageCorrupt(segment.path, segment.offset, str(error)) from error
         log.observe(segment, batch, image.data)
         last = segment.offset
         log.number, log.chain, segment.offset = log.number + 1, batch.chain, batch.end
     begin = 0 if last == start else last  # the first batch is written together with the header
-    log.last_save = LastSave(segment, begin, image.data[begin : segment.offset])
+    log.last_batch = LastBatch(segment, begin, image.data[begin : segment.offset])
 
 
-def _check_begin(batch: Batch, data: bytes) -> None:
+def _check_checkpoint(batch: Batch, data: bytes) -> None:
     if batch.start == batch.end or data[batch.start] != RecordType.CHECKPOINT:
         raise BadFrame("the segment does not begin with a checkpoint")
 

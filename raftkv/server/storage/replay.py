@@ -37,7 +37,7 @@ class Replay:
         oldest = self.snapshots[0].snapshot.index if self.snapshots else 0
         return self.base_index <= oldest
 
-    def take(self, hard_state: HardState, records: Iterable[Record]) -> None:
+    def apply(self, hard_state: HardState, records: Iterable[Record]) -> None:
         """Apply the records of one batch. Raises ``BadFrame`` if they contradict earlier records."""
         expected = self.last_index + 1
         for record in records:
@@ -47,11 +47,11 @@ class Replay:
                 self.entries.append(record)
                 expected += 1
             else:
-                self._take_rare(record)
+                self._apply_control_record(record)
                 expected = self.last_index + 1
         self.hard_state = hard_state
 
-    def _take_rare(self, record: Record) -> None:
+    def _apply_control_record(self, record: Record) -> None:
         match record:
             case Truncate():
                 self._truncate(record.from_index)
@@ -60,9 +60,9 @@ class Replay:
                     raise BadFrame(f"boot record {record.number} follows boot record {self.boot}")
                 self.boot = record.number
             case Snapshots():
-                self._keep(record)
+                self._set_snapshots(record)
             case Checkpoint():
-                self._check(record)
+                self._apply_checkpoint(record)
             case Entry():
                 raise AssertionError("the caller handles entries")
             case _:
@@ -77,22 +77,22 @@ class Replay:
             self.base_index = index - 1
         del self.entries[index - 1 - self.base_index :]
 
-    def _keep(self, record: Snapshots) -> None:
+    def _set_snapshots(self, record: Snapshots) -> None:
         if record.reset and record.refs:
             self.base_index = record.refs[-1].snapshot.index
             self.entries.clear()
         self.snapshots = record.refs
-        self._check_snapshots(least=1)
+        self._check_snapshots(min_count=1)
 
-    def _check(self, checkpoint: Checkpoint) -> None:
+    def _apply_checkpoint(self, checkpoint: Checkpoint) -> None:
         if self.boot == 0:  # replay starts here: any earlier segment would have had a boot record
             self.boot, self.base_index, self.snapshots = checkpoint
-            self._check_snapshots(least=0)
+            self._check_snapshots(min_count=0)
         if checkpoint != (self.boot, self.last_index, self.snapshots) or self.boot == 0:
             raise BadFrame(f"a checkpoint contradicts the records before it: {checkpoint!r:.200}")
 
-    def _check_snapshots(self, least: int) -> None:
+    def _check_snapshots(self, min_count: int) -> None:
         indexes = [ref.snapshot.index for ref in self.snapshots]
         ordered = indexes == sorted(set(indexes)) and 0 not in indexes
-        if not ordered or len(indexes) < least or (indexes and indexes[-1] > self.last_index):
+        if not ordered or len(indexes) < min_count or (indexes and indexes[-1] > self.last_index):
             raise BadFrame(f"invalid snapshot indexes {indexes} in a log that ends at {self.last_index}")

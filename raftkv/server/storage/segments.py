@@ -76,7 +76,7 @@ class SegmentSupply:
     """
 
     def __init__(self, disk: Disk, directory: str, segment_bytes: int, retry_seconds: float) -> None:
-        self.has_room = True
+        self.has_space = True
         self._disk = disk
         self._directory = directory
         self._segment_bytes = segment_bytes
@@ -107,12 +107,12 @@ class SegmentSupply:
                 try:
                     self._spare = await self._make()
                 except NoSpace:
-                    self.has_room = False
+                    self.has_space = False
                     return False
                 except StorageError as error:
                     self._failure = error
                     self.check()
-            self.has_room = True
+            self.has_space = True
             return True
 
     def prepare(self) -> None:

@@ -49,16 +49,16 @@ class UnpublishedSnapshot:
     ``ref`` is set once the file is complete and durable.
     """
 
-    def __init__(self, folder: "SnapshotFolder", path: str, file: File) -> None:
+    def __init__(self, owner: "SnapshotDirectory", path: str, file: File) -> None:
         self.path = path
         self.file = file
         self.ref: SnapshotRef | None = None
-        self._folder = folder
+        self._owner = owner
         self._unsynced = 0
 
     async def discard(self) -> None:
         """Close and remove the file. Idempotent. Raises StorageError."""
-        await self._folder.forget(self)
+        await self._owner.forget(self)
 
     async def _write_at(self, offset: int, data: bytes) -> None:
         """Write ``data``, with an fsync every ``SYNC_BYTES``. Remove the file if the disk is full."""
@@ -88,8 +88,8 @@ class SnapshotDraft(UnpublishedSnapshot):
     Both can raise ``StorageError``. After ``NoSpace`` the file has been removed.
     """
 
-    def __init__(self, folder: "SnapshotFolder", path: str, file: File, meta: SnapshotMeta) -> None:
-        super().__init__(folder, path, file)
+    def __init__(self, owner: "SnapshotDirectory", path: str, file: File, meta: SnapshotMeta) -> None:
+        super().__init__(owner, path, file)
         self._snapshot = meta.snapshot
         self._encoder = SnapshotEncoder(meta)
         self._pending = [self._encoder.begin()]
@@ -119,8 +119,8 @@ class SnapshotDraft(UnpublishedSnapshot):
 class IncomingSnapshot(UnpublishedSnapshot):
     """A snapshot being received in chunks. ``offset`` is the byte offset of the next chunk."""
 
-    def __init__(self, folder: "SnapshotFolder", path: str, file: File, wanted: SnapshotRef) -> None:
-        super().__init__(folder, path, file)
+    def __init__(self, owner: "SnapshotDirectory", path: str, file: File, wanted: SnapshotRef) -> None:
+        super().__init__(owner, path, file)
         self.wanted = wanted
         self.offset = 0
         self._verified = False
@@ -172,7 +172,7 @@ class IncomingSnapshot(UnpublishedSnapshot):
         return self.ref
 
 
-class SnapshotFolder:
+class SnapshotDirectory:
     """A member's snapshot directory. Every method can raise ``StorageError``.
 
     Only one task may use it at a time, except for ``open`` and operations on the files themselves.
@@ -219,9 +219,9 @@ class SnapshotFolder:
         ref = finished.ref
         assert ref is not None, "published before it was finished"
         name = snapshot_name(ref.snapshot)
-        if (held := self._published.get(name)) is not None:
+        if (existing := self._published.get(name)) is not None:
             await finished.discard()
-            return held
+            return existing
         await self._disk.rename(finished.path, self._path(name))
         await self._disk.sync_directory(self._directory)
         self._published[name] = ref
@@ -268,16 +268,16 @@ class SnapshotFolder:
         the WAL.
         """
         self._published = {snapshot_name(ref.snapshot): ref for ref in refs}
-        doomed = [
+        stale = [
             name
             for name in await self._disk.list(self._directory)
             if name.endswith((SUFFIX, DRAFT_SUFFIX, PART_SUFFIX))
             and name not in self._published
             and name not in self._unpublished
         ]
-        for name in doomed:
+        for name in stale:
             await self._disk.remove(self._path(name))
-        if doomed:
+        if stale:
             await self._disk.sync_directory(self._directory)
 
     async def forget(self, unpublished: UnpublishedSnapshot) -> None:

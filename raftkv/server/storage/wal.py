@@ -22,7 +22,7 @@ from typing import NamedTuple
 from raftkv.errors import NoSpace, StorageError
 from raftkv.raft.ready import Write
 from raftkv.raft.types import Entry, HardState
-from raftkv.server.storage.changes import Change, LogState, merge
+from raftkv.server.storage.changes import Delta, LogState, combine_writes
 from raftkv.server.storage.disk import Disk, Lock
 from raftkv.server.storage.records import (
     BATCH_HEADER_BYTES,
@@ -48,8 +48,14 @@ from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.trace import TornTailCut
 
 SEGMENT_BYTES = 64 << 20
+"""Default size of a segment file. A batch that does not fit starts the next segment."""
+
 RESERVE_BYTES = 64 << 10
+"""Bytes at the end of a segment that entries may not use while there is no spare segment."""
+
 RETRY_SECONDS = 1.0
+"""Seconds between attempts to create the next segment on a full disk."""
+
 LOCK_NAME = "lock"
 
 
@@ -102,8 +108,8 @@ class Wal:
         self._chain = log.chain
         replay = log.replay
         self._state = LogState(replay.boot, replay.hard_state, replay.last_index, replay.snapshots)
-        self._floor = replay.base_index
-        self._reserve = _reserve_of(segment_bytes)
+        self._base_index = replay.base_index
+        self._reserve = _reserve_bytes(segment_bytes)
         self._supply = SegmentSupply(disk, directory, segment_bytes, RETRY_SECONDS)
         self._failure: str | None = None
         self._saving = False
@@ -142,7 +148,7 @@ class Wal:
             first = BatchHeader(1, 0, 0, hard_state)
             batch, _ = encode_batch(header.marker, first, b"".join(records))
             used = len(encode_segment_header(header)) + len(batch)
-            size = max(segment_bytes, used + _reserve_of(segment_bytes))
+            size = max(segment_bytes, used + _reserve_bytes(segment_bytes))
             content = encode_segment_header(header._replace(size=size)) + batch
             await publish_segment(disk, directory, 1, size, content)
             wal = await cls._open_locked(disk, directory, segment_bytes, lock, stack)
@@ -176,7 +182,7 @@ class Wal:
         stack.push_async_callback(wal._abandon)
         await wal._start(log.unused, segment_bytes)
         boot = replay.boot + 1
-        await wal._append(Change([encode_boot(boot)], 0, wal._state._replace(boot=boot)))
+        await wal._append(Delta([encode_boot(boot)], 0, wal._state._replace(boot=boot)))
         return wal, Recovered(
             log.metadata,
             boot,
@@ -197,12 +203,12 @@ class Wal:
         return int.from_bytes(sha256(self._marker).digest()[:8], "big") or 1
 
     @property
-    def has_room(self) -> bool:
+    def has_space(self) -> bool:
         """Whether the next segment is reserved. While False, the host must not accept proposals.
 
         A background task retries, so it becomes True again when disk space is freed.
         """
-        return self._supply.has_room
+        return self._supply.has_space
 
     async def reserve(self) -> bool:
         """Try to reserve the next segment now, and return ``has_space``."""
@@ -235,11 +241,11 @@ class Wal:
         """
         self._check_usable()
         assert not self._saving, "one save at a time"
-        change = merge(self._state, writes, refs)
-        if not change.records and change.state.hard_state[:2] == self.hard_state[:2]:
-            self._state = change.state
+        delta = combine_writes(self._state, writes, refs)
+        if not delta.records and delta.state.hard_state[:2] == self.hard_state[:2]:
+            self._state = delta.state
             return
-        await self._append(change)
+        await self._append(delta)
 
     async def save_vote(self, term: int, vote: int) -> None:
         """Store the term and vote ahead of Writes that are waiting for disk space.
@@ -253,9 +259,9 @@ class Wal:
         assert term >= self.hard_state.term, f"term {term} after {self.hard_state}"
         if (term, vote) != self.hard_state[:2]:
             hard_state = HardState(term, vote, self.hard_state.commit)
-            await self._append(Change([], 0, self._state._replace(hard_state=hard_state)))
+            await self._append(Delta([], 0, self._state._replace(hard_state=hard_state)))
 
-    async def mark(self, kept: Sequence[SnapshotRef]) -> None:
+    async def register_snapshots(self, kept: Sequence[SnapshotRef]) -> None:
         """Record ``kept``, oldest first, as the snapshots from which this member can recover.
 
         Their files must be durable, and the durable log must continue from each of them. This call may use
@@ -266,10 +272,12 @@ class Wal:
         assert not self._saving, "one save at a time"
         indexes = [ref.snapshot.index for ref in kept]
         assert indexes == sorted(set(indexes)), f"snapshots at {indexes}"
-        assert self._floor <= indexes[0], f"a snapshot at {indexes[0]}, the log begins after {self._floor}"
+        assert self._base_index <= indexes[0], (
+            f"a snapshot at {indexes[0]}, the log begins after {self._base_index}"
+        )
         assert indexes[-1] <= self._state.last_index, f"{indexes} in a log to {self._state.last_index}"
         state = self._state._replace(snapshots=tuple(kept))
-        await self._append(Change([encode_snapshots(kept, reset=False)], 0, state))
+        await self._append(Delta([encode_snapshots(kept, reset=False)], 0, state))
 
     async def release(self, index: int) -> None:
         """Delete the segments that hold no entry after ``index``.
@@ -285,7 +293,7 @@ class Wal:
             await self._disk.remove(self._segments[0].path)
             await self._disk.sync_directory(self._directory)
             # Use ``index``, not the next segment's start: entries before that may have been replaced since.
-            self._floor = max(self._floor, index)
+            self._base_index = max(self._base_index, index)
             del self._segments[0]
 
     async def close(self) -> None:
@@ -294,10 +302,10 @@ class Wal:
         A final empty batch proves that all earlier batches were durable. After a clean shutdown, recovery can
         therefore distinguish corruption of the last real batch from a torn tail.
         """
-        orderly = self._failure is None and not self._saving
+        clean = self._failure is None and not self._saving
         try:
-            if orderly and self._fits(BATCH_HEADER_BYTES, spare_room=0):
-                await self._append(Change([], 0, self._state))
+            if clean and self._fits(BATCH_HEADER_BYTES, keep_free=0):
+                await self._append(Delta([], 0, self._state))
         finally:
             await self._abandon()
 
@@ -328,16 +336,16 @@ class Wal:
         if self._failure is not None:
             raise StorageError(f"{self._segment.path}: the log accepts no more writes: {self._failure}")
 
-    def _fits(self, size: int, spare_room: int) -> bool:
-        return self._segment.offset + size + spare_room <= self._segment.size
+    def _fits(self, size: int, keep_free: int) -> bool:
+        return self._segment.offset + size + keep_free <= self._segment.size
 
-    async def _append(self, change: Change) -> None:
+    async def _append(self, delta: Delta) -> None:
         """Write ``delta`` as one batch, starting a new segment if the current one is full."""
-        payload = b"".join(change.records)
+        payload = b"".join(delta.records)
         self._saving = True
         try:
-            segment, header, payload = await self._place(payload, change)
-            fields = BatchHeader(self._number, self._chain, self._position, change.state.hard_state)
+            segment, header, payload = await self._place(payload, delta)
+            fields = BatchHeader(self._number, self._chain, self._position, delta.state.hard_state)
             batch, chain = encode_batch(self._marker, fields, payload)
             await self._write(segment, header + batch)
         finally:
@@ -345,8 +353,8 @@ class Wal:
         full, self._segment = self._segment, segment
         self._number += 1
         self._chain = chain
-        self._state = change.state
-        self.counters.entries += change.entries
+        self._state = delta.state
+        self.counters.entries += delta.entries
         if full is not segment:
             self._segments.append(segment)
             self._supply.prepare()
@@ -357,14 +365,14 @@ class Wal:
         """The log position of the next batch. Everything before it is durable, as saves never overlap."""
         return self._segment.base + self._segment.offset
 
-    async def _place(self, payload: bytes, change: Change) -> tuple[Segment, bytes, bytes]:
+    async def _place(self, payload: bytes, delta: Delta) -> tuple[Segment, bytes, bytes]:
         """Choose the segment for a batch. Return it, its header if it is new, and the batch's payload.
 
         In a new segment the payload starts with a checkpoint. Unless a spare exists, entries may not use the
         reserve at the end of a segment. That leaves space for a vote, and for the boot record of the next
         start.
         """
-        keep = self._reserve if change.entries and not self._supply.has_spare else 0
+        keep = self._reserve if delta.entries and not self._supply.has_spare else 0
         if self._fits(BATCH_HEADER_BYTES + len(payload), keep):
             return self._segment, b"", payload
         fields = SegmentHeader(
@@ -403,5 +411,5 @@ class Wal:
         self.counters.bytes += len(data)
 
 
-def _reserve_of(segment_bytes: int) -> int:
+def _reserve_bytes(segment_bytes: int) -> int:
     return min(RESERVE_BYTES, segment_bytes // 8)

@@ -25,7 +25,7 @@ from raftkv.lab.sim.scenario import Scenario
 from raftkv.raft import Configuration
 from raftkv.server.node.snapshots.restore import restore
 from raftkv.server.storage import recovery
-from raftkv.server.storage.snapshots import SnapshotFolder
+from raftkv.server.storage.snapshots import SnapshotDirectory
 from raftkv.server.storage.wal import Wal
 from tests.lab.sim.cluster import SimCluster
 
@@ -158,7 +158,7 @@ class Content(NamedTuple):
 async def read(disk: SimDisk) -> Content:
     """Recover from a disk as a member does, and apply the whole log."""
     wal, recovered = await Wal.open(disk, LOG, segment_bytes=SEGMENT_BYTES)
-    directory = SnapshotFolder(disk, SNAPSHOTS)
+    directory = SnapshotDirectory(disk, SNAPSHOTS)
     try:
         restored = await restore(wal, recovered, directory, lambda _event: None)
     finally:

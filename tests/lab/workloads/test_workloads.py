@@ -66,7 +66,7 @@ def test_a_workload_that_does_not_exist_is_named() -> None:
 
 def test_unknown_part_of_a_mixed_run_is_named() -> None:
     client = make("mixed", clients=1, random=Random(1)).client(0)
-    with pytest.raises(ConfigError, match="'chess' is no part of a mixed workload"):
+    with pytest.raises(ConfigError, match="'chess' is not part of the mixed workload"):
         client.give_up(("chess", "e4"), 1.0)
 
 

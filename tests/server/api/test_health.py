@@ -44,7 +44,7 @@ async def test_an_alarm_makes_a_member_unwell_unless_it_is_left_out(
 
 @pytest.mark.parametrize("fault", ["the disk is full", "a write to the disk has stalled"])
 async def test_a_member_that_cannot_write_is_unhealthy_as_if_by_nospace(port, node, fault):
-    node.wal.has_room, node.is_disk_stalled = "full" not in fault, "stalled" in fault
+    node.wal.has_space, node.is_disk_stalled = "full" not in fault, "stalled" in fault
     status, body = await get(port, "/health")
     assert (status, json.loads(body)["reason"]) == (UNAVAILABLE, f"ALARM NOSPACE: {fault}")
     status, body = await get(port, "/readyz")

@@ -23,7 +23,7 @@ from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 from raftkv.server.state.membership import MemberInfo, encode_bootstrap
 from raftkv.server.storage.disk import Disk, FileDisk
 from raftkv.server.storage.records import Metadata
-from raftkv.server.storage.snapshots import SnapshotFolder
+from raftkv.server.storage.snapshots import SnapshotDirectory
 from raftkv.server.storage.wal import Recovered, Wal
 from raftkv.trace import Event
 
@@ -230,7 +230,7 @@ class LoopbackCluster:
             advertise_client_urls=(f"http://{name}:2",),
             **self._settings,
         )
-        folder = SnapshotFolder(disk, str(self.root / name / "snap"))
+        folder = SnapshotDirectory(disk, str(self.root / name / "snap"))
         restored = await restore(wal, recovered, folder, events.append)
         core = make_core(
             member,

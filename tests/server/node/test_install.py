@@ -591,7 +591,7 @@ async def test_a_snapshot_that_is_overtaken_while_the_log_takes_note_of_it_stays
         cluster.network.isolate(follower)
         node = await cluster.start(follower)
         await node.recovered()
-        mark, save = node.wal.mark, node.wal.save
+        mark, save = node.wal.register_snapshots, node.wal.save
         marked, go_on = asyncio.Event(), asyncio.Event()
 
         async def slow_mark(kept: Sequence[SnapshotRef]) -> None:
@@ -605,7 +605,7 @@ async def test_a_snapshot_that_is_overtaken_while_the_log_takes_note_of_it_stays
                 await go_on.wait()
             await save(writes, refs)
 
-        node.wal.mark, node.wal.save = slow_mark, slow_save  # type: ignore[method-assign]
+        node.wal.register_snapshots, node.wal.save = slow_mark, slow_save  # type: ignore[method-assign]
         node._store.kept = node._store.kept[:-1]  # so that there is something to take a snapshot of
         own = asyncio.create_task(node.snapshot_now())
         await marked.wait()

@@ -314,7 +314,7 @@ async def test_a_leader_without_room_takes_others_proposals_up_to_a_bound(
         source = next(m for m in cluster.ids if m != leader)
         await node.read_barrier()
         await cluster.converged()
-        monkeypatch.setattr(node.wal._supply, "has_room", False)
+        monkeypatch.setattr(node.wal._supply, "has_space", False)
         monkeypatch.setattr(node._hand_over, "to_somebody", lambda: False)
         taken = []
         for number, waiting in enumerate((MAX_UNWRITTEN_BYTES, MAX_UNWRITTEN_BYTES + 1)):

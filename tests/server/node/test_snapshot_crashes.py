@@ -6,7 +6,7 @@ from raftkv.raft import Configuration
 from raftkv.server.node.snapshots.snapshot_store import SnapshotStore
 from raftkv.server.node.snapshots.snapshotter import Snapshotter
 from raftkv.server.storage.snapshot_format import SnapshotRef
-from raftkv.server.storage.snapshots import SnapshotFolder, UnpublishedSnapshot
+from raftkv.server.storage.snapshots import SnapshotDirectory, UnpublishedSnapshot
 from tests.server.node.install_crashes import kinds
 from tests.server.node.snapshot_crashes import crashes
 
@@ -43,7 +43,7 @@ def without_sync(monkeypatch: pytest.MonkeyPatch) -> None:
 def named_early(monkeypatch: pytest.MonkeyPatch) -> None:
     """S8: the log names the file before its name is durable."""
 
-    async def no_directory_sync(self: SnapshotFolder, finished: UnpublishedSnapshot) -> SnapshotRef:
+    async def no_directory_sync(self: SnapshotDirectory, finished: UnpublishedSnapshot) -> SnapshotRef:
         ref = finished.ref
         assert ref is not None
         path = finished.path.rsplit("/", 1)
@@ -51,7 +51,7 @@ def named_early(monkeypatch: pytest.MonkeyPatch) -> None:
         await self._release(finished)
         return ref
 
-    monkeypatch.setattr(SnapshotFolder, "publish", no_directory_sync)
+    monkeypatch.setattr(SnapshotDirectory, "publish", no_directory_sync)
 
 
 def log_cut_first(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -72,7 +72,7 @@ class Member:
 
     async def fill(self) -> None:
         """Submit entries until they wait for room."""
-        while self.wal.has_room or len(self.persisted) == self.number:
+        while self.wal.has_space or len(self.persisted) == self.number:
             self.submit(entries=1)
             await turns(30)
 

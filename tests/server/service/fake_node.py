@@ -83,7 +83,7 @@ class FakeNode:
         self.scheduler = Scheduler(
             asyncio.get_running_loop(), self.config.max_pending_writes, self.config.request_timeout
         )
-        self.wal = SimpleNamespace(counters=WalCounters(), has_room=True)
+        self.wal = SimpleNamespace(counters=WalCounters(), has_space=True)
         self.is_disk_stalled = False
         self.waiting = 0
         self.reads_slow_and_failed = (0, 0)

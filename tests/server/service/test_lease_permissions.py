@@ -62,7 +62,7 @@ async def test_a_denied_keepalive_does_not_reach_the_leader(node, renew):
 @pytest.mark.parametrize("fault", ["stalled", "full"])
 async def test_a_member_that_cannot_write_checks_its_own_state_and_forwards(node, renew, fault):
     node.read_barrier = asyncio.Event().wait  # it never catches up; the leader is not affected
-    node.is_disk_stalled, node.wal.has_room = fault == "stalled", fault != "full"
+    node.is_disk_stalled, node.wal.has_space = fault == "stalled", fault != "full"
     assert await renew() == 60
     with pytest.raises(PermissionDenied):
         await renew("stranger")

@@ -196,7 +196,7 @@ def after_step(model: Model, step: Step) -> Model:
 async def carry_out(wal: Wal, model: Model, step: Step) -> None:
     """Carry out ``step``, which is no new start, on a log that holds ``model``."""
     if isinstance(step, Mark):
-        await wal.mark(step.kept)
+        await wal.register_snapshots(step.kept)
     elif isinstance(step, Release):
         await together(wal.release(model.oldest), wal.save(step.writes, refs_of(step.writes)))
     else:

@@ -14,7 +14,7 @@ from raftkv.lab.sim.disk import DiskCrashed, SimDisk
 from raftkv.raft.types import Configuration, Snapshot
 from raftkv.server.storage import snapshots
 from raftkv.server.storage.snapshot_format import Block, SnapshotDecoder, SnapshotMeta, SnapshotRef
-from raftkv.server.storage.snapshots import SUFFIX, SnapshotFolder, snapshot_name
+from raftkv.server.storage.snapshots import SUFFIX, SnapshotDirectory, snapshot_name
 from tests.server.storage.crashes import OUTCOMES
 
 DIRECTORY = "data/snap"
@@ -42,7 +42,7 @@ class Script:
     doomed: list[SnapshotRef] = field(default_factory=list)
 
     async def play(self, disk: SimDisk) -> None:
-        folder = SnapshotFolder(disk, DIRECTORY)
+        folder = SnapshotDirectory(disk, DIRECTORY)
         await folder.keep([])
         for index in (1, 2, 3):
             await self.publish(folder, index)
@@ -52,14 +52,14 @@ class Script:
         await self.prune(folder)
         assert [block async for block in folder.read(self.published[0])] == blocks(3)
 
-    async def publish(self, folder: SnapshotFolder, index: int) -> None:
+    async def publish(self, folder: SnapshotDirectory, index: int) -> None:
         draft = await folder.create(meta(index))
         for block in blocks(index):
             await draft.write(block)
         await draft.finish()
         self.published.append(await folder.publish(draft))
 
-    async def receive(self, disk: SimDisk, folder: SnapshotFolder, index: int) -> None:
+    async def receive(self, disk: SimDisk, folder: SnapshotDirectory, index: int) -> None:
         ref, content = await sent(disk, index)
         incoming = await folder.receive(ref)
         while not incoming.complete:
@@ -67,7 +67,7 @@ class Script:
         await incoming.finish()
         self.published.append(await folder.publish(incoming))
 
-    async def prune(self, folder: SnapshotFolder) -> None:
+    async def prune(self, folder: SnapshotDirectory) -> None:
         self.doomed += self.published[:-2]
         del self.published[:-2]
         await folder.keep(self.published)
@@ -84,7 +84,7 @@ def blocks(index: int) -> list[Block]:
 async def sent(disk: SimDisk, index: int) -> tuple[SnapshotRef, bytes]:
     """Return a snapshot as another member, whose disk is not part of the crash, has it."""
     other = Script()
-    folder = SnapshotFolder(SimDisk(), OTHER)
+    folder = SnapshotDirectory(SimDisk(), OTHER)
     await other.publish(folder, index)
     file = await folder.open(other.published[0])
     content = await file.read(0, other.published[0].size)
@@ -112,7 +112,7 @@ async def check_after(disk: SimDisk, script: Script) -> None:
     for name in await disk.list(DIRECTORY):
         if name.endswith(SUFFIX):
             check_whole(name, bytes(disk.content(f"{DIRECTORY}/{name}")))
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     for ref in script.published:
         assert [block async for block in folder.read(ref)] == blocks(ref.snapshot.index), "another content"
     await folder.keep(script.published)

@@ -14,7 +14,15 @@ import pytest
 from raftkv.errors import DataDirInUse, NoSpace, StorageError
 from raftkv.lab.sim.disk import Outcome, SimDisk
 from raftkv.server.storage import disk as disk_module
-from raftkv.server.storage.disk import PROBATION, QUICK_BYTES, QUICK_SECONDS, Disk, File, FileDisk, Lock
+from raftkv.server.storage.disk import (
+    FAST_SYNC_SECONDS,
+    MAX_INLINE_BYTES,
+    WARM_UP_WRITES,
+    Disk,
+    File,
+    FileDisk,
+    Lock,
+)
 from tests.server.storage.logs import FIRST_MODEL, append, create, held, reopen
 
 REAL: Disk = FileDisk.__new__(FileDisk)
@@ -156,13 +164,13 @@ async def test_the_lock_of_another_process_names_that_process_and_ends_with_it(r
         assert holder.stdout.readline() == b"held\n"
         with pytest.raises(DataDirInUse, match=f"in use by process {holder.pid}$"):
             await real.lock("lock")
-        assert disk_module.holder("lock") == holder.pid
+        assert disk_module.lock_holder("lock") == holder.pid
         holder.kill()
         os.waitid(os.P_PID, holder.pid, os.WEXITED | os.WNOWAIT)  # noqa: ASYNC222 - it was killed
         if sys.platform == "linux":
-            assert disk_module.holder("lock") is None, "it has ended, though nobody has waited for it"
+            assert disk_module.lock_holder("lock") is None, "it has ended, though nobody has waited for it"
         holder.wait()
-        assert disk_module.holder("lock") is None
+        assert disk_module.lock_holder("lock") is None
     await (await real.lock("lock")).release()
 
 
@@ -171,7 +179,7 @@ def test_a_lock_file_that_names_nobody_is_held_by_nobody(tmp_path: Path, content
     path = tmp_path / "lock"
     if content is not None:
         path.write_text(content, "ascii")
-    assert disk_module.holder(str(path)) is None
+    assert disk_module.lock_holder(str(path)) is None
 
 
 async def test_a_disk_that_is_not_writable_opens_files_for_reading_only(real: FileDisk) -> None:
@@ -296,7 +304,7 @@ class Stopwatch:
     """A clock that stands still but while a synced write runs: then it goes on by ``took`` seconds."""
 
     def __init__(self) -> None:
-        self.took = QUICK_SECONDS / 2
+        self.took = FAST_SYNC_SECONDS / 2
         self._readings = 0
 
     def __call__(self) -> float:
@@ -318,17 +326,17 @@ async def test_synced_writes_leave_the_worker_only_while_they_are_quick(
     watch = Stopwatch()
     disk = FileDisk(stopwatch=watch)
     file = await disk.create(str(tmp_path / "file"))
-    for _ in range(PROBATION + 2):
+    for _ in range(WARM_UP_WRITES + 2):
         await file.write(0, b"x", sync=True)
     assert threads[:8] == [False] * 8, "nothing is known of the disk yet"
-    assert threads[PROBATION:] == [True] * 2
-    watch.took = 2 * QUICK_SECONDS
+    assert threads[WARM_UP_WRITES:] == [True] * 2
+    watch.took = 2 * FAST_SYNC_SECONDS
     await file.write(0, b"x", sync=True)
-    watch.took = QUICK_SECONDS / 2
+    watch.took = FAST_SYNC_SECONDS / 2
     threads.clear()
     await file.write(0, b"x", sync=True)
     assert threads == [True], "one slow write does not make a slow disk"
-    watch.took = 1000 * QUICK_SECONDS
+    watch.took = 1000 * FAST_SYNC_SECONDS
     await file.write(0, b"x", sync=True)
     threads.clear()
     await file.write(0, b"x", sync=True)
@@ -344,7 +352,7 @@ async def test_a_synced_write_does_not_overtake_what_the_worker_does(tmp_path: P
     disk = FileDisk(stopwatch=lambda: 0.0)
     path = str(tmp_path / "file")
     file = await disk.create(path)
-    for _ in range(PROBATION):
+    for _ in range(WARM_UP_WRITES):
         await file.write(0, b"-", sync=True)
     before = asyncio.create_task(file.write(0, b"before", sync=False))
     await asyncio.sleep(0)
@@ -367,11 +375,11 @@ async def test_a_long_write_leaves_the_event_loop_alone(
 
     disk = FileDisk(stopwatch=lambda: 0.0)
     file = await disk.create(str(tmp_path / "file"))
-    for _ in range(PROBATION):
+    for _ in range(WARM_UP_WRITES):
         await file.write(0, b"x", sync=True)
     monkeypatch.setattr(os, "pwrite", noted)
-    await file.write(0, b"x" * QUICK_BYTES, sync=True)
-    await file.write(0, b"x" * (QUICK_BYTES + 1), sync=True)
+    await file.write(0, b"x" * MAX_INLINE_BYTES, sync=True)
+    await file.write(0, b"x" * (MAX_INLINE_BYTES + 1), sync=True)
     assert threads == [True, False]
     await file.close()
     await disk.close()

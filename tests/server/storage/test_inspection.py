@@ -3,7 +3,7 @@
 import pytest
 
 from raftkv.lab.sim.disk import WRITE_CALLS, Outcome, SimDisk
-from raftkv.server.storage.inspection import ATTEMPTS, Inspection, inspect
+from raftkv.server.storage.inspection import MAX_REREADS, Inspection, inspect
 from raftkv.server.storage.records import Snapshots
 from raftkv.server.storage.segments import segment_name
 from tests.server.storage.damage import MARKED_STEPS, flip, killed_log
@@ -44,7 +44,7 @@ async def marked_disk(disk: SimDisk) -> SimDisk:
 async def test_a_look_makes_no_call_that_changes_anything() -> None:
     disk = await marked_disk(SimDisk())
     found = await look(disk, records=True)
-    assert found.damage is None
+    assert found.corruption is None
     assert {step.split()[0] for step in disk.steps} & {kind.split()[0] for kind in WRITE_CALLS} == set()
 
 
@@ -60,7 +60,7 @@ async def test_records_are_kept_only_when_they_are_asked_for() -> None:
 async def test_a_snapshot_whose_file_is_missing_is_told_and_the_log_is_still_read() -> None:
     found = await look(await marked_disk(SimDisk()))
     assert list(found.bad_snapshots) == [ref(13, 4)]
-    assert not found.is_sound
+    assert not found.is_intact
     assert found.log.replay.last_index == 24
 
 
@@ -70,8 +70,8 @@ async def test_what_was_read_before_the_damage_is_shown() -> None:
     first, second = list(log.ends)[:2]
     flip(disk.content(second), 90)
     found = await look(disk)
-    assert found.damage is not None
-    assert found.damage.path == second
+    assert found.corruption is not None
+    assert found.corruption.path == second
     assert {segment_name(batch.segment) for batch in found.batches} == {first.rpartition("/")[2]}
 
 
@@ -81,14 +81,14 @@ async def busy_disk(bad: int) -> SimDisk:
     return disk
 
 
-@pytest.mark.parametrize("bad", [1, ATTEMPTS])
+@pytest.mark.parametrize("bad", [1, MAX_REREADS])
 async def test_a_log_that_is_written_to_is_read_again_before_it_is_called_damaged(bad: int) -> None:
-    assert (await look(await busy_disk(bad), written=True)).damage is None
+    assert (await look(await busy_disk(bad), written=True)).corruption is None
 
 
 async def test_a_log_that_stays_damaged_is_called_so_even_when_it_is_written_to() -> None:
-    assert (await look(await busy_disk(ATTEMPTS + 1), written=True)).damage is not None
+    assert (await look(await busy_disk(MAX_REREADS + 1), written=True)).corruption is not None
 
 
 async def test_a_log_that_nobody_writes_to_is_read_once() -> None:
-    assert (await look(await busy_disk(1))).damage is not None
+    assert (await look(await busy_disk(1))).corruption is not None

@@ -10,7 +10,7 @@ from raftkv.errors import StorageError
 from raftkv.lab.sim.disk import Outcome, SimDisk
 from raftkv.raft.ready import Write
 from raftkv.server.storage import recovery, segments, wal
-from raftkv.server.storage.changes import Change
+from raftkv.server.storage.changes import Delta
 from raftkv.server.storage.records import (
     BadFrame,
     Batch,
@@ -144,7 +144,7 @@ def e4_term_and_vote_in_two_writes(patch: Patch) -> None:
         hard_state = change.state.hard_state
         term_only = hard_state._replace(vote=0)
         if hard_state[:2] not in (self.hard_state[:2], term_only[:2]):
-            await append_change(self, Change([], 0, self._state._replace(hard_state=term_only)))
+            await append_change(self, Delta([], 0, self._state._replace(hard_state=term_only)))
         await append_change(self, change)
 
     append_change = Wal._append
@@ -159,7 +159,7 @@ def a1_truncation_and_entries_in_two_writes(patch: Patch) -> None:
         if truncations:
             last_index = int.from_bytes(truncations[0][8:], "little") - 1
             state = change.state._replace(last_index=last_index)
-            await append_change(self, Change(truncations[:1], 0, state))
+            await append_change(self, Delta(truncations[:1], 0, state))
             change = change._replace(records=change.records[1:])
         await append_change(self, change)
 
@@ -192,14 +192,14 @@ def s8_renamed_before_synced(patch: Patch) -> None:
 
 def s8_log_cut_before_the_marker_is_durable(patch: Patch) -> None:
     """S8: a marker is held for durable, and the log cut, before it is."""
-    mark = Wal.mark
+    mark = Wal.register_snapshots
 
     async def written_only(self: Wal, kept: Sequence[SnapshotRef]) -> None:
         with pytest.MonkeyPatch.context() as inner:
             l9_save_not_synced(inner)
             await mark(self, kept)
 
-    patch.setattr(Wal, "mark", written_only)
+    patch.setattr(Wal, "register_snapshots", written_only)
 
 
 def w4_removals_not_synced_one_by_one(patch: Patch) -> None:

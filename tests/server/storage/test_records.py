@@ -55,7 +55,7 @@ def replay_of(payload: bytes) -> Replay:
     data = batch_of(payload)
     replay = Replay()
     batch = decode_batch(data, 0, MARKER)
-    replay.take(batch.header.hard_state, decode_records(data, batch))
+    replay.apply(batch.header.hard_state, decode_records(data, batch))
     return replay
 
 
@@ -154,7 +154,9 @@ def test_a_truncation_that_reaches_into_what_was_released_forgets_all_that_is_th
     assert [entry.index for entry in replay.entries] == [16, 17]
     assert replay.base_index == 15
     assert not replay.is_covered
-    replay.take(HardState(), [Snapshots((ref(10), ref(16)), reset=False), Snapshots((ref(16),), reset=False)])
+    replay.apply(
+        HardState(), [Snapshots((ref(10), ref(16)), reset=False), Snapshots((ref(16),), reset=False)]
+    )
     assert replay.is_covered
 
 

@@ -50,8 +50,8 @@ async def test_a_log_created_after_a_snapshot_begins_behind_it(disk: Disk) -> No
 
 async def test_only_the_snapshots_of_the_last_mark_count(disk: Disk) -> None:
     wal = await grown(disk)
-    await wal.mark([ref(10), ref(20)])
-    await wal.mark([ref(20), ref(60)])
+    await wal.register_snapshots([ref(10), ref(20)])
+    await wal.register_snapshots([ref(20), ref(60)])
     await wal.close()
     recovered = await reopen(disk)
     assert recovered.snapshots == (ref(20), ref(60))
@@ -65,7 +65,7 @@ async def test_a_release_removes_the_segments_below_the_oldest_snapshot_and_no_o
     before = await numbers(disk)
     first_kept = max(s.sequence for s in wal._segments if s.last_index <= 31)
     bytes_before = wal.log_bytes
-    await wal.mark([ref(31), ref(55)])
+    await wal.register_snapshots([ref(31), ref(55)])
     await wal.release(31)
     assert wal.log_bytes == bytes_before - SEGMENT * (first_kept - 1)
     await wal.close()
@@ -80,7 +80,7 @@ async def test_a_release_removes_the_segments_below_the_oldest_snapshot_and_no_o
 async def test_segments_go_oldest_first_and_each_name_durably_before_the_next() -> None:
     disk = SimDisk()
     wal = await grown(disk)
-    await wal.mark([ref(60)])
+    await wal.register_snapshots([ref(60)])
     assert await wal.reserve(), "nothing is under way in the background"
     before = len(disk.steps)
     await wal.release(60)
@@ -97,7 +97,7 @@ async def test_a_release_of_nothing_costs_nothing() -> None:
     wal = await grown(disk)
     before = len(disk.steps)
     await wal.release(0)
-    await wal.mark([ref(1)])
+    await wal.register_snapshots([ref(1)])
     await wal.release(1)
     assert [step for step in disk.steps[before:] if "remove" in step] == []
     await wal.close()
@@ -110,7 +110,7 @@ async def test_a_log_that_is_marked_and_released_stays_small_however_much_goes_t
         first = 2 + round_ * 12
         await wal.save([append(first + i, 4, size=120) for i in (0, 4, 8)])
         kept = [ref(first + 11 - 12 * back) for back in (2, 1, 0) if first + 11 - 12 * back > 1]
-        await wal.mark(kept)
+        await wal.register_snapshots(kept)
         await wal.release(kept[0].snapshot.index)
         most = max(most, len(await numbers(disk)))
         if round_ % 8 == 7:
@@ -127,7 +127,7 @@ async def test_an_installed_snapshot_forgets_the_log_the_older_snapshots_and_the
     disk: Disk,
 ) -> None:
     wal = await grown(disk)
-    await wal.mark([ref(30)])
+    await wal.register_snapshots([ref(30)])
     writes = [install(500, 2), append(501, 3, term=2)]
     await wal.save(writes, refs_of(writes))
     await wal.release(500)
@@ -143,7 +143,7 @@ async def test_a_snapshot_below_the_end_of_the_log_replaces_it_too(disk: Disk) -
     wal = await grown(disk)
     writes = [install(40, 3), append(41, 30, term=3, size=100)]
     await wal.save(writes, refs_of(writes))
-    await wal.mark([ref(40, 3), ref(70, 3)])
+    await wal.register_snapshots([ref(40, 3), ref(70, 3)])
     await wal.release(40)
     await wal.close()
     assert held(await reopen(disk)) == FIRST_MODEL.after(writes).marked([ref(40, 3), ref(70, 3)])
@@ -155,7 +155,7 @@ async def test_a_log_is_read_from_a_segment_whose_first_entries_were_replaced_la
     while wal._segment.last_index < 60:
         await wal.save([append(wal._state.last_index + 1, 2, size=150)])
     await wal.save([replace(41, 30, term=2, size=150)])
-    await wal.mark([ref(70, 2)])
+    await wal.register_snapshots([ref(70, 2)])
     await wal.release(70)
     await wal.save([append(71, 2, term=2)])
     await wal.close()
@@ -171,7 +171,7 @@ async def test_a_mark_that_makes_no_sense_is_refused_as_a_bug(kept: list[object]
     wal = await grown(disk)
     before = len(disk.steps)
     with pytest.raises(AssertionError):
-        await wal.mark(kept)  # type: ignore[arg-type]
+        await wal.register_snapshots(kept)  # type: ignore[arg-type]
     assert len(disk.steps) == before
     await wal.close()
 
@@ -179,11 +179,11 @@ async def test_a_mark_that_makes_no_sense_is_refused_as_a_bug(kept: list[object]
 async def test_snapshots_from_before_the_log_s_beginning_can_not_be_marked_again() -> None:
     disk = SimDisk()
     wal = await grown(disk)
-    await wal.mark([ref(10), ref(60)])
-    await wal.mark([ref(60)])
+    await wal.register_snapshots([ref(10), ref(60)])
+    await wal.register_snapshots([ref(60)])
     await wal.release(60)
     with pytest.raises(AssertionError, match="the log begins after"):
-        await wal.mark([ref(10), ref(60)])
+        await wal.register_snapshots([ref(10), ref(60)])
     with pytest.raises(AssertionError, match="the oldest snapshot is at 60"):
         await wal.release(61)
     await wal.close()
@@ -200,10 +200,10 @@ async def test_a_segment_that_began_behind_a_replaced_tail_is_released_and_later
     while wal._segment.last_index > 30 or wal._segment.last_index < 16:
         await wal.save([append(wal._state.last_index + 1, 1, term=3, size=150)])
     middle, last = wal._segment.last_index, wal._state.last_index
-    await wal.mark([ref(middle, 3)])
+    await wal.register_snapshots([ref(middle, 3)])
     await wal.release(middle)
     assert len(wal._segments) == 1
-    await wal.mark([ref(middle, 3), ref(last, 3)])
+    await wal.register_snapshots([ref(middle, 3), ref(last, 3)])
     await wal.close()
     recovered = await reopen(disk)
     assert recovered.snapshots == (ref(middle, 3), ref(last, 3))
@@ -221,7 +221,7 @@ async def test_an_installed_snapshot_without_its_file_is_a_bug() -> None:
 async def test_a_truncation_below_a_snapshot_is_a_bug() -> None:
     disk = SimDisk()
     wal = await grown(disk)
-    await wal.mark([ref(30)])
+    await wal.register_snapshots([ref(30)])
     with pytest.raises(AssertionError):
         await wal.save([replace(30, 1, term=2)])
     await wal.close()
@@ -230,7 +230,7 @@ async def test_a_truncation_below_a_snapshot_is_a_bug() -> None:
 async def test_a_removed_segment_does_not_come_back_after_a_power_loss() -> None:
     disk = SimDisk()
     wal = await grown(disk)
-    await wal.mark([ref(60)])
+    await wal.register_snapshots([ref(60)])
     await wal.release(60)
     await abandon(wal)
     after = disk.power_loss(Outcome.NOTHING)

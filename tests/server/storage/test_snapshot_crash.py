@@ -9,7 +9,7 @@ import pytest
 from raftkv.lab.sim.disk import SimDisk
 from raftkv.server.storage import snapshots
 from raftkv.server.storage.snapshot_format import SnapshotDecoder, SnapshotRef
-from raftkv.server.storage.snapshots import SnapshotFolder, UnpublishedSnapshot, snapshot_name
+from raftkv.server.storage.snapshots import SnapshotDirectory, UnpublishedSnapshot, snapshot_name
 from tests.server.storage.crashes import OUTCOMES
 from tests.server.storage.snapshot_crashes import KINDS, check_crashes
 
@@ -38,7 +38,7 @@ def s8_renamed_first(patch: Patch) -> None:
     async def forget(_: UnpublishedSnapshot) -> None:
         return None
 
-    async def late(self: SnapshotFolder, finished: UnpublishedSnapshot) -> SnapshotRef:
+    async def late(self: SnapshotDirectory, finished: UnpublishedSnapshot) -> SnapshotRef:
         assert finished.ref is not None
         await self._disk.rename(finished.path, self._path(snapshot_name(finished.ref.snapshot)))
         await finished.file.sync()
@@ -47,7 +47,7 @@ def s8_renamed_first(patch: Patch) -> None:
         return finished.ref
 
     patch.setattr(UnpublishedSnapshot, "_sync", forget)
-    patch.setattr(SnapshotFolder, "publish", late)
+    patch.setattr(SnapshotDirectory, "publish", late)
 
 
 def s8_folder_not_synced(patch: Patch) -> None:
@@ -66,14 +66,14 @@ def written_under_its_own_name(patch: Patch) -> None:
 
 def older_ones_removed_first(patch: Patch) -> None:
     """Publishing makes room before the new one is there."""
-    publish = SnapshotFolder.publish
+    publish = SnapshotDirectory.publish
 
-    async def greedy(self: SnapshotFolder, finished: UnpublishedSnapshot) -> SnapshotRef:
+    async def greedy(self: SnapshotDirectory, finished: UnpublishedSnapshot) -> SnapshotRef:
         await self.keep([])
         await self._disk.sync_directory(self._directory)
         return await publish(self, finished)
 
-    patch.setattr(SnapshotFolder, "publish", greedy)
+    patch.setattr(SnapshotDirectory, "publish", greedy)
 
 
 def end_never_checked(patch: Patch) -> None:

@@ -10,7 +10,7 @@ from raftkv.raft.types import Configuration, Snapshot
 from raftkv.server.storage import snapshots
 from raftkv.server.storage.disk import Disk
 from raftkv.server.storage.snapshot_format import Block, SnapshotMeta, SnapshotRef
-from raftkv.server.storage.snapshots import SnapshotFolder, snapshot_name
+from raftkv.server.storage.snapshots import SnapshotDirectory, snapshot_name
 
 DIRECTORY = "data/snap"
 CONFIGURATION = Configuration((1, 2, 3))
@@ -24,7 +24,7 @@ def some_blocks(index: int = 10, size: int = 50) -> list[Block]:
     return [Block("store", 1, b"%d" % index * size), Block("members", 1, b"m" * 30)]
 
 
-async def write(folder: SnapshotFolder, index: int = 10, size: int = 50) -> SnapshotRef:
+async def write(folder: SnapshotDirectory, index: int = 10, size: int = 50) -> SnapshotRef:
     """Make and publish a snapshot."""
     draft = await folder.create(meta(index))
     for block in some_blocks(index, size):
@@ -33,12 +33,12 @@ async def write(folder: SnapshotFolder, index: int = 10, size: int = 50) -> Snap
     return await folder.publish(draft)
 
 
-async def read(folder: SnapshotFolder, ref: SnapshotRef) -> list[Block]:
+async def read(folder: SnapshotDirectory, ref: SnapshotRef) -> list[Block]:
     async with aclosing(folder.read(ref)) as blocks:
         return [block async for block in blocks]
 
 
-async def bytes_of(folder: SnapshotFolder, ref: SnapshotRef) -> bytes:
+async def bytes_of(folder: SnapshotDirectory, ref: SnapshotRef) -> bytes:
     file = await folder.open(ref)
     try:
         return await file.read(0, ref.size + 1)
@@ -57,18 +57,18 @@ async def overwrite(disk: Disk, ref: SnapshotRef, offset: int, data: bytes) -> N
 
 
 async def test_a_published_snapshot_reads_as_it_was_written(disk: Disk) -> None:
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     ref = await write(folder)
     assert await names(disk) == ["000000000000000a-0000000000000002.snap"]
     assert await read(folder, ref) == some_blocks()
-    assert await read(SnapshotFolder(disk, DIRECTORY), ref) == some_blocks()
+    assert await read(SnapshotDirectory(disk, DIRECTORY), ref) == some_blocks()
     assert ref.snapshot == meta().snapshot
     assert len(await bytes_of(folder, ref)) == ref.size
     assert (await bytes_of(folder, ref))[-32:] == ref.checksum
 
 
 async def test_a_snapshot_has_its_name_only_once_it_is_published(disk: Disk) -> None:
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     draft = await folder.create(meta())
     await draft.write(some_blocks()[0])
     await draft.finish()
@@ -78,7 +78,7 @@ async def test_a_snapshot_has_its_name_only_once_it_is_published(disk: Disk) -> 
 
 
 async def test_a_draft_that_is_discarded_leaves_nothing(disk: Disk) -> None:
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     draft = await folder.create(meta())
     await draft.write(some_blocks()[0])
     await draft.discard()
@@ -88,7 +88,7 @@ async def test_a_draft_that_is_discarded_leaves_nothing(disk: Disk) -> None:
 
 async def test_several_drafts_of_one_index_do_not_meet(disk: Disk) -> None:
     """A backup may be written while the member's own snapshot is."""
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     one, other = await folder.create(meta()), await folder.create(meta())
     for draft in (one, other):
         await draft.write(some_blocks()[0])
@@ -105,7 +105,7 @@ async def test_large_blocks_go_out_in_pieces_and_are_synced_on_the_way(
 ) -> None:
     monkeypatch.setattr(snapshots, "WRITE_BYTES", 1000)
     monkeypatch.setattr(snapshots, "SYNC_BYTES", 4000)
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     draft = await folder.create(meta())
     await draft.write(Block("store", 1, bytes(range(256)) * 100))
     assert draft.file.syncs >= 5
@@ -120,11 +120,11 @@ async def test_large_blocks_go_out_in_pieces_and_are_synced_on_the_way(
 
 
 async def test_keep_removes_everything_else_but_what_is_being_made(disk: Disk) -> None:
-    earlier = SnapshotFolder(disk, DIRECTORY)
+    earlier = SnapshotDirectory(disk, DIRECTORY)
     await (await earlier.create(meta(3))).write(some_blocks()[0])
     await earlier.receive(SnapshotRef(meta(4).snapshot, 100, bytes(32)))
     await earlier.close()
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     refs = [await write(folder, index) for index in (5, 6, 7)]
     draft = await folder.create(meta(8))
     incoming = await folder.receive(SnapshotRef(meta(9).snapshot, 100, bytes(32)))
@@ -133,12 +133,12 @@ async def test_keep_removes_everything_else_but_what_is_being_made(disk: Disk) -
     passing = [path.rpartition("/")[2] for path in (draft.path, incoming.path)]
     assert await names(disk) == sorted(kept + passing)
     await folder.close()
-    await SnapshotFolder(disk, DIRECTORY).keep(refs[2:])
+    await SnapshotDirectory(disk, DIRECTORY).keep(refs[2:])
     assert await names(disk) == kept[1:]
 
 
 async def test_a_damaged_snapshot_is_put_aside_and_stays_for_people(disk: Disk) -> None:
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     ref = await write(folder)
     await folder.mark_damaged(ref)
     with pytest.raises(SnapshotDamaged, match="missing"):
@@ -151,11 +151,11 @@ async def test_a_damaged_snapshot_is_put_aside_and_stays_for_people(disk: Disk) 
 
 async def test_a_second_snapshot_of_one_index_never_replaces_the_first(disk: Disk) -> None:
     """The log names the first by its checksum; a crash before it names the second would leave nothing."""
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     first = await write(folder, size=50)
     assert await write(folder, size=60) == first
     assert await read(folder, first) == some_blocks()
-    restarted = SnapshotFolder(disk, DIRECTORY)
+    restarted = SnapshotDirectory(disk, DIRECTORY)
     await restarted.keep([first])
     assert await write(restarted, size=70) == first
     assert await names(disk) == [snapshot_name(first.snapshot)]
@@ -163,15 +163,15 @@ async def test_a_second_snapshot_of_one_index_never_replaces_the_first(disk: Dis
 
 async def test_one_that_the_log_does_not_name_is_replaced(disk: Disk) -> None:
     """A crash came between its publication and its marker."""
-    await write(SnapshotFolder(disk, DIRECTORY), size=50)
-    folder = SnapshotFolder(disk, DIRECTORY)
+    await write(SnapshotDirectory(disk, DIRECTORY), size=50)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     await folder.keep([])
     assert await read(folder, await write(folder, size=60)) == some_blocks(size=60)
 
 
 async def test_every_flip_and_every_length_of_a_file_is_refused() -> None:
     disk = SimDisk()
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     ref = await write(folder)
     content = disk.content(f"{DIRECTORY}/{snapshot_name(ref.snapshot)}")
     for offset in range(ref.size):
@@ -188,7 +188,7 @@ async def test_every_flip_and_every_length_of_a_file_is_refused() -> None:
 
 
 async def test_a_sound_snapshot_that_is_another_one_is_refused(disk: Disk) -> None:
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     one, other = await write(folder, 5), await write(folder, 6)
     await overwrite(disk, one, 0, await bytes_of(folder, other))
     with pytest.raises(SnapshotDamaged, match="another place in the log"):
@@ -199,7 +199,7 @@ async def test_a_sound_snapshot_that_is_another_one_is_refused(disk: Disk) -> No
 
 async def test_a_sector_that_can_not_be_read_is_damage() -> None:
     disk = SimDisk()
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     ref = await write(folder)
     disk.fail_next("read", StorageError("input/output error"))
     with pytest.raises(SnapshotDamaged, match="input/output error"):
@@ -208,7 +208,7 @@ async def test_a_sector_that_can_not_be_read_is_damage() -> None:
 
 async def test_an_iterator_left_early_closes_its_file() -> None:
     disk = SimDisk()
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     ref = await write(folder)
     opened = []
     open_ = disk.open
@@ -228,7 +228,7 @@ async def test_an_iterator_left_early_closes_its_file() -> None:
 async def test_a_full_disk_leaves_no_draft(capacity: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshots, "WRITE_BYTES", 64)
     disk = SimDisk(capacity=capacity)
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     with pytest.raises(NoSpace):
         await write(folder, size=200)
     assert await names(disk) == []
@@ -238,7 +238,7 @@ async def test_a_full_disk_leaves_no_draft(capacity: int, monkeypatch: pytest.Mo
 
 async def test_a_full_disk_leaves_nothing_of_what_arrives() -> None:
     disk = SimDisk(capacity=50)
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     incoming = await folder.receive(SnapshotRef(meta().snapshot, 100, bytes(32)))
     await incoming.write(0, bytes(40))
     with pytest.raises(NoSpace):
@@ -251,7 +251,7 @@ async def test_a_full_disk_leaves_nothing_of_what_arrives() -> None:
 
 async def test_a_failed_sync_is_never_taken_for_a_good_one() -> None:
     disk = SimDisk()
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     draft = await folder.create(meta())
     await draft.write(some_blocks()[0])
     disk.fail_next("sync", StorageError("input/output error"), ".draft")
@@ -267,7 +267,7 @@ async def test_a_failed_sync_is_never_taken_for_a_good_one() -> None:
 
 async def sent(directory: str, disk: Disk, index: int = 10, size: int = 50) -> tuple[SnapshotRef, bytes]:
     """Return a snapshot as another member has it."""
-    folder = SnapshotFolder(disk, directory)
+    folder = SnapshotDirectory(disk, directory)
     draft = await folder.create(meta(index))
     for block in some_blocks(index, size):
         await draft.write(block)
@@ -278,7 +278,7 @@ async def sent(directory: str, disk: Disk, index: int = 10, size: int = 50) -> t
 
 async def test_a_snapshot_arrives_in_chunks_and_is_published(disk: Disk) -> None:
     ref, content = await sent("data/other", disk)
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     incoming = await folder.receive(ref)
     while not incoming.complete:
         assert [name.rpartition(".")[2] for name in await names(disk)] == ["part"]
@@ -292,7 +292,7 @@ async def test_a_snapshot_arrives_in_chunks_and_is_published(disk: Disk) -> None
 
 async def test_a_later_attempt_goes_on_where_the_first_stopped(disk: Disk) -> None:
     ref, content = await sent("data/other", disk)
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     await (await folder.receive(ref)).write(0, content[:20])
     again = await folder.receive(ref)
     assert again.offset == 20
@@ -304,7 +304,7 @@ async def test_a_later_attempt_goes_on_where_the_first_stopped(disk: Disk) -> No
 @pytest.mark.parametrize("change", [{"checksum": bytes(32)}, {"size": 99}, {"snapshot": meta(11).snapshot}])
 async def test_another_snapshot_begins_anew(disk: Disk, change: dict[str, object]) -> None:
     ref, content = await sent("data/other", disk)
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     await (await folder.receive(ref)).write(0, content[:20])
     other = await folder.receive(ref._replace(**change))  # type: ignore[arg-type]
     assert other.offset == 0
@@ -315,7 +315,7 @@ async def test_another_snapshot_begins_anew(disk: Disk, change: dict[str, object
 
 async def test_a_chunk_that_does_not_belong_there_is_refused(disk: Disk) -> None:
     ref, content = await sent("data/other", disk)
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     incoming = await folder.receive(ref)
     await incoming.write(0, content[:20])
     for offset, data in ((0, b"x"), (19, b"x"), (21, b"x"), (20, content), (20, content[20:] + b"x")):
@@ -328,7 +328,7 @@ async def test_a_chunk_that_does_not_belong_there_is_refused(disk: Disk) -> None
 
 async def test_what_arrived_wrong_is_thrown_away(disk: Disk) -> None:
     ref, content = await sent("data/other", disk)
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     for wrong in (content[:-1] + b"\x00", b"X" + content[1:], bytes(ref.size)):
         incoming = await folder.receive(ref)
         assert incoming.offset == 0
@@ -342,7 +342,7 @@ async def test_what_arrived_wrong_is_thrown_away(disk: Disk) -> None:
 
 async def test_an_incomplete_snapshot_can_not_be_finished(disk: Disk) -> None:
     ref, content = await sent("data/other", disk)
-    folder = SnapshotFolder(disk, DIRECTORY)
+    folder = SnapshotDirectory(disk, DIRECTORY)
     incoming = await folder.receive(ref)
     await incoming.write(0, content[:-1])
     with pytest.raises(SnapshotDamaged, match="bytes where it had"):

@@ -49,14 +49,14 @@ async def fill(disk: SimDisk) -> tuple[Wal, Model]:
 async def test_a_lack_of_room_shows_a_whole_segment_before_entries_are_refused() -> None:
     disk = SimDisk(capacity=2 * SEGMENT)
     wal = await create(disk)
-    rooms = [wal.has_room]
+    rooms = [wal.has_space]
     index = 2
     while wal._segment.sequence == 1:
         await wal.save([append(index, size=100)])
         index += 1
     for _ in range(20):
         await asyncio.sleep(0)
-    rooms.append(wal.has_room)
+    rooms.append(wal.has_space)
     for _ in range(5):
         await wal.save([append(index, size=100)])
         index += 1
@@ -75,7 +75,7 @@ async def reopen_somewhere(disk: SimDisk) -> Model:
 async def test_refused_entries_leave_nothing_behind_and_votes_are_still_taken() -> None:
     disk = SimDisk(capacity=THREE_SEGMENTS)
     wal, model = await fill(disk)
-    assert not wal.has_room
+    assert not wal.has_space
     before = {name: bytes(inode.live) for name, inode in disk.names.items() if name.endswith("wal")}
     with pytest.raises(NoSpace):
         await wal.save([append(len(model.entries) + 1, 1, size=100)])
@@ -92,7 +92,7 @@ async def test_the_log_can_be_opened_on_a_full_disk_and_goes_on_voting() -> None
     await wal.close()
     wal, recovered = await Wal.open(disk, DIRECTORY, segment_bytes=SEGMENT)
     assert held(recovered) == model
-    assert not wal.has_room
+    assert not wal.has_space
     await wal.save([vote(9)])
     await wal.close()
     assert await reopen_somewhere(disk) == Model(9, 2, model.entries)
@@ -122,10 +122,10 @@ async def test_the_log_goes_on_when_there_is_room_again(by: str) -> None:
     writes = [append(len(model.entries) + 1, 9, size=100)]
     if by == "reserve":
         assert await wal.reserve()
-    while by == "itself" and not wal.has_room:
+    while by == "itself" and not wal.has_space:
         await asyncio.sleep(0)
     await wal.save(writes)
-    assert wal.has_room
+    assert wal.has_space
     await wal.close()
     assert held(await reopen(disk)) == model.after(writes)
 

@@ -85,7 +85,7 @@ class ClockStage(CoreStage):
         group = self.schedule.group
         for ticks in range(1, 100):
             group.tick(1)
-            if group.under_way():
+            if group.busy_links():
                 self.schedule.story.run("drop n1")
                 return ticks
         return 100

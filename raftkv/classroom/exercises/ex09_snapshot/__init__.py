@@ -38,7 +38,7 @@ class OfferingStage(CoreStage):
                 raise Impossible("only a leader with a snapshot can offer one")
             message = InstallSnapshot(source, target, leader.term, leader.snapshot)
             group.links[source, target].appendleft(message)
-            group.tape.sent(message)
+            group.tracer.sent(message)
             command = f"deliver {way}"
         super().do(command)
 

@@ -33,7 +33,7 @@ class RaftWithoutQuiet(Raft):
         term = message.term if granted else self.current_term
         self._emit(VoteCast(message.source, message.term, granted, pre_vote=True))
         self._send(PreVoteReply(self.node_id, message.source, term, granted))
-        self.stand_in(message)
+        self.campaign_as_learner(message)
 
     def check_quorum(self) -> None:
         """Call ``hears_majority`` once per election timeout, and step down if it returns False."""

@@ -16,13 +16,13 @@ from raftkv.raft.types import NO_NODE
 
 def vote_not_read(patch: Patch) -> None:
     """Ignore the persisted votedFor on restart."""
-    begin = Raft._begin_to_wait
+    begin = Raft._start_election_timer
 
     def free(self: Raft) -> None:
         self.voted_for = NO_NODE
         begin(self)
 
-    patch.set(Raft, "_begin_to_wait", free)
+    patch.set(Raft, "_start_election_timer", free)
 
 
 def vote_kept_in_new_term(patch: Patch) -> None:
@@ -84,13 +84,13 @@ def last_only(patch: Patch) -> None:
 
 def applied_from_the_commit(patch: Patch) -> None:
     """After a restart, skip the entries that were committed before it."""
-    begin = Raft._begin_to_wait
+    begin = Raft._start_election_timer
 
     def skip(self: Raft) -> None:
         self._committed_out = self.commit_index
         begin(self)
 
-    patch.set(Raft, "_begin_to_wait", skip)
+    patch.set(Raft, "_start_election_timer", skip)
 
 
 def never_resends(patch: Patch) -> None:

@@ -108,13 +108,13 @@ def all_is_durable(patch: Patch) -> None:
 
 def term_not_read(patch: Patch) -> None:
     """Restart with the term of the last entry instead of the persisted currentTerm."""
-    begin = Raft._begin_to_wait
+    begin = Raft._start_election_timer
 
     def older(self: Raft) -> None:
         self.current_term = self.log.last_term
         begin(self)
 
-    patch.set(Raft, "_begin_to_wait", older)
+    patch.set(Raft, "_start_election_timer", older)
 
 
 def _bug(name: str, text: str, apply: Callable[[Patch], None]) -> Mutant:

@@ -136,7 +136,7 @@ class WholeCoreStage(CoreStage):
 
     def _inject(self, message: Message) -> None:
         self._group.links[message.source, message.target].appendleft(message)
-        self._group.tape.sent(message)
+        self._group.tracer.sent(message)
         self._group.deliver(message.source, message.target)
 
     def _shorten(self, source: int, target: int) -> None:
@@ -150,8 +150,8 @@ class WholeCoreStage(CoreStage):
     def _replace_entries(self, position: int, message: AppendEntries, count: int) -> AppendEntries:
         """Replace a message in flight by one with its first ``count`` entries."""
         shorter = message._replace(entries=message.entries[:count])
-        self._group.tape.lost(message, "shortened")
-        self._group.tape.sent(shorter)
+        self._group.tracer.lost(message, "shortened")
+        self._group.tracer.sent(shorter)
         self._group.links[message.source, message.target][position] = shorter
         return shorter
 
@@ -272,7 +272,7 @@ def parse_message(source: int, target: int, kind: str, text: str) -> Message:
 
 def shorten(schedule: Schedule, who: int, detail: int) -> str | None:
     """Choose a link on which an AppendEntries loses its last entry; a ``Kind`` of random schedules."""
-    links = schedule.group.under_way()
+    links = schedule.group.busy_links()
     if not links:
         return None
     source, target = links[who % len(links)]

@@ -7,12 +7,12 @@ The standard invariants also hold under a twist, except those that ``twists.py``
 
 from raftkv.lab.invariants.ledger import Ledger, Received, Step
 from raftkv.lab.invariants.rules import committed_is_on_majority, leader_has_majority, rule
-from raftkv.lab.invariants.triggers import ALL, ELECTED, NEWS, VOTE
+from raftkv.lab.invariants.triggers import ALL, ELECTED, NEW_COMMIT, VOTE
 from raftkv.raft.messages import AppendEntries, AppendEntriesReply, Message
 from raftkv.raft.types import LogView, Role
 
 
-@rule("twist of §3.4", ELECTED | NEWS, whole_cluster=True)
+@rule("twist of §3.4", ELECTED | NEW_COMMIT, whole_cluster=True)
 def weighted_votes(step: Step, ledger: Ledger) -> str | None:
     """The first voter counts twice in every majority, both for votes and for replicas."""
     configuration = step.after.configuration

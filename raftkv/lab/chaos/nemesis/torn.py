@@ -58,8 +58,8 @@ async def tear(data: Path, random: Random) -> int:
         )
     finally:
         await disk.close()
-    if found.damage is not None:
-        raise ChaosError(f"{data}: damaged after kill -9: {found.damage}")
+    if found.corruption is not None:
+        raise ChaosError(f"{data}: damaged after kill -9: {found.corruption}")
     segment = found.log.segments[-1]
     room = segment.size - segment.offset - BATCH_HEADER_BYTES
     if found.torn is not None or room < 1:

@@ -135,7 +135,7 @@ class HealthPages:
         return ""
 
     async def _writable(self) -> str:
-        if not self._node.wal.has_room:
+        if not self._node.wal.has_space:
             return "the disk is full"
         return "a write to the disk has stalled" if self._node.is_disk_stalled else ""
 

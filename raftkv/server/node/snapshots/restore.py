@@ -15,7 +15,7 @@ from raftkv.server.runtime import gc
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.storage.snapshot_format import SnapshotRef
-from raftkv.server.storage.snapshots import SnapshotFolder
+from raftkv.server.storage.snapshots import SnapshotDirectory
 from raftkv.server.storage.wal import Recovered, Wal
 from raftkv.trace import Emit
 from raftkv.trace import SnapshotDamaged as DamageFound
@@ -30,7 +30,7 @@ class Restored(NamedTuple):
     store: SnapshotStore
 
 
-async def restore(wal: Wal, recovered: Recovered, folder: SnapshotFolder, emit: Emit) -> Restored:
+async def restore(wal: Wal, recovered: Recovered, folder: SnapshotDirectory, emit: Emit) -> Restored:
     """Load what a member starts from, and remove what no snapshot of the log needs.
 
     Raises SnapshotDamaged when no snapshot is whole and the log does not begin at its first entry,
@@ -43,13 +43,13 @@ async def restore(wal: Wal, recovered: Recovered, folder: SnapshotFolder, emit: 
         emit(DamageFound(error.path, error.reason, base_index))
         await folder.mark_damaged(ref)
     if damaged and kept:
-        await wal.mark(kept)
+        await wal.register_snapshots(kept)
     await folder.keep(kept)
     return Restored(machine, snapshot, recovered.entries_after(base_index), SnapshotStore(folder, kept))
 
 
 async def load_newest(
-    folder: SnapshotFolder, snapshots: Sequence[SnapshotRef], base_index: int
+    folder: SnapshotDirectory, snapshots: Sequence[SnapshotRef], base_index: int
 ) -> tuple[Machine, list[SnapshotRef], list[tuple[SnapshotRef, SnapshotDamaged]]]:
     """Load the newest intact snapshot of a log whose entries follow ``base_index``. Writes nothing.
 
@@ -67,7 +67,7 @@ async def load_newest(
     return Machine(), kept, damaged
 
 
-async def load(folder: SnapshotFolder, ref: SnapshotRef) -> Machine:
+async def load(folder: SnapshotDirectory, ref: SnapshotRef) -> Machine:
     """Return the content of a snapshot, all of it checked. Raises SnapshotDamaged, FormatTooNew."""
     loader = SnapshotLoader()
     with gc.gc_suspended():

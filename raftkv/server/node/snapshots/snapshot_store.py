@@ -16,8 +16,8 @@ from raftkv.server.storage.disk import File
 from raftkv.server.storage.snapshot_format import SnapshotMeta, SnapshotRef
 from raftkv.server.storage.snapshots import (
     IncomingSnapshot,
+    SnapshotDirectory,
     SnapshotDraft,
-    SnapshotFolder,
     UnpublishedSnapshot,
 )
 
@@ -39,12 +39,12 @@ CHECK_PAUSE: Final = 0.002
 
 
 class SnapshotStore:
-    """Snapshot files over a ``SnapshotFolder``; ``kept`` are those that count, oldest first.
+    """Snapshot files over a ``SnapshotDirectory``; ``kept`` are those that count, oldest first.
 
     ``suspicion`` is called when a file may be damaged. Methods raise StorageError.
     """
 
-    def __init__(self, folder: SnapshotFolder, kept: Sequence[SnapshotRef]) -> None:
+    def __init__(self, folder: SnapshotDirectory, kept: Sequence[SnapshotRef]) -> None:
         self.kept = tuple(kept)
         self.replacements = 0
         self.chunk_bytes = CHUNK_BYTES

@@ -50,7 +50,7 @@ class OwnCommands:
     def _append(self, data: bytes, term: int) -> None:
         if self.leads_in() != term:
             raise NotLeader(NO_NODE)
-        if not self._wal.has_room:
+        if not self._wal.has_space:
             raise NoSpace("no room for more log on this member's disk; nothing was written")
         self._core.propose(data)
         self._wake()
