@@ -12,7 +12,7 @@ from raftkv.classroom.claims import CLAIMS, NO_EXCEPTION, PROGRESS, Claim, claim
 from raftkv.classroom.script import Broken
 from raftkv.classroom.shrink import Script
 from raftkv.lab.invariants.rules import Observer, RuleViolated
-from raftkv.lab.rafttest.group import CoreMaker, Impossible, parts_of
+from raftkv.lab.rafttest.cluster import CoreMaker, Impossible, parts_of
 from raftkv.lab.rafttest.schedules import Schedule
 
 SETTLE = "settle"

@@ -12,8 +12,7 @@ from raftkv.classroom.exercise import Lesson
 from raftkv.classroom.script import EXPECT
 from raftkv.classroom.script_check import checks_of
 from raftkv.lab.invariants.ledger import Started, Step
-from raftkv.lab.rafttest.group import Impossible
-from raftkv.lab.rafttest.tape import Tracer
+from raftkv.lab.rafttest.cluster import Impossible, Tracer
 from raftkv.lab.sim.scenario import member_name
 from raftkv.lab.sim.timeline import Timeline
 from raftkv.raft import Message

@@ -12,9 +12,9 @@ from typing import cast
 
 import raftkv
 from raftkv.errors import ConfigError
+from raftkv.lab.core_adapter import CONTRACT_PAGE, NEEDS_PARTS, NODE_PARTS, AdaptedMaker, missing_methods
 from raftkv.lab.replay.recorder import CoreMaker
 from raftkv.raft import make_core
-from raftkv.raft.adapter import CONTRACT_PAGE, NEEDS_PARTS, NODE_PARTS, AdaptedMaker, missing_methods
 from raftkv.text import decode
 
 LIBRARIES = tuple(f"{Path(module.__file__ or '').parent}{os.sep}" for module in (raftkv, traceback))

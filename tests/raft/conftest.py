@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.lab.rafttest.group import CoreMaker, parts_of
+from raftkv.lab.rafttest.cluster import CoreMaker, parts_of
 from raftkv.raft import Part, make_core
 from raftkv.raft.core import Raft
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from random import Random
 from time import perf_counter
 
-from raftkv.lab.rafttest.group import CoreMaker
+from raftkv.lab.rafttest.cluster import CoreMaker
 from raftkv.lab.rafttest.schedules import Schedule, play, random_choices
 from raftkv.lab.rafttest.script import perform
 from tests.raft.claims import ALSO_FOUND_BY, ELSEWHERE, FOUND_BY, claims

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from random import Random
 from typing import Any, TypeVar
 
-from raftkv.lab.rafttest.group import ELECTION_TICKS, CoreMaker, LongestTimeouts, figure_log, parts_of
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreMaker, LongestTimeouts, figure_log, parts_of
 from raftkv.raft import (
     Change,
     ChangeKind,

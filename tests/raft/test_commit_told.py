@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftkv.lab.rafttest.group import Group
+from raftkv.lab.rafttest.cluster import Group
 from raftkv.raft import Change, ChangeKind, make_core
 from raftkv.raft.messages import AppendEntriesReply
 from tests.raft.single import Single, of

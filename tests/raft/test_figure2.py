@@ -9,7 +9,7 @@ from typing import cast
 
 import pytest
 
-from raftkv.lab.rafttest.group import CoreMaker
+from raftkv.lab.rafttest.cluster import CoreMaker
 from raftkv.lab.rafttest.schedules import Schedule, play, random_choices
 from raftkv.raft.figure2 import Figure2
 

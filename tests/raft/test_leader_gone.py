@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftkv.lab.rafttest.group import ELECTION_TICKS, Group
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, Group
 from raftkv.raft import PeerEvent, Role, make_core
 from raftkv.raft.messages import PreVoteReply, RequestPreVote
 from tests.raft.single import Single, of

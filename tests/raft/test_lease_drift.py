@@ -12,7 +12,7 @@ import pytest
 
 from raftkv.errors import ProposalDropped
 from raftkv.lab.invariants.rules import RuleViolated
-from raftkv.lab.rafttest.group import CoreMaker, Group
+from raftkv.lab.rafttest.cluster import CoreMaker, Group
 from raftkv.raft import make_core
 from raftkv.raft.core import Raft
 from tests.raft.mutants import R5, R7

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from raftkv.errors import NoLeader, TooManyRequests
-from raftkv.lab.rafttest.group import ELECTION_TICKS, CoreMaker, Group
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreMaker, Group
 from raftkv.raft import Configuration, Entry, EntryKind, HardState, Message, Part, PeerEvent, Role
 from raftkv.raft.membership import encode_configuration
 from raftkv.raft.messages import (

@@ -3,7 +3,7 @@
 import pytest
 
 from raftkv.errors import BadTransferee, LeaderMoving, NotLeader
-from raftkv.lab.rafttest.group import ELECTION_TICKS, CoreMaker
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreMaker
 from raftkv.raft import ChangeKind, Part, ReadState, Role
 from raftkv.raft.messages import (
     AppendEntries,

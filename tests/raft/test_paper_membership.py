@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from raftkv.errors import ChangeRefused, MemberRemoved, NotLeader
-from raftkv.lab.rafttest.group import ELECTION_TICKS, CoreMaker
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreMaker
 from raftkv.raft import (
     ChangeKind,
     Configuration,

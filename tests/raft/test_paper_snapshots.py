@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from raftkv.lab.rafttest.group import ELECTION_TICKS, CoreMaker, Group
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreMaker, Group
 from raftkv.raft import Configuration, Entry, EntryKind, HardState, Message, Part, PeerEvent, Role, Snapshot
 from raftkv.raft.membership import encode_configuration
 from raftkv.raft.messages import AppendEntries, AppendEntriesReply, Heartbeat, InstallSnapshot

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from raftkv.lab.rafttest.group import ELECTION_TICKS, CoreMaker, Group, parts_of
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreMaker, Group, parts_of
 from raftkv.raft import Change, ChangeKind, Part
 from raftkv.raft.core import PEER_WAIT_TIMEOUTS
 from tests.raft.mutants import M6, M8, S4

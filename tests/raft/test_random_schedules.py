@@ -10,7 +10,7 @@ from hypothesis import HealthCheck, Phase, given, note, settings
 from hypothesis import strategies as st
 
 from raftkv.lab.invariants.rules import RuleViolated
-from raftkv.lab.rafttest.group import CoreMaker, parts_of
+from raftkv.lab.rafttest.cluster import CoreMaker, parts_of
 from raftkv.lab.rafttest.schedules import KINDS, Choice, Schedule, play, play_around, random_choices
 from raftkv.lab.rafttest.script import Story
 from raftkv.raft import Part

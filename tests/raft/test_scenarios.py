@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.lab.rafttest.group import CoreMaker
+from raftkv.lab.rafttest.cluster import CoreMaker
 from raftkv.lab.rafttest.script import perform
 
 SCENARIOS = sorted((Path(__file__).parent / "scenarios").glob("*.txt"))

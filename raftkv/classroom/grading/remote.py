@@ -21,7 +21,7 @@ from raftkv.classroom.core_stage import as_claims
 from raftkv.classroom.grading.codec import unpack
 from raftkv.classroom.script import Broken
 from raftkv.errors import MemberRemoved, ProposalDropped, RaftKvError
-from raftkv.lab.rafttest.group import ELECTION_TICKS, LongestTimeouts
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, LongestTimeouts
 from raftkv.raft import Change, Entry, HardState, Message, Part, PeerEvent, Ready, Snapshot, Status
 from raftkv.raft.log import RaftLog
 from raftkv.trace import Emit, Event

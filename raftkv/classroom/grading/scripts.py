@@ -11,7 +11,7 @@ from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.grading.remote import Channel, RemoteCoreFactory, RemoteObject
 from raftkv.classroom.script import Broken, Failure, Found, OnCommand, Stage, play
 from raftkv.classroom.script_check import Case, ScriptCheck
-from raftkv.lab.rafttest.group import parts_of
+from raftkv.lab.rafttest.cluster import parts_of
 
 
 class Task(NamedTuple):

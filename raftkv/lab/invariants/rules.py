@@ -71,7 +71,7 @@ PAPER_SECTIONS = {
     "§5.1": "§7",
     "§6.4": "§8",
 }
-"""The place in the paper for a section of the thesis. PreVote and some other topics are only in the thesis."""
+"""The place in the paper for a section of the thesis. Some topics, such as PreVote, are not in the paper."""
 
 
 class Rule(NamedTuple):
@@ -275,7 +275,7 @@ def _lacks_committed(ledger: Ledger, leader: int) -> str | None:
 
 @rule("figure 3.1", COMMIT | LOG)
 def commit_grows(step: Step, ledger: Ledger) -> str | None:
-    """commitIndex never decreases and never exceeds the last log index."""
+    """A member's commitIndex never decreases and never exceeds its last log index."""
     after = step.after
     earlier = step.before.commit_index if step.before is not None else 0
     if not earlier <= after.commit_index <= after.log.last_index:

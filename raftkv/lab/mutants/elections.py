@@ -18,7 +18,7 @@ from raftkv.raft.messages import RequestPreVote, RequestVote, RequestVoteReply
 from raftkv.raft.quorum import VoteResult, majority, vote_result
 from raftkv.raft.types import NO_NODE
 from raftkv.server.storage import wal
-from raftkv.server.storage.changes import Delta
+from raftkv.server.storage.delta import Delta
 from raftkv.server.storage.records import BatchHeader, encode_batch
 from raftkv.server.storage.wal import Wal
 

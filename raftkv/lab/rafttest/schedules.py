@@ -12,8 +12,8 @@ from random import Random
 from typing import NamedTuple
 
 from raftkv.lab.invariants.rules import Observer
+from raftkv.lab.rafttest.cluster import CoreMaker, Group, Link
 from raftkv.lab.rafttest.describe import name
-from raftkv.lab.rafttest.group import CoreMaker, Group, Link
 from raftkv.lab.rafttest.script import Story
 from raftkv.raft import Configuration, EntryKind, Part, make_core
 from raftkv.raft.quorum import is_majority
@@ -322,7 +322,7 @@ def stand(schedule: Schedule, who: int, detail: int) -> str | None:
 
 
 def _is_voter(schedule: Schedule, node: int) -> bool:
-    """Return whether a member is a voter in its own configuration. (One being removed may campaign too.)"""
+    """Return whether a member is a voter in its own configuration. Others may be able to campaign too."""
     status = schedule.group.members[node].status
     return node in status.configuration.voters
 

@@ -52,6 +52,7 @@ from random import Random
 
 from raftkv.errors import ProposalDropped
 from raftkv.lab.invariants.rules import Observer
+from raftkv.lab.rafttest.cluster import CoreMaker, Group, Link
 from raftkv.lab.rafttest.describe import (
     describe_configuration,
     describe_entry,
@@ -60,7 +61,6 @@ from raftkv.lab.rafttest.describe import (
     describe_write,
     name,
 )
-from raftkv.lab.rafttest.group import CoreMaker, Group, Link
 from raftkv.raft import Change, ChangeKind, HardState, PeerEvent, make_core
 
 

@@ -78,7 +78,7 @@ class Writer:
         self._wake.ring()
 
     async def mark(self, kept: Sequence[SnapshotRef]) -> None:
-        """Let exactly the snapshots ``kept`` count (see ``Wal.register_snapshots``), after all Writes submitted before.
+        """Let exactly the snapshots ``kept`` count (see ``Wal.mark``), after all Writes submitted before.
 
         Returns once that is durable.
         """

@@ -22,7 +22,7 @@ from typing import NamedTuple
 from raftkv.errors import NoSpace, StorageError
 from raftkv.raft.ready import Write
 from raftkv.raft.types import Entry, HardState
-from raftkv.server.storage.changes import Delta, LogState, combine_writes
+from raftkv.server.storage.delta import Delta, LogState, combine_writes
 from raftkv.server.storage.disk import Disk, Lock
 from raftkv.server.storage.records import (
     BATCH_HEADER_BYTES,

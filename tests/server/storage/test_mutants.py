@@ -10,7 +10,7 @@ from raftkv.errors import StorageError
 from raftkv.lab.sim.disk import Outcome, SimDisk
 from raftkv.raft.ready import Write
 from raftkv.server.storage import recovery, segments, wal
-from raftkv.server.storage.changes import Delta
+from raftkv.server.storage.delta import Delta
 from raftkv.server.storage.records import (
     BadFrame,
     Batch,

@@ -14,7 +14,7 @@ from raftkv.classroom.exercises.ex07_crash.small_log import (
 )
 from raftkv.classroom.script import Broken, Stage
 from raftkv.classroom.script_check import ScriptCheck
-from raftkv.lab.rafttest.group import Impossible
+from raftkv.lab.rafttest.cluster import Impossible
 
 BEGIN = "log"
 

@@ -9,7 +9,7 @@ from raftkv.classroom.claims import Claim
 from raftkv.classroom.exercises.ex08_reads.account import AccountWithoutRetries
 from raftkv.classroom.script import Broken, Stage
 from raftkv.classroom.script_check import ScriptCheck
-from raftkv.lab.rafttest.group import Impossible
+from raftkv.lab.rafttest.cluster import Impossible
 
 BEGIN = "account"
 

@@ -12,7 +12,7 @@ from raftkv.classroom.exercises.ex09_snapshot.core import RaftWithoutSnapshots
 from raftkv.classroom.exercises.ex09_snapshot.disk import Disk, SnapshotsWithoutOrder
 from raftkv.classroom.exercises.ex09_snapshot.saving import BEGIN, Saving
 from raftkv.lab.rafttest import schedules
-from raftkv.lab.rafttest.group import Impossible
+from raftkv.lab.rafttest.cluster import Impossible
 from raftkv.lab.rafttest.script import link
 from raftkv.raft import Role
 from raftkv.raft.messages import InstallSnapshot

@@ -13,7 +13,7 @@ from raftkv.classroom.exercises.ex09_snapshot.disk import Disk, PowerFailure, Sn
 from raftkv.classroom.script import Broken, Stage
 from raftkv.classroom.script_check import ScriptCheck
 from raftkv.classroom.shrink import Script
-from raftkv.lab.rafttest.group import Impossible
+from raftkv.lab.rafttest.cluster import Impossible
 
 BEGIN = "disk"
 NAME = "snapshot"

@@ -10,7 +10,7 @@ from raftkv.classroom.exercises.ex10_watch.hub import Change, Hub, HubWithoutRul
 from raftkv.classroom.script import Broken, Stage
 from raftkv.classroom.script_check import ScriptCheck
 from raftkv.errors import Compacted
-from raftkv.lab.rafttest.group import Impossible
+from raftkv.lab.rafttest.cluster import Impossible
 
 BUFFER_BATCHES = 2
 """Capacity of a client's buffer, in batches. When it is full, ``take`` returns False."""

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from raftkv.classroom.grading.remote import StatusDecoder, StatusDelta, StatusEncoder
 from raftkv.lab.invariants.ledger import Event, Ledger, Step
 from raftkv.lab.invariants.rules import Observer, Rule
-from raftkv.lab.rafttest.group import Impossible
+from raftkv.lab.rafttest.cluster import Impossible
 from raftkv.raft import Entry, HardState, Message, Ready, Snapshot
 
 MAX_OBSERVATIONS = 10_000

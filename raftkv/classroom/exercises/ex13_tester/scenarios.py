@@ -19,7 +19,7 @@ from raftkv.classroom.script_check import LONG_FACTOR
 from raftkv.classroom.shrink import Script
 from raftkv.lab.invariants.rules import Observer, Rule
 from raftkv.lab.rafttest import schedules
-from raftkv.lab.rafttest.group import CoreMaker, Impossible
+from raftkv.lab.rafttest.cluster import CoreMaker, Impossible
 from raftkv.raft import make_core
 
 NO_FALSE_ALARM = Claim(

@@ -27,13 +27,13 @@ from raftkv.classroom.claims import PROGRESS
 from raftkv.classroom.core_stage import SETTLE, CoreStage, as_claims
 from raftkv.classroom.script import Broken
 from raftkv.errors import ProposalDropped
+from raftkv.lab.core_adapter import TracedCore
 from raftkv.lab.invariants.rules import Observer
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, Impossible, parts_of
 from raftkv.lab.rafttest.describe import describe_message, name
-from raftkv.lab.rafttest.group import ELECTION_TICKS, Impossible, parts_of
 from raftkv.lab.rafttest.schedules import Schedule
 from raftkv.lab.rafttest.script import link, member
 from raftkv.raft import Consensus, Entry, EntryKind, Message, Part, Role
-from raftkv.raft.adapter import TracedCore
 from raftkv.raft.messages import (
     AppendEntries,
     AppendEntriesReply,

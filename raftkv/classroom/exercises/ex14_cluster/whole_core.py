@@ -13,9 +13,9 @@ from raftkv.classroom.core_stage import CoreStage
 from raftkv.classroom.exercises.ex14_cluster.engine import Server
 from raftkv.classroom.exercises.ex14_cluster.stage import WholeCoreStage, shorten
 from raftkv.classroom.shrink import Script
+from raftkv.lab.core_adapter import CONTRACT_PAGE, NEEDS_PARTS, accepted_options, missing_methods
 from raftkv.lab.rafttest import schedules
 from raftkv.raft import Part
-from raftkv.raft.adapter import CONTRACT_PAGE, NEEDS_PARTS, accepted_options, missing_methods
 
 
 class WholeCore(CoreRules):

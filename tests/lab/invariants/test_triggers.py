@@ -8,7 +8,7 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.invariants.rules import RULES, Observer, RuleViolated, Violation
 from raftkv.lab.invariants.triggers import ALL, triggers_of
-from raftkv.lab.rafttest.group import CoreMaker
+from raftkv.lab.rafttest.cluster import CoreMaker
 from raftkv.lab.rafttest.schedules import Schedule, play, random_choices
 from raftkv.raft.core import Raft
 from tests.raft.mutants import CATALOGUE, FURTHER

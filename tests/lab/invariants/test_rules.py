@@ -11,7 +11,7 @@ import pytest
 from raftkv.lab.invariants.ledger import Event, Ledger, Persisted, ReadAsked, Received, Started, Step, Ticked
 from raftkv.lab.invariants.partial_log import PartialLog
 from raftkv.lab.invariants.rules import RULES, Observer, Rule, RuleViolated
-from raftkv.lab.rafttest.group import figure_log
+from raftkv.lab.rafttest.cluster import figure_log
 from raftkv.raft import (
     Configuration,
     Entry,

@@ -5,10 +5,10 @@ from random import Random
 import pytest
 
 from raftkv.errors import ConfigError
+from raftkv.lab.core_adapter import AdaptedMaker
 from raftkv.lab.rafttest.schedules import Schedule, play, random_choices
 from raftkv.lab.rafttest.script import Story
 from raftkv.raft import Configuration, HardState, Snapshot, make_core
-from raftkv.raft.adapter import AdaptedMaker
 from raftkv.raft.figure2 import Figure2
 
 ADAPTED = AdaptedMaker(Figure2)

@@ -41,7 +41,6 @@ from raftkv.lab.rafttest.describe import (
     describe_write,
     name,
 )
-from raftkv.lab.rafttest.tape import NO_TRACER
 from raftkv.raft import (
     Change,
     Configuration,
@@ -208,6 +207,32 @@ def figure_log(terms: Sequence[int], voters: Sequence[int]) -> list[Entry]:
         for index, term in enumerate(terms[1:], 2)
     ]
     return [bootstrap_entry(voters, b""), *rest]
+
+
+class Tracer:
+    """Hooks for observing a ``Group``, for example to draw a timeline. They do nothing unless overridden."""
+
+    def stepped(self, step: Step) -> None:
+        """Observe a call of a core and its effects, before the invariants are checked."""
+
+    def happened(self, node: int, event: trace.Event) -> None:
+        """Observe a trace event from a core. The step that caused it follows."""
+
+    def sent(self, message: Message) -> None:
+        """Observe that one copy of a message is sent."""
+
+    def arrived(self, message: Message) -> None:
+        """Observe that a message arrives, just before its target processes it."""
+
+    def lost(self, message: Message, why: str) -> None:
+        """Observe that a message is lost."""
+
+    def crashed(self, node: int) -> None:
+        """Observe that a member crashes."""
+
+
+NO_TRACER = Tracer()
+"""The default hooks, which do nothing."""
 
 
 class Group:

@@ -3,7 +3,7 @@
 import pytest
 
 from raftkv.lab.invariants.partial_log import PartialLog
-from raftkv.lab.rafttest.group import figure_log
+from raftkv.lab.rafttest.cluster import figure_log
 
 WHOLE = figure_log((1, 1, 2, 2, 3, 5), (1, 2, 3))
 
