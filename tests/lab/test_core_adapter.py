@@ -14,7 +14,7 @@ from raftkv.raft.figure2 import Figure2
 ADAPTED = AdaptedMaker(Figure2)
 
 
-def told(commands, make=ADAPTED):
+def output_of(commands, make=ADAPTED):
     story = Story(make)
     return [line for command in commands.split("; ") for line in story.tell(command)]
 
@@ -27,7 +27,7 @@ def test_random_schedules_keep_all_invariants_and_serve_every_member(size, long)
 
 
 def test_a_deposed_leader_serves_no_read():
-    lines = told(
+    lines = output_of(
         "cluster 3; timeout n1; stabilize; read n1; stabilize; partition n1 | n2 n3; timeout n2; stabilize; "
         "read n1; tick n1 3; stabilize; heal; tick n1 1; stabilize"
     )
@@ -35,12 +35,12 @@ def test_a_deposed_leader_serves_no_read():
 
 
 def test_a_new_leader_reads_only_after_its_first_commit():
-    lines = told("cluster 3; timeout n1; deliver 2; read n1; stabilize")
+    lines = output_of("cluster 3; timeout n1; deliver 2; read n1; stabilize")
     assert "n1 may serve read 1 at 2" in lines
 
 
 def test_a_lost_round_is_repeated():
-    lines = told("cluster 3; timeout n1; stabilize; read n1; drop n1; tick n1 1; stabilize")
+    lines = output_of("cluster 3; timeout n1; stabilize; read n1; drop n1; tick n1 1; stabilize")
     assert "n1 may serve read 1 at 2" in lines
 
 
@@ -49,7 +49,7 @@ def test_a_plain_core_elects_and_follows_a_member_with_the_full_core():
         return (make_core if node_id == 1 else ADAPTED)(node_id, *disk, **options)
 
     idle = "tick all 5; stabilize; " * 6
-    lines = told(
+    lines = output_of(
         f"cluster 3; timeout n1; stabilize; {idle}propose n2 a; stabilize; read n3; stabilize; status", make
     )
     assert "n3 may serve read 1 at 3" in lines

@@ -1,8 +1,7 @@
-"""The claims of the thesis as a page: ``python -m tests.raft.claims --write`` makes docs/claims.md.
+"""Generates docs/claims.md from the tests: ``python -m tests.raft.claims --write``.
 
-The page has the claims by section, taken from the tests themselves, and the catalogue of bugs with the test
-that finds each. Without ``--write`` the command tells whether the page is current
-(exit status 1 if not).
+The page lists the tested statements of the thesis by section, and the catalogue of bugs with the test that
+catches each. Without ``--write``, the command exits with status 1 if the page is out of date.
 """
 
 import inspect
@@ -28,14 +27,17 @@ class Claim(NamedTuple):
 
     name: str
     where: str
-    """What its docstring cites, such as ``§6.4 step 1``."""
+    """The place that its docstring cites, such as ``§6.4 step 1``."""
     says: str
     parts: tuple[str, ...]
-    """The parts of Raft that it is about; a core without them is not asked."""
+    """The optional features that it needs. It is skipped for a core without them."""
 
     @property
     def section(self) -> tuple[int, ...]:
-        """The first section cited; figure 3.1 stands before those of its chapter, limits behind all."""
+        """The first cited section, as a sort key.
+
+        Figure 3.1 starts its chapter, and uncited limits come last.
+        """
         found = NUMBER.search(self.where)
         if found is not None:
             return tuple(map(int, found[1].split(".")))
@@ -51,13 +53,13 @@ def claims_in(module: ModuleType) -> Iterator[Claim]:
     for name, function in vars(module).items():
         if name.startswith("test_"):
             found = SENTENCE.fullmatch(inspect.getdoc(function) or "")
-            assert found is not None, f"{name} does not say what it claims, and where that is written"
+            assert found is not None, f"the docstring of {name} must start with a citation and a colon"
             says = " ".join(found["says"].split())
             yield Claim(name, found["where"], says, tuple(sorted(parts_needed(module, function))))
 
 
 def parts_needed(module: ModuleType, function: Callable[..., None]) -> set[str]:
-    """Return the names of the parts that a claim is marked with, by itself or by its file."""
+    """Return the features that a test needs, according to its own markers and those of its module."""
     marks: list[Any] = [*getattr(function, "pytestmark", [])]
     whole = getattr(module, "pytestmark", [])
     marks += whole if isinstance(whole, list) else [whole]
@@ -65,41 +67,41 @@ def parts_needed(module: ModuleType, function: Callable[..., None]) -> set[str]:
 
 
 FOUND_BY = {
-    "E1": "test_a_server_votes_once_a_term_first_come_first_served",
-    "E2": "test_no_vote_leaves_before_it_is_durable",
+    "E1": "test_server_votes_once_per_term_first_come_first_served",
+    "E2": "test_vote_is_sent_only_after_fsync",
     "E3": "test_term_and_vote_survive_a_restart",
     "E6": "test_a_vote_goes_only_to_an_up_to_date_log",
     "E7": "test_the_same_candidate_gets_the_same_vote_again",
     "E9": "test_a_learner_is_not_counted_for_commitment",
-    "E10": "test_a_majority_of_votes_makes_a_leader_and_less_does_not",
-    "E11": "test_a_pre_vote_changes_nothing_anywhere",
-    "E12": "test_election_timeouts_are_drawn_from_an_interval_and_differ",
+    "E10": "test_candidate_wins_with_exactly_a_majority",
+    "E11": "test_pre_vote_changes_no_persistent_state",
+    "E12": "test_election_timeouts_are_randomized_within_their_range",
     "L1": "test_an_entry_of_an_older_term_is_not_committed_by_counting",
-    "L2": "test_only_a_real_conflict_cuts_the_log",
-    "L3": "test_a_conflicting_entry_goes_with_all_that_follow_it",
-    "L4": "test_a_follower_refuses_entries_whose_predecessor_it_lacks",
-    "L6": "test_a_follower_commits_no_further_than_it_agrees_with_the_leader",
-    "L7": "test_a_new_leadership_knows_nothing_of_the_others_logs",
-    "L9": "test_no_acknowledgement_leaves_before_the_entries_are_durable",
+    "L2": "test_only_a_conflict_truncates_the_log",
+    "L3": "test_conflicting_entry_is_deleted_with_all_that_follow",
+    "L4": "test_follower_rejects_entries_that_fail_the_consistency_check",
+    "L6": "test_follower_commits_only_up_to_the_last_new_entry",
+    "L7": "test_match_index_is_reset_after_each_election",
+    "L9": "test_acknowledgement_is_sent_only_after_fsync",
     "L10": "test_a_leader_does_not_count_itself_before_its_disk_has_the_entry",
-    "L11": "test_a_match_index_only_grows",
+    "L11": "test_match_index_never_decreases",
     "R1": "test_a_read_waits_for_a_majority_to_confirm_the_leader",
     "R2": "test_a_read_waits_for_the_first_commit_of_the_term",
     "R5": "test_a_pause_ends_a_lease",
-    "R7": "test_who_restarts_gives_no_vote_for_an_election_timeout",
-    "S1": "test_entries_behind_a_matching_snapshot_stay",
+    "R7": "test_restarted_member_grants_no_vote_for_an_election_timeout",
+    "S1": "test_entries_after_a_matching_snapshot_are_kept",
     "S4": "test_a_snapshot_replaces_log_and_state_machine",
     "M1": "test_the_next_change_waits_until_this_one_is_committed",
-    "M2": "test_no_change_before_an_entry_of_the_own_term_is_committed",
-    "M3": "test_a_change_takes_force_as_soon_as_it_is_appended",
-    "M5": "test_a_leader_that_removed_itself_steps_down_once_that_is_committed",
-    "M6": "test_a_removed_server_is_told_that_it_is",
+    "M2": "test_change_is_refused_until_an_entry_of_the_current_term_is_committed",
+    "M3": "test_change_takes_effect_when_it_is_appended",
+    "M5": "test_removed_leader_steps_down_once_its_removal_is_committed",
+    "M6": "test_removed_server_gets_a_removed_notice",
     "M8": "test_a_target_that_lacks_entries_gets_them_first",
 }
-"""Row of the catalogue that lives in the core -> a claim that fails on its override."""
+"""Catalogue id of a bug in the core -> a test that fails on that mutant."""
 
-BUG_SHOWS = "tests/raft/test_random_moments.py: test_a_bug_put_in_shows"
-LEASE_FORGETS = "tests/raft/test_lease_drift.py: test_a_lease_that_forgets_is_seen_at_equal_clocks"
+BUG_SHOWS = "tests/raft/test_random_moments.py: test_check_fails_on_its_mutant"
+LEASE_FORGETS = "tests/raft/test_lease_drift.py: test_lease_bugs_are_detected_without_clock_drift"
 ALSO_FOUND_BY = {
     "R5": LEASE_FORGETS,
     "R7": LEASE_FORGETS,
@@ -107,84 +109,80 @@ ALSO_FOUND_BY = {
     "M6": BUG_SHOWS,
     "M8": BUG_SHOWS,
 }
-"""Rows that few stories and schedules come upon -> a test of another kind that finds them too."""
+"""Bugs that scenarios and schedules rarely trigger -> a test of another kind that also catches them."""
 
-CRASH = (
-    "tests/server/storage/test_crash.py: "
-    "test_a_power_loss_at_any_io_call_loses_nothing_acknowledged_and_invents_nothing"
-)
+CRASH = "tests/server/storage/test_crash.py: test_power_loss_at_any_io_call_recovers_what_was_acknowledged"
 REPLAYED = "tests/server/state/test_snapshot_view.py: test_random_runs_load_as_a_replay_makes_them"
 TRUE_EVENTS = "tests/server/state/watch/test_model.py: test_every_watcher_is_told_the_true_changes_in_order"
 
 ELSEWHERE = [
-    ("E4", "term and vote reach the disk in two steps", CRASH),
+    ("E4", "term and vote are stored by two separate writes", CRASH),
     (
         "R4",
-        "a read overtakes the entries it should see",
+        "a read is served before its index is applied",
         "tests/server/node/test_read_index.py: test_a_read_waits_for_its_index_to_be_applied",
     ),
     (
         "W1",
-        "checksums are not looked at",
-        "tests/server/storage/test_damage.py: "
-        "test_a_flipped_bit_is_refused_below_the_last_save_and_cuts_the_last_save",
+        "checksums are not verified",
+        "tests/server/storage/test_damage.py: test_bit_flip_is_refused_unless_it_is_in_the_last_batch",
     ),
     (
         "W2",
-        "damage inside the log passes for its end",
-        "tests/server/storage/test_damage.py: test_lost_bytes_are_refused_below_the_last_save_and_cut_the_last_save",
+        "corruption inside the WAL is mistaken for its end",
+        "tests/server/storage/test_damage.py: test_zeroed_bytes_are_refused_unless_they_are_in_the_last_batch",
     ),
     (
         "W3",
-        "a save cut short keeps a member from starting",
-        "tests/server/storage/test_damage.py: test_every_way_of_cutting_the_last_save_short_is_a_torn_tail",
+        "a torn tail prevents a member from starting",
+        "tests/server/storage/test_damage.py: test_every_prefix_of_the_last_batch_is_a_torn_tail",
     ),
     ("W4", "the name of a new segment is not made durable", CRASH),
     (
         "W6",
-        "a failed sync is taken for a good one",
+        "a failed fsync is treated as a success",
         "tests/server/storage/test_disk.py: test_after_a_failed_sync_every_call_on_the_file_fails",
     ),
     (
         "S5",
-        "a snapshot forgets which requests were run",
+        "a snapshot omits the deduplication table",
         "tests/server/state/test_snapshot_view.py: test_a_request_that_was_applied_before_the_snapshot_is_a_duplicate_after_it",
     ),
     (
         "S6",
-        "a snapshot forgets leases or the compaction",
+        "a snapshot omits leases or the compact revision",
         "tests/server/state/test_snapshot_view.py: test_what_was_compacted_stays_forbidden_after_a_load",
     ),
     (
         "S7",
-        "the revision starts anew",
+        "the revision is reset after a restore",
         "tests/server/state/test_snapshot_view.py: test_the_next_write_after_a_load_gets_the_next_revision",
     ),
     (
         "S8",
-        "a snapshot's file takes its name too early",
+        "a snapshot file is renamed before it is durable",
         "tests/server/storage/test_snapshot_crash.py: test_a_crash_at_every_call_leaves_only_whole_snapshots",
     ),
     ("S9", "a snapshot mixes two states", REPLAYED),
     ("A1", "the applied index and the data differ on disk", REPLAYED),
     (
         "A2",
-        "applying depends on the member",
+        "applying an entry is not deterministic",
         "tests/server/state/test_machine.py: test_the_same_entries_give_the_same_digest",
     ),
     (
         "A4",
-        "a repeated request runs twice",
+        "a retried request is applied twice",
         "tests/server/state/test_machine.py: test_a_duplicate_has_no_effect_and_no_answer",
     ),
     (
         "A5",
-        "who waits is answered for another's entry",
+        "a client gets the result of another client's entry",
         "tests/server/node/test_node.py: test_what_a_deposed_leader_took_applies_exactly_once",
     ),
     (
         "A6",
-        "a time-out is called a failure",
+        "a timeout is reported as a failure",
         "tests/server/node/test_node.py: test_time_outs_are_unknown_not_failed",
     ),
     (
@@ -204,73 +202,73 @@ ELSEWHERE = [
     ),
     (
         "K5",
-        "compaction takes too much",
+        "compaction removes a version that is still needed",
         "tests/server/state/mvcc/test_compaction.py: "
         "test_the_newest_version_at_or_below_the_revision_is_kept_and_all_above",
     ),
-    ("T1", "events fall between history and the present", TRUE_EVENTS),
+    ("T1", "events are lost when a watcher catches up", TRUE_EVENTS),
     (
         "T2",
-        "events come twice after a new connection",
+        "events are repeated after a reconnect",
         "tests/client/test_cut_streams.py: test_a_stream_that_is_cut_at_any_byte_goes_on_elsewhere",
     ),
     (
         "T4",
-        "a progress note overtakes events",
+        "a progress notification overtakes events",
         "tests/server/service/test_watch.py: test_progress_comes_after_all_that_it_speaks_of",
     ),
     (
         "T5",
-        "a watch of the future sees the past",
+        "a watch from a future revision gets earlier events",
         "tests/server/state/watch/test_watchers.py: test_a_future_start_is_waited_for",
     ),
     (
         "T7",
-        "a watch of what was compacted stays silent",
+        "a watch from a compacted revision gets no error",
         "tests/server/service/test_watch.py: "
         "test_a_compacted_start_is_told_after_the_watch_was_made_and_keeps_its_id",
     ),
     (
         "T8",
-        "a watch shows what is not committed",
+        "a watch delivers uncommitted changes",
         "tests/server/node/test_watch.py: test_a_thousand_watchers_are_told_the_true_events_when_a_leader_is_killed",
     ),
     (
         "Z1",
-        "a new leader ends leases too early",
+        "a new leader expires leases too early",
         "tests/server/node/test_leases.py: test_a_new_leader_gives_all_seconds_again",
     ),
     (
         "Z2",
-        "a deposed leader ends a lease",
+        "a deposed leader revokes a lease",
         "tests/server/node/test_leases.py: test_a_deposed_leader_neither_keeps_alive_nor_revokes",
     ),
     (
         "Z4",
-        "a member ends leases by its own clock",
+        "a follower expires leases by its own clock",
         "tests/server/node/test_leases.py: test_a_lease_ends_with_its_keys_in_one_revision_on_every_member",
     ),
     (
         "Z5",
-        "a lock goes to who has lost its lease",
+        "a lock is granted to a client whose lease has expired",
         "tests/server/service/test_concurrency.py: test_a_lease_that_ends_while_it_waits_has_no_lock",
     ),
     (
         "N2",
-        "one slow peer holds up all",
+        "one slow peer blocks all the others",
         "tests/server/peer/test_transport.py: test_a_blocked_peer_harms_nobody_else_and_takes_bounded_memory",
     ),
 ]
-"""Rows that live elsewhere: what is wrong, and the test that finds it or what must be built first."""
+"""Bugs outside the core: catalogue id, description, and the test that catches it."""
 
 PREFACE = """\
-# What the tests of the core claim
+# Tested properties of the core
 
-This page is made from the tests by `python -m tests.raft.claims --write`. Sections are those of D. Ongaro,
-*Consensus: Bridging Theory and Practice* (2014). A claim with parts is not asked of a core without them.
+`python -m tests.raft.claims --write` generates this page from the tests. Section numbers refer to D. Ongaro,
+*Consensus: Bridging Theory and Practice* (2014). A test that lists parts is skipped for a core without those features.
 
-`python -m tests.raft.matrix` puts each known bug into the core and prints all tests that fail on it.
-`python -m tests.raft.matrix --claims` prints, for each claim, wrong variants of the core that fail it.
+`python -m tests.raft.matrix` injects each known bug into the core and prints the tests that fail.
+`python -m tests.raft.matrix --claims` prints, for each test, the faulty variants of the core that fail it.
 """
 
 
@@ -292,20 +290,20 @@ def sections() -> Iterator[str]:
 
 
 def catalogue() -> Iterator[str]:
-    yield "## Known bugs, put into the core\n"
-    yield "Each is an override of `tests/raft/mutants.py`; the tests named fail on it.\n"
+    yield "## Known bugs in the core\n"
+    yield "Each is a mutant of the core, on which the listed tests fail.\n"
     yield "| bug | what is wrong | test |\n|---|---|---|"
     for name, test in FOUND_BY.items():
         also = f"; {ALSO_FOUND_BY[name]}" if name in ALSO_FOUND_BY else ""
         yield f"| {name} | {' '.join((CATALOGUE[name].__doc__ or '').split())} | `{test}`{also} |"
-    yield "\n## Known bugs that live elsewhere\n"
+    yield "\n## Known bugs outside the core\n"
     yield "| bug | what is wrong | where it is found |\n|---|---|---|"
     for name, what, where in ELSEWHERE:
         yield f"| {name} | {what} | {where} |"
 
 
 def main(arguments: list[str]) -> int:
-    """Write the page, or tell whether it is current."""
+    """Write the page, or report whether it is current."""
     if arguments == ["--write"]:
         PAGE.write_text(page(), encoding="utf-8")
         return 0

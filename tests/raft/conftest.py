@@ -1,4 +1,4 @@
-"""Options of the core's tests: another core, new expected outputs."""
+"""Command-line options for these tests: ``--core`` tests another core, ``--rewrite`` updates scenarios."""
 
 import importlib.util
 from pathlib import Path
@@ -12,48 +12,52 @@ from raftkv.raft.core import Raft
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup("raft")
-    group.addoption("--core", metavar="FILE.py:CLASS", help="ask this class what any core must do")
-    group.addoption("--rewrite", action="store_true", help="write the scenarios' outputs anew")
+    group.addoption(
+        "--core", metavar="FILE.py:CLASS", help="run the tests that apply to any core on this class"
+    )
+    group.addoption("--rewrite", action="store_true", help="overwrite the expected output of the scenarios")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "needs(*parts): a claim about parts that a core may do without")
+    config.addinivalue_line("markers", "needs(*parts): the test needs these optional features of a core")
 
 
 def pytest_report_header(config: pytest.Config) -> list[str]:
-    """Say what is not asked of another core."""
+    """Report which tests do not apply to the core of ``--core``."""
     target = config.getoption("--core", default=None)
     if not target:
         return []
     core = load_core(target)
     lacks = ", ".join(sorted(part.value for part in frozenset(Part) - parts_of(core))) or "none"
     outputs = (
-        "compared" if tells_the_same(core) else "left out: their outputs are those of the reference core"
+        "compared"
+        if has_reference_output(core)
+        else "left out: their outputs are those of the reference core"
     )
     return [f"core: {target}; parts it does without: {lacks}", f"stories: {outputs}"]
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out claims about parts that the core under test does not have, and what is not about it."""
+    """Deselect tests that need a feature that the core lacks, or that do not use the core."""
     target = config.getoption("--core", default=None)
     core: CoreMaker = load_core(target) if target else make_core
-    asked = [item for item in items if is_asked(item, core, other=bool(target))]
+    asked = [item for item in items if applies_to(item, core, other=bool(target))]
     kept = {id(item) for item in asked}
     config.hook.pytest_deselected(items=[item for item in items if id(item) not in kept])
     items[:] = asked
 
 
-def is_asked(item: pytest.Item, core: CoreMaker, *, other: bool) -> bool:
-    """Whether a test is about ``core``; about one that is not the reference core only those that take it."""
+def applies_to(item: pytest.Item, core: CoreMaker, *, other: bool) -> bool:
+    """Return whether a test applies to ``core``. With ``--core``, it must use the ``make`` fixture."""
     needed = {part for mark in item.iter_markers("needs") for part in mark.args}
     fixtures: list[str] = getattr(item, "fixturenames", [])
-    if other and ("make" not in fixtures or ("rewrite" in fixtures and not tells_the_same(core))):
+    if other and ("make" not in fixtures or ("rewrite" in fixtures and not has_reference_output(core))):
         return False
     return needed <= parts_of(core)
 
 
-def tells_the_same(core: CoreMaker) -> bool:
-    """Whether the stories' outputs are to be expected of it: it is a kind of reference core."""
+def has_reference_output(core: CoreMaker) -> bool:
+    """Return whether the scenarios' expected output applies, which is so for subclasses of ``Raft``."""
     return isinstance(core, type) and issubclass(core, Raft)
 
 
@@ -61,9 +65,9 @@ def load_core(target: str) -> CoreMaker:
     """Return the class named ``FILE.py:CLASS``."""
     file, _, name = target.rpartition(":")
     if not file.endswith(".py") or not Path(file).is_file():
-        raise pytest.UsageError(f"--core {target}: give FILE.py:CLASS, with a file that is there")
+        raise pytest.UsageError(f"--core {target}: give FILE.py:CLASS, with a file that exists")
     spec = importlib.util.spec_from_file_location(Path(file).stem, file)
-    assert spec is not None and spec.loader is not None, "a file of Python has a loader"
+    assert spec is not None and spec.loader is not None, "a Python file has a loader"
     module = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)
     core: CoreMaker | None = getattr(module, name, None)
@@ -74,7 +78,7 @@ def load_core(target: str) -> CoreMaker:
 
 @pytest.fixture(scope="session")
 def make(request: pytest.FixtureRequest) -> CoreMaker:
-    """The core under test: the reference one, or that of ``--core``."""
+    """The core under test: raftkv's own, or that of ``--core``."""
     target = request.config.getoption("--core", default=None)
     return load_core(target) if target else make_core
 

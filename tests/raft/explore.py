@@ -1,23 +1,23 @@
-"""Exhaustive exploration of a small group: every order of events, breadth first, symmetry reduced.
+"""A model checker for a small cluster: breadth-first search of all event orders, with symmetry reduction.
 
     python -m tests.raft.explore [--scope deep|whole|wide] [--consequences]
                                  [--core FILE.py:CLASS | --mutant NAME] [--nodes N] [--proposals N]
                                  [--crashes N] [--timeouts N] [--link N] [--states N]
 
-From a fresh cluster, every reachable state within the scope is visited once: an election time-out at any
-member, any message under way delivered (in any order; one that is never delivered is lost), the next
-Write of a member durable, a command proposed to a leader, a crash that loses what is not durable. States
-that differ only in the names of the members count as one. The rules are checked at every step, and the
-first one broken is shown with a shortest way there. The exit status is 1 then.
+Starting from a new cluster, it visits every reachable state within the scope once. The actions are: an
+election timeout at any member, delivery of any message in flight (one never delivered is lost), completion of
+a member's next Write, a proposal at a leader, and a crash that loses what is not durable. States that differ
+only in member ids count as one. Invariants are checked after every step. The first violation is printed with
+a shortest trace, and the exit status is then 1.
 
-The scope bounds time-outs, proposals and crashes of a run, and the messages under way on a link (a full
-link loses the oldest term's, heartbeats first); ``--states`` bounds the visit itself. Beyond that: equal
-messages under way count as one, a message is delivered once, and one that its target can only ignore from
-now on is forgotten. When no crash can come any more, only a leader's Writes take time: that of another
-member could just as well be a message that is late.
+The scope limits the timeouts, proposals and crashes in a run, and the messages in flight per link (a full
+link drops the oldest term first, then heartbeats). ``--states`` limits the search itself. There are further
+reductions: identical messages in flight count as one, a message is delivered at most once, and a message that
+its target will always ignore is dropped. Once no more crashes are allowed, only a leader's Writes take time,
+because a slow Write elsewhere is equivalent to a delayed message.
 
-``--consequences`` leaves out the rules about single members, so that a bug shows by what it does to the
-group.
+``--consequences`` turns off the single-member invariants, so that a bug shows up through its effect on the
+cluster.
 """
 
 import argparse
@@ -39,7 +39,7 @@ from tests.raft.mutants import CATALOGUE, FURTHER
 
 
 class Scope(NamedTuple):
-    """What may happen in a run at most, and how many states are visited."""
+    """The limits on one run, and on the number of states to visit."""
 
     nodes: int = 3
     proposals: int = 2
@@ -54,18 +54,21 @@ SCOPES = {
     "whole": Scope(proposals=1, crashes=0, timeouts=2, link=1),
     "wide": Scope(),
 }
-"""What is explored by default. The first two are explored to their end: three elections, and two with a
-command. The third has all that may happen, and is cut off at a number of states."""
+"""The default scopes.
+
+The first two are explored completely: three elections, and two elections with one command. The third allows
+every action and stops at the state limit.
+"""
 
 
 class State(NamedTuple):
-    """The whole group. Members, messages and committed logs are numbers of tables."""
+    """A state of the cluster. Members, messages and committed logs are indexes into tables."""
 
     members: tuple[int, ...]
     network: tuple[int, ...]
-    leaders: tuple[tuple[int, int], ...]  # (term, member), all that ever were
-    committed: int  # the longest log that anybody ever committed
-    timeouts: int  # how many may still come, as the two below
+    leaders: tuple[tuple[int, int], ...]  # (term, member) of every leader so far
+    committed: int  # the longest log that any member has committed
+    timeouts: int  # remaining budget, like the next two
     proposals: int
     crashes: int
 
@@ -78,14 +81,14 @@ class Action(NamedTuple):
 
 
 class Found(NamedTuple):
-    """A broken rule, and a shortest way to it, a line a step."""
+    """A violated invariant, and a shortest trace with one line per step."""
 
     rule: str
     trace: list[str]
 
 
 class Report(NamedTuple):
-    """What an exploration saw."""
+    """The result of an exploration."""
 
     states: int
     members: int
@@ -96,7 +99,7 @@ class Report(NamedTuple):
     found: Found | None
 
     def __str__(self) -> str:
-        end = "all there are" if self.finished else "bounded by --states"
+        end = "complete" if self.finished else "bounded by --states"
         rate = self.states / max(self.seconds, 1e-9)
         lines = [
             f"{self.states:,} distinct states ({end}), {self.steps:,} steps, depth {self.depth}",
@@ -108,7 +111,7 @@ class Report(NamedTuple):
 
 
 class Explorer:
-    """A breadth-first visit of all states within a scope."""
+    """Breadth-first search of all states within a scope."""
 
     def __init__(self, make: Callable[..., Consensus], scope: Scope, *, local_rules: bool = True) -> None:
         self.scope = scope
@@ -131,10 +134,10 @@ class Explorer:
             self.logs.append(log)
         return number
 
-    # ---------------------------------------------------------------- the visit
+    # ---------------------------------------------------------------- the search
 
     def run(self) -> Report:
-        """Visit states until there are no more, the bound is reached, or a rule is broken."""
+        """Visit states until none are left, the limit is reached, or an invariant is violated."""
         began, steps, depth = perf_counter(), 0, 0
         identity = self.hosts.renamings[0]
         self._seen, self._origins = {self.start: 0}, [(-1, Action(0, 0), identity)]
@@ -161,7 +164,7 @@ class Explorer:
         return Report(len(self._seen), len(self.hosts), steps, depth, not level, seconds, found)
 
     def actions(self, state: State) -> Iterator[Action]:
-        """Yield what may happen next."""
+        """Yield the actions that are possible in ``state``."""
         for message in state.network:
             yield Action(self.hosts.messages[message].target, message)
         for node, member in enumerate(state.members, 1):
@@ -233,7 +236,7 @@ class Explorer:
             kept.difference_update(link[: -self.scope.link])
 
     def _void(self, number: int, members: tuple[int, ...]) -> bool:
-        """Whether a message is of a term that its target's disk is beyond, and without effect there."""
+        """Return whether a message is older than its target's durable term and has no effect there."""
         message = self.hosts.messages[number]
         target = members[message.target - 1]
         if message.term >= self.hosts.views[target].disk_term:
@@ -241,9 +244,9 @@ class Explorer:
         try:
             return self.hosts.step(target, number) == (target, ())
         except AssertionError:
-            return False  # to be met when it is delivered
+            return False  # the error is reported when the message is delivered
 
-    # ---------------------------------------------------------------- rules about the group
+    # ---------------------------------------------------------------- invariants of the cluster
 
     def _leaders(
         self, leaders: tuple[tuple[int, int], ...], committed: int, node: int, member: int
@@ -275,11 +278,11 @@ class Explorer:
             committed = self._log_number(log + grown)
         held = sorted((self._agreement(member, committed) for member in members), reverse=True)
         if (safe := held[majority(members) - 1]) < len(self.logs[committed]):
-            raise RuleBroken(f"§3.6: entry {safe + 1} is committed, and on no majority of the disks")
+            raise RuleBroken(f"§3.6: entry {safe + 1} is committed but not on a majority of disks")
         return committed
 
     def _agreement(self, member: int, committed: int) -> int:
-        """Return up to where a member's disk holds the committed log."""
+        """Return the index up to which a member's disk matches the committed log."""
         known = self._agreements.get((member, committed))
         if known is None:
             disk, known = self.hosts.views[member].disk, 0
@@ -307,7 +310,7 @@ class Explorer:
     # ---------------------------------------------------------------- symmetry
 
     def canonical(self, state: State) -> tuple[State, Renaming]:
-        """Return the one state that stands for all its renamings, and the renaming to it."""
+        """Return the representative of a state's symmetry class, and the renaming that leads to it."""
         orbits = [self.hosts.orbit(member) for member in state.members]
         ordered = sorted(orbits)
         choices = [
@@ -327,10 +330,10 @@ class Explorer:
         leaders = tuple([(term, renaming[node - 1]) for term, node in state.leaders])
         return State(tuple(members), network, leaders, *state[3:])
 
-    # ---------------------------------------------------------------- the way there
+    # ---------------------------------------------------------------- counterexamples
 
     def _show(self, number: int, last: Action) -> Found:
-        """Tell the way to state ``number`` and the action there, with each member's name kept."""
+        """Build the trace to state ``number`` and through the last action, with consistent member names."""
         way: list[tuple[Action, Renaming]] = [(last, self.hosts.renamings[0])]
         while number:
             number, action, renaming = self._origins[number]
@@ -344,7 +347,7 @@ class Explorer:
             except AssertionError as broken:
                 return Found(str(broken), trace)
             names = tuple(names[renaming.index(new)] for new in range(1, len(names) + 1))
-        raise AssertionError("a broken rule does not show again")
+        raise AssertionError("the trace does not reproduce the violation")
 
     def _describe(self, action: Action) -> str:
         node, code = action
@@ -352,10 +355,10 @@ class Explorer:
             case _ if code >= 0:
                 return describe_message(self.hosts.messages[code])
             case _ if code <= PROPOSE:
-                return f"{name(node)} is asked for command {PROPOSE - code}"
+                return f"{name(node)} receives proposal {PROPOSE - code}"
             case _:
                 what = {
-                    TICK: "lets a time-out pass",
+                    TICK: "times out",
                     PERSIST: "writes to its disk",
                     CRASH: "crashes, restarts",
                 }
@@ -369,17 +372,21 @@ def worth(message: Message) -> tuple[Any, ...]:
 
 
 def main(arguments: list[str]) -> int:
-    """Explore as asked; return 1 if a rule is broken."""
+    """Run the exploration, and return 1 if an invariant is violated."""
     parser = argparse.ArgumentParser(
-        prog="python -m tests.raft.explore", description="Explore a small group."
+        prog="python -m tests.raft.explore", description="Model-check a small cluster."
     )
-    parser.add_argument("--scope", choices=list(SCOPES), help="explore this one only; the options change it")
+    parser.add_argument(
+        "--scope", choices=list(SCOPES), help="explore only this scope; other options modify it"
+    )
     for field in Scope._fields:
         parser.add_argument(f"--{field}", type=int, metavar="N", help=f"default {default_of(field)}")
-    parser.add_argument("--consequences", action="store_true", help="leave out rules about one member")
+    parser.add_argument("--consequences", action="store_true", help="skip the single-member invariants")
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--core", metavar="FILE.py:CLASS", help="explore this class")
-    which.add_argument("--mutant", choices=[*CATALOGUE, *FURTHER], help="explore a bug put in")
+    which.add_argument(
+        "--mutant", choices=[*CATALOGUE, *FURTHER], help="explore a core with this injected bug"
+    )
     options = parser.parse_args(arguments)
     make: Callable[..., Consensus] = make_core
     if options.mutant:
@@ -402,5 +409,5 @@ def default_of(field: str) -> str:
 
 
 if __name__ == "__main__":
-    gc.disable()  # everything made is kept: to look through it again and again takes half the time
+    gc.disable()  # nothing becomes garbage, and collections would take half of the time
     sys.exit(main(sys.argv[1:]))

@@ -1,12 +1,12 @@
-"""Single members for the exhaustive exploration: every state and every step of one member, known once.
+"""Memoized states and transitions of single members, for the model checker.
 
-A member's step depends on its own state and on its input alone. So its states are numbered and its steps
-kept in a table: the core runs once for each pair of (state, input), however many states of the whole
-group contain it. The rules about one member are checked there, once a step.
+A member's step depends only on its own state and its input. Its states are therefore numbered and its
+transitions cached: the core runs once per (state, input), however many cluster states contain that pair. The
+single-member invariants are checked at that point.
 
-A state whose members are renamed is found by the way it was reached: the renamed state follows from the
-renamed parent by the renamed input. That the core treats all members alike is checked on the way, and
-nothing about the core's inside is needed. Reads are out of scope, so their rounds are cleared.
+A state with renamed members is computed by replaying its history with renamed inputs. This needs no knowledge
+of the core's internals, and also checks that the core treats all members alike. Reads are out of scope, so
+heartbeat rounds are cleared.
 """
 
 from collections import deque
@@ -34,20 +34,20 @@ from raftkv.raft.types import NO_NODE
 from raftkv.trace import discard
 
 CHANCE = Random(0)
-"""Drawn from but without effect: with an election time-out of one tick there is nothing to choose."""
+"""Has no effect: with an election timeout of one tick, only one value can be chosen."""
 
 
 Code = int
-"""An input: the number of a message from 0 on, or one of those below, or -PROPOSE and less for a command."""
+"""An input: a message's number (0 or more), one of the constants below, or ``PROPOSE - n``."""
 
 TICK: Final = -1
-"""An election time-out passes; a leader sends heartbeats and looks for its quorum."""
+"""An election timeout elapses. A leader sends heartbeats and runs CheckQuorum."""
 
 PERSIST: Final = -2
-"""The oldest Write under way is durable now."""
+"""The oldest Write in flight becomes durable."""
 
 CRASH: Final = -3
-"""The member loses what is not durable, and starts again."""
+"""The member crashes and restarts from its durable state."""
 
 PROPOSE: Final = -10
 """Command 0; command ``n`` is ``PROPOSE - n``."""
@@ -57,11 +57,11 @@ Renaming = tuple[int, ...]
 
 
 class RuleBroken(AssertionError):
-    """A state or a step that Raft forbids."""
+    """An invariant is violated."""
 
 
 class Host(NamedTuple):
-    """One member: its core, its disk, the Writes under way. A value: never changed, only copied."""
+    """One member: its core, its disk and its Writes in flight. It is copied, never modified."""
 
     node_id: int
     core: Consensus
@@ -71,7 +71,7 @@ class Host(NamedTuple):
 
 
 class View(NamedTuple):
-    """What the rules about the whole group look at."""
+    """The part of a member's state that the cluster invariants need."""
 
     leads: int  # the term it leads, 0 for none
     term: int
@@ -83,7 +83,7 @@ class View(NamedTuple):
 
 
 class Hosts:
-    """All states of single members met so far, by number, and the steps between them."""
+    """A table of all single-member states seen so far, and of the transitions between them."""
 
     def __init__(self, make: Callable[..., Consensus], size: int, *, local_rules: bool = True) -> None:
         self.make = make
@@ -94,7 +94,7 @@ class Hosts:
         self._hosts: list[Host] = []
         self._origin: list[tuple[int, Code]] = []  # (parent, input); a start has the parent -1
         self._host_numbers: dict[Any, int] = {}
-        # With the type: tuples of two types are equal when their fields are.
+        # The key includes the type, because named tuples of different types can compare equal.
         self._message_numbers: dict[tuple[type, Message], int] = {}
         self._steps: list[dict[Code, tuple[int, tuple[int, ...]]]] = []
         self._renamed: list[dict[Renaming, int]] = []
@@ -114,7 +114,7 @@ class Hosts:
     # ---------------------------------------------------------------- steps
 
     def step(self, number: int, code: Code) -> tuple[int, tuple[int, ...]]:
-        """Return the state after an input, and the messages that left; raises RuleBroken."""
+        """Return the state after an input, and the messages sent. Raises RuleBroken."""
         known = self._steps[number].get(code)
         if known is None:
             before = self._hosts[number]
@@ -131,7 +131,7 @@ class Hosts:
         core: Consensus = clone(host.core, {})
         if code == PERSIST:
             return persist(host._replace(core=core))
-        with suppress(ProposalDropped):  # refused, and nothing happened: the same state again
+        with suppress(ProposalDropped):  # a refused proposal leaves the state unchanged
             if code >= 0:
                 core.step(self.messages[code])
             elif code == TICK:
@@ -217,13 +217,13 @@ class Hosts:
 
 
 def stored(disk: tuple[Entry, ...], write: Write) -> tuple[Entry, ...]:
-    """Return what the disk holds after a Write."""
+    """Return the entries on disk after a Write."""
     kept = disk[: write.truncate_from - 1] if write.truncate_from else disk
     return kept + write.entries
 
 
 def persist(host: Host) -> tuple[Host, list[Message]]:
-    """Let the oldest Write become durable; return the host and what left."""
+    """Make the oldest Write durable. Return the host and the messages sent."""
     done, *pending = host.pending
     host.core.persisted(done.number)
     hard_state = done.hard_state or host.hard_state
@@ -232,7 +232,7 @@ def persist(host: Host) -> tuple[Host, list[Message]]:
 
 
 def drain(host: Host, after: Sequence[Message] = ()) -> tuple[Host, list[Message]]:
-    """Carry out all effects as a host must; return the host and what left."""
+    """Process every Ready as a host must. Return the host and the messages sent."""
     core, pending, sent = host.core, list(host.pending), list(after)
     while (ready := core.ready()) is not None:
         sent += ready.messages
@@ -251,7 +251,7 @@ def without_round(message: Message) -> Message:
 
 
 def forget_history(core: Raft, *, writing: bool) -> None:
-    """Clear what only counts what has been: rounds of reads, the lease, and idle Write numbers."""
+    """Reset counters that would make equivalent states differ: read rounds, the lease and Write numbers."""
     core.reads.round = 0
     core.lease = LeaderLease(core.election_ticks)
     for progress in core.progress.values():
@@ -261,7 +261,7 @@ def forget_history(core: Raft, *, writing: bool) -> None:
 
 
 def view(host: Host) -> View:
-    """Return what the rules look at."""
+    """Return the ``View`` of a member."""
     status = host.core.status()
     log = tuple(status.log.slice(1, status.log.last_index))
     leads = status.term if status.role is Role.LEADER else 0
@@ -276,11 +276,11 @@ def view(host: Host) -> View:
     )
 
 
-# -------------------------------------------------------------------- rules about one member
+# -------------------------------------------------------------------- single-member invariants
 
 
 def check_step(before: Host, after: Host, sent: Sequence[Message], *, restarted: bool) -> None:
-    """Raise RuleBroken if a step of one member is none of Raft's."""
+    """Raise RuleBroken if one member's step violates an invariant."""
     for message in sent:
         check_promise(after, message)
     if restarted:
@@ -297,7 +297,7 @@ def check_step(before: Host, after: Host, sent: Sequence[Message], *, restarted:
 
 
 def check_leader(old: View, new: View, name: str) -> None:
-    """Raise RuleBroken if a leader that stays one changes its log, or commits what it must not."""
+    """Raise RuleBroken if a leader rewrites its log or directly commits an older term's entry."""
     if new.log[: len(old.log)] != old.log:
         raise RuleBroken(f"§3.5: {name} changed its log while it led")
     if new.commit > old.commit and (term := new.log[new.commit - 1].term) != new.term:
@@ -325,7 +325,7 @@ _VALUES = (int, bytes, str, float, type(None), Enum, Random, type, FunctionType,
 
 
 def clone(value: Any, memo: dict[int, Any]) -> Any:
-    """Return a copy of a core that shares nothing that changes; about ten times as fast as deepcopy."""
+    """Return a copy of a core that shares no mutable state. About ten times as fast as deepcopy."""
     if isinstance(value, _VALUES):
         return value
     kind = type(value)
@@ -334,7 +334,7 @@ def clone(value: Any, memo: dict[int, Any]) -> Any:
     if kind is dict:
         return {key: clone(item, memo) for key, item in value.items()}
     if isinstance(value, tuple):
-        return value  # messages, entries, statuses: values all the way down
+        return value  # messages, entries and statuses are deeply immutable
     if kind is MethodType:
         return MethodType(value.__func__, clone(value.__self__, memo))
     if id(value) in memo:
@@ -346,7 +346,7 @@ def clone(value: Any, memo: dict[int, Any]) -> Any:
 
 
 def freeze(value: Any) -> Any:
-    """Return a hashable value that tells two states of a core apart."""
+    """Return a hashable value that identifies a core's state."""
     kind = type(value)
     if kind is list or kind is deque:
         return tuple([freeze(item) for item in value])
@@ -360,7 +360,7 @@ def freeze(value: Any) -> Any:
 
 
 def attributes(value: Any) -> Iterator[tuple[str, Any]]:
-    """Yield (name, value) of an object's attributes, whichever way it holds them."""
+    """Yield (name, value) for an object's attributes, from slots and ``__dict__``."""
     for kind in type(value).__mro__:
         for name in getattr(kind, "__slots__", ()):
             yield name, getattr(value, name)

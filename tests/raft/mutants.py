@@ -232,8 +232,8 @@ class SameRound(Raft):
 
     def read_index(self, context: int) -> None:
         super().read_index(context)
-        if self.role is Role.LEADER and self.reads._under_way:
-            self.reads._under_way += self.reads.waiting
+        if self.role is Role.LEADER and self.reads._in_flight:
+            self.reads._in_flight += self.reads.waiting
             self.reads.waiting = []
 
 

@@ -1,10 +1,10 @@
-"""Wrong variants of the core's rules, one rule each, so that every claim of the thesis is seen to fail.
+"""Model-written faulty variants of the core, which show that every test in ``test_paper*.py`` can fail.
 
-Each rule of ``raftkv.raft.core.Raft`` is made wrong in the small ways that a rule can be: it does nothing,
-always says yes, always says no, forgets one of its effects, is off by one. ``python -m tests.raft.matrix
---claims`` prints which of them fail which claim; a claim that none of them fails claims nothing.
+Each variant breaks one method of ``Raft`` in a small way: it does nothing, always returns true or false,
+omits one effect, or is off by one. ``python -m tests.raft.matrix --claims`` prints which variants fail which
+test. A test that none of them fails proves nothing.
 
-The bugs with a history are in ``tests.raft.mutants``; what is there is not repeated here.
+Bugs known from real implementations are in the mutant catalogue, and are not repeated here.
 """
 
 from collections.abc import Sequence
@@ -57,7 +57,7 @@ class StartsAsPreCandidate(Raft):
 
 
 class ForgetsVoteAtStart(Raft):
-    """The vote on disk is not read."""
+    """Ignores votedFor on disk at startup."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
@@ -65,7 +65,7 @@ class ForgetsVoteAtStart(Raft):
 
 
 class AppliesFromTheCommitIndex(Raft):
-    """What was committed before the restart is not applied again."""
+    """Does not reapply committed entries after a restart."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
@@ -73,7 +73,7 @@ class AppliesFromTheCommitIndex(Raft):
 
 
 class CommitsItsLogAtStart(Raft):
-    """All that the log holds at the start is taken for committed."""
+    """Treats the whole log as committed at startup."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
@@ -81,7 +81,7 @@ class CommitsItsLogAtStart(Raft):
 
 
 class AnswersBringNoTerm(Raft):
-    """The higher term of an answer is not noticed."""
+    """Ignores a higher term in a reply."""
 
     def on_higher_term(self, message: Message) -> bool:
         answers = AppendEntriesReply | HeartbeatReply | RequestVoteReply
@@ -89,7 +89,7 @@ class AnswersBringNoTerm(Raft):
 
 
 class KeepsVoteInNewTerm(Raft):
-    """The vote of the last term is that of the new one."""
+    """Keeps votedFor when the term changes."""
 
     def become_follower(self, term: int, leader: int) -> None:
         vote = self.voted_for
@@ -98,7 +98,7 @@ class KeepsVoteInNewTerm(Raft):
 
 
 class AnyTermPutsOff(Raft):
-    """Whoever brings a higher term puts off the own election."""
+    """Resets the election timer on any higher term."""
 
     def become_follower(self, term: int, leader: int) -> None:
         super().become_follower(term, leader)
@@ -106,7 +106,7 @@ class AnyTermPutsOff(Raft):
 
 
 class DeposedStandsAtOnce(Raft):
-    """A deposed leader goes on with the timer it had."""
+    """Does not reset the election timer when it steps down."""
 
     def become_follower(self, term: int, leader: int) -> None:
         elapsed = self._election_elapsed
@@ -115,14 +115,14 @@ class DeposedStandsAtOnce(Raft):
 
 
 class SilentToOldTerms(Raft):
-    """Who is behind is not told."""
+    """Does not reply to requests with a stale term."""
 
     def on_lower_term(self, message: Message) -> bool:
         return isinstance(message, ForwardProposals | ReadIndex | RemovedNotice)
 
 
 class TakesOldRequests(Raft):
-    """A request of an older term is served."""
+    """Accepts requests with a stale term."""
 
     def on_lower_term(self, message: Message) -> bool:
         leads = isinstance(message, AppendEntries | Heartbeat | InstallSnapshot | RequestVote)
@@ -130,7 +130,7 @@ class TakesOldRequests(Raft):
 
 
 class ObeysOldLeaders(Raft):
-    """A TimeoutNow of an older term is obeyed."""
+    """Obeys a TimeoutNow with a stale term."""
 
     def on_lower_term(self, message: Message) -> bool:
         return isinstance(message, TimeoutNow) or super().on_lower_term(message)
@@ -144,7 +144,7 @@ class DropsWhatIsTrueInAnyTerm(Raft):
 
 
 class StrangersUnheard(Raft):
-    """Who is not in the own configuration is not listened to."""
+    """Ignores members outside its own configuration."""
 
     def step(self, message: Message) -> None:
         if message.source in self.configuration.members:
@@ -152,7 +152,7 @@ class StrangersUnheard(Raft):
 
 
 class HearingDoesNotPutOff(Raft):
-    """A follower's timer runs on while it hears its leader."""
+    """Does not reset the election timer on a message from the leader."""
 
     def follow(self, leader: int) -> None:
         elapsed = self._election_elapsed
@@ -160,8 +160,8 @@ class HearingDoesNotPutOff(Raft):
         self._election_elapsed = elapsed
 
 
-class Impatient(Raft):
-    """The election time-out is half as long as it should be."""
+class ShortTimeout(Raft):
+    """Uses a quarter of the election timeout."""
 
     def reset_election_timer(self) -> None:
         super().reset_election_timer()
@@ -169,7 +169,7 @@ class Impatient(Raft):
 
 
 class DrawsOnce(Raft):
-    """The election time-out is drawn once and kept."""
+    """Chooses the random election timeout only once."""
 
     def reset_election_timer(self) -> None:
         drawn = self.__dict__.get("_election_timeout", 0)
@@ -178,7 +178,7 @@ class DrawsOnce(Raft):
 
 
 class TransferIsNoException(Raft):
-    """Who hears a leader does not vote for whom it wants."""
+    """Applies leader stickiness even during a leadership transfer."""
 
     def on_higher_term(self, message: Message) -> bool:
         if isinstance(message, RequestVote):
@@ -190,14 +190,14 @@ class TransferIsNoException(Raft):
 
 
 class EverybodyStands(Raft):
-    """Who is no voter stands too."""
+    """Campaigns even as a non-voter."""
 
     def may_campaign(self) -> bool:
         return True
 
 
 class NobodyIsEnough(Raft):
-    """Who knows of no other voter leads."""
+    """Becomes leader whenever it knows no other voter."""
 
     def on_election_timeout(self) -> None:
         super().on_election_timeout()
@@ -206,7 +206,7 @@ class NobodyIsEnough(Raft):
 
 
 class StandsOnce(Raft):
-    """A candidate without an outcome waits for ever."""
+    """Never retries an election after a split vote."""
 
     def on_election_timeout(self) -> None:
         self.reset_election_timer()
@@ -215,22 +215,22 @@ class StandsOnce(Raft):
 
 
 class LearnerHoldsOn(Raft):
-    """Who may not stand goes on believing in its leader."""
+    """Keeps its leader after a timeout if it may not campaign."""
 
     def on_election_timeout(self) -> None:
         if self.may_campaign():
             super().on_election_timeout()
 
 
-class NobodyStandsIn(Raft):
-    """A learner never stands, though nobody else can win."""
+class LearnerNeverCampaigns(Raft):
+    """Never campaigns as a learner, even if no voter can win."""
 
     def campaign_as_learner(self, message: RequestPreVote) -> None:
         pass
 
 
 class StandsUnasked(Raft):
-    """A pre-candidate that nobody answers begins a term all the same."""
+    """Starts a real election when its PreVote gets no replies."""
 
     def on_election_timeout(self) -> None:
         if self.role is Role.PRE_CANDIDATE:
@@ -240,8 +240,8 @@ class StandsUnasked(Raft):
             super().on_election_timeout()
 
 
-class KeepsWillingness(Raft):
-    """The votes of the last election count in the next."""
+class KeepsOldVotes(Raft):
+    """Counts the votes of the previous election in the next one."""
 
     def pre_vote(self) -> None:
         votes = self._votes
@@ -258,14 +258,14 @@ class VotesForNobody(Raft):
 
 
 class WantsNoTransfer(Raft):
-    """The target of a transfer does not say that its leader wants it."""
+    """Does not set the transfer flag in its RequestVote."""
 
     def campaign(self, *, transfer: bool = False) -> None:
         super().campaign()
 
 
 class OneVoteIsEnough(Raft):
-    """A candidate wins with any vote but its own."""
+    """Wins with a single vote from another member."""
 
     def _count_vote(self, voter: int, *, granted: bool) -> None:
         if granted and voter != self.node_id:
@@ -283,7 +283,7 @@ class UnanimousVotes(Raft):
 
 
 class NeverLoses(Raft):
-    """Refusals are not counted."""
+    """Does not count rejected votes."""
 
     def _count_vote(self, voter: int, *, granted: bool) -> None:
         if granted:
@@ -291,7 +291,7 @@ class NeverLoses(Raft):
 
 
 class OwnVoteDoesNotCount(Raft):
-    """A candidate leaves itself out."""
+    """Does not count its own vote."""
 
     def _count_vote(self, voter: int, *, granted: bool) -> None:
         if voter != self.node_id:
@@ -299,22 +299,22 @@ class OwnVoteDoesNotCount(Raft):
 
 
 class CountsAnswersNotVoters(Raft):
-    """A vote that comes twice counts twice."""
+    """Counts a duplicated vote twice."""
 
     def on_vote_reply(self, message: RequestVoteReply) -> None:
         missing = [voter for voter in self.configuration.voters if voter not in self._votes]
         super().on_vote_reply(message._replace(source=missing[0] if missing else message.source))
 
 
-class AnyWillingness(Raft):
-    """A willingness for another term counts."""
+class CountsStalePreVotes(Raft):
+    """Counts a pre-vote that was granted for another term."""
 
     def on_pre_vote_reply(self, message: PreVoteReply) -> None:
         super().on_pre_vote_reply(message._replace(term=self.current_term + 1))
 
 
 class AnyPreVote(Raft):
-    """A pre-vote is granted without a look at the log or the term."""
+    """Grants a pre-vote without checking the log or the term."""
 
     def on_request_pre_vote(self, message: RequestPreVote) -> None:
         granted = not self.hears_leader()
@@ -323,7 +323,7 @@ class AnyPreVote(Raft):
 
 
 class PreVoteBinds(Raft):
-    """A pre-vote uses up the vote."""
+    """Sets votedFor on a pre-vote."""
 
     def on_request_pre_vote(self, message: RequestPreVote) -> None:
         super().on_request_pre_vote(message)
@@ -338,35 +338,35 @@ class NoPreVotes(Raft):
 
 
 class NoSecondAnswer(Raft):
-    """Who voted does not say so again."""
+    """Rejects a repeated RequestVote from the candidate that it voted for."""
 
     def grant_vote(self, message: RequestVote) -> bool:
         return self.voted_for == NO_NODE and super().grant_vote(message)
 
 
 class TransfereeAlwaysWins(Raft):
-    """Whom the leader wants gets the vote, whatever its log."""
+    """Votes for the target of a transfer regardless of its log."""
 
     def grant_vote(self, message: RequestVote) -> bool:
         return message.transfer or super().grant_vote(message)
 
 
 class LearnersRefuse(Raft):
-    """A learner votes for nobody."""
+    """Never votes as a learner."""
 
     def grant_vote(self, message: RequestVote) -> bool:
         return self.node_id in self.configuration.voters and super().grant_vote(message)
 
 
 class NeverVotes(Raft):
-    """Nobody gets a vote."""
+    """Never grants a vote."""
 
     def grant_vote(self, message: RequestVote) -> bool:
         return False
 
 
 class VotingDoesNotPutOff(Raft):
-    """Who granted a vote stands as early as if it had not."""
+    """Does not reset the election timer when it grants a vote."""
 
     def on_request_vote(self, message: RequestVote) -> None:
         elapsed = self._election_elapsed
@@ -375,32 +375,32 @@ class VotingDoesNotPutOff(Raft):
 
 
 class AnyLogWins(Raft):
-    """Every log is up to date enough."""
+    """Omits the election restriction."""
 
     def log_is_up_to_date(self, last_log_index: int, last_log_term: int) -> bool:
         return True
 
 
 class EmptyLogIsOldest(Raft):
-    """A log behind a snapshot counts as empty."""
+    """Treats a fully compacted log as empty when it compares logs."""
 
     def log_is_up_to_date(self, last_log_index: int, last_log_term: int) -> bool:
         empty = self.log.first_index > self.log.last_index
         return empty or super().log_is_up_to_date(last_log_index, last_log_term)
 
 
-# ---------------------------------------------------------------- a leader's beginning and end
+# ---------------------------------------------------------------- becoming leader and stepping down
 
 
 class TracksVotersOnly(Raft):
-    """A new member that is no voter is not sent anything."""
+    """Does not replicate to a new learner."""
 
     def update_progress(self, before: Configuration, after: Configuration) -> None:
         super().update_progress(before, after._replace(learners=before.learners))
 
 
 class BeginsAtTheStart(Raft):
-    """A new leader takes the others' logs for empty."""
+    """Initializes nextIndex to the start of the log."""
 
     def become_leader(self) -> None:
         super().become_leader()
@@ -409,7 +409,7 @@ class BeginsAtTheStart(Raft):
 
 
 class SendsAheadAtOnce(Raft):
-    """A new leader takes the others' logs for equal to its own."""
+    """Pipelines to followers without probing them first."""
 
     def become_leader(self) -> None:
         super().become_leader()
@@ -418,14 +418,14 @@ class SendsAheadAtOnce(Raft):
 
 
 class EmptyEntryIsACommand(Raft):
-    """The entry that a leader begins with looks like a command."""
+    """Appends its no-op entry as a command."""
 
     def _append(self, kind: EntryKind, data: bytes) -> None:
         super()._append(EntryKind.COMMAND if kind is EntryKind.NOOP else kind, data)
 
 
 class ElectionTimeCounts(Raft):
-    """A new leader must have a majority before its time as a candidate is over."""
+    """Does not restart the CheckQuorum timer when it is elected."""
 
     def become_leader(self) -> None:
         elapsed = self._election_elapsed
@@ -434,7 +434,7 @@ class ElectionTimeCounts(Raft):
 
 
 class OldBytesCount(Raft):
-    """What was uncommitted in an earlier leadership counts in the next."""
+    """Carries uncommitted bytes over from an earlier term."""
 
     def become_leader(self) -> None:
         waiting = self._uncommitted_bytes
@@ -443,7 +443,7 @@ class OldBytesCount(Raft):
 
 
 class DoesNotHearItself(Raft):
-    """A leader that counts whom it reaches leaves itself out."""
+    """Does not count itself in CheckQuorum."""
 
     def check_quorum(self) -> None:
         active = [peer for peer, progress in self.progress.items() if progress.recently_active]
@@ -453,8 +453,8 @@ class DoesNotHearItself(Raft):
             self.become_follower(self.current_term, NO_NODE)
 
 
-class WhoAsksIsReached(Raft):
-    """Any message of a peer counts as an answer."""
+class RequestsCountAsReplies(Raft):
+    """Counts any message from a peer in CheckQuorum, not only replies."""
 
     def step(self, message: Message) -> None:
         super().step(message)
@@ -463,7 +463,7 @@ class WhoAsksIsReached(Raft):
 
 
 class LearnersKeepTheLeader(Raft):
-    """A learner that answers keeps a leader in office."""
+    """Counts learners in CheckQuorum."""
 
     def check_quorum(self) -> None:
         for member in self.configuration.learners:
@@ -476,7 +476,7 @@ class LearnersKeepTheLeader(Raft):
 
 
 class SilentWithoutALeader(Raft):
-    """Without a leader, commands and reads vanish."""
+    """Silently drops proposals and reads when there is no leader."""
 
     def propose(self, data: bytes) -> None:
         if self.leader != NO_NODE:
@@ -495,7 +495,7 @@ class AppendsWithoutLeading(Raft):
 
 
 class NoBound(Raft):
-    """What is uncommitted grows without end."""
+    """Does not limit uncommitted bytes."""
 
     def propose(self, data: bytes) -> None:
         waiting, self._uncommitted_bytes = self._uncommitted_bytes, 0
@@ -504,7 +504,7 @@ class NoBound(Raft):
 
 
 class BoundForEver(Raft):
-    """What was committed goes on counting."""
+    """Keeps counting committed entries as uncommitted bytes."""
 
     def advance_commit(self) -> None:
         waiting = self._uncommitted_bytes
@@ -513,7 +513,7 @@ class BoundForEver(Raft):
 
 
 class EarlierEntriesMakeRoom(Raft):
-    """The commit of an earlier leader's entries makes room that was never taken."""
+    """Lets the count of uncommitted bytes go negative when inherited entries commit."""
 
     def advance_commit(self) -> None:
         waiting, before = self._uncommitted_bytes, self.commit_index
@@ -524,14 +524,14 @@ class EarlierEntriesMakeRoom(Raft):
 
 
 class DropsForwarded(Raft):
-    """A leader takes no commands of others."""
+    """Drops forwarded proposals."""
 
     def on_forward_proposals(self, message: ForwardProposals) -> None:
         pass
 
 
 class ForwardsOn(Raft):
-    """Who does not lead passes forwarded commands on."""
+    """Forwards proposals again when it is not the leader."""
 
     def on_forward_proposals(self, message: ForwardProposals) -> None:
         for data in message.commands:
@@ -539,7 +539,7 @@ class ForwardsOn(Raft):
 
 
 class KeepsForTheNextLeader(Raft):
-    """What waits to be forwarded goes to whoever leads later."""
+    """Keeps queued proposals for the next leader."""
 
     def _gather(self) -> None:
         if self.leader != NO_NODE or self.role is Role.LEADER:
@@ -550,14 +550,14 @@ class KeepsForTheNextLeader(Raft):
 
 
 class NoEntries(Raft):
-    """The others get no entries."""
+    """Never replicates entries."""
 
     def replicate(self, peer: int, progress: Progress) -> None:
         pass
 
 
 class KeepsTheCommitToItself(Raft):
-    """The others are not told when something is committed."""
+    """Does not announce a new commit index."""
 
     def replicate(self, peer: int, progress: Progress) -> None:
         progress.commit_sent = self.commit_index
@@ -565,7 +565,7 @@ class KeepsTheCommitToItself(Raft):
 
 
 class OneAtATime(Raft):
-    """A peer gets the next entries only when it acknowledged the last."""
+    """Does not pipeline."""
 
     def replicate(self, peer: int, progress: Progress) -> None:
         if not progress.in_flight:
@@ -573,7 +573,7 @@ class OneAtATime(Raft):
 
 
 class NoWindow(Raft):
-    """There is no bound for what is under way."""
+    """Does not limit the AppendEntries in flight."""
 
     def replicate(self, peer: int, progress: Progress) -> None:
         progress.in_flight.clear()
@@ -581,7 +581,7 @@ class NoWindow(Raft):
 
 
 class SnapshotForAll(Raft):
-    """Who is not known to have anything gets the snapshot."""
+    """Sends the snapshot to peers that the log could serve."""
 
     def replicate(self, peer: int, progress: Progress) -> None:
         behind = self.snapshot is not None and progress.match_index < self.snapshot.index
@@ -602,14 +602,14 @@ class OneEntryAMessage(Raft):
 
 
 class ForgetsWhatFollows(Raft):
-    """A follower takes the first entry of a message only."""
+    """Appends only the first entry of an AppendEntries."""
 
     def on_append_entries(self, message: AppendEntries) -> None:
         super().on_append_entries(message._replace(entries=message.entries[:1]))
 
 
 class AnswersOnlyNews(Raft):
-    """A message that brings nothing new is not answered."""
+    """Does not reply to a duplicate AppendEntries."""
 
     def on_append_entries(self, message: AppendEntries) -> None:
         last = message.prev_index + len(message.entries)
@@ -618,7 +618,7 @@ class AnswersOnlyNews(Raft):
 
 
 class RefusesBehindSnapshot(Raft):
-    """What is from before the snapshot is refused."""
+    """Rejects an AppendEntries that starts inside its snapshot."""
 
     def on_append_entries(self, message: AppendEntries) -> None:
         if message.prev_index < self.log.first_index - 1:
@@ -628,21 +628,21 @@ class RefusesBehindSnapshot(Raft):
 
 
 class TakesAnyPredecessor(Raft):
-    """Entries are taken wherever they begin."""
+    """Omits the consistency check."""
 
     def check_previous(self, prev_index: int, prev_term: int) -> bool:
         return True
 
 
 class LosesTheBase(Raft):
-    """The entry that a snapshot ends at is not known any more."""
+    """Fails the consistency check at the snapshot's last index."""
 
     def check_previous(self, prev_index: int, prev_term: int) -> bool:
         return prev_index >= min(self.log.first_index, 2) and super().check_previous(prev_index, prev_term)
 
 
 class NeverTruncates(Raft):
-    """A conflicting suffix stays, and what comes is dropped."""
+    """Keeps a conflicting suffix and drops the new entries."""
 
     def merge_entries(self, entries: Any) -> None:
         if not entries or self.log.term(entries[0].index) is None:
@@ -650,7 +650,7 @@ class NeverTruncates(Raft):
 
 
 class RewritesWhatItHas(Raft):
-    """Entries that are in the log already are cut off and written again."""
+    """Truncates and rewrites entries that it already has."""
 
     def merge_entries(self, entries: Sequence[Entry]) -> None:
         new = [entry for entry in entries if entry.index > self.commit_index]
@@ -660,7 +660,7 @@ class RewritesWhatItHas(Raft):
 
 
 class ConfigurationsUnread(Raft):
-    """A follower does not look for configurations in what it appends."""
+    """Ignores configuration entries as a follower."""
 
     def merge_entries(self, entries: Any) -> None:
         history = self.configurations._history[:]
@@ -669,7 +669,7 @@ class ConfigurationsUnread(Raft):
 
 
 class KeepsAcknowledgements(Raft):
-    """An acknowledgement that waits survives its entries."""
+    """Sends a queued acknowledgement of entries that were truncated."""
 
     def truncate_from(self, index: int) -> None:
         waiting = self._after
@@ -678,28 +678,28 @@ class KeepsAcknowledgements(Raft):
 
 
 class CommitGoesBack(Raft):
-    """An old message takes the commit index back."""
+    """Lets a delayed message lower commitIndex."""
 
     def follow_commit(self, leader_commit: int, last_new: int) -> None:
         self.commit_index = min(leader_commit, last_new)
 
 
 class NeverCommits(Raft):
-    """A follower does not hear what is committed."""
+    """Ignores leaderCommit."""
 
     def follow_commit(self, leader_commit: int, last_new: int) -> None:
         pass
 
 
 class BacksUpTooFar(Raft):
-    """A refused leader goes one entry further back than it must."""
+    """Moves nextIndex back one entry too far after a rejection."""
 
     def backup_next_index(self, message: AppendEntriesReply) -> int:
         return max(1, super().backup_next_index(message) - 1)
 
 
 class BelievesAnyRefusal(Raft):
-    """A refusal counts, whatever it is about."""
+    """Acts on stale rejections."""
 
     def on_append_reply(self, message: AppendEntriesReply) -> None:
         progress = self.progress.get(message.source)
@@ -710,7 +710,7 @@ class BelievesAnyRefusal(Raft):
 
 
 class CountsAcknowledgementsNotVoters(Raft):
-    """An acknowledgement that comes twice counts twice."""
+    """Counts a duplicated acknowledgement twice."""
 
     def on_append_reply(self, message: AppendEntriesReply) -> None:
         counted: list[int] = self.__dict__.setdefault("counted", [])
@@ -721,14 +721,14 @@ class CountsAcknowledgementsNotVoters(Raft):
 
 
 class IgnoresHints(Raft):
-    """What the transport says is not listened to."""
+    """Ignores transport hints."""
 
     def report(self, peer: int, event: PeerEvent) -> None:
         pass
 
 
 class EveryHintProbes(Raft):
-    """A peer out of reach is probed as often as that is said."""
+    """Sends a probe on every transport hint."""
 
     def report(self, peer: int, event: PeerEvent) -> None:
         super().report(peer, event)
@@ -737,7 +737,7 @@ class EveryHintProbes(Raft):
 
 
 class FailedSnapshotsAtOnce(Raft):
-    """A snapshot whose transfer failed is sent again at once."""
+    """Retries a failed snapshot immediately."""
 
     def report(self, peer: int, event: PeerEvent) -> None:
         super().report(peer, event)
@@ -746,7 +746,7 @@ class FailedSnapshotsAtOnce(Raft):
 
 
 class FailuresPostpone(Raft):
-    """Each report of a failed transfer puts off the next one."""
+    """Postpones the retry of a snapshot on every failure report."""
 
     def report(self, peer: int, event: PeerEvent) -> None:
         super().report(peer, event)
@@ -755,7 +755,7 @@ class FailuresPostpone(Raft):
 
 
 class BrokenLinksLoseSnapshots(Raft):
-    """A peer out of reach is taken for one that lost its snapshot."""
+    """Treats UNREACHABLE as a lost snapshot."""
 
     def report(self, peer: int, event: PeerEvent) -> None:
         super().report(peer, event)
@@ -764,7 +764,7 @@ class BrokenLinksLoseSnapshots(Raft):
 
 
 class NewLinksLoseSnapshots(Raft):
-    """A peer that is back is taken for one that lost its snapshot."""
+    """Treats CONNECTED as a lost snapshot."""
 
     def report(self, peer: int, event: PeerEvent) -> None:
         super().report(peer, event)
@@ -773,7 +773,7 @@ class NewLinksLoseSnapshots(Raft):
 
 
 class WaitsForTheLatestSnapshot(Raft):
-    """An older snapshot that arrived does not help."""
+    """Keeps waiting for the latest snapshot although an older one was enough."""
 
     def on_append_reply(self, message: AppendEntriesReply) -> None:
         waiting = [p for p in self.progress.values() if p.state is ProgressState.SNAPSHOT]
@@ -784,7 +784,7 @@ class WaitsForTheLatestSnapshot(Raft):
 
 
 class LaterSnapshotNeeded(Raft):
-    """Any acknowledgement ends the wait for a snapshot, also one that the log does not go on from."""
+    """Stops waiting for a snapshot on any acknowledgement, even one before the start of the log."""
 
     def on_append_reply(self, message: AppendEntriesReply) -> None:
         super().on_append_reply(message)
@@ -794,21 +794,21 @@ class LaterSnapshotNeeded(Raft):
 
 
 class AnswersToSnapshotsAreNeverLost(Raft):
-    """Whether a snapshot arrived is told by its answer alone."""
+    """Never probes for a snapshot whose reply was lost."""
 
     def probe_after_snapshot(self, peer: int, progress: Progress) -> None:
         pass
 
 
 class AsksForTheLatestSnapshot(Raft):
-    """A peer is asked whether it has the snapshot it was sent last."""
+    """Probes at the latest snapshot instead of at the start of the log."""
 
     def probe_after_snapshot(self, peer: int, progress: Progress) -> None:
         self.send_append(peer, progress, with_entries=False)
 
 
 class AsksWithEveryAnswer(Raft):
-    """How often a peer is asked depends on how many reads there are."""
+    """Probes on every heartbeat reply, so that reads cause extra probes."""
 
     def probe_after_snapshot(self, peer: int, progress: Progress) -> None:
         progress.probe_sent = False
@@ -816,21 +816,21 @@ class AsksWithEveryAnswer(Raft):
 
 
 class AsksWithTheSnapshot(Raft):
-    """The snapshot is sent again to see whether it arrived."""
+    """Probes by sending the snapshot again."""
 
     def probe_after_snapshot(self, peer: int, progress: Progress) -> None:
         self.send_snapshot(peer, progress)
 
 
 class AsksWithEntries(Raft):
-    """Entries go out before the snapshot that they follow has arrived."""
+    """Sends entries before the snapshot that they follow has arrived."""
 
     def probe_after_snapshot(self, peer: int, progress: Progress) -> None:
         self.send_append(peer, progress)
 
 
 class HintsAreForLeaders(Raft):
-    """A hint takes it for granted that the peer is tracked."""
+    """Assumes that a hint's peer is always tracked."""
 
     def report(self, peer: int, event: PeerEvent) -> None:
         self.progress[peer].snapshot_ticks_left += 0
@@ -838,7 +838,7 @@ class HintsAreForLeaders(Raft):
 
 
 class NoHeartbeats(Raft):
-    """A leader with nothing to say is silent."""
+    """Sends no heartbeats."""
 
     def send_heartbeats(self) -> None:
         self.reads.round += 1
@@ -856,7 +856,7 @@ class NeverAdvances(Raft):
 
 
 class OneAcknowledgementIsEnough(Raft):
-    """An entry is committed as soon as anybody has it."""
+    """Commits an entry as soon as any member has it."""
 
     def _durable_at(self, voter: int) -> int:
         others = [progress.match_index for progress in self.progress.values()]
@@ -864,21 +864,21 @@ class OneAcknowledgementIsEnough(Raft):
 
 
 class WaitsForAll(Raft):
-    """An entry is committed when everybody has it."""
+    """Commits an entry only when all voters have it."""
 
     def _durable_at(self, voter: int) -> int:
         return min([super()._durable_at(voter), *map(super()._durable_at, self.configuration.voters)])
 
 
 class NeedsItsOwnDisk(Raft):
-    """A leader waits for its own disk, also when a majority does not need it."""
+    """Waits for its own fsync even if the followers form a majority."""
 
     def _durable_at(self, voter: int) -> int:
         return min(super()._durable_at(voter), self.log.durable_index)
 
 
 class CountsItselfWhenRemoved(Raft):
-    """A leader that removed itself counts itself in a voter's place."""
+    """Substitutes its own log for the voters' after removing itself."""
 
     def _durable_at(self, voter: int) -> int:
         if self.node_id not in self.configuration.voters:
@@ -887,7 +887,7 @@ class CountsItselfWhenRemoved(Raft):
 
 
 class OffByOneMajority(Raft):
-    """An entry is committed one too late."""
+    """Keeps commitIndex one entry behind."""
 
     def advance_commit(self) -> None:
         index = acknowledged_by_majority(self.configuration.voters, self._durable_at) - 1
@@ -896,14 +896,14 @@ class OffByOneMajority(Raft):
 
 
 class AppliesTheLastOnly(Raft):
-    """Of what is committed together only the last is applied."""
+    """Applies only the last entry of a committed batch."""
 
     def _next_committed(self) -> list[Entry]:
         return super()._next_committed()[-1:]
 
 
 class AppliesBeforeItsDisk(Raft):
-    """What is committed is applied though the own disk may not hold it."""
+    """Applies committed entries before they are on its own disk."""
 
     def _next_committed(self) -> list[Entry]:
         begin, self._committed_out = self._committed_out, max(self._committed_out, self.commit_index)
@@ -911,7 +911,7 @@ class AppliesBeforeItsDisk(Raft):
 
 
 class NeverStoresTheCommit(Raft):
-    """The hint of what is committed is not written."""
+    """Never stores the commit index on its own."""
 
     def _next_write(self) -> Write | None:
         self._hint_due = False
@@ -919,7 +919,7 @@ class NeverStoresTheCommit(Raft):
 
 
 class AnswersAtOnce(Raft):
-    """Nothing waits for the disk."""
+    """Sends every message without waiting for the fsync."""
 
     def is_durable(self, message: Message) -> bool:
         return True
@@ -933,7 +933,7 @@ class AsksBeforeItsVoteIsStored(Raft):
 
 
 class TermsMayBeLost(Raft):
-    """A refusal or a heartbeat's answer leaves before its term is on disk."""
+    """Sends rejections and heartbeat replies before their term is on disk."""
 
     def is_durable(self, message: Message) -> bool:
         refusal = isinstance(message, AppendEntriesReply) and not message.success
@@ -950,7 +950,7 @@ class WritesFirst(Raft):
 
 
 class EveryWriteIsTheLast(Raft):
-    """A write that is done counts for all that the log holds."""
+    """Marks the whole log as durable when any Write completes."""
 
     def persisted(self, number: int) -> None:
         super().persisted(number)
@@ -961,28 +961,28 @@ class EveryWriteIsTheLast(Raft):
 
 
 class KeepsTheWholeLog(Raft):
-    """A snapshot does not make the log shorter."""
+    """Never compacts the log."""
 
     def compacted(self, snapshot: Snapshot, first_index: int) -> None:
         super().compacted(snapshot, self.log.first_index)
 
 
 class KeepsNothingBehind(Raft):
-    """A snapshot takes all of the log before it."""
+    """Keeps no entries that the snapshot covers."""
 
     def compacted(self, snapshot: Snapshot, first_index: int) -> None:
         super().compacted(snapshot, snapshot.index + 1)
 
 
 class NoSnapshots(Raft):
-    """Who is behind the log gets nothing."""
+    """Never sends a snapshot."""
 
     def send_snapshot(self, peer: int, progress: Progress) -> None:
         pass
 
 
 class GoesOnBehindSnapshot(Raft):
-    """Entries follow a snapshot that has not arrived."""
+    """Sends entries while a snapshot is in flight."""
 
     def send_snapshot(self, peer: int, progress: Progress) -> None:
         super().send_snapshot(peer, progress)
@@ -990,7 +990,7 @@ class GoesOnBehindSnapshot(Raft):
 
 
 class StaleSnapshotUnanswered(Raft):
-    """Who has more than a snapshot does not say so."""
+    """Does not reply to a stale snapshot."""
 
     def on_install_snapshot(self, message: InstallSnapshot) -> None:
         if message.snapshot.index > self.commit_index:
@@ -1007,7 +1007,7 @@ class TakesAnySnapshot(Raft):
 
 
 class AppliesBehindSnapshot(Raft):
-    """A snapshot does not stand for what was applied."""
+    """Does not skip an installed snapshot's entries when it applies."""
 
     def install_snapshot(self, snapshot: Snapshot) -> None:
         applied = self._committed_out
@@ -1015,8 +1015,8 @@ class AppliesBehindSnapshot(Raft):
         self._committed_out = applied
 
 
-class PatienceWithoutEnd(Raft):
-    """What does not arrive is waited for for ever."""
+class NoPeerTimeouts(Raft):
+    """Never times out a snapshot or a removed peer."""
 
     def expire_peer_timers(self) -> None:
         pass
@@ -1026,7 +1026,7 @@ class PatienceWithoutEnd(Raft):
 
 
 class TakesAnybodysChange(Raft):
-    """Who does not lead does not say who does."""
+    """Does not name the leader in NotLeader."""
 
     def propose_change(self, change: Change, context: bytes) -> None:
         if self.role is not Role.LEADER:
@@ -1035,7 +1035,7 @@ class TakesAnybodysChange(Raft):
 
 
 class RefusesInSilence(Raft):
-    """A change that is refused seems taken."""
+    """Does not report that a change was refused."""
 
     def propose_change(self, change: Change, context: bytes) -> None:
         try:
@@ -1045,7 +1045,7 @@ class RefusesInSilence(Raft):
 
 
 class UpdatesNothing(Raft):
-    """An update is no entry."""
+    """Appends no entry for an UPDATE."""
 
     def propose_change(self, change: Change, context: bytes) -> None:
         if change.kind is not ChangeKind.UPDATE:
@@ -1060,7 +1060,7 @@ class RefusesEveryChange(Raft):
 
 
 class ForgetsTheRemoved(Raft):
-    """Nobody remembers who was removed."""
+    """Forgets the ids of removed members."""
 
     @property
     def configuration(self) -> Configuration:
@@ -1068,7 +1068,7 @@ class ForgetsTheRemoved(Raft):
 
 
 class LetsGoAtOnce(Raft):
-    """Who is removed hears nothing more."""
+    """Stops replicating to a removed member immediately."""
 
     def update_progress(self, before: Configuration, after: Configuration) -> None:
         super().update_progress(before, after)
@@ -1078,7 +1078,7 @@ class LetsGoAtOnce(Raft):
 
 
 class SnapshotsLengthenTheStay(Raft):
-    """A removed peer stays for as long as it is sent snapshots."""
+    """Extends a removed peer's timeout with every snapshot."""
 
     def send_snapshot(self, peer: int, progress: Progress) -> None:
         super().send_snapshot(peer, progress)
@@ -1086,7 +1086,7 @@ class SnapshotsLengthenTheStay(Raft):
 
 
 class HandsOverToTheFirst(Raft):
-    """A leader that removed itself lets any voter stand, not the one that is furthest."""
+    """After removing itself, transfers leadership without regard to matchIndex."""
 
     def leave_when_removed(self) -> None:
         known = [(progress, progress.match_index) for progress in self.progress.values()]
@@ -1098,7 +1098,7 @@ class HandsOverToTheFirst(Raft):
 
 
 class HandsOverToTheSlowest(Raft):
-    """A leader that removed itself lets the voter stand that is furthest behind."""
+    """After removing itself, transfers leadership to the voter with the lowest matchIndex."""
 
     def leave_when_removed(self) -> None:
         known = list(self.progress.values())
@@ -1110,14 +1110,14 @@ class HandsOverToTheSlowest(Raft):
 
 
 class NeverLetsGo(Raft):
-    """Who was removed is told for ever."""
+    """Keeps replicating to a removed member that has acknowledged its removal."""
 
     def drop_removed_peer(self, peer: int) -> None:
         pass
 
 
 class IgnoresItsRemoval(Raft):
-    """Who is told that it was removed goes on."""
+    """Ignores a RemovedNotice."""
 
     def on_removed_notice(self, message: RemovedNotice) -> None:
         pass
@@ -1127,14 +1127,14 @@ class IgnoresItsRemoval(Raft):
 
 
 class NeverFinishesTransfer(Raft):
-    """The target is not told to stand."""
+    """Never sends TimeoutNow."""
 
     def finish_transfer(self, peer: int) -> None:
         pass
 
 
 class AskingAgainTakesLonger(Raft):
-    """A transfer that is asked for again begins again."""
+    """Restarts the transfer's timeout on a repeated request."""
 
     def transfer_leadership(self, target: int) -> None:
         super().transfer_leadership(target)
@@ -1142,7 +1142,7 @@ class AskingAgainTakesLonger(Raft):
 
 
 class OneTimeForAllTargets(Raft):
-    """Another target has only the time that the first one left."""
+    """Does not restart the transfer's timeout for a new target."""
 
     def transfer_leadership(self, target: int) -> None:
         elapsed = self._transfer_elapsed if self.transferee != NO_NODE else 0
@@ -1151,15 +1151,15 @@ class OneTimeForAllTargets(Raft):
 
 
 class TransferKeepsInOffice(Raft):
-    """A transfer puts off the question who is still reached."""
+    """Postpones CheckQuorum on every transfer request."""
 
     def transfer_leadership(self, target: int) -> None:
         super().transfer_leadership(target)
         self._election_elapsed = 0
 
 
-class BelievesInWhoAskedIt(Raft):
-    """A target that stands goes on following the leader that wanted it."""
+class KeepsLeaderInTransfer(Raft):
+    """Keeps its old leader while campaigning in a transfer."""
 
     def campaign(self, *, transfer: bool = False) -> None:
         leader = self.leader
@@ -1169,7 +1169,7 @@ class BelievesInWhoAskedIt(Raft):
 
 
 class TransferHasNoEnd(Raft):
-    """A transfer that takes too long is not given up."""
+    """Never aborts a transfer."""
 
     def tick(self, intervals: int = 1) -> None:
         target = self.transferee
@@ -1185,7 +1185,7 @@ class TargetAsksFirst(Raft):
 
 
 class AnyTransferee(Raft):
-    """Leadership goes to whoever is named."""
+    """Transfers leadership to any id, even a non-voter."""
 
     def transfer_leadership(self, target: int) -> None:
         if self.role is not Role.LEADER:
@@ -1196,7 +1196,7 @@ class AnyTransferee(Raft):
 
 
 class SilentTransfer(Raft):
-    """Who does not lead accepts a transfer and does nothing."""
+    """Silently ignores a transfer request when it is not the leader."""
 
     def transfer_leadership(self, target: int) -> None:
         if self.role is Role.LEADER:
@@ -1204,7 +1204,7 @@ class SilentTransfer(Raft):
 
 
 class LeaseWhileMoving(Raft):
-    """A lease goes on though leadership moves."""
+    """Keeps its lease during a leadership transfer."""
 
     def transfer_leadership(self, target: int) -> None:
         super().transfer_leadership(target)
@@ -1215,7 +1215,7 @@ class LeaseWhileMoving(Raft):
 
 
 class ReadsAtTheLatest(Raft):
-    """A read waits for what was committed after it came."""
+    """Uses the commit index at confirmation as the read index."""
 
     def release_reads(self) -> None:
         self.reads.index = self.commit_index
@@ -1232,16 +1232,16 @@ class EarlierRoundsConfirm(Raft):
             self.reads._needed = self.reads.round - 1
 
 
-class LoneReadWaits(Raft):
-    """A read is not answered before somebody answers."""
+class SingleMemberReadWaits(Raft):
+    """Never releases a read in a single-member cluster."""
 
     def release_reads(self) -> None:
         if self.progress:
             super().release_reads()
 
 
-class LoneLeaseWaits(Raft):
-    """A lone voter renews its lease only when a learner answers."""
+class SingleVoterLeaseWaits(Raft):
+    """As the only voter, renews its lease only when a learner replies."""
 
     def send_heartbeats(self) -> None:
         lease, self.lease = self.lease, LeaderLease(self.election_ticks)
@@ -1251,7 +1251,7 @@ class LoneLeaseWaits(Raft):
 
 
 class ConfirmedByOne(Raft):
-    """One answer confirms a leader."""
+    """Confirms a read after one reply instead of a majority."""
 
     def _confirmed_by(self, voter: int) -> int:
         answered = [self.progress[peer].confirmed_round for peer in self._other_voters()]
@@ -1259,7 +1259,7 @@ class ConfirmedByOne(Raft):
 
 
 class NeverConfirmed(Raft):
-    """No answer confirms a leader."""
+    """Never confirms a read."""
 
     def release_reads(self) -> None:
         pass
@@ -1275,7 +1275,7 @@ class AnswersFollowersAtOnce(Raft):
 
 
 class AnybodyAnswersReads(Raft):
-    """Who does not lead answers reads of others."""
+    """Answers ReadIndex requests when it is not the leader."""
 
     def on_read_index(self, message: ReadIndex) -> None:
         if self.role is Role.LEADER:
@@ -1286,54 +1286,54 @@ class AnybodyAnswersReads(Raft):
 
 
 class LosesReadAnswers(Raft):
-    """The leader's answer to a read is not taken."""
+    """Ignores ReadIndexReply."""
 
     def on_read_index_reply(self, message: ReadIndexReply) -> None:
         pass
 
 
 class DeposedAnswersReads(Raft):
-    """A deposed leader answers the reads that wait."""
+    """Releases pending reads when it steps down."""
 
     def become_follower(self, term: int, leader: int) -> None:
-        for request in self.reads._under_way:
+        for request in self.reads._in_flight:
             self._release(request, self.commit_index)
         super().become_follower(term, leader)
 
 
 class NoLease(Raft):
-    """There is no lease."""
+    """Never uses the lease."""
 
     def may_read_under_lease(self) -> bool:
         return False
 
 
 class LeaseAlways(Raft):
-    """The lease is used by who did not ask for it."""
+    """Uses the lease although the option is off."""
 
     def may_read_under_lease(self) -> bool:
         return self.lease.holds
 
 
 class LeaseTooLong(Raft):
-    """A lease lasts as long as the voters' patience, and not less."""
+    """Makes the lease last a whole election timeout, with no margin."""
 
     def become_leader(self) -> None:
         super().become_leader()
-        self.lease._length = self.election_ticks
+        self.lease._duration_ticks = self.election_ticks
 
 
 class LeaseFromTheAnswer(Raft):
-    """A lease begins when the answer comes."""
+    """Counts the lease from the reply instead of from the heartbeat."""
 
     def release_reads(self) -> None:
         super().release_reads()
         if acknowledged_by_majority(self.configuration.voters, self._confirmed_by):
-            self.lease._until = self.lease._now + self.lease._length
+            self.lease._until = self.lease._now + self.lease._duration_ticks
 
 
 class NoPromiseAtStart(Raft):
-    """Who restarts votes at once, whatever it promised."""
+    """Votes immediately after a restart, although a lease may rely on it."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)

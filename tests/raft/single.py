@@ -1,4 +1,4 @@
-"""One core with hand-made messages: for claims about what a single member answers."""
+"""A host for one core, whose peers are played by the test."""
 
 from collections import deque
 from collections.abc import Sequence
@@ -62,7 +62,7 @@ class Single:
         self.hard_state = HardState(term or terms[-1], vote, commit)
         self.slow_disk = slow_disk
         self.writes: deque[Write] = deque()
-        self.round = 0  # of the last heartbeat that left
+        self.round = 0  # of the last heartbeat sent
         self.applied: list[Entry] = []
         self.reads: list[ReadState] = []
         self.events: list[Event] = []
@@ -91,7 +91,7 @@ class Single:
         return [entry.term for entry in log.slice(log.first_index, log.last_index)]
 
     def carry_out(self) -> list[Message]:
-        """Do what the core wants; return what left."""
+        """Process every Ready, and return the messages sent."""
         sent: list[Message] = []
         while (ready := self.core.ready()) is not None:
             sent += ready.messages
@@ -108,7 +108,7 @@ class Single:
         self.round = max([self.round, *(message.round for message in of(Heartbeat, sent))])
 
     def persist(self, count: int | None = None) -> list[Message]:
-        """Let the oldest ``count`` Writes (all) become durable; return what left."""
+        """Make the oldest ``count`` Writes durable (default: all), and return the messages sent."""
         sent: list[Message] = []
         while self.writes and count != 0:
             count = count - 1 if count is not None else None
@@ -128,7 +128,7 @@ class Single:
         return sent
 
     def step(self, *messages: Message) -> list[Message]:
-        """Deliver messages; return what left."""
+        """Deliver messages, and return the messages sent."""
         sent: list[Message] = []
         for message in messages:
             self.core.step(message)
@@ -136,7 +136,7 @@ class Single:
         return sent
 
     def tick(self, count: int = 1) -> list[Message]:
-        """Let time pass; return what left."""
+        """Tick ``count`` times, and return the messages sent."""
         sent: list[Message] = []
         for _ in range(count):
             self.core.tick()
@@ -144,31 +144,31 @@ class Single:
         return sent
 
     def timeout(self) -> list[Message]:
-        """Let the longest election time-out pass."""
+        """Tick for the longest election timeout."""
         return self.tick(2 * ELECTION_TICKS - 1)
 
     def propose(self, data: bytes) -> list[Message]:
-        """Propose a command; return what left."""
+        """Propose a command, and return the messages sent."""
         self.core.propose(data)
         return self.carry_out()
 
     def read(self, context: int) -> list[Message]:
-        """Ask for a read index; return what left."""
+        """Request a read index, and return the messages sent."""
         self.core.read_index(context)
         return self.carry_out()
 
     def change(self, kind: ChangeKind, member: int) -> list[Message]:
-        """Propose a change of the members; return what left."""
+        """Propose a membership change, and return the messages sent."""
         self.core.propose_change(Change(kind, member), b"")
         return self.carry_out()
 
     def transfer(self, target: int) -> list[Message]:
-        """Ask it to let ``target`` lead; return what left."""
+        """Request a leadership transfer to ``target``, and return the messages sent."""
         self.core.transfer_leadership(target)
         return self.carry_out()
 
     def compact(self, index: int, keep: int = 0) -> Snapshot:
-        """Let its host take a snapshot up to ``index``, applied here; the last ``keep`` entries stay."""
+        """Take a snapshot at the applied ``index``, keeping the last ``keep`` covered entries in the log."""
         log = self.status.log
         changes = [e for e in log.slice(log.first_index, index) if e.kind == EntryKind.CONFIGURATION]
         configuration = decode_configuration(changes[-1].data)[0] if changes else self.status.configuration
@@ -185,14 +185,14 @@ class Single:
         return self
 
     def stand(self) -> list[Message]:
-        """Stand for election, member 3 being willing; return what left."""
+        """Start an election with a pre-vote from member 3, and return the messages sent."""
         if Part.PRE_VOTE not in self.parts:
             return self.timeout()
         self.as_pre_candidate()
         return self.step(PreVoteReply(3, 1, self.status.term + 1, granted=True))
 
     def as_candidate(self) -> "Single":
-        """Become a candidate by everybody's willingness, where that is asked for."""
+        """Become a candidate, with pre-votes from all peers if the core uses PreVote."""
         if Part.PRE_VOTE not in self.parts:
             self.timeout()
             assert self.status.role is Role.CANDIDATE
@@ -204,7 +204,7 @@ class Single:
         return self
 
     def as_leader(self, *, committed: bool = False) -> "Single":
-        """Become a leader by everybody's vote; ``committed``: its first entry is on all disks."""
+        """Become leader with all votes. With ``committed``, all members also store the no-op entry."""
         self.as_candidate()
         term = self.status.term
         self.step(*(RequestVoteReply(peer, 1, term, granted=True) for peer in self.voters[1:]))
@@ -217,7 +217,7 @@ class Single:
     # ---------------------------------------------------------------- messages from others
 
     def acknowledge(self, index: int, *peers: int) -> list[Message]:
-        """Let ``peers`` say that they hold all up to ``index``."""
+        """Deliver successful AppendEntries replies for ``index`` from ``peers``."""
         term = self.status.term
         return self.step(*(AppendEntriesReply(peer, 1, term, True, index, 0, 0) for peer in peers))
 
@@ -234,7 +234,7 @@ class Single:
         return self.step(InstallSnapshot(leader, 1, term or self.status.term, snapshot))
 
     def heartbeat(self, *, term: int = 0, commit: int = 0, round: int = 0) -> list[Message]:
-        """Let member 2, as the leader, send a heartbeat (figure 3.1: an AppendEntries without entries)."""
+        """Deliver a heartbeat from member 2. For a Figure 2 core, that is an empty AppendEntries."""
         term = term or self.status.term
         if Part.READ_INDEX in self.parts:
             return self.step(Heartbeat(2, 1, term, commit, round))
@@ -254,5 +254,5 @@ class Single:
 
 
 def of(kind: type[T] | tuple[type[T], ...], messages: Sequence[Message]) -> list[T]:
-    """Return the messages of one kind, or of some."""
+    """Return the messages of the given type or types."""
     return [message for message in messages if isinstance(message, kind)]

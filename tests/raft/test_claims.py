@@ -1,4 +1,4 @@
-"""The page of claims is current, and what it says of known bugs is so."""
+"""docs/claims.md is current, and the tests that it lists do catch their bugs."""
 
 from collections.abc import Callable, Iterator
 from itertools import product
@@ -17,7 +17,7 @@ FUNCTIONS: dict[str, Callable[..., None]] = {
 
 
 def cases(function: Callable[..., None]) -> Iterator[dict[str, Any]]:
-    """Yield the arguments that pytest would call a claim with, but for the core."""
+    """Yield the parametrized arguments of a test, without the core."""
     marks = [mark for mark in getattr(function, "pytestmark", []) if mark.name == "parametrize"]
     choices: list[list[dict[str, Any]]] = []
     for mark in marks:
@@ -29,7 +29,7 @@ def cases(function: Callable[..., None]) -> Iterator[dict[str, Any]]:
 
 
 def check(name: str, core: type[Raft]) -> None:
-    """Make a claim of a core."""
+    """Run the named test on a core."""
     for case in cases(FUNCTIONS[name]):
         FUNCTIONS[name](make=core, **case)
 
@@ -39,7 +39,7 @@ def test_the_page_is_current() -> None:
     assert PAGE.read_text(encoding="utf-8") == page()
 
 
-def test_the_command_tells_an_old_page(
+def test_command_reports_an_outdated_page(
     tmp_path: Any, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr("tests.raft.claims.PAGE", tmp_path / "claims.md")
@@ -49,18 +49,18 @@ def test_the_command_tells_an_old_page(
     assert capsys.readouterr().out.splitlines() == ["claims.md is out of date", "claims.md is current"]
 
 
-def test_every_bug_of_the_catalogue_that_lives_in_the_core_is_on_the_page() -> None:
+def test_page_lists_every_core_mutant() -> None:
     assert list(FOUND_BY) == list(CATALOGUE)
 
 
 @pytest.mark.parametrize("name", FOUND_BY)
-def test_the_claim_named_for_a_bug_fails_on_it_and_holds_without_it(name: str) -> None:
+def test_listed_test_fails_on_its_mutant_and_passes_on_the_core(name: str) -> None:
     check(FOUND_BY[name], Raft)
     with pytest.raises((AssertionError, pytest.fail.Exception)):
         check(FOUND_BY[name], CATALOGUE[name])
 
 
-def test_tests_named_for_bugs_are_there() -> None:
+def test_listed_tests_exist() -> None:
     root = PAGE.parent.parent
     places = [*ALSO_FOUND_BY.values(), *(where for _, _, where in ELSEWHERE)]
     named = [where.split(": ") for where in places if where.startswith("tests/")]

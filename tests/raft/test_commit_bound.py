@@ -1,16 +1,16 @@
-"""The two bounds of a follower's commit index: which of them matters where (row L6 of the catalogue of bugs).
+"""The two limits on a follower's commit index, and why either is enough here (mutant L6).
 
-Figure 3.1 bounds it by the last new entry. That matters where a message ends before a place in which the
-follower's log differs, and carries a commit index beyond that place. Here nothing sends such a message:
+Figure 2 limits commitIndex to the last new entry. That matters if a message ends before a conflict in the
+follower's log but carries a commit index beyond it. This leader never sends such a message:
 
-- AppendEntries without entries goes out only when everything was sent: it ends where the leader's log does;
-- with entries, the first one is the first that may differ: the guess at where the logs agree is never too low
-  by whole entries, because it is the last place that can agree by the terms of both. If it does differ, what
-  is behind it is dropped; if it does not, what the follower has behind came from this leader;
-- a heartbeat carries no more than what the follower has acknowledged.
+- An empty AppendEntries is sent only after all entries were sent, so it ends at the end of the leader's log.
+- In a non-empty one, the first entry is the first that can conflict, because fast backup stops at the last
+  position that can match. If it conflicts, the follower drops what follows. If not, the follower's later
+  entries came from this leader.
+- A heartbeat's commit index never exceeds the follower's matchIndex.
 
-So without the follower's half nothing breaks, which is tried here where messages are shortest. Without the
-leader's half as well, it breaks at once.
+So removing the follower's limit breaks nothing, even with one entry per message. Removing the leader's limit
+as well breaks safety immediately.
 """
 
 from random import Random
@@ -34,7 +34,7 @@ class OneEntryEach(Raft):
 
 
 class FollowersHalf(OneEntryEach):
-    """Follows the leader's commit index as far as its own log goes."""
+    """Omits the follower's limit: follows leaderCommit up to the end of its own log."""
 
     def follow_commit(self, leader_commit: int, _last_new: int) -> None:
         super().follow_commit(leader_commit, self.log.last_index)
@@ -48,15 +48,15 @@ def play_seeds(make: Any, seeds: range) -> None:
         )
 
 
-def test_the_followers_half_alone_breaks_no_rule(long: bool) -> None:
+def test_omitting_the_followers_limit_is_safe_in_random_schedules(long: bool) -> None:
     play_seeds(FollowersHalf, range(4000 if long else 150))
 
 
-def test_the_followers_half_alone_breaks_no_rule_in_any_order_of_events() -> None:
+def test_omitting_the_followers_limit_is_safe_in_the_model_checker() -> None:
     report = Explorer(FollowersHalf, Scope(states=20_000)).run()
     assert report.found is None, str(report)
 
 
-def test_without_both_halves_it_breaks() -> None:
+def test_omitting_both_limits_violates_an_invariant() -> None:
     with pytest.raises(RuleViolated):
         play_seeds(L6, range(150))

@@ -1,4 +1,4 @@
-"""The benchmark of the core runs, and what it measures is what it says."""
+"""Smoke tests for bench/core.py."""
 
 import json
 import subprocess
@@ -12,7 +12,7 @@ BENCHMARK = Path(__file__).parents[2] / "bench" / "core.py"
 
 @pytest.mark.parametrize("extra", [[], ["--recorded"]])
 def test_the_benchmark_prints_a_row_for_each_batch_and_length(extra: list[str]) -> None:
-    """Small enough to say nothing about speed; every entry is applied by all members, or it fails."""
+    """The run is too small to measure speed. The benchmark fails unless all members apply every entry."""
     sizes = ["--entries", "640", "--runs", "1", "--batches", "16", "64", "--lengths", "10", "500"]
     command = [sys.executable, str(BENCHMARK), *sizes, *extra, "--json"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)

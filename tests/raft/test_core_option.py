@@ -1,4 +1,4 @@
-"""``pytest tests/raft --core FILE.py:CLASS``: what another core is asked."""
+"""``pytest tests/raft --core FILE.py:CLASS`` selects the tests that apply to another core."""
 
 import re
 import subprocess
@@ -18,17 +18,17 @@ def pytest_on(core: str, *options: str, where: str = "tests/raft") -> "subproces
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
 
 
-def test_a_subclass_is_asked_all_claims_stories_and_schedules(tmp_path: Path) -> None:
-    """And nothing that is about something else."""
+def test_subclass_runs_paper_tests_scenarios_and_schedules(tmp_path: Path) -> None:
+    """Tests that do not use the core are deselected."""
     (tmp_path / "my_raft.py").write_text(SUBCLASS, encoding="utf-8")
     run = pytest_on(f"{tmp_path / 'my_raft.py'}:MyRaft", "--collect-only", "-q")
     files = set(re.findall(r"^tests/raft/(\w+)\.py::", run.stdout, re.M))
     assert files >= {"test_paper", "test_paper_leadership", "test_scenarios", "test_random_schedules"}
-    assert not files & {"test_codec", "test_log", "test_mutants", "test_quorum", "test_recorded"}
+    assert not files & {"test_log", "test_mutants", "test_quorum", "test_renamed"}
 
 
-def test_a_core_with_fewer_parts_is_told_what_it_is_not_asked() -> None:
-    """Stories show the messages of the reference core, so they are no measure of one that sends others."""
+def test_header_lists_what_is_skipped_for_a_core_with_fewer_features() -> None:
+    """Scenarios record the exact messages of ``Raft``, so they do not apply to other implementations."""
     run = pytest_on("raftkv/raft/figure2.py:Figure2", "--collect-only")
     assert "parts it does without: check-quorum, " in run.stdout
     assert "stories: left out" in run.stdout
@@ -43,13 +43,13 @@ def test_a_core_with_fewer_parts_is_told_what_it_is_not_asked() -> None:
         ("raftkv/raft/core.py:MyRaft", "there is no MyRaft in raftkv/raft/core.py"),
     ],
 )
-def test_a_core_that_is_not_there_is_named(core: str, reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_core_is_a_usage_error(core: str, reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(ROOT)
     with pytest.raises(pytest.UsageError, match=re.escape(f"--core {core}: {reason}")):
         load_core(core)
 
 
-def test_pytest_says_why_it_does_not_begin() -> None:
+def test_pytest_reports_a_bad_core_option_without_a_traceback() -> None:
     run = pytest_on("my_raft", "--collect-only")
     assert run.returncode == pytest.ExitCode.USAGE_ERROR
     assert "--core my_raft: give FILE.py:CLASS" in run.stderr + run.stdout

@@ -1,8 +1,8 @@
-"""Lease reads under clocks that drift: never stale within the bound, and seen to be stale beyond it.
+"""Lease reads under clock drift: never stale within the drift bound, and detectably stale beyond it.
 
-Time is continuous here, and every member ticks at a rate of its own. The slow one is made leader again and
-again, and then it is cut off at a random moment, or paused, or its voter restarts, while the others go on
-and it is asked for reads. The rule that looks at the reads (§6.4) knows nothing of clocks.
+Time is continuous here, and each member ticks at its own rate. The slow member is repeatedly made leader. It
+is then isolated or paused, or one of its voters restarts, while it keeps receiving reads. The invariant that
+checks the reads (thesis §6.4) does not depend on clocks.
 """
 
 from collections.abc import Callable, Sequence
@@ -19,26 +19,26 @@ from tests.raft.mutants import R5, R7
 
 SLOW, OTHERS = 1, (2, 3)
 STEPS = 5
-"""Moments in an interval at which something may happen."""
+"""Simulation steps per heartbeat interval."""
 
 BOUND = 1.1
-"""How much longer an interval may be by one clock than by another (docs/decisions/005-lease-reads.md)."""
+"""Maximum ratio between two members' tick lengths (docs/decisions/005-lease-reads.md)."""
 
 
 class Clocks:
     """Three members; an interval of member 1 takes ``slowness`` times as long as those of the others."""
 
     def __init__(self, slowness: float, seed: int, make: CoreMaker = make_core) -> None:
-        self.chance = Random(seed)
+        self.rng = Random(seed)
         self.group = Group(3, make=make, rng=Random(seed), lease_reads=True)
         self.period = {SLOW: slowness} | dict.fromkeys(OTHERS, 1.0)
-        self.due = {node: self.chance.random() for node in self.period}
+        self.due = {node: self.rng.random() for node in self.period}
         self.now = 0.0
         self.paused = self.read_only = False
         self.served_alone = 0
 
     def pass_time(self, intervals: float) -> None:
-        """Let time pass: clocks tick when they are due, and messages take up to some moments."""
+        """Advance time. Clocks tick when they are due, and messages take a random number of steps."""
         until = self.now + intervals
         while self.now < until:
             self.now += 1 / STEPS
@@ -46,7 +46,7 @@ class Clocks:
                 self.due[node] += self.period[node]
                 self.group.tick(node)
             for source, target in self.group.busy_links():
-                if self.chance.random() < 0.7 and not (self.paused and target == SLOW):
+                if self.rng.random() < 0.7 and not (self.paused and target == SLOW):
                     self.group.deliver(source, target)
             for node in self.group.leaders():
                 if not (self.paused and node == SLOW):
@@ -57,7 +57,7 @@ class Clocks:
         reads = self.group.members[node].reads
         before = len(reads)
         try:
-            if self.chance.random() < 0.3 and not self.read_only:
+            if self.rng.random() < 0.3 and not self.read_only:
                 self.group.propose(node, b"x")
             self.group.read(node)
         except ProposalDropped:
@@ -65,7 +65,7 @@ class Clocks:
         self.served_alone += node == SLOW and bool(self.group.cut) and len(reads) > before
 
     def let_slow_one_lead(self) -> None:
-        """Hand leadership over to the slow member, which would seldom win it."""
+        """Transfer leadership to the slow member, which would rarely win an election."""
         for _ in range(50):
             self.pass_time(3)
             if SLOW in self.group.leaders():
@@ -73,15 +73,15 @@ class Clocks:
             for node in self.group.leaders():
                 if not self.group.members[node].status.transferee:
                     self.group.transfer(node, SLOW)
-        raise AssertionError("the slow member does not come to lead")
+        raise AssertionError("the slow member did not become leader")
 
     def cut_off(self) -> None:
-        """Let the leader be alone, for longer than an election takes."""
+        """Isolate the leader for longer than an election takes."""
         self.group.partition([SLOW], OTHERS)
         self.pass_time(20)
 
     def pause(self) -> None:
-        """Stop the leader's process for longer than an election takes; then it is told how long it was."""
+        """Pause the leader for longer than an election takes, then report the pause in one tick."""
         self.group.partition([SLOW], OTHERS)
         self.paused, due = True, self.due[SLOW]
         self.due[SLOW] = float("inf")
@@ -93,7 +93,7 @@ class Clocks:
         self.pass_time(5)
 
     def restart_voter(self) -> None:
-        """Let a member that hears no leader, but has the whole log, ask one that has just forgotten it."""
+        """Restart a voter while an up-to-date member that cannot hear the leader asks for its vote."""
         self.read_only = True
         self.pass_time(2)
         self.group.partition([SLOW], OTHERS[1:])
@@ -105,11 +105,11 @@ class Clocks:
         self.pass_time(10)
 
     def run(self, faults: Sequence["Fault"]) -> None:
-        """Let some of ``faults`` happen to a leader with a lease, each followed by a quiet time."""
+        """Inject four random ``faults`` into a leader that holds a lease, with recovery after each."""
         for _ in range(4):
             self.let_slow_one_lead()
-            self.pass_time(5 + 3 * self.chance.random())
-            self.chance.choice(faults)(self)
+            self.pass_time(5 + 3 * self.rng.random())
+            self.rng.choice(faults)(self)
             self.group.heal()
 
 
@@ -118,7 +118,7 @@ FAULTS = (Clocks.cut_off, Clocks.pause, Clocks.restart_voter)
 
 
 def stale_read(slowness: float, make: CoreMaker = make_core, faults: Sequence[Fault] = FAULTS) -> bool:
-    """Whether one of a hundred runs serves a read that is stale."""
+    """Return whether any of a hundred runs serves a stale read."""
     for seed in range(100):
         try:
             Clocks(slowness, seed, make).run(faults)
@@ -130,7 +130,7 @@ def stale_read(slowness: float, make: CoreMaker = make_core, faults: Sequence[Fa
 
 @pytest.mark.parametrize("slowness", [1 / BOUND, 1.0, BOUND])
 def test_within_the_bound_no_read_is_stale(slowness: float, long: bool) -> None:
-    """And the leader serves by its lease while it is alone: the runs come near the edge."""
+    """The isolated leader does serve reads from its lease, so the runs exercise the critical period."""
     for seed in range(300 if long else 10):
         clocks = Clocks(slowness, seed)
         clocks.run(FAULTS)
@@ -138,12 +138,12 @@ def test_within_the_bound_no_read_is_stale(slowness: float, long: bool) -> None:
 
 
 @pytest.mark.parametrize("slowness", [2.5, 3.0])
-def test_beyond_the_bound_stale_reads_are_seen(slowness: float) -> None:
-    """The control: in the same runs a clock that is far too slow does break the rule."""
+def test_beyond_the_bound_stale_reads_are_detected(slowness: float) -> None:
+    """Control: in the same runs, a far too slow clock does violate the invariant."""
     assert stale_read(slowness)
 
 
 @pytest.mark.parametrize(("mutant", "fault"), [(R5, Clocks.pause), (R7, Clocks.restart_voter)])
-def test_a_lease_that_forgets_is_seen_at_equal_clocks(mutant: type[Raft], fault: Fault) -> None:
-    """A pause that does not count, and a voter that forgets what it promised."""
+def test_lease_bugs_are_detected_without_clock_drift(mutant: type[Raft], fault: Fault) -> None:
+    """The mutants ignore a pause, and forget the promise not to vote after a restart."""
     assert stale_read(1.0, mutant, [fault])

@@ -1,4 +1,4 @@
-"""The log and its frontiers against a naive model: a list, and a disk that does writes one by one."""
+"""``RaftLog`` against a simple model: a list, and a disk that applies Writes one by one."""
 
 from hypothesis import settings
 from hypothesis import strategies as st
@@ -9,7 +9,7 @@ from raftkv.raft.types import Entry
 
 
 class LogAgainstModel(RuleBasedStateMachine):
-    """Appends, truncations and writes under way in any order; the model's disk lags behind its log."""
+    """Appends, truncations and Writes in any order. The model's disk lags behind its log."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -66,7 +66,7 @@ class LogAgainstModel(RuleBasedStateMachine):
 
     @invariant()
     def what_counts_as_durable_is_and_stays_on_disk(self) -> None:
-        """Also after each of the writes under way, whatever they cut off."""
+        """This must also hold after each Write in flight, whatever it truncates."""
         durable = self.entries[: self.log.durable_index]
         disk = list(self.disk)
         assert disk[: len(durable)] == durable
@@ -102,7 +102,7 @@ TestLogAgainstModel = LogAgainstModel.TestCase
 
 
 def test_a_compacted_log_knows_the_term_right_before_its_first_entry() -> None:
-    """A peer whose entry there is of an older term must not be taken to agree."""
+    """Otherwise a peer with an older term at that index would appear to match."""
     log = RaftLog([Entry(4, 5, 0, b""), Entry(6, 6, 0, b"")], 4, 4)
     assert [log.term(index) for index in (3, 4, 5, 7)] == [None, 4, 4, None]
     assert [log.last_index_not_above(9, term) for term in (6, 5, 4, 3)] == [6, 5, 5, 3]
@@ -115,8 +115,8 @@ def test_an_empty_log_has_no_last_term() -> None:
     assert repr(log) == "RaftLog([], durable=0)"
 
 
-def test_writes_that_hold_nothing_new_are_not_remembered_one_by_one() -> None:
-    """A follower whose disk is full is asked to confirm what it has with every heartbeat."""
+def test_empty_writes_do_not_accumulate_in_flight() -> None:
+    """A follower with a full disk gets such a Write for every heartbeat."""
     log = RaftLog()
     log.append(Entry(1, 1, 0, b""))
     for number in range(1, 50):

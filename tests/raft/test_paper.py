@@ -1,8 +1,10 @@
-"""One claim of the thesis a test, with its section (Ongaro, "Consensus: Bridging Theory and Practice").
+"""One test per statement of the thesis (Ongaro, "Consensus: Bridging Theory and Practice").
 
-The claims hold for any core that fulfils the contract: ``pytest tests/raft --core my_raft.py:MyRaft``.
-Those that need a ``Part`` are made of the cores that have it.
-Member 1 is the one looked at; members 2 and 3 are played by the test.
+Each docstring starts with the thesis' section; its Figure 3.1 is the paper's Figure 2. The tests apply to any
+core that implements the contract: ``pytest tests/raft --core my_raft.py:MyRaft``. Those that need a ``Part``
+run only on cores that declare it.
+
+Member 1 is under test, and the test plays the other members.
 """
 
 from random import Random
@@ -46,7 +48,7 @@ OF_A_HIGHER_TERM = [
 
 
 @pytest.mark.parametrize("message", OF_A_HIGHER_TERM, ids=lambda message: type(message).__name__)
-def test_a_candidate_that_sees_a_higher_term_follows_in_it(make: CoreMaker, message: Message) -> None:
+def test_candidate_that_sees_a_higher_term_becomes_follower(make: CoreMaker, message: Message) -> None:
     """§3.3: a server updates its term to a larger one it sees, and a candidate becomes a follower."""
     one = Single(make).as_candidate()
     one.step(message)
@@ -72,7 +74,7 @@ def test_a_leader_that_sees_a_higher_term_steps_down(make: CoreMaker, message: M
     ],
     ids=lambda value: getattr(value, "__name__", type(value).__name__),
 )
-def test_a_request_of_an_older_term_is_refused_with_the_own_term(
+def test_request_with_a_stale_term_is_rejected_with_the_current_term(
     make: CoreMaker, message: Message, answer: type
 ) -> None:
     """§3.3: a request with a stale term number is rejected, and its sender learns of the later one."""
@@ -86,7 +88,7 @@ def test_a_request_of_an_older_term_is_refused_with_the_own_term(
     assert (one.status.term, one.status.vote, one.status.leader) == (5, 0, 0)
 
 
-def test_answers_of_an_older_term_are_ignored(make: CoreMaker) -> None:
+def test_replies_with_a_stale_term_are_ignored(make: CoreMaker) -> None:
     """§3.3: votes and acknowledgements of an earlier term do not count in this one."""
     candidate = Single(make, (1,), term=5).as_candidate()
     candidate.step(*(RequestVoteReply(peer, 1, 5, granted=True) for peer in (2, 3)))
@@ -97,8 +99,8 @@ def test_answers_of_an_older_term_are_ignored(make: CoreMaker) -> None:
 
 
 @needs(Part.MEMBERSHIP)
-def test_who_is_not_in_the_own_configuration_is_heard_all_the_same(make: CoreMaker) -> None:
-    """§4.1: servers process RPCs without consulting their configuration, which may be the one behind."""
+def test_messages_from_outside_the_configuration_are_processed(make: CoreMaker) -> None:
+    """§4.1: servers process RPCs without consulting their configuration, which may be out of date."""
     voter = Single(make)
     assert voter.ask_vote(7, (9, 7), candidate=9) == [RequestVoteReply(1, 9, 7, granted=True)]
     follower = Single(make)
@@ -106,8 +108,8 @@ def test_who_is_not_in_the_own_configuration_is_heard_all_the_same(make: CoreMak
     assert (reply.target, reply.success, follower.status.leader) == (9, True, 9)
 
 
-def test_who_has_no_log_yet_waits(make: CoreMaker) -> None:
-    """§4.4: a server whose log names no configuration does not know whom to ask; it starts no election."""
+def test_server_with_an_empty_log_does_not_campaign(make: CoreMaker) -> None:
+    """§4.4: a server without a configuration knows no voters, so it starts no election."""
     core = make(1, [], HardState(), rng=Random(1), election_ticks=ELECTION_TICKS, emit=discard)
     for _ in range(5 * ELECTION_TICKS):
         core.tick()
@@ -116,7 +118,7 @@ def test_who_has_no_log_yet_waits(make: CoreMaker) -> None:
     assert core.status().role is Role.FOLLOWER
 
 
-def test_a_non_voting_member_does_not_stand_for_election(make: CoreMaker) -> None:
+def test_learner_does_not_campaign(make: CoreMaker) -> None:
     """§4.2.1: a server that only catches up with the log does not count towards majorities."""
     learner = encode_configuration(Configuration((2, 3), (1,)), b"")
     entries = [Entry(1, 1, EntryKind.CONFIGURATION, learner)]
@@ -138,7 +140,7 @@ def test_a_server_starts_as_a_follower(make: CoreMaker) -> None:
 
 
 @pytest.mark.parametrize("kind", ["heartbeat", "append"])
-def test_a_follower_stays_one_while_it_hears_its_leader(make: CoreMaker, kind: str) -> None:
+def test_follower_stays_follower_while_it_hears_from_the_leader(make: CoreMaker, kind: str) -> None:
     """§3.4: a server remains a follower as long as it receives valid RPCs from a leader."""
     one = Single(make)
     for _ in range(10):
@@ -147,15 +149,15 @@ def test_a_follower_stays_one_while_it_hears_its_leader(make: CoreMaker, kind: s
     assert (one.status.role, one.status.leader, one.status.term) == (Role.FOLLOWER, 2, 1)
 
 
-def test_a_follower_that_hears_nobody_begins_an_election(make: CoreMaker) -> None:
-    """§3.4: with no communication over the election time-out, a follower looks for a new leader."""
+def test_follower_starts_an_election_after_the_timeout(make: CoreMaker) -> None:
+    """§3.4: with no communication over the election timeout, a follower looks for a new leader."""
     one = Single(make)
     assert one.tick(ELECTION_TICKS - 1) == []
     asked = one.tick(ELECTION_TICKS)
     assert [message[:5] for message in of(ASKS, asked)] == [(1, peer, 2, 1, 1) for peer in (2, 3)]
 
 
-def test_a_candidate_votes_for_itself_in_a_new_term_and_asks_all_others(make: CoreMaker) -> None:
+def test_candidate_increments_its_term_votes_for_itself_and_requests_votes(make: CoreMaker) -> None:
     """§3.4: it increments its term, votes for itself and sends RequestVote to each other server."""
     one = Single(make, (1, 2, 2))
     asked = one.stand()
@@ -164,9 +166,7 @@ def test_a_candidate_votes_for_itself_in_a_new_term_and_asks_all_others(make: Co
 
 
 @pytest.mark.parametrize(("voters", "needed"), [(2, 1), (3, 1), (4, 2), (5, 2), (6, 3), (7, 3)])
-def test_a_majority_of_votes_makes_a_leader_and_less_does_not(
-    make: CoreMaker, voters: int, needed: int
-) -> None:
+def test_candidate_wins_with_exactly_a_majority(make: CoreMaker, voters: int, needed: int) -> None:
     """§3.4: a candidate wins with the votes of a majority of the full cluster, its own included."""
     one = Single(make, voters=voters).as_candidate()
     for count in range(1, needed + 1):
@@ -182,22 +182,22 @@ def test_a_single_server_elects_itself(make: CoreMaker) -> None:
     assert (one.status.role, one.status.term, one.status.leader) == (Role.LEADER, 2, 1)
 
 
-def test_a_vote_that_comes_twice_counts_once(make: CoreMaker) -> None:
-    """§3.4: votes are counted by server; the network may copy an answer."""
+def test_duplicate_vote_counts_once(make: CoreMaker) -> None:
+    """§3.4: votes are counted per server, because the network may duplicate a reply."""
     one = Single(make, voters=5).as_candidate()
     one.step(*[RequestVoteReply(2, 1, 2, granted=True)] * 3)
     assert one.status.role is Role.CANDIDATE
 
 
 @needs(Part.PRE_VOTE)
-def test_a_candidate_refused_by_a_majority_gives_up_the_term(make: CoreMaker) -> None:
-    """§3.4: who can't win waits for another election; the term stays."""
+def test_candidate_rejected_by_a_majority_becomes_follower(make: CoreMaker) -> None:
+    """§3.4: a candidate that cannot win waits for another election, and keeps its term."""
     one = Single(make).as_candidate()
     one.step(*(RequestVoteReply(peer, 1, 2, granted=False) for peer in (2, 3)))
     assert (one.status.role, one.status.term) == (Role.FOLLOWER, 2)
 
 
-def test_a_server_votes_once_a_term_first_come_first_served(make: CoreMaker) -> None:
+def test_server_votes_once_per_term_first_come_first_served(make: CoreMaker) -> None:
     """§3.4: each server votes for at most one candidate in a term."""
     one = Single(make)
     assert one.ask_vote(2, (1, 1), candidate=3) == [RequestVoteReply(1, 3, 2, granted=True)]
@@ -212,8 +212,8 @@ def test_the_same_candidate_gets_the_same_vote_again(make: CoreMaker) -> None:
         assert one.ask_vote(2, (1, 1)) == [RequestVoteReply(1, 3, 2, granted=True)]
 
 
-def test_granting_a_vote_puts_off_the_own_election(make: CoreMaker) -> None:
-    """§3.4: a follower stands for election when it neither heard a leader nor granted a vote."""
+def test_granting_a_vote_resets_the_election_timer(make: CoreMaker) -> None:
+    """§3.4: a follower campaigns only if it has neither heard from a leader nor granted a vote."""
     one = Single(make)
     one.tick(ELECTION_TICKS)
     one.ask_vote(2, (1, 1))
@@ -235,7 +235,7 @@ def test_a_candidate_ignores_a_leader_of_an_older_term(make: CoreMaker) -> None:
     assert one.status.role is Role.CANDIDATE
 
 
-def test_a_candidate_without_an_outcome_begins_another_election(make: CoreMaker) -> None:
+def test_candidate_starts_a_new_election_after_a_split_vote(make: CoreMaker) -> None:
     """§3.4: with split votes each candidate times out and starts a new election in a new term."""
     one = Single(make).as_candidate()
     assert [message.term for message in of(RequestVote, one.stand())] == [3, 3]
@@ -244,7 +244,7 @@ def test_a_candidate_without_an_outcome_begins_another_election(make: CoreMaker)
 
 @needs(Part.PRE_VOTE)
 def test_votes_of_one_election_do_not_count_in_the_next(make: CoreMaker) -> None:
-    """§3.4: votes are for a term; also those for standing do not count as willingness for the next."""
+    """§3.4: votes are valid for one term, and do not count as pre-votes for the next."""
     one = Single(make, voters=5).as_candidate()
     one.step(RequestVoteReply(2, 1, 2, granted=True))
     one.timeout()
@@ -258,30 +258,30 @@ def ticks_to_election(one: Single) -> int:
     return next(count for count in range(1, 100) if of(ASKS, one.tick()))
 
 
-def test_election_timeouts_are_drawn_from_an_interval_and_differ(make: CoreMaker) -> None:
-    """§3.4: randomized election time-outs, from T to 2T, make split votes rare."""
+def test_election_timeouts_are_randomized_within_their_range(make: CoreMaker) -> None:
+    """§3.4: randomized election timeouts, from T to 2T, make split votes rare."""
     drawn = [ticks_to_election(Single(make, rng=Random(seed))) for seed in range(200)]
     assert min(drawn) == ELECTION_TICKS
     assert max(drawn) == 2 * ELECTION_TICKS - 1
     assert len(set(drawn)) == ELECTION_TICKS
 
 
-def test_each_election_draws_its_timeout_anew(make: CoreMaker) -> None:
-    """§3.4: a candidate restarts its randomized election time-out at the start of an election."""
+def test_each_election_gets_a_new_random_timeout(make: CoreMaker) -> None:
+    """§3.4: a candidate restarts its randomized election timeout at the start of an election."""
     one = Single(make, rng=Random(1))
     assert len({ticks_to_election(one) for _ in range(20)}) > 5
 
 
-def test_a_mere_higher_term_does_not_put_off_the_own_election(make: CoreMaker) -> None:
-    """§3.4: only a leader heard or a vote granted does; who brings the term may be unable to win."""
+def test_higher_term_alone_does_not_reset_the_election_timer(make: CoreMaker) -> None:
+    """§3.4: only a leader's message or a granted vote resets the timer; the sender may be unable to win."""
     one = Single(make)
     one.tick(2 * ELECTION_TICKS - 2)
     one.ask_vote(5, (0, 0))
     assert of(ASKS, one.tick()) != []
 
 
-def test_a_deposed_leader_waits_before_it_stands_again(make: CoreMaker) -> None:
-    """§3.4: as a follower it first gives others an election time-out."""
+def test_deposed_leader_waits_an_election_timeout_before_campaigning(make: CoreMaker) -> None:
+    """§3.4: a deposed leader waits for a full election timeout, like any follower."""
     one = Single(make).as_leader(committed=True)
     one.tick(ELECTION_TICKS - 1)
     one.step(RequestVoteReply(2, 1, 5, granted=False))
@@ -289,7 +289,7 @@ def test_a_deposed_leader_waits_before_it_stands_again(make: CoreMaker) -> None:
     assert of(ASKS, one.tick()) != []
 
 
-def test_a_new_leader_tells_everybody_at_once(make: CoreMaker) -> None:
+def test_new_leader_sends_heartbeats_immediately(make: CoreMaker) -> None:
     """§3.4: once elected, it sends heartbeats to all others to prevent new elections."""
     one = Single(make).as_candidate()
     sent = one.step(RequestVoteReply(2, 1, 2, granted=True))
@@ -307,7 +307,7 @@ def test_a_leader_sends_heartbeats_to_all_every_interval(make: CoreMaker) -> Non
 # ---------------------------------------------------------------- §3.5 replication
 
 
-def test_a_command_is_appended_and_sent_to_everybody(make: CoreMaker) -> None:
+def test_command_is_appended_and_sent_to_all_peers(make: CoreMaker) -> None:
     """§3.5: the leader appends the command as a new entry and issues AppendEntries in parallel."""
     one = Single(make).as_leader(committed=True)
     sent = of(AppendEntries, one.propose(b"x"))
@@ -327,7 +327,7 @@ def test_an_entry_on_a_majority_is_committed_and_applied(make: CoreMaker) -> Non
     assert one.applied[-1].data == b"x"
 
 
-def test_an_acknowledgement_that_comes_twice_counts_once(make: CoreMaker) -> None:
+def test_duplicate_acknowledgement_counts_once(make: CoreMaker) -> None:
     """§3.5: replication is counted by server."""
     one = Single(make, voters=5).as_leader(committed=True)
     one.propose(b"x")
@@ -335,7 +335,7 @@ def test_an_acknowledgement_that_comes_twice_counts_once(make: CoreMaker) -> Non
     assert one.status.commit_index == 2
 
 
-def test_a_slow_server_holds_nobody_up(make: CoreMaker) -> None:
+def test_slow_follower_does_not_delay_commitment(make: CoreMaker) -> None:
     """§3.5: a command completes as soon as a majority has responded."""
     one = Single(make).as_leader(committed=True)
     for index in range(3, 50):
@@ -366,17 +366,17 @@ def test_a_committed_entry_commits_all_before_it(make: CoreMaker) -> None:
 
 
 @pytest.mark.parametrize("prev", [(4, 2), (9, 2), (3, 3), (2, 1)])
-def test_a_follower_refuses_entries_whose_predecessor_it_lacks(
+def test_follower_rejects_entries_that_fail_the_consistency_check(
     make: CoreMaker, prev: tuple[int, int]
 ) -> None:
-    """§3.5: no entry with the index and term right before the new ones: the follower refuses them."""
+    """§3.5: a follower rejects entries unless it has an entry at prevLogIndex with prevLogTerm."""
     one = Single(make, (1, 2, 2), term=3)
     (reply,) = of(AppendEntriesReply, one.append(prev, 3))
     assert (reply.success, reply.index) == (False, prev[0])
     assert one.terms == [1, 2, 2]
 
 
-def test_a_success_means_identical_logs_up_to_there(make: CoreMaker) -> None:
+def test_successful_append_means_the_logs_match(make: CoreMaker) -> None:
     """§3.5: when AppendEntries returns successfully, the logs are identical through the new entries."""
     one = Single(make, (1, 2), term=3)
     (reply,) = of(AppendEntriesReply, one.append((2, 2), 3, 3))
@@ -384,7 +384,7 @@ def test_a_success_means_identical_logs_up_to_there(make: CoreMaker) -> None:
     assert one.terms == [1, 2, 3, 3]
 
 
-def test_a_conflicting_entry_goes_with_all_that_follow_it(make: CoreMaker) -> None:
+def test_conflicting_entry_is_deleted_with_all_that_follow(make: CoreMaker) -> None:
     """§3.5: conflicting entries in follower logs are overwritten with entries from the leader's log."""
     one = Single(make, (1, 2, 2, 2, 2), term=3)
     one.append((2, 2), 3)
@@ -392,7 +392,7 @@ def test_a_conflicting_entry_goes_with_all_that_follow_it(make: CoreMaker) -> No
     assert [entry.term for entry in one.disk] == [1, 2, 3]
 
 
-def test_only_a_real_conflict_cuts_the_log(make: CoreMaker) -> None:
+def test_only_a_conflict_truncates_the_log(make: CoreMaker) -> None:
     """§3.5: a late message that ends before the log does must not remove what follows it."""
     one = Single(make, (1, 2, 2, 2), term=2)
     (reply,) = of(AppendEntriesReply, one.append((1, 1), 2))
@@ -410,15 +410,15 @@ def test_appending_the_same_entries_again_changes_nothing(make: CoreMaker) -> No
     assert (one.status.durable_index, one.status.log.last_index) == (3, 3)
 
 
-def test_a_new_leader_begins_right_after_its_own_last_entry(make: CoreMaker) -> None:
+def test_next_index_starts_after_the_leaders_last_entry(make: CoreMaker) -> None:
     """§3.5: nextIndex starts at the index just after the last one in the leader's log."""
     one = Single(make, (1, 2, 3)).as_candidate()
     sent = of(AppendEntries, one.step(RequestVoteReply(2, 1, 4, granted=True)))
     assert {(message.prev_index, message.prev_term) for message in sent} == {(3, 3)}
 
 
-def test_a_new_leadership_knows_nothing_of_the_others_logs(make: CoreMaker) -> None:
-    """Figure 3.1: matchIndex is initialized to 0 after each election; what was so may have been replaced."""
+def test_match_index_is_reset_after_each_election(make: CoreMaker) -> None:
+    """Figure 3.1: matchIndex is reset to 0 after each election, because entries may have been replaced."""
     one = Single(make).as_leader(committed=True)
     one.heartbeat(term=3)
     one.as_leader()
@@ -426,7 +426,7 @@ def test_a_new_leadership_knows_nothing_of_the_others_logs(make: CoreMaker) -> N
     assert [(peer.match_index, peer.next_index, peer.state) for peer in peers] == [(0, 3, "probe")] * 2
 
 
-def test_a_refused_leader_steps_back_and_tries_again(make: CoreMaker) -> None:
+def test_leader_lowers_next_index_and_retries_after_a_rejection(make: CoreMaker) -> None:
     """§3.5: after a rejection the leader decrements nextIndex and retries until the logs match."""
     one = Single(make, (1, 2, 3)).as_leader()
     (retry,) = one.step(AppendEntriesReply(2, 1, 4, False, 3, 1, 1))
@@ -436,16 +436,16 @@ def test_a_refused_leader_steps_back_and_tries_again(make: CoreMaker) -> None:
 
 
 @needs(Part.PIPELINING)
-def test_a_stale_refusal_changes_nothing(make: CoreMaker) -> None:
-    """§3.5: what a follower has acknowledged stays a fact; a late refusal is not about it."""
+def test_stale_rejection_is_ignored(make: CoreMaker) -> None:
+    """§3.5: a delayed rejection does not undo what the follower has acknowledged since."""
     one = Single(make, (1, 2, 3)).as_leader(committed=True)
     assert one.step(AppendEntriesReply(2, 1, 4, False, 3, 1, 1)) == []
     peer = one.status.peers[2]
     assert (peer.match_index, peer.next_index, peer.state) == (4, 5, "replicate")
 
 
-def test_a_refusal_of_what_was_not_asked_changes_nothing(make: CoreMaker) -> None:
-    """§3.5: while the leader probes, only the answer to its last question moves the guess."""
+def test_rejection_of_another_probe_is_ignored(make: CoreMaker) -> None:
+    """§3.5: while the leader probes, only the reply to its latest probe changes nextIndex."""
     one = Single(make, (1, 2, 3)).as_leader()
     before = one.status.peers[2]
     assert one.step(AppendEntriesReply(2, 1, 4, False, 2, 1, 1)) == []
@@ -453,8 +453,8 @@ def test_a_refusal_of_what_was_not_asked_changes_nothing(make: CoreMaker) -> Non
     assert one.status.peers[2]._replace(recently_active=False) == before._replace(recently_active=False)
 
 
-def test_a_match_index_only_grows(make: CoreMaker) -> None:
-    """§3.5: answers may overtake each other; an old one takes nothing back."""
+def test_match_index_never_decreases(make: CoreMaker) -> None:
+    """§3.5: replies can be reordered, and an old one does not lower matchIndex."""
     one = Single(make).as_leader(committed=True)
     one.propose(b"x")
     one.propose(b"y")
@@ -463,7 +463,7 @@ def test_a_match_index_only_grows(make: CoreMaker) -> None:
     assert one.status.peers[2].match_index == 4
 
 
-def test_a_follower_commits_no_further_than_it_agrees_with_the_leader(make: CoreMaker) -> None:
+def test_follower_commits_only_up_to_the_last_new_entry(make: CoreMaker) -> None:
     """Figure 3.1: commitIndex = min(leaderCommit, index of last new entry)."""
     one = Single(make, (1, 2, 2, 2), term=3)
     one.append((1, 1), 2, commit=4)
@@ -480,7 +480,7 @@ def test_the_commit_index_never_goes_back(make: CoreMaker) -> None:
 
 
 @needs(Part.READ_INDEX)
-def test_a_heartbeat_carries_no_commit_index_beyond_what_was_acknowledged(make: CoreMaker) -> None:
+def test_heartbeat_commit_index_is_capped_at_match_index(make: CoreMaker) -> None:
     """Figure 3.1: a follower whose log may still differ must not commit by a heartbeat."""
     one = Single(make, voters=5).as_leader()
     one.acknowledge(2, 2, 3)
@@ -511,8 +511,8 @@ def test_an_entry_of_an_older_term_is_not_committed_by_counting(make: CoreMaker)
     assert one.status.commit_index == 4
 
 
-def test_a_new_leader_begins_with_an_empty_entry_of_its_term(make: CoreMaker) -> None:
-    """§6.4 step 1, §3.6.2: it commits what went before without waiting for a client."""
+def test_new_leader_appends_a_no_op_entry(make: CoreMaker) -> None:
+    """§6.4 step 1, §3.6.2: a new leader's no-op commits earlier entries without waiting for a client."""
     one = Single(make, (1, 2)).as_leader()
     log = one.status.log
     assert log.slice(3, 3) == [Entry(3, 3, EntryKind.NOOP, b"")]
@@ -558,15 +558,15 @@ def test_a_restarted_server_applies_its_log_from_the_beginning(make: CoreMaker) 
 
 
 def test_the_commit_index_may_be_lost(make: CoreMaker) -> None:
-    """§3.8: the commit index can safely be reinitialized after a restart; the leader tells it again."""
+    """§3.8: the commit index can safely be reset after a restart, because the leader sends it again."""
     one = Single(make, (1, 1, 1), commit=0)
     assert one.applied == []
     one.append((3, 1), commit=3)
     assert [entry.index for entry in one.applied] == [1, 2, 3]
 
 
-def test_the_commit_index_is_stored_now_and_then(make: CoreMaker) -> None:
-    """§3.8: it need not be stored; as a hint it lets a restarted server serve what it had applied."""
+def test_commit_index_is_stored_periodically(make: CoreMaker) -> None:
+    """§3.8: storing the commit index is optional, but lets a restarted server apply its log at once."""
     one = Single(make)
     one.append((1, 1), 1, 1)
     one.heartbeat(commit=3)
@@ -574,7 +574,7 @@ def test_the_commit_index_is_stored_now_and_then(make: CoreMaker) -> None:
     assert one.hard_state.commit == 3
 
 
-def test_no_vote_leaves_before_it_is_durable(make: CoreMaker) -> None:
+def test_vote_is_sent_only_after_fsync(make: CoreMaker) -> None:
     """§3.8: a server stores its term and vote before it answers."""
     one = Single(make, slow_disk=True)
     assert one.ask_vote(2, (1, 1)) == []
@@ -582,7 +582,7 @@ def test_no_vote_leaves_before_it_is_durable(make: CoreMaker) -> None:
     assert one.hard_state[:2] == (2, 3)
 
 
-def test_no_request_for_votes_leaves_before_the_own_vote_is_durable(make: CoreMaker) -> None:
+def test_request_vote_is_sent_only_after_the_own_vote_is_fsynced(make: CoreMaker) -> None:
     """§3.8: a candidate votes for itself; that vote too must survive a crash."""
     one = Single(make, slow_disk=True)
     assert of(RequestVote, one.stand()) == []
@@ -590,7 +590,7 @@ def test_no_request_for_votes_leaves_before_the_own_vote_is_durable(make: CoreMa
     assert one.hard_state[:2] == (2, 1)
 
 
-def test_no_acknowledgement_leaves_before_the_entries_are_durable(make: CoreMaker) -> None:
+def test_acknowledgement_is_sent_only_after_fsync(make: CoreMaker) -> None:
     """§3.8: a server stores new log entries before they count towards their commitment."""
     one = Single(make, slow_disk=True)
     assert one.append((1, 1), 1) == []
@@ -599,7 +599,7 @@ def test_no_acknowledgement_leaves_before_the_entries_are_durable(make: CoreMake
 
 
 def test_an_acknowledgement_waits_for_the_write_that_holds_the_entries(make: CoreMaker) -> None:
-    """§3.8: what is sent again while its write is under way is acknowledged behind it."""
+    """§3.8: entries that are resent while their write is in flight are acknowledged after that write."""
     one = Single(make, slow_disk=True)
     one.append((1, 1), 1)
     assert one.append((1, 1), 1) == []
@@ -607,8 +607,8 @@ def test_an_acknowledgement_waits_for_the_write_that_holds_the_entries(make: Cor
 
 
 @pytest.mark.parametrize("kind", ["heartbeat", "append", "refused append", "vote"])
-def test_no_answer_leaves_before_its_term_is_durable(make: CoreMaker, kind: str) -> None:
-    """§3.8: a server that answers in a term must not come back in an earlier one."""
+def test_reply_is_sent_only_after_its_term_is_fsynced(make: CoreMaker, kind: str) -> None:
+    """§3.8: a server that replies in a term must not restart in an earlier one."""
     one = Single(make, slow_disk=True)
     answers = {
         "heartbeat": lambda: one.heartbeat(term=4),
@@ -621,8 +621,8 @@ def test_no_answer_leaves_before_its_term_is_durable(make: CoreMaker, kind: str)
     assert one.hard_state.term == 4
 
 
-def test_an_entry_is_applied_only_when_the_own_disk_holds_it(make: CoreMaker) -> None:
-    """§3.8: what was applied and answered is there again after a restart of this server."""
+def test_entry_is_applied_only_after_the_local_fsync(make: CoreMaker) -> None:
+    """§3.8: an entry that a server has applied is still in its log after a restart."""
     one = Single(make, slow_disk=True)
     one.append((1, 1), 1, commit=2)
     assert [entry.index for entry in one.applied] == [1]
@@ -630,7 +630,7 @@ def test_an_entry_is_applied_only_when_the_own_disk_holds_it(make: CoreMaker) ->
     assert [entry.index for entry in one.applied] == [1, 2]
 
 
-def test_a_write_under_way_does_not_count_for_an_entry_that_replaced_its_own(make: CoreMaker) -> None:
+def test_write_in_flight_does_not_make_a_replacement_entry_durable(make: CoreMaker) -> None:
     """§3.8: entry 2 of term 1 reaches the disk after entry 2 of term 2 took its place in the log."""
     one = Single(make, slow_disk=True)
     one.append((1, 1), 1, 1)
@@ -644,7 +644,7 @@ def test_a_write_under_way_does_not_count_for_an_entry_that_replaced_its_own(mak
 
 @needs(Part.PIPELINING)
 def test_the_same_entry_appended_again_waits_for_its_own_write(make: CoreMaker) -> None:
-    """§3.8: entry 2 of term 1 is written, replaced, and comes back; the first write is no proof of it."""
+    """§3.8: an entry is written, replaced and appended again; the first write does not make it durable."""
     one = Single(make, slow_disk=True)
     one.append((1, 1), 1)
     one.append((1, 1), 2, term=2, leader=3)
@@ -658,8 +658,8 @@ def test_the_same_entry_appended_again_waits_for_its_own_write(make: CoreMaker) 
     assert [entry.term for entry in one.disk] == [1, 1, 3]
 
 
-def test_an_acknowledgement_is_withdrawn_with_its_entries(make: CoreMaker) -> None:
-    """§3.8: an answer that still waits for its write must not promise entries that are gone."""
+def test_queued_acknowledgement_is_dropped_when_its_entries_are_truncated(make: CoreMaker) -> None:
+    """§3.8: a reply that is waiting for its write must not acknowledge deleted entries."""
     one = Single(make, slow_disk=True)
     one.core.step(AppendEntries(2, 1, 1, 1, 1, (Entry(1, 2, 0, b"a"), Entry(1, 3, 0, b"b")), 0))
     one.core.step(AppendEntries(3, 1, 2, 1, 1, (Entry(2, 2, 0, b"c"),), 0))
@@ -667,12 +667,12 @@ def test_an_acknowledgement_is_withdrawn_with_its_entries(make: CoreMaker) -> No
     assert [(r.term, r.index) for r in of(AppendEntriesReply, one.persist())] == [(2, 2)]
 
 
-# ---------------------------------------------------------------- §4.2.3, §6.2 leaders that last
+# ---------------------------------------------------------------- §4.2.3, §6.2 stickiness and CheckQuorum
 
 
 @needs(Part.CHECK_QUORUM)
-def test_a_vote_is_not_asked_of_who_hears_a_leader(make: CoreMaker) -> None:
-    """§4.2.3: within the minimum election time-out of hearing a leader, RequestVote changes nothing."""
+def test_follower_with_a_live_leader_ignores_request_vote(make: CoreMaker) -> None:
+    """§4.2.3: within the minimum election timeout of hearing a leader, RequestVote changes nothing."""
     one = Single(make)
     one.heartbeat()
     one.tick(ELECTION_TICKS - 1)
@@ -692,7 +692,7 @@ def test_a_leader_is_not_deposed_by_a_candidate(make: CoreMaker) -> None:
 
 @needs(Part.CHECK_QUORUM)
 def test_a_leader_without_a_majority_steps_down(make: CoreMaker) -> None:
-    """§6.2: a leader steps down if an election time-out passes without a round to a majority."""
+    """§6.2: a leader steps down if an election timeout passes without a round to a majority."""
     one = Single(make, voters=5).as_leader(committed=True)
     one.tick(ELECTION_TICKS)
     for _ in range(ELECTION_TICKS):
@@ -702,8 +702,8 @@ def test_a_leader_without_a_majority_steps_down(make: CoreMaker) -> None:
 
 
 @needs(Part.CHECK_QUORUM, Part.FORWARDING)
-def test_a_leader_that_reaches_nobody_steps_down_though_it_hears_them(make: CoreMaker) -> None:
-    """§6.2: only answers count; who asks something may not hear the leader at all."""
+def test_check_quorum_counts_only_replies(make: CoreMaker) -> None:
+    """§6.2: only replies count, because a peer that sends requests may not be hearing the leader."""
     one = Single(make).as_leader(committed=True)
     one.tick(ELECTION_TICKS)
     for _ in range(ELECTION_TICKS):
@@ -714,7 +714,7 @@ def test_a_leader_that_reaches_nobody_steps_down_though_it_hears_them(make: Core
 
 @needs(Part.CHECK_QUORUM)
 def test_a_new_leader_has_a_whole_timeout_to_reach_a_majority(make: CoreMaker) -> None:
-    """§6.2: the time its election took does not count."""
+    """§6.2: the duration of the election does not count toward CheckQuorum."""
     one = Single(make, voters=5).as_candidate()
     one.tick(ELECTION_TICKS - 2)
     one.step(*(RequestVoteReply(peer, 1, 2, granted=True) for peer in (2, 3)))
@@ -724,7 +724,7 @@ def test_a_new_leader_has_a_whole_timeout_to_reach_a_majority(make: CoreMaker) -
 
 @needs(Part.CHECK_QUORUM)
 def test_a_leader_with_a_majority_stays(make: CoreMaker) -> None:
-    """§6.2: answers of a majority within each election time-out are enough."""
+    """§6.2: answers of a majority within each election timeout are enough."""
     one = Single(make, voters=5).as_leader(committed=True)
     for _ in range(50):
         one.tick(ELECTION_TICKS - 1)
@@ -734,7 +734,7 @@ def test_a_leader_with_a_majority_stays(make: CoreMaker) -> None:
 
 
 @needs(Part.FORWARDING)
-def test_a_follower_passes_commands_to_its_leader(make: CoreMaker) -> None:
+def test_follower_forwards_commands_to_the_leader(make: CoreMaker) -> None:
     """§6.2: a server that is not the leader can proxy the client's request to the leader."""
     one = Single(make)
     one.heartbeat()
@@ -743,16 +743,16 @@ def test_a_follower_passes_commands_to_its_leader(make: CoreMaker) -> None:
 
 
 @needs(Part.FORWARDING)
-def test_a_leader_takes_forwarded_commands(make: CoreMaker) -> None:
-    """§6.2: also from a follower whose term is behind."""
+def test_leader_appends_forwarded_commands(make: CoreMaker) -> None:
+    """§6.2: the leader accepts forwarded commands, even from a follower with a stale term."""
     one = Single(make).as_leader(committed=True)
     one.step(ForwardProposals(2, 1, 1, (b"x", b"y")))
     assert [entry.data for entry in one.disk[2:]] == [b"x", b"y"]
 
 
 @needs(Part.FORWARDING)
-def test_who_does_not_lead_drops_forwarded_commands(make: CoreMaker) -> None:
-    """§6.2: they are not passed on, lest they go in circles."""
+def test_non_leader_drops_forwarded_commands(make: CoreMaker) -> None:
+    """§6.2: forwarded commands are not forwarded again, which could cause a loop."""
     one = Single(make)
     one.heartbeat()
     assert one.step(ForwardProposals(3, 1, 1, (b"x",))) == []
@@ -760,7 +760,7 @@ def test_who_does_not_lead_drops_forwarded_commands(make: CoreMaker) -> None:
 
 @needs(Part.READ_INDEX)
 def test_without_a_leader_commands_and_reads_are_refused(make: CoreMaker) -> None:
-    """§6.2: the client is told, so that it may try again: nothing was appended."""
+    """§6.2: without a leader the client gets an error and can retry, because nothing was appended."""
     one = Single(make)
     with pytest.raises(NoLeader):
         one.propose(b"x")
@@ -770,7 +770,7 @@ def test_without_a_leader_commands_and_reads_are_refused(make: CoreMaker) -> Non
 
 
 @needs(Part.FORWARDING)
-def test_what_waits_to_be_forwarded_is_lost_with_the_leader(make: CoreMaker) -> None:
+def test_queued_forwards_are_dropped_when_the_leader_changes(make: CoreMaker) -> None:
     """§6.2: a command waiting for a leader that is gone is dropped, not sent to the next one."""
     one = Single(make)
     one.heartbeat()
@@ -782,7 +782,7 @@ def test_what_waits_to_be_forwarded_is_lost_with_the_leader(make: CoreMaker) -> 
 
 
 @needs(Part.PIPELINING)
-def test_a_leader_bounds_what_is_uncommitted(make: CoreMaker) -> None:
+def test_leader_limits_uncommitted_bytes(make: CoreMaker) -> None:
     """No section (the thesis leaves limits open): more proposals are refused until entries are committed."""
     one = Single(make).as_leader(committed=True)
     for _ in range(64):
@@ -798,8 +798,8 @@ def test_a_leader_bounds_what_is_uncommitted(make: CoreMaker) -> None:
 
 
 @needs(Part.PIPELINING)
-def test_entries_of_earlier_leaders_make_no_room_for_more(make: CoreMaker) -> None:
-    """No section (the thesis leaves limits open): when they are committed, they were never counted."""
+def test_committing_inherited_entries_does_not_raise_the_limit(make: CoreMaker) -> None:
+    """No section (the thesis leaves limits open): entries of earlier terms never count toward the limit."""
     one = Single(make, (1, 2, 2)).as_leader(committed=True)
     for _ in range(64):
         one.propose(MEGABYTE)
@@ -807,8 +807,8 @@ def test_entries_of_earlier_leaders_make_no_room_for_more(make: CoreMaker) -> No
         one.propose(b"x")
 
 
-def test_what_was_uncommitted_in_an_earlier_leadership_does_not_count(make: CoreMaker) -> None:
-    """No section (the thesis leaves limits open): what was replaced is not counted."""
+def test_uncommitted_bytes_are_reset_for_a_new_term(make: CoreMaker) -> None:
+    """No section (the thesis leaves limits open): entries that were replaced no longer count."""
     one = Single(make).as_leader(committed=True)
     for _ in range(64):
         one.propose(MEGABYTE)
@@ -845,8 +845,8 @@ def test_a_read_waits_for_a_majority_to_confirm_the_leader(make: CoreMaker) -> N
 
 
 @needs(Part.READ_INDEX)
-def test_the_index_of_a_read_is_that_of_its_arrival(make: CoreMaker) -> None:
-    """§6.4 step 2: what is committed later need not be waited for."""
+def test_read_index_is_the_commit_index_when_the_read_arrives(make: CoreMaker) -> None:
+    """§6.4 step 2: a read does not wait for entries that are committed after it arrives."""
     one = Single(make).as_leader(committed=True)
     one.read(7)
     one.propose(b"x")
@@ -882,8 +882,8 @@ def test_a_read_that_comes_during_a_round_waits_for_the_next(make: CoreMaker) ->
 
 
 @needs(Part.READ_INDEX)
-def test_a_single_server_reads_at_once(make: CoreMaker) -> None:
-    """§6.4: it is a majority itself."""
+def test_single_server_reads_without_heartbeats(make: CoreMaker) -> None:
+    """§6.4: a single server is its own majority."""
     one = Single(make, voters=1)
     one.timeout()
     one.read(7)
@@ -902,8 +902,8 @@ def test_a_follower_asks_its_leader_for_the_index(make: CoreMaker) -> None:
 
 
 @needs(Part.READ_INDEX)
-def test_a_leader_confirms_itself_before_it_answers_a_follower(make: CoreMaker) -> None:
-    """§6.4: the leader executes steps 1 to 3 for the follower; whose term may be behind."""
+def test_leader_confirms_leadership_before_answering_a_follower(make: CoreMaker) -> None:
+    """§6.4: the leader executes steps 1 to 3 for a follower, even one with a stale term."""
     one = Single(make).as_leader(committed=True)
     assert of(ReadIndexReply, one.step(ReadIndex(3, 1, 1, (7, 8)))) == []
     assert of(ReadIndexReply, one.confirm(one.round, 2)) == [ReadIndexReply(1, 3, 2, (7, 8), 2)]
@@ -911,16 +911,16 @@ def test_a_leader_confirms_itself_before_it_answers_a_follower(make: CoreMaker) 
 
 
 @needs(Part.READ_INDEX)
-def test_who_does_not_lead_answers_no_read_of_others(make: CoreMaker) -> None:
-    """§6.4: it could not know what is committed."""
+def test_non_leader_ignores_read_index_requests(make: CoreMaker) -> None:
+    """§6.4: only the leader can know the latest commit index."""
     one = Single(make)
     one.heartbeat()
     assert one.step(ReadIndex(3, 1, 1, (7,))) == []
 
 
 @needs(Part.READ_INDEX)
-def test_reads_end_with_the_leadership(make: CoreMaker) -> None:
-    """§6.4: a deposed leader answers none of the reads that waited, also not in a later term."""
+def test_pending_reads_are_dropped_on_stepping_down(make: CoreMaker) -> None:
+    """§6.4: a deposed leader never releases its pending reads, even in a later term."""
     one = Single(make).as_leader(committed=True)
     one.read(7)
     one.heartbeat(term=3)
@@ -934,14 +934,14 @@ def test_reads_end_with_the_leadership(make: CoreMaker) -> None:
 
 
 @needs(Part.PRE_VOTE)
-def test_a_pre_vote_changes_nothing_anywhere(make: CoreMaker) -> None:
-    """§9.6: neither the asker's term nor the voter's term and vote move, and nothing is written."""
-    asker = Single(make, slow_disk=True)
-    asked = asker.timeout()
+def test_pre_vote_changes_no_persistent_state(make: CoreMaker) -> None:
+    """§9.6: neither the requester nor the voter changes its term or vote, and nothing is written."""
+    requester = Single(make, slow_disk=True)
+    asked = requester.timeout()
     assert [message.term for message in of(RequestPreVote, asked)] == [2, 2]
     voter = Single(make, slow_disk=True)
     assert voter.ask_pre_vote(9, (5, 5)) == [PreVoteReply(1, 3, 9, granted=True)]
-    for one in (asker, voter):
+    for one in (requester, voter):
         assert (one.status.term, one.status.vote, len(one.writes)) == (1, 0, 0)
 
 
@@ -956,7 +956,7 @@ def test_a_pre_vote_changes_nothing_anywhere(make: CoreMaker) -> None:
         (2, (3, 2), False),
     ],
 )
-def test_a_pre_vote_is_granted_to_who_could_win(
+def test_pre_vote_is_granted_only_to_a_server_that_could_win(
     make: CoreMaker, term: int, last: tuple[int, int], granted: bool
 ) -> None:
     """§9.6: the log must be up to date and the term a new one."""
@@ -965,7 +965,7 @@ def test_a_pre_vote_is_granted_to_who_could_win(
 
 
 @needs(Part.PRE_VOTE)
-def test_who_hears_a_leader_grants_no_pre_vote(make: CoreMaker) -> None:
+def test_follower_with_a_live_leader_grants_no_pre_vote(make: CoreMaker) -> None:
     """§9.6: servers that have heard from a valid leader lately refuse."""
     one = Single(make)
     one.heartbeat()
@@ -977,13 +977,13 @@ def test_who_hears_a_leader_grants_no_pre_vote(make: CoreMaker) -> None:
 
 @needs(Part.PRE_VOTE)
 def test_a_leader_grants_no_pre_vote(make: CoreMaker) -> None:
-    """§9.6: a leader hears itself."""
+    """§9.6: a leader counts as having heard from a leader."""
     one = Single(make).as_leader(committed=True)
     assert one.ask_pre_vote(9, (9, 9)) == [PreVoteReply(1, 3, 2, granted=False)]
 
 
 @needs(Part.PRE_VOTE)
-def test_a_term_begins_only_with_a_majority_willing(make: CoreMaker) -> None:
+def test_term_is_incremented_only_after_a_majority_of_pre_votes(make: CoreMaker) -> None:
     """§9.6: a candidate increments its term only once a majority would grant it their votes."""
     one = Single(make, voters=5).as_pre_candidate()
     one.step(PreVoteReply(2, 1, 2, granted=True))
@@ -994,15 +994,15 @@ def test_a_term_begins_only_with_a_majority_willing(make: CoreMaker) -> None:
 
 @needs(Part.PRE_VOTE)
 def test_a_pre_candidate_refused_by_a_majority_follows_again(make: CoreMaker) -> None:
-    """§9.6: its term stays as it was."""
+    """§9.6: a failed PreVote leaves the term unchanged."""
     one = Single(make).as_pre_candidate()
     one.step(*(PreVoteReply(peer, 1, 1, granted=False) for peer in (2, 3)))
     assert (one.status.role, one.status.term) == (Role.FOLLOWER, 1)
 
 
 @needs(Part.PRE_VOTE)
-def test_a_willingness_for_another_term_does_not_count(make: CoreMaker) -> None:
-    """§9.6: an answer to an earlier question is about an earlier term."""
+def test_pre_vote_for_another_term_is_not_counted(make: CoreMaker) -> None:
+    """§9.6: a pre-vote is valid only for the term that was requested."""
     one = Single(make, term=5).as_pre_candidate()
     one.step(PreVoteReply(2, 1, 9, granted=True))
     assert one.status.role is Role.PRE_CANDIDATE
@@ -1010,7 +1010,7 @@ def test_a_willingness_for_another_term_does_not_count(make: CoreMaker) -> None:
 
 @needs(Part.PRE_VOTE)
 def test_a_server_cut_off_does_not_raise_its_term(make: CoreMaker) -> None:
-    """§9.6: it can't disrupt the cluster when it comes back."""
+    """§9.6: an isolated server keeps its term, so it cannot disrupt the cluster when it returns."""
     one = Single(make)
     one.tick(20 * ELECTION_TICKS)
     assert one.status.term == 1
@@ -1018,7 +1018,7 @@ def test_a_server_cut_off_does_not_raise_its_term(make: CoreMaker) -> None:
 
 @needs(Part.PRE_VOTE)
 def test_a_pre_candidate_follows_a_leader_it_hears(make: CoreMaker) -> None:
-    """§9.6: whatever it was asking for, there is a leader of its term."""
+    """§9.6: a pre-candidate abandons its PreVote when it hears from the leader of its term."""
     one = Single(make).as_pre_candidate()
     one.heartbeat()
     assert (one.status.role, one.status.leader) == (Role.FOLLOWER, 2)
@@ -1030,7 +1030,7 @@ def test_a_pre_candidate_follows_a_leader_it_hears(make: CoreMaker) -> None:
 
 
 @needs(Part.PIPELINING)
-def test_a_leaders_entries_leave_before_its_own_disk_has_them(make: CoreMaker) -> None:
+def test_leader_sends_entries_before_its_own_fsync(make: CoreMaker) -> None:
     """§10.2.1: the leader writes to its disk in parallel with replicating to the followers."""
     one = Single(make, slow_disk=True).as_pre_candidate()
     one.step(PreVoteReply(2, 1, 2, granted=True))
@@ -1068,7 +1068,7 @@ def test_an_entry_may_be_committed_before_the_leaders_disk_has_it(make: CoreMake
 
 
 def test_a_single_server_commits_only_what_its_disk_has(make: CoreMaker) -> None:
-    """§10.2.1: it is its own majority, so its own disk decides."""
+    """§10.2.1: a single server is its own majority, so its own fsync commits an entry."""
     one = Single(make, voters=1)
     one.timeout()
     one.slow_disk = True
@@ -1096,7 +1096,7 @@ def test_nothing_is_sent_ahead_before_the_logs_are_known_to_agree(make: CoreMake
 
 
 @needs(Part.PIPELINING)
-def test_what_is_under_way_to_a_peer_is_bounded(make: CoreMaker) -> None:
+def test_append_entries_in_flight_are_limited(make: CoreMaker) -> None:
     """§10.2.2: a peer that does not answer gets no more after a window of messages."""
     one = Single(make).as_leader(committed=True)
     sent = [message for _ in range(200) for message in of(AppendEntries, one.propose(b"x"))]
@@ -1108,7 +1108,7 @@ def test_what_is_under_way_to_a_peer_is_bounded(make: CoreMaker) -> None:
 
 @needs(Part.PIPELINING)
 def test_a_message_is_bounded_in_bytes(make: CoreMaker) -> None:
-    """§10.2.2: what piled up is cut into messages of about a megabyte, at least one entry each."""
+    """§10.2.2: a backlog is split into messages of about a megabyte, with at least one entry each."""
     one = Single(make).as_leader()
     for size in (600_000, 600_000, 100, 3_000_000, 100):
         one.propose(b"x" * size)
@@ -1117,7 +1117,7 @@ def test_a_message_is_bounded_in_bytes(make: CoreMaker) -> None:
 
 
 @needs(Part.PIPELINING)
-def test_a_peer_out_of_reach_is_probed_again(make: CoreMaker) -> None:
+def test_unreachable_peer_is_probed_again(make: CoreMaker) -> None:
     """§10.2.2: when the connection breaks, the leader goes back to where the logs are known to agree."""
     one = Single(make).as_leader(committed=True)
     one.propose(b"x")
@@ -1132,8 +1132,8 @@ def test_a_peer_out_of_reach_is_probed_again(make: CoreMaker) -> None:
 
 
 @needs(Part.PIPELINING)
-def test_a_hint_that_is_no_news_sends_nothing(make: CoreMaker) -> None:
-    """§10.2.2: a peer that is probed already is not probed more often because it is out of reach."""
+def test_redundant_hint_sends_nothing(make: CoreMaker) -> None:
+    """§10.2.2: repeated hints do not cause extra probes."""
     one = Single(make).as_leader(committed=True)
     one.propose(b"x")
     one.core.report(3, PeerEvent.CONNECTED)
@@ -1145,7 +1145,7 @@ def test_a_hint_that_is_no_news_sends_nothing(make: CoreMaker) -> None:
 
 
 @needs(Part.PIPELINING)
-def test_a_hint_about_a_peer_means_nothing_to_a_follower(make: CoreMaker) -> None:
+def test_follower_ignores_hints_about_peers(make: CoreMaker) -> None:
     """§10.2.2: only a leader keeps track of its peers."""
     one = Single(make)
     for event in PeerEvent:
@@ -1166,7 +1166,7 @@ def test_a_hint_about_a_peer_means_nothing_to_a_follower(make: CoreMaker) -> Non
         ((1, 1, 1, 4, 4, 5, 5, 6, 6, 6), (1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3), 3),
     ],
 )
-def test_backup_takes_one_message_a_term_and_not_one_an_entry(
+def test_fast_backup_needs_one_message_per_term(
     make: CoreMaker, leader: tuple[int, ...], follower: tuple[int, ...], most: int
 ) -> None:
     """§3.5 (end): the follower's hint lets the leader skip all conflicting entries of a term at once."""

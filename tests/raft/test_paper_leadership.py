@@ -1,4 +1,4 @@
-"""Claims of the thesis about leadership transfer and leases, §3.10 and §6.4.1 (see ``test_paper``)."""
+"""Statements of the thesis on leadership transfer (§3.10) and leases (§6.4.1). See ``test_paper``."""
 
 import pytest
 
@@ -29,7 +29,7 @@ def led(make: CoreMaker) -> Single:
 
 
 @needs(Part.TRANSFER)
-def test_a_target_that_is_up_to_date_may_stand_at_once(make: CoreMaker) -> None:
+def test_up_to_date_target_gets_timeout_now_immediately(make: CoreMaker) -> None:
     """§3.10 step 3: the leader sends TimeoutNow."""
     one = led(make)
     assert one.transfer(2) == [TimeoutNow(1, 2, 2)]
@@ -47,7 +47,7 @@ def test_a_target_that_lacks_entries_gets_them_first(make: CoreMaker) -> None:
 
 
 @needs(Part.TRANSFER)
-def test_a_leader_that_moves_takes_no_proposals(make: CoreMaker) -> None:
+def test_leader_refuses_proposals_during_a_transfer(make: CoreMaker) -> None:
     """§3.10 step 1: it stops accepting new client requests, also forwarded ones and changes."""
     one = led(make)
     one.transfer(2)
@@ -60,8 +60,8 @@ def test_a_leader_that_moves_takes_no_proposals(make: CoreMaker) -> None:
 
 
 @needs(Part.TRANSFER)
-def test_a_transfer_that_takes_too_long_is_given_up(make: CoreMaker) -> None:
-    """§3.10: after about an election time-out the leader takes requests again."""
+def test_transfer_is_aborted_after_an_election_timeout(make: CoreMaker) -> None:
+    """§3.10: after about an election timeout the leader takes requests again."""
     one = led(make)
     one.transfer(2)
     one.tick(ELECTION_TICKS - 1)
@@ -73,8 +73,8 @@ def test_a_transfer_that_takes_too_long_is_given_up(make: CoreMaker) -> None:
 
 
 @needs(Part.TRANSFER)
-def test_asking_again_gives_a_transfer_no_more_time(make: CoreMaker) -> None:
-    """§3.10: or a target that never stands would keep the cluster from taking requests."""
+def test_repeated_request_does_not_extend_a_transfer(make: CoreMaker) -> None:
+    """§3.10: otherwise a target that never campaigns would block proposals indefinitely."""
     one = led(make)
     for _ in range(ELECTION_TICKS):
         assert one.transfer(2) == [TimeoutNow(1, 2, 2)]
@@ -83,8 +83,8 @@ def test_asking_again_gives_a_transfer_no_more_time(make: CoreMaker) -> None:
 
 
 @needs(Part.TRANSFER)
-def test_another_target_has_its_own_time(make: CoreMaker) -> None:
-    """§3.10: an election time-out from when it was named."""
+def test_new_target_gets_a_new_timeout(make: CoreMaker) -> None:
+    """§3.10: each target has an election timeout from the moment it is chosen."""
     one = led(make)
     one.transfer(2)
     one.tick(ELECTION_TICKS - 1)
@@ -94,8 +94,8 @@ def test_another_target_has_its_own_time(make: CoreMaker) -> None:
 
 
 @needs(Part.TRANSFER, Part.CHECK_QUORUM)
-def test_transfers_do_not_keep_a_leader_in_office(make: CoreMaker) -> None:
-    """§6.2: a leader that reaches no majority steps down, whatever it is asked for meanwhile."""
+def test_transfers_do_not_postpone_check_quorum(make: CoreMaker) -> None:
+    """§6.2: a leader without a majority steps down, even while transfers are requested."""
     one = led(make)
     for ticks in range(2 * ELECTION_TICKS):
         if one.status.role is Role.LEADER:
@@ -105,8 +105,8 @@ def test_transfers_do_not_keep_a_leader_in_office(make: CoreMaker) -> None:
 
 
 @needs(Part.TRANSFER)
-def test_a_target_stands_without_waiting_and_says_why(make: CoreMaker) -> None:
-    """§3.10, §4.2.3: as if its timer had fired; those who hear the leader are told it wants that."""
+def test_target_campaigns_immediately_with_the_transfer_flag(make: CoreMaker) -> None:
+    """§3.10, §4.2.3: the target campaigns at once, and flags its RequestVote as part of a transfer."""
     one = Single(make)
     one.heartbeat()
     sent = one.step(TimeoutNow(2, 1, 1))
@@ -116,7 +116,7 @@ def test_a_target_stands_without_waiting_and_says_why(make: CoreMaker) -> None:
 
 @needs(Part.TRANSFER)
 def test_a_late_timeout_now_is_ignored(make: CoreMaker) -> None:
-    """§3.10: of an older term it is not the wish of the leader of this one."""
+    """§3.10: a TimeoutNow with a stale term does not come from the current leader."""
     one = Single(make, term=5)
     one.heartbeat()
     assert one.step(TimeoutNow(2, 1, 4)) == []
@@ -124,8 +124,8 @@ def test_a_late_timeout_now_is_ignored(make: CoreMaker) -> None:
 
 
 @needs(Part.TRANSFER)
-def test_who_hears_a_leader_votes_for_whom_it_wants(make: CoreMaker) -> None:
-    """§4.2.3: the rule against disturbing servers has this exception."""
+def test_transfer_overrides_leader_stickiness(make: CoreMaker) -> None:
+    """§4.2.3: the protection against disruptive servers does not apply to a transfer."""
     one = Single(make)
     one.heartbeat()
     assert one.step(RequestVote(3, 1, 2, 1, 1, transfer=True)) == [RequestVoteReply(1, 3, 2, granted=True)]
@@ -140,7 +140,7 @@ def test_the_election_restriction_holds_for_a_target_too(make: CoreMaker) -> Non
 
 @needs(Part.TRANSFER)
 def test_leadership_goes_to_voters_only(make: CoreMaker) -> None:
-    """§3.10: a learner or a stranger could not win; to itself there is nothing to do."""
+    """§3.10: a learner or non-member cannot win, and a transfer to the leader itself does nothing."""
     one = led(make)
     one.change(ChangeKind.ADD_LEARNER, 4)
     for target in (4, 9):
@@ -151,8 +151,8 @@ def test_leadership_goes_to_voters_only(make: CoreMaker) -> None:
 
 
 @needs(Part.TRANSFER)
-def test_only_a_leader_hands_over(make: CoreMaker) -> None:
-    """§3.10: others say who leads."""
+def test_only_the_leader_can_transfer_leadership(make: CoreMaker) -> None:
+    """§3.10: any other server raises NotLeader."""
     with pytest.raises(NotLeader):
         Single(make).transfer(2)
 
@@ -181,8 +181,8 @@ def test_a_leader_with_a_lease_reads_without_a_round(make: CoreMaker) -> None:
 
 
 @needs(Part.LEASE_READS, Part.MEMBERSHIP)
-def test_a_lone_voter_needs_nobody_for_its_lease(make: CoreMaker) -> None:
-    """§6.4.1: it is the majority; a learner that is silent, or not there, does not matter."""
+def test_single_voter_holds_its_lease_without_replies(make: CoreMaker) -> None:
+    """§6.4.1: a single voter is a majority, so a silent learner does not matter."""
     one = Single(make, voters=1, lease_reads=True)
     one.timeout()
     one.change(ChangeKind.ADD_LEARNER, 4)
@@ -192,7 +192,7 @@ def test_a_lone_voter_needs_nobody_for_its_lease(make: CoreMaker) -> None:
 
 @lease
 def test_without_the_option_there_is_no_lease(make: CoreMaker) -> None:
-    """§6.4.1: it rests on clocks, so whoever wants it must say so."""
+    """§6.4.1: leases depend on clocks, so they must be turned on explicitly."""
     one = Single(make).as_leader(committed=True)
     one.tick()
     one.confirm(one.round, 2)
@@ -201,8 +201,8 @@ def test_without_the_option_there_is_no_lease(make: CoreMaker) -> None:
 
 
 @lease
-def test_a_lease_ends_before_the_voters_patience_does(make: CoreMaker) -> None:
-    """§6.4.1: it lasts for less than an election time-out from when the heartbeats *left*."""
+def test_lease_expires_before_the_election_timeout(make: CoreMaker) -> None:
+    """§6.4.1: a lease lasts less than an election timeout from when the heartbeats were *sent*."""
     one = with_lease(make)
     for context in range(ELECTION_TICKS):
         one.read(context)
@@ -225,7 +225,7 @@ def test_a_late_answer_does_not_lengthen_a_lease(make: CoreMaker) -> None:
 
 @lease
 def test_a_pause_ends_a_lease(make: CoreMaker) -> None:
-    """§6.4.1: time passes for the voters while this process stands still."""
+    """§6.4.1: the voters' timers keep running while the leader is paused."""
     one = with_lease(make)
     one.core.tick(20)
     one.carry_out()
@@ -234,7 +234,7 @@ def test_a_pause_ends_a_lease(make: CoreMaker) -> None:
 
 
 @lease
-def test_a_lease_is_of_a_majority(make: CoreMaker) -> None:
+def test_lease_needs_a_majority(make: CoreMaker) -> None:
     """§6.4.1: one answer of five members is not enough."""
     one = Single(make, voters=5, lease_reads=True)
     one.tick(ELECTION_TICKS)
@@ -257,8 +257,8 @@ def test_a_lease_does_not_replace_the_first_commit(make: CoreMaker) -> None:
 
 
 @lease
-def test_leadership_that_moves_has_no_lease(make: CoreMaker) -> None:
-    """§6.4.1, §3.10: the target stands although the voters hear the leader; its wish may arrive late."""
+def test_transfer_disables_the_lease_for_the_term(make: CoreMaker) -> None:
+    """§6.4.1, §3.10: a transfer overrides stickiness, and its TimeoutNow may arrive late."""
     one = with_lease(make)
     one.transfer(2)
     assert len(of(Heartbeat, one.read(7))) == 2
@@ -271,7 +271,7 @@ def test_leadership_that_moves_has_no_lease(make: CoreMaker) -> None:
 
 
 @lease
-def test_who_restarts_gives_no_vote_for_an_election_timeout(make: CoreMaker) -> None:
+def test_restarted_member_grants_no_vote_for_an_election_timeout(make: CoreMaker) -> None:
     """§6.4.1: before the restart it may have answered a heartbeat that a lease rests on."""
     one = Single(make, term=5, lease_reads=True)
     one.tick(ELECTION_TICKS - 1)
@@ -283,7 +283,7 @@ def test_who_restarts_gives_no_vote_for_an_election_timeout(make: CoreMaker) -> 
 
 @lease
 def test_a_higher_term_does_not_free_a_voter_of_its_promise(make: CoreMaker) -> None:
-    """§6.4.1: it answered a heartbeat; the lease of that leader runs on though its term is over."""
+    """§6.4.1: a lease that relies on a voter's heartbeat reply outlasts a change of term."""
     one = Single(make, lease_reads=True)
     one.tick(ELECTION_TICKS)
     one.heartbeat()
@@ -297,7 +297,7 @@ def test_a_higher_term_does_not_free_a_voter_of_its_promise(make: CoreMaker) -> 
 
 @lease
 def test_reads_of_followers_share_the_lease(make: CoreMaker) -> None:
-    """§6.4.1: they are answered without a round as well, and entries still go out."""
+    """§6.4.1: followers' reads need no heartbeat round either, and replication continues."""
     one = with_lease(make)
     sent = one.propose(b"x")
     assert {message.target for message in of(AppendEntries, sent)} == {2, 3}

@@ -1,4 +1,4 @@
-"""Claims of the thesis about changes of the members, chapter 4 (see ``test_paper``)."""
+"""Statements of the thesis on membership changes (chapter 4). See ``test_paper``."""
 
 from random import Random
 
@@ -50,7 +50,7 @@ def led(make: CoreMaker, voters: int = 3) -> Single:
 
 
 def follower_of(make: CoreMaker, configuration: Configuration, *, commit: int = 2) -> Single:
-    """Return a follower in term 1 whose second entry brought ``configuration``."""
+    """Return a follower in term 1 whose second entry holds ``configuration``."""
     one = Single(make)
     one.step(AppendEntries(2, 1, 1, 1, 1, (members(2, 1, configuration),), commit))
     return one
@@ -59,7 +59,7 @@ def follower_of(make: CoreMaker, configuration: Configuration, *, commit: int = 
 # ---------------------------------------------------------------- §4.1 one server at a time
 
 
-def test_a_change_takes_force_as_soon_as_it_is_appended(make: CoreMaker) -> None:
+def test_change_takes_effect_when_it_is_appended(make: CoreMaker) -> None:
     """§4.1: a server uses the latest configuration in its log, committed or not."""
     one = led(make)
     sent = of(AppendEntries, one.change(ADD, 4))
@@ -68,7 +68,7 @@ def test_a_change_takes_force_as_soon_as_it_is_appended(make: CoreMaker) -> None
     assert {message.target for message in sent} == {2, 3, 4}
 
 
-def test_a_new_voter_counts_from_then_on(make: CoreMaker) -> None:
+def test_new_voter_counts_immediately(make: CoreMaker) -> None:
     """§4.1: the change itself is committed by a majority of the new configuration."""
     one = led(make)
     one.change(ADD, 4)
@@ -78,8 +78,8 @@ def test_a_new_voter_counts_from_then_on(make: CoreMaker) -> None:
     assert one.status.commit_index == 3
 
 
-def test_a_removed_voter_counts_no_more_from_then_on(make: CoreMaker) -> None:
-    """§4.1: also while the change is not committed."""
+def test_removed_voter_stops_counting_immediately(make: CoreMaker) -> None:
+    """§4.1: a removed voter does not count, even before the change is committed."""
     one = led(make, 5)
     one.change(REMOVE, 5)
     one.acknowledge(3, 5, 4)
@@ -88,14 +88,14 @@ def test_a_removed_voter_counts_no_more_from_then_on(make: CoreMaker) -> None:
     assert one.status.commit_index == 3
 
 
-def test_a_follower_goes_by_a_change_before_it_is_committed(make: CoreMaker) -> None:
-    """§4.1: as soon as it is in its log."""
+def test_follower_uses_a_configuration_before_it_is_committed(make: CoreMaker) -> None:
+    """§4.1: a follower uses a configuration as soon as it is in its log."""
     one = follower_of(make, Configuration((1, 2, 3, 4)), commit=1)
     assert (one.status.configuration.voters, one.status.commit_index) == ((1, 2, 3, 4), 1)
     assert {message.target for message in of(RequestPreVote, one.timeout())} == {2, 3, 4}
 
 
-def test_a_truncated_change_gives_way_to_the_one_before(make: CoreMaker) -> None:
+def test_truncating_a_change_restores_the_previous_configuration(make: CoreMaker) -> None:
     """§4.1: a server must fall back to the previous configuration in its log."""
     one = follower_of(make, Configuration((1, 2, 3, 4)), commit=1)
     one.append((1, 1), 2, term=2, leader=3)
@@ -115,8 +115,8 @@ def test_the_next_change_waits_until_this_one_is_committed(make: CoreMaker) -> N
     assert one.status.configuration.voters == (1, 2, 3, 4, 5)
 
 
-def test_no_change_before_an_entry_of_the_own_term_is_committed(make: CoreMaker) -> None:
-    """§4.1, corrected in 2015 (raft-dev): an earlier leader's change may still be out there."""
+def test_change_is_refused_until_an_entry_of_the_current_term_is_committed(make: CoreMaker) -> None:
+    """§4.1, corrected in 2015 (raft-dev): an earlier leader's change may still exist in another log."""
     one = Single(make).as_leader()
     with pytest.raises(ChangeRefused):
         one.change(ADD, 4)
@@ -125,8 +125,8 @@ def test_no_change_before_an_entry_of_the_own_term_is_committed(make: CoreMaker)
     assert one.status.configuration.voters == (1, 2, 3, 4)
 
 
-def test_a_new_leader_goes_by_the_change_its_log_ends_with(make: CoreMaker) -> None:
-    """§4.1: it neither forgets it nor starts another before it is committed."""
+def test_new_leader_uses_an_uncommitted_change_in_its_log(make: CoreMaker) -> None:
+    """§4.1: a new leader keeps an uncommitted change, and starts no other until it is committed."""
     one = follower_of(make, Configuration((1, 2, 3, 4)), commit=1).as_candidate()
     one.step(RequestVoteReply(2, 1, 2, granted=True))
     assert one.status.role is Role.CANDIDATE
@@ -139,7 +139,7 @@ def test_a_new_leader_goes_by_the_change_its_log_ends_with(make: CoreMaker) -> N
 
 
 def test_changes_are_made_by_the_leader_only(make: CoreMaker) -> None:
-    """§4.1: others say who that is."""
+    """§4.1: any other server refuses a change and names the leader."""
     one = Single(make)
     one.heartbeat()
     with pytest.raises(NotLeader) as refused:
@@ -150,8 +150,8 @@ def test_changes_are_made_by_the_leader_only(make: CoreMaker) -> None:
 @pytest.mark.parametrize(
     ("kind", "member"), [(ADD, 2), (LEARN, 2), (PROMOTE, 2), (PROMOTE, 9), (REMOVE, 9), (UPDATE, 9)]
 )
-def test_a_change_that_makes_no_sense_is_refused(make: CoreMaker, kind: ChangeKind, member: int) -> None:
-    """§4.1: the log stays as it is."""
+def test_invalid_change_is_refused(make: CoreMaker, kind: ChangeKind, member: int) -> None:
+    """§4.1: an invalid change leaves the log unchanged."""
     one = led(make)
     with pytest.raises(ChangeRefused):
         one.change(kind, member)
@@ -159,14 +159,14 @@ def test_a_change_that_makes_no_sense_is_refused(make: CoreMaker, kind: ChangeKi
 
 
 def test_the_only_voter_is_not_removed(make: CoreMaker) -> None:
-    """§4.1: nobody would be left to commit it."""
+    """§4.1: no voter would be left to commit the removal."""
     one = Single(make, voters=1)
     one.timeout()
     with pytest.raises(ChangeRefused):
         one.change(REMOVE, 1)
 
 
-def test_a_lone_server_commits_its_changes_alone(make: CoreMaker) -> None:
+def test_single_server_commits_changes_on_its_own(make: CoreMaker) -> None:
     """§4.4: a cluster starts with one server, which then adds the others."""
     one = Single(make, voters=1)
     one.timeout()
@@ -176,15 +176,15 @@ def test_a_lone_server_commits_its_changes_alone(make: CoreMaker) -> None:
     assert one.status.commit_index == 3
 
 
-def test_an_update_changes_nobodys_part(make: CoreMaker) -> None:
-    """§4.1: it is an entry like the others, for what the state machine knows of a member."""
+def test_update_keeps_every_members_role(make: CoreMaker) -> None:
+    """§4.1: an update is an ordinary configuration entry, with new data for the state machine."""
     one = led(make)
     one.change(UPDATE, 2)
     assert (one.status.configuration, one.status.configuration_index) == (THREE, 3)
 
 
-def test_a_removed_id_never_comes_back(make: CoreMaker) -> None:
-    """§4.1, §4.4: who was told that it is removed stopped for good; its votes may be anywhere."""
+def test_removed_id_cannot_be_reused(make: CoreMaker) -> None:
+    """§4.1, §4.4: a removed server has stopped permanently, and its votes may still be in the network."""
     one = led(make, 4)
     one.change(REMOVE, 4)
     one.acknowledge(3, 2, 3)
@@ -205,7 +205,7 @@ def with_learner(make: CoreMaker) -> Single:
 
 
 def test_a_learner_is_sent_the_log(make: CoreMaker) -> None:
-    """§4.2.1: the leader replicates entries to it, from where it is."""
+    """§4.2.1: the leader replicates to a learner, starting from the learner's log position."""
     one = led(make)
     (probe,) = [m for m in of(AppendEntries, one.change(LEARN, 4)) if m.target == 4]
     (retry,) = of(AppendEntries, one.step(AppendEntriesReply(4, 1, 2, False, probe.prev_index, 0, 0)))
@@ -236,8 +236,8 @@ def test_a_learner_is_not_counted_for_elections(make: CoreMaker) -> None:
     assert one.status.role is Role.CANDIDATE
 
 
-def test_a_learner_does_not_keep_a_leader_in_office(make: CoreMaker) -> None:
-    """§4.2.1, §6.2: nor does it confirm a read."""
+def test_learner_is_not_counted_for_check_quorum_or_reads(make: CoreMaker) -> None:
+    """§4.2.1, §6.2: a learner's replies count neither for CheckQuorum nor for confirming a read."""
     one = with_learner(make)
     one.read(7)
     for _ in range(2 * ELECTION_TICKS):
@@ -246,8 +246,8 @@ def test_a_learner_does_not_keep_a_leader_in_office(make: CoreMaker) -> None:
     assert (one.status.role, one.reads) == (Role.FOLLOWER, [])
 
 
-def test_a_learner_that_hears_nobody_knows_no_leader(make: CoreMaker) -> None:
-    """§4.2.1, §4.2.3: it stands not, and refuses nothing to those who do."""
+def test_learner_forgets_its_leader_after_an_election_timeout(make: CoreMaker) -> None:
+    """§4.2.1, §4.2.3: a learner that times out does not campaign, but grants pre-votes again."""
     one = follower_of(make, Configuration((2, 3), (1,)))
     assert one.timeout() == []
     assert one.status.leader == 0
@@ -255,14 +255,14 @@ def test_a_learner_that_hears_nobody_knows_no_leader(make: CoreMaker) -> None:
 
 
 def test_a_learner_may_be_asked_for_its_vote(make: CoreMaker) -> None:
-    """§4.2.1: it votes, for it may be a voter already in a log that is ahead of its own."""
+    """§4.2.1: a learner votes, because it may already be a voter in the candidate's log."""
     one = follower_of(make, Configuration((2, 3), (1,)))
     one.timeout()
     assert one.ask_vote(5, (9, 2)) == [RequestVoteReply(1, 3, 5, granted=True)]
 
 
-def test_a_learner_that_is_asked_and_has_the_newer_log_stands_in_and_hands_over(make: CoreMaker) -> None:
-    """§4.2.2: who has its uncommitted promotion can't win without it, and may keep all others from it."""
+def test_learner_with_a_newer_log_campaigns_and_then_transfers_leadership(make: CoreMaker) -> None:
+    """§4.2.2: a candidate with the learner's uncommitted promotion could otherwise block every election."""
     one = follower_of(make, Configuration((2, 3, 4), (1,)))
     assert of(RequestPreVote, one.ask_pre_vote(2, (0, 0))) == [], "it hears a leader"
     one.timeout()
@@ -277,7 +277,7 @@ def test_a_learner_that_is_asked_and_has_the_newer_log_stands_in_and_hands_over(
 
 
 def test_a_learner_is_promoted_once_it_has_caught_up(make: CoreMaker) -> None:
-    """§4.2.1: only then, lest the cluster waits for it."""
+    """§4.2.1: promoting a learner that lags would make the cluster wait for it."""
     one = with_learner(make)
     for index in range(4, 24):
         one.propose(b"x")
@@ -293,7 +293,7 @@ def test_a_learner_is_promoted_once_it_has_caught_up(make: CoreMaker) -> None:
 # ---------------------------------------------------------------- §4.2.2 the leader removes itself
 
 
-def test_a_leader_that_removes_itself_leads_on_without_counting_itself(make: CoreMaker) -> None:
+def test_leader_that_removes_itself_keeps_leading_without_counting_itself(make: CoreMaker) -> None:
     """§4.2.2: it manages a cluster without itself until the change is committed."""
     one = led(make)
     one.change(REMOVE, 1)
@@ -301,8 +301,8 @@ def test_a_leader_that_removes_itself_leads_on_without_counting_itself(make: Cor
     assert (one.status.role, one.status.commit_index) == (Role.LEADER, 2)
 
 
-def test_a_leader_that_removed_itself_steps_down_once_that_is_committed(make: CoreMaker) -> None:
-    """§4.2.2: and lets the one that is furthest stand at once."""
+def test_removed_leader_steps_down_once_its_removal_is_committed(make: CoreMaker) -> None:
+    """§4.2.2: a removed leader steps down, and sends TimeoutNow to the most up-to-date voter."""
     one = led(make, voters=4)
     one.change(REMOVE, 1)
     one.propose(b"x")
@@ -312,15 +312,15 @@ def test_a_leader_that_removed_itself_steps_down_once_that_is_committed(make: Co
     assert of(TimeoutNow, sent) == [TimeoutNow(1, 3, 2)]
 
 
-def test_who_was_removed_does_not_stand_again(make: CoreMaker) -> None:
-    """§4.2.2, §4.2.3: once that is committed, the others go on without it."""
+def test_removed_server_does_not_campaign(make: CoreMaker) -> None:
+    """§4.2.2, §4.2.3: once its removal is committed, the cluster no longer needs the server."""
     one = led(make)
     one.change(REMOVE, 1)
     one.acknowledge(3, 3, 2)
     assert one.tick(5 * ELECTION_TICKS) == []
 
 
-def test_who_is_being_removed_may_be_needed_until_that_is_committed(make: CoreMaker) -> None:
+def test_server_can_win_while_its_removal_is_uncommitted(make: CoreMaker) -> None:
     """§4.2.2: its log may be the only one that is up to date, so it must be able to win."""
     one = follower_of(make, Configuration((2, 3), (), (1,)), commit=1).as_candidate()
     one.step(RequestVoteReply(2, 1, 2, granted=True))
@@ -335,8 +335,8 @@ def test_who_is_being_removed_may_be_needed_until_that_is_committed(make: CoreMa
 # ---------------------------------------------------------------- §4.2.3 removed servers
 
 
-def test_a_removed_server_is_told_that_it_is(make: CoreMaker) -> None:
-    """§4.2.3: it would never hear a leader again, and would ask for votes for ever."""
+def test_removed_server_gets_a_removed_notice(make: CoreMaker) -> None:
+    """§4.2.3: otherwise it would never hear from a leader again, and would request votes forever."""
     one = follower_of(make, Configuration((1, 2), (), (3,)))
     one.tick(ELECTION_TICKS)
     assert one.step(RequestPreVote(3, 1, 9, 9, 9)) == [RemovedNotice(1, 3, 1)]
@@ -344,20 +344,20 @@ def test_a_removed_server_is_told_that_it_is(make: CoreMaker) -> None:
     assert (one.status.term, one.status.vote) == (1, 0)
 
 
-def test_a_server_is_not_told_before_its_removal_is_committed(make: CoreMaker) -> None:
+def test_no_removed_notice_before_the_removal_is_committed(make: CoreMaker) -> None:
     """§4.2.3: the change may still be rolled back, and its vote be needed."""
     one = follower_of(make, Configuration((1, 2), (), (3,)), commit=1)
     one.tick(ELECTION_TICKS)
     assert one.ask_vote(5, (2, 1)) == [RequestVoteReply(1, 3, 5, granted=True)]
 
 
-def test_a_server_that_is_told_stops_for_good(make: CoreMaker) -> None:
-    """§4.2.3: whatever its own log says."""
+def test_removed_notice_stops_the_server(make: CoreMaker) -> None:
+    """§4.2.3: a server stops on a RemovedNotice, whatever its own log contains."""
     with pytest.raises(MemberRemoved):
         Single(make).step(RemovedNotice(2, 1, 1))
 
 
-def test_a_removed_server_hears_of_it_from_the_leader_first(make: CoreMaker) -> None:
+def test_leader_replicates_to_a_removed_server_until_it_knows(make: CoreMaker) -> None:
     """§4.2.3: the leader replicates to it until it knows that its removal is committed."""
     one = led(make)
     one.change(REMOVE, 3)
@@ -369,8 +369,8 @@ def test_a_removed_server_hears_of_it_from_the_leader_first(make: CoreMaker) -> 
     assert {message.target for message in of(Heartbeat, one.tick())} == {2}
 
 
-def test_a_removed_server_that_is_silent_is_let_go(make: CoreMaker) -> None:
-    """§4.2.3: it costs nothing for ever; if it comes back it is told."""
+def test_silent_removed_server_is_eventually_dropped(make: CoreMaker) -> None:
+    """§4.2.3: the leader does not track it forever; if it returns, it gets a RemovedNotice."""
     one = led(make)
     one.change(REMOVE, 3)
     one.acknowledge(3, 2)
@@ -381,8 +381,8 @@ def test_a_removed_server_that_is_silent_is_let_go(make: CoreMaker) -> None:
 
 
 @pytest.mark.needs(Part.SNAPSHOTS)
-def test_a_removed_server_that_snapshots_never_reach_is_let_go(make: CoreMaker) -> None:
-    """§4.2.3: to send it a snapshot again does not lengthen its stay."""
+def test_removed_server_is_dropped_although_snapshots_keep_failing(make: CoreMaker) -> None:
+    """§4.2.3: resending a snapshot does not extend the time for which a removed server is tracked."""
     one = Single(make).as_leader()
     one.acknowledge(2, 2)
     one.change(REMOVE, 3)
@@ -410,7 +410,7 @@ def test_a_new_server_takes_its_configuration_from_the_log_or_snapshot(make: Cor
     assert core.status().configuration == THREE
 
 
-def test_a_snapshot_carries_who_was_removed(make: CoreMaker) -> None:
+def test_snapshot_includes_the_removed_ids(make: CoreMaker) -> None:
     """§4.4, §5.1: an id stays used up when the entry that removed it is compacted away."""
     snapshot = Snapshot(9, 2, Configuration((1, 2), (), (3,)))
     one = Single(make, snapshot=snapshot, commit=9, term=2)

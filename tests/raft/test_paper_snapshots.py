@@ -1,4 +1,4 @@
-"""Claims of the thesis about compaction, chapter 5 (see ``test_paper``)."""
+"""Statements of the thesis on log compaction (chapter 5, paper §7). See ``test_paper``."""
 
 from collections.abc import Sequence
 
@@ -20,7 +20,7 @@ def at(index: int, term: int, configuration: Configuration = THREE) -> Snapshot:
     return Snapshot(index, term, configuration)
 
 
-def test_a_snapshot_stands_for_the_log_up_to_its_index(make: CoreMaker) -> None:
+def test_snapshot_replaces_the_log_up_to_its_index(make: CoreMaker) -> None:
     """§5.1: once it is written, the server discards the entries up to its last included index."""
     one = Single(make, (1, 1, 1, 1), commit=3)
     snapshot = one.compact(3)
@@ -29,7 +29,7 @@ def test_a_snapshot_stands_for_the_log_up_to_its_index(make: CoreMaker) -> None:
     assert one.status.snapshot == snapshot
 
 
-def test_some_entries_behind_a_snapshot_may_stay(make: CoreMaker) -> None:
+def test_entries_covered_by_a_snapshot_can_be_retained(make: CoreMaker) -> None:
     """§5.1.3: servers may keep entries a while longer, for followers that are a little behind."""
     one = Single(make, (1, 1, 1, 1), commit=3)
     one.compact(3, keep=2)
@@ -38,7 +38,7 @@ def test_some_entries_behind_a_snapshot_may_stay(make: CoreMaker) -> None:
     assert (reply.success, reply.index) == (True, 3)
 
 
-def test_consistency_is_checked_right_behind_a_snapshot(make: CoreMaker) -> None:
+def test_consistency_check_works_at_the_snapshot_boundary(make: CoreMaker) -> None:
     """§5.1: the last included index and term stay known, for the check of the entry that follows."""
     one = Single(make, (1, 1, 1), commit=3)
     one.compact(3)
@@ -48,7 +48,7 @@ def test_consistency_is_checked_right_behind_a_snapshot(make: CoreMaker) -> None
     assert [reply.success for reply in of(AppendEntriesReply, refused.append((3, 2), 2, term=2))] == [False]
 
 
-def test_a_vote_is_weighed_by_the_snapshot_when_the_log_is_empty(make: CoreMaker) -> None:
+def test_election_restriction_uses_the_snapshot_when_the_log_is_empty(make: CoreMaker) -> None:
     """§5.1, §3.6.1: its last included index and term are those of the last entry."""
     one = Single(make, (1, 2, 2), commit=3)
     one.compact(3)
@@ -65,7 +65,7 @@ def test_a_restarted_server_begins_with_its_snapshot(make: CoreMaker) -> None:
 
 
 def test_a_configuration_survives_the_compaction_of_its_entry(make: CoreMaker) -> None:
-    """§5.1: the configuration is part of the snapshot; a later one that is cut off gives way to it."""
+    """§5.1: a snapshot includes the configuration, which applies again if a later one is truncated."""
     one = Single(make, (1, 1), commit=2)
     one.compact(2)
     change = Entry(1, 3, EntryKind.CONFIGURATION, encode_configuration(FOUR, b""))
@@ -76,7 +76,7 @@ def test_a_configuration_survives_the_compaction_of_its_entry(make: CoreMaker) -
 
 
 def leader_with_snapshot(make: CoreMaker) -> Single:
-    """Return a leader that gave up its log up to 3; member 2 has it all, member 3 has not answered."""
+    """Return a leader that has compacted up to 3. Member 2 is up to date, and member 3 has not replied."""
     one = Single(make).as_leader()
     one.acknowledge(2, 2)
     one.propose(b"x")
@@ -86,15 +86,15 @@ def leader_with_snapshot(make: CoreMaker) -> Single:
 
 
 def test_a_follower_behind_the_log_gets_the_snapshot(make: CoreMaker) -> None:
-    """§5.3: when the next entry for a follower is discarded already, the leader sends its snapshot."""
+    """§5.1: when the next entry for a follower is discarded already, the leader sends its snapshot."""
     one = leader_with_snapshot(make)
     sent = one.step(AppendEntriesReply(3, 1, 2, False, 1, 0, 0))
     assert sent == [InstallSnapshot(1, 3, 2, at(3, 2))]
     assert one.status.peers[3].state == "snapshot"
 
 
-def test_an_acknowledgement_beyond_the_log_counts_for_nothing(make: CoreMaker) -> None:
-    """§3.5: the leader has all that was appended in its term, so only a broken peer can say so."""
+def test_acknowledgement_beyond_the_log_is_ignored(make: CoreMaker) -> None:
+    """§3.5: a leader has every entry of its term, so only a faulty peer can acknowledge more."""
     one = leader_with_snapshot(make)
     one.acknowledge(1_000_000, 3)
     one.propose(b"y")
@@ -103,7 +103,7 @@ def test_an_acknowledgement_beyond_the_log_counts_for_nothing(make: CoreMaker) -
 
 
 def test_a_follower_within_the_log_gets_entries(make: CoreMaker) -> None:
-    """§5.3: a snapshot is sent only to who cannot be helped by entries."""
+    """§5.1: a snapshot is sent only to a follower that needs compacted entries."""
     one = Single(make, (1, 1, 1), commit=3).as_leader()
     one.acknowledge(4, 2)
     one.compact(4, keep=3)
@@ -112,14 +112,14 @@ def test_a_follower_within_the_log_gets_entries(make: CoreMaker) -> None:
 
 
 def test_a_conflict_right_before_the_first_entry_needs_the_snapshot(make: CoreMaker) -> None:
-    """§5.3: the follower's entry 3 is of another term, and what is before ours is discarded."""
+    """§5.1: the follower conflicts at the snapshot's last index, and earlier entries are compacted."""
     one = leader_with_snapshot(make)
     sent = one.step(AppendEntriesReply(3, 1, 2, False, 1, 3, 1))
     assert len(of(InstallSnapshot, sent)) == 1
 
 
-def test_no_entries_are_sent_while_a_snapshot_is_on_its_way(make: CoreMaker) -> None:
-    """§5.3: entries behind it could not be appended before it arrives."""
+def test_no_entries_are_sent_while_a_snapshot_is_in_flight(make: CoreMaker) -> None:
+    """§5.1: entries after a snapshot cannot be appended until it has arrived."""
     one = leader_with_snapshot(make)
     one.step(AppendEntriesReply(3, 1, 2, False, 1, 0, 0))
     sent = one.propose(b"y") + one.tick()
@@ -130,19 +130,19 @@ def test_no_entries_are_sent_while_a_snapshot_is_on_its_way(make: CoreMaker) -> 
 
 
 def asked(sent: Sequence[Message]) -> list[AppendEntries]:
-    """Return what was sent to member 3, whose snapshot is on its way, about its log."""
+    """Return the AppendEntries sent to member 3."""
     return [message for message in of(AppendEntries, sent) if message.target == 3]
 
 
 def sending_snapshot(make: CoreMaker) -> Single:
-    """Return a leader whose snapshot is on its way to member 3."""
+    """Return a leader with a snapshot in flight to member 3."""
     one = leader_with_snapshot(make)
     assert len(of(InstallSnapshot, one.step(AppendEntriesReply(3, 1, 2, False, 1, 0, 0)))) == 1
     return one
 
 
 def snapshots_sent(one: Single, ticks: int, event: PeerEvent | None = None) -> list[InstallSnapshot]:
-    """Let time pass, member 2 following and ``event`` being told of member 3 before and after each tick."""
+    """Tick while member 2 replies, reporting ``event`` for member 3 before and after each tick."""
     sent = []
     for _ in range(ticks):
         for call in (lambda: None, one.core.tick):
@@ -155,14 +155,14 @@ def snapshots_sent(one: Single, ticks: int, event: PeerEvent | None = None) -> l
 
 
 def test_a_snapshot_that_was_lost_is_sent_again(make: CoreMaker) -> None:
-    """§5.3: InstallSnapshot is retried like any RPC, also when the transport says nothing."""
+    """§5.1: InstallSnapshot is retried like any RPC, even if the transport reports no failure."""
     one = sending_snapshot(make)
     assert snapshots_sent(one, 110) == [InstallSnapshot(1, 3, 2, at(3, 2))]
     assert one.status.peers[3].match_index == 0
 
 
-def test_a_snapshot_that_failed_is_sent_again_after_an_election_timeout(make: CoreMaker) -> None:
-    """§5.3: each try is costly; a transfer that fails at once must not become a loop."""
+def test_failed_snapshot_is_retried_after_an_election_timeout(make: CoreMaker) -> None:
+    """§5.1: each attempt is expensive, so an immediate failure must not cause a busy loop."""
     one = sending_snapshot(make)
     assert snapshots_sent(one, ELECTION_TICKS - 1, PeerEvent.SNAPSHOT_FAILED) == []
     assert len(snapshots_sent(one, 1, PeerEvent.SNAPSHOT_FAILED)) == 1
@@ -170,13 +170,13 @@ def test_a_snapshot_that_failed_is_sent_again_after_an_election_timeout(make: Co
 
 
 @pytest.mark.parametrize("event", [PeerEvent.UNREACHABLE, PeerEvent.CONNECTED])
-def test_a_snapshot_on_its_way_survives_the_links_hints(make: CoreMaker, event: PeerEvent) -> None:
-    """§5.3: its file travels on its own; only news of that file counts."""
+def test_link_hints_do_not_affect_a_snapshot_in_flight(make: CoreMaker, event: PeerEvent) -> None:
+    """§5.1: the file is transferred separately, so only reports about that transfer count."""
     assert snapshots_sent(sending_snapshot(make), 50, event) == []
 
 
-def test_a_follower_that_took_an_older_snapshot_gets_entries(make: CoreMaker) -> None:
-    """§5.3: the one it was sent last is not needed when the log goes on from the one that arrived."""
+def test_follower_that_installed_an_older_snapshot_gets_entries(make: CoreMaker) -> None:
+    """§5.1: the latest snapshot is not needed if the log continues from the one that arrived."""
     one = sending_snapshot(make)
     one.propose(b"y")
     one.acknowledge(4, 2)
@@ -187,8 +187,8 @@ def test_a_follower_that_took_an_older_snapshot_gets_entries(make: CoreMaker) ->
     assert (sent.target, sent.prev_index, [entry.index for entry in sent.entries]) == (3, 3, [4])
 
 
-def test_a_snapshot_whose_answer_was_lost_is_found_to_have_arrived(make: CoreMaker) -> None:
-    """§5.3: the peer answers heartbeats, so it is asked what it has; the snapshot is not sent again."""
+def test_probe_detects_a_snapshot_whose_reply_was_lost(make: CoreMaker) -> None:
+    """§5.1: a peer that answers heartbeats is probed, so the snapshot is not sent again."""
     one = sending_snapshot(make)
     one.tick()
     assert asked(one.confirm(one.round, 3)) == [AppendEntries(1, 3, 2, 3, 2, (), 3)]
@@ -201,8 +201,8 @@ def test_a_snapshot_whose_answer_was_lost_is_found_to_have_arrived(make: CoreMak
     assert (sent.prev_index, [entry.index for entry in sent.entries]) == (3, [4])
 
 
-def test_an_older_snapshot_whose_answer_was_lost_is_found_too(make: CoreMaker) -> None:
-    """§5.3: asked at the beginning of the log, who has more answers with all that it has committed."""
+def test_probe_detects_an_older_snapshot_whose_reply_was_lost(make: CoreMaker) -> None:
+    """§5.1: probed at the start of the log, a peer that is further ahead replies with its commit index."""
     one = sending_snapshot(make)
     one.propose(b"y")
     one.acknowledge(4, 2)
@@ -217,8 +217,8 @@ def test_an_older_snapshot_whose_answer_was_lost_is_found_too(make: CoreMaker) -
     assert (reply.success, sent.prev_index, [entry.index for entry in sent.entries]) == (True, 3, [4])
 
 
-def test_who_has_not_got_the_snapshot_yet_is_asked_once_an_interval_and_sent_nothing(make: CoreMaker) -> None:
-    """§5.3: its file may take long, and must not be started anew by what is asked meanwhile."""
+def test_peer_awaiting_a_snapshot_is_probed_once_per_tick(make: CoreMaker) -> None:
+    """§5.1: a transfer may be slow, and rejected probes must not restart it."""
     one = sending_snapshot(make)
     for _ in range(ELECTION_TICKS):
         one.tick()
@@ -231,7 +231,7 @@ def test_who_has_not_got_the_snapshot_yet_is_asked_once_an_interval_and_sent_not
 
 
 def test_a_snapshot_replaces_log_and_state_machine(make: CoreMaker) -> None:
-    """§5.3: a snapshot with new information supersedes the whole log."""
+    """§5.1: a snapshot with new information supersedes the whole log."""
     one = Single(make, (1, 1, 1), commit=1)
     (reply,) = of(AppendEntriesReply, one.install(at(5, 2, FOUR), term=2))
     assert (reply.success, reply.index, reply.term) == (True, 5, 2)
@@ -242,8 +242,8 @@ def test_a_snapshot_replaces_log_and_state_machine(make: CoreMaker) -> None:
     assert [entry.index for entry in one.applied] == [6]
 
 
-def test_entries_behind_a_matching_snapshot_stay(make: CoreMaker) -> None:
-    """§5.3: if it describes a prefix of the log, the entries that follow are still valid."""
+def test_entries_after_a_matching_snapshot_are_kept(make: CoreMaker) -> None:
+    """§5.1: if it describes a prefix of the log, the entries that follow are still valid."""
     one = Single(make, (1, 1, 1, 1, 1), commit=1)
     (reply,) = of(AppendEntriesReply, one.install(at(3, 1)))
     assert (reply.success, reply.index) == (True, 3)
@@ -253,7 +253,7 @@ def test_entries_behind_a_matching_snapshot_stay(make: CoreMaker) -> None:
 
 @pytest.mark.parametrize("index", [1, 3])
 def test_a_stale_snapshot_changes_nothing_but_is_answered(make: CoreMaker, index: int) -> None:
-    """§5.3: a copy, or one from before what is committed here; the leader learns what we hold."""
+    """§5.1: a duplicate or outdated snapshot is ignored, and the reply carries the commit index."""
     one = Single(make, (1, 1, 1, 1), commit=3)
     (reply,) = of(AppendEntriesReply, one.install(at(index, 1)))
     assert (reply.success, reply.index) == (True, 3)
@@ -261,22 +261,22 @@ def test_a_stale_snapshot_changes_nothing_but_is_answered(make: CoreMaker, index
 
 
 def test_a_snapshot_of_an_older_term_is_refused(make: CoreMaker) -> None:
-    """§5.3: receiver rule 1: reply immediately if term < currentTerm."""
+    """§5.1: receiver rule 1: reply immediately if term < currentTerm."""
     one = Single(make, (1, 1), term=5)
     (reply,) = one.install(at(9, 4), term=4)
     assert reply.term == 5
     assert (one.terms, one.status.snapshot, one.status.leader) == ([1, 1], None, 0)
 
 
-def test_a_snapshot_comes_from_the_leader(make: CoreMaker) -> None:
-    """§5.3: it puts off elections, and a candidate yields to it, as to an AppendEntries."""
+def test_snapshot_counts_as_contact_from_the_leader(make: CoreMaker) -> None:
+    """§5.1: like AppendEntries, a snapshot resets the election timer and makes a candidate yield."""
     one = Single(make).as_candidate()
     one.install(at(9, 1))
     assert (one.status.role, one.status.leader) == (Role.FOLLOWER, 2)
 
 
 def test_a_snapshot_is_acknowledged_once_it_is_durable(make: CoreMaker) -> None:
-    """§5.3, §3.8: until then the answer would promise what a crash forgets."""
+    """§5.1, §3.8: an earlier reply would acknowledge state that a crash can lose."""
     one = Single(make, slow_disk=True)
     assert of(AppendEntriesReply, one.install(at(5, 1))) == []
     assert one.status.durable_index == 1
@@ -284,8 +284,8 @@ def test_a_snapshot_is_acknowledged_once_it_is_durable(make: CoreMaker) -> None:
     assert (reply.success, reply.index, one.status.durable_index) == (True, 5, 5)
 
 
-def test_a_snapshot_in_the_middle_of_writes_in_flight(make: CoreMaker) -> None:
-    """§5.3, §3.8: entries that were on their way to the disk do not count for those it replaced."""
+def test_snapshot_arrives_while_writes_are_in_flight(make: CoreMaker) -> None:
+    """§5.1, §3.8: writes of replaced entries do not make the snapshot or later entries durable."""
     one = Single(make, slow_disk=True)
     one.append((1, 1), 1, 1)
     assert of(AppendEntriesReply, one.install(at(9, 2), term=2, leader=3)) == []
@@ -298,7 +298,7 @@ def test_a_snapshot_in_the_middle_of_writes_in_flight(make: CoreMaker) -> None:
     assert [entry.index for entry in one.disk] == [10]
 
 
-def test_an_own_snapshot_that_is_late_does_not_replace_a_newer_one(make: CoreMaker) -> None:
+def test_late_local_snapshot_does_not_replace_a_newer_one(make: CoreMaker) -> None:
     """§5.1: snapshots are independent on each server; what the leader sent is ahead of ours."""
     one = Single(make, (1, 1, 1), commit=3)
     one.install(at(7, 2), term=2)
@@ -306,8 +306,8 @@ def test_an_own_snapshot_that_is_late_does_not_replace_a_newer_one(make: CoreMak
     assert (one.status.snapshot, one.status.log.first_index) == (at(7, 2), 8)
 
 
-def test_an_append_from_before_the_snapshot_is_answered_with_what_is_committed(make: CoreMaker) -> None:
-    """§5.1: all that a snapshot stands for is committed, so it agrees with the leader."""
+def test_append_inside_the_snapshot_is_answered_with_the_commit_index(make: CoreMaker) -> None:
+    """§5.1: a snapshot covers only committed entries, so they match the leader's."""
     one = Single(make, (1, 1, 1, 1), commit=4)
     one.compact(3)
     (reply,) = of(AppendEntriesReply, one.append((1, 1), 1))
@@ -315,7 +315,7 @@ def test_an_append_from_before_the_snapshot_is_answered_with_what_is_committed(m
 
 
 def test_a_new_server_is_brought_up_to_date_by_a_snapshot(make: CoreMaker) -> None:
-    """§5.3: one that slept through the compaction, or is new, gets the snapshot and then entries."""
+    """§5.1: a new server, or one that missed a compaction, gets the snapshot and then entries."""
     group = Group(3, make=make)
     group.timeout(1)
     group.stabilize()

@@ -1,4 +1,4 @@
-"""The arithmetic of majorities against counting by hand, for every configuration of up to seven voters."""
+"""Majority arithmetic against brute-force counting, for up to seven voters."""
 
 from itertools import combinations_with_replacement, product
 
@@ -10,14 +10,14 @@ SIZES = range(1, 8)
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_two_majorities_always_share_a_voter_and_less_is_no_majority(size: int) -> None:
+def test_majority_is_the_smallest_size_at_which_two_sets_must_overlap(size: int) -> None:
     """§3.6.3: any two majorities overlap; and no smaller number of voters would do."""
     assert 2 * majority(range(size)) > size
     assert 2 * (majority(range(size)) - 1) <= size
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_a_set_of_members_is_a_majority_by_its_voters_only(size: int) -> None:
+def test_is_majority_counts_only_voters(size: int) -> None:
     voters = range(1, size + 1)
     for present in product([False, True], repeat=size):
         members = [voter for voter, there in zip(voters, present, strict=True) if there]
@@ -26,7 +26,7 @@ def test_a_set_of_members_is_a_majority_by_its_voters_only(size: int) -> None:
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_an_election_is_won_or_lost_as_soon_as_nothing_can_change_it(size: int) -> None:
+def test_election_is_decided_as_soon_as_the_outcome_is_certain(size: int) -> None:
     """Against a model that tries every way in which the missing votes could still come."""
     voters = range(1, size + 1)
     for answers in product([True, False, None], repeat=size):
@@ -40,7 +40,7 @@ def test_an_election_is_won_or_lost_as_soon_as_nothing_can_change_it(size: int) 
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_what_a_majority_acknowledged_is_the_largest_index_that_most_reached(size: int) -> None:
+def test_acknowledged_by_majority_is_the_largest_index_a_majority_reached(size: int) -> None:
     for indexes in combinations_with_replacement(range(5), size):
         expected = max(n for n in range(5) if 2 * sum(index >= n for index in indexes) > size)
         order = indexes[::-1]

@@ -1,6 +1,6 @@
-"""Removals, transfers and snapshots at random moments end as they should, without a look inside.
+"""Black-box tests of removals, transfers and snapshots at random moments.
 
-Each is checked by what a group does in the end, and seen to fail on the bug that it is there for.
+Each check looks only at the cluster's final state, and is shown to fail on the mutant that it targets.
 """
 
 from collections.abc import Callable
@@ -20,8 +20,8 @@ class Moments:
     """A group of three to five with a leader and some entries; some members may be behind."""
 
     def __init__(self, seed: int, make: CoreMaker) -> None:
-        self.chance = Random(seed)
-        self.size = self.chance.randrange(3, 6)
+        self.rng = Random(seed)
+        self.size = self.rng.randrange(3, 6)
         self.group = Group(self.size, make=make, rng=Random(seed))
         self.group.timeout(1)
         self.group.stabilize()
@@ -29,7 +29,7 @@ class Moments:
 
     def write(self) -> None:
         """Let clients write a few entries, and let them be committed."""
-        for _ in range(self.chance.randrange(1, 6)):
+        for _ in range(self.rng.randrange(1, 6)):
             self.group.propose(self.leader, b"x")
         self.pass_time(1)
 
@@ -40,7 +40,7 @@ class Moments:
 
     def other(self) -> int:
         """Return a member that does not lead."""
-        return self.chance.choice([node for node in self.group.running() if node != self.leader])
+        return self.rng.choice([node for node in self.group.running() if node != self.leader])
 
     def cut_off(self, node: int) -> None:
         self.group.partition([node], [other for other in self.group.members if other != node])
@@ -48,15 +48,15 @@ class Moments:
     def pass_time(self, intervals: int) -> None:
         for _ in range(intervals):
             for node in self.group.running():
-                if node in self.group.running():  # it may have been told that it is removed
+                if node in self.group.running():  # it may just have received a RemovedNotice
                     self.group.tick(node)
             self.group.stabilize()
 
 
 def removed_member_stops(seed: int, make: CoreMaker) -> None:
-    """Who is removed while it is away learns that when it is back, and disturbs nobody.
+    """A member removed while isolated learns of it when it returns, and does not disrupt the cluster.
 
-    It gets the change itself from a leader that still waits for it, and is told by one that does not.
+    It gets the configuration entry if the leader still tracks it, and a RemovedNotice otherwise.
     """
     moments = Moments(seed, make)
     group, gone = moments.group, moments.other()
@@ -76,7 +76,7 @@ def removed_member_stops(seed: int, make: CoreMaker) -> None:
 
 
 def target_leads(seed: int, make: CoreMaker) -> None:
-    """A transfer gives leadership to its target though that lacks entries; what was taken stays."""
+    """A transfer succeeds although its target lacks entries, and no committed entry is lost."""
     moments = Moments(seed, make)
     group, target = moments.group, moments.other()
     moments.cut_off(target)
@@ -91,7 +91,7 @@ def target_leads(seed: int, make: CoreMaker) -> None:
 
 
 def change_survives_snapshot(seed: int, make: CoreMaker) -> None:
-    """Who gets a change of the members in a snapshot only goes by it, also as the leader, and restarted."""
+    """A member that learns of a membership change only from a snapshot uses it, even after a restart."""
     moments = Moments(seed, make)
     group, behind = moments.group, moments.other()
     moments.cut_off(behind)
@@ -120,7 +120,7 @@ CHECKS: list[tuple[Check, Part]] = [
 
 
 @pytest.mark.parametrize(("check", "part"), CHECKS, ids=[check.__name__ for check, _ in CHECKS])
-def test_it_ends_as_it_should(check: Check, part: Part, make: CoreMaker) -> None:
+def test_check_passes_on_the_core(check: Check, part: Part, make: CoreMaker) -> None:
     if {part, Part.MEMBERSHIP} <= parts_of(make):
         for seed in SEEDS:
             check(seed, make)
@@ -134,7 +134,7 @@ def test_it_ends_as_it_should(check: Check, part: Part, make: CoreMaker) -> None
         (change_survives_snapshot, S4),
     ],
 )
-def test_a_bug_put_in_shows(check: Check, mutant: CoreMaker) -> None:
+def test_check_fails_on_its_mutant(check: Check, mutant: CoreMaker) -> None:
     with pytest.raises(AssertionError):
         for seed in SEEDS:
             check(seed, mutant)

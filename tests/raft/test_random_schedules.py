@@ -1,6 +1,6 @@
-"""Random schedules: all rules after every step, and progress once the faults end.
+"""Random schedules: every invariant after every step, and liveness once the faults end.
 
-A failure is shrunk and printed as a scenario: put into a file of ``scenarios/`` it can be played again.
+A failure is shrunk and printed as a script, which can be saved in ``scenarios/`` and run again.
 """
 
 from random import Random
@@ -18,7 +18,7 @@ from tests.raft.mutants import E1, R2, TermOfOldAnswers
 
 
 class Drawn:
-    """Choices that a report leaves out: the story says more."""
+    """A list of choices with a short repr, because the printed script is more useful."""
 
     def __init__(self, choices: list[Choice]) -> None:
         self.choices = choices
@@ -28,7 +28,7 @@ class Drawn:
 
 
 def choices(least: int, most: int) -> st.SearchStrategy[Drawn]:
-    """Draw schedules of so many steps, each from three bytes: Hypothesis is slow to draw numbers."""
+    """Generate schedules from three bytes per step, because Hypothesis generates integers slowly."""
 
     def made(data: bytes) -> Drawn:
         steps = zip(data[::3], data[1::3], data[2::3], strict=False)
@@ -40,7 +40,7 @@ def choices(least: int, most: int) -> st.SearchStrategy[Drawn]:
 def try_schedules(
     make: CoreMaker, examples: int, steps: st.SearchStrategy[Drawn], *, derandomize: bool = True
 ) -> None:
-    """Let Hypothesis draw schedules and shrink one that fails; its story is a note of the error."""
+    """Run Hypothesis on random schedules. The script of a shrunk failure is a note on the error."""
     budget = settings(
         max_examples=examples,
         deadline=None,
@@ -62,20 +62,20 @@ def run_schedule(make: CoreMaker, size: int, slow_disks: bool, seed: int, drawn:
         raise
 
 
-def test_random_schedules_keep_all_rules_and_end_in_progress(make: CoreMaker, long: bool) -> None:
-    """Hypothesis draws (and would shrink) the schedules; ``--long`` draws others each time."""
+def test_hypothesis_schedules_are_safe_and_live(make: CoreMaker, long: bool) -> None:
+    """``--long`` generates different schedules on each run."""
     try_schedules(make, 5000 if long else 250, choices(150, 300), derandomize=not long)
 
 
-def test_a_failure_is_shrunk_to_a_few_commands_that_show_it_again() -> None:
-    """What is printed with the error is a story; played again, it breaks the same rule."""
+def test_failure_is_shrunk_to_a_short_reproducing_script() -> None:
+    """The script printed with the error reproduces the same violation."""
     with pytest.raises(RuleViolated) as broken:
         try_schedules(E1, 300, choices(10, 60))
     lines = [line for note in broken.value.__notes__ for line in note.splitlines()]
     begin = next(number for number, line in enumerate(lines) if line.startswith("cluster "))
     commands = lines[begin:]
-    done = [command for command in commands if not command.startswith("tick ")]  # those that end a schedule
-    assert len(done) <= 12, "that is not shrunk"
+    done = [command for command in commands if not command.startswith("tick ")]  # ticks come from settle()
+    assert len(done) <= 12, "the script was not shrunk"
     replay = Story(E1)
     with pytest.raises(RuleViolated) as again:
         for command in commands:
@@ -84,7 +84,7 @@ def test_a_failure_is_shrunk_to_a_few_commands_that_show_it_again() -> None:
 
 
 @pytest.mark.parametrize("size", [1, 2, 3, 4, 5])
-def test_seeded_schedules_keep_all_rules_and_end_in_progress(size: int, make: CoreMaker, long: bool) -> None:
+def test_seeded_schedules_are_safe_and_live(size: int, make: CoreMaker, long: bool) -> None:
     """The same from plain seeds: many more steps in the same time, without shrinking."""
     parts = parts_of(make)
     for seed in range(6000 if long else 120):
@@ -106,10 +106,8 @@ def test_seeded_schedules_keep_all_rules_and_end_in_progress(size: int, make: Co
 
 @pytest.mark.needs(Part.PRE_VOTE, Part.CHECK_QUORUM)
 @pytest.mark.parametrize("size", [3, 4, 5])
-def test_a_member_that_is_half_cut_off_does_not_disturb_the_others(
-    size: int, make: CoreMaker, long: bool
-) -> None:
-    """§4.2.3, §6.2, §9.6: some of its links lose everything in one direction, or both, for good."""
+def test_partly_isolated_member_does_not_disrupt_the_others(size: int, make: CoreMaker, long: bool) -> None:
+    """§4.2.3, §6.2, §9.6: some of its links permanently drop all messages, in one direction or both."""
     for seed in range(1000 if long else 12):
         schedule = Schedule(size, slow_disks=seed % 2 > 0, seed=seed, make=make, parts=parts_of(make))
         try:
@@ -120,8 +118,7 @@ def test_a_member_that_is_half_cut_off_does_not_disturb_the_others(
 
 
 @pytest.mark.parametrize("mutant", [R2, TermOfOldAnswers])
-def test_a_failing_schedule_is_a_story_that_shows_the_fault_again(mutant: CoreMaker) -> None:
-    """The printed commands, played again, break the same rule in the same way."""
+def test_script_of_a_failing_schedule_reproduces_the_violation(mutant: CoreMaker) -> None:
     schedule, broken = first_failure(mutant)
     replay = Story(mutant)
     with pytest.raises(RuleViolated) as again:

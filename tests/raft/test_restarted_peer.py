@@ -1,4 +1,4 @@
-"""A follower that restarts with less than it acknowledged: both sides of the core's part in that."""
+"""A follower that restarts with fewer entries than it acknowledged, as seen by it and by its leader."""
 
 import pytest
 

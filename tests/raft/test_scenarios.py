@@ -1,4 +1,4 @@
-"""Every file of ``scenarios/`` is a story whose full output is what the cores do (see ``story``)."""
+"""Runs each script in ``scenarios/`` and compares its complete output. See ``rafttest.script``."""
 
 from pathlib import Path
 
@@ -20,5 +20,5 @@ def test_scenario(path: Path, make: CoreMaker, rewrite: bool) -> None:
         assert actual == expected
 
 
-def test_there_are_enough_stories() -> None:
+def test_scenario_files_are_found() -> None:
     assert len(SCENARIOS) >= 60

@@ -1,4 +1,4 @@
-"""The option of a live member: a broken rule stops it, and a sound core is not accused."""
+"""``CheckedCore`` stops a live member on a violation, and raises no false alarms."""
 
 import gc
 from collections.abc import Callable
@@ -18,14 +18,14 @@ DISK = HardState(1, 0, 1), (bootstrap_entry((1, 2, 3), b""),)
 
 
 class VotesTwice(Raft):
-    """Votes without looking at what it voted before."""
+    """Ignores votedFor when it grants a vote."""
 
     def grant_vote(self, message: RequestVote) -> bool:
         return True
 
 
 class SendsEarly(Raft):
-    """Lets everything leave before it is durable."""
+    """Sends every message without waiting for the fsync."""
 
     def is_durable(self, message: Message) -> bool:
         return True
@@ -37,7 +37,7 @@ def checked(core: type[Raft]) -> CheckedCore:
 
 
 def drive(core: CheckedCore) -> None:
-    """Two candidates of one term ask for the vote; all that is due is carried out in between."""
+    """Deliver RequestVote from two candidates of one term, processing every Ready in between."""
     for candidate in (2, 3):
         core.step(RequestVote(candidate, 1, 5, 1, 1))
         while (ready := core.ready()) is not None:
@@ -45,19 +45,19 @@ def drive(core: CheckedCore) -> None:
                 core.persisted(ready.write.number)
 
 
-def test_a_sound_core_is_not_accused() -> None:
+def test_correct_core_passes() -> None:
     core = checked(Raft)
     drive(core)
     assert core.status().vote == 2
 
 
 @pytest.mark.parametrize("wrong", [VotesTwice, SendsEarly])
-def test_a_broken_rule_is_named(wrong: type[Raft]) -> None:
+def test_violation_cites_its_section(wrong: type[Raft]) -> None:
     with pytest.raises(RuleViolated, match="§3"):
         drive(checked(wrong))
 
 
-def test_a_second_leader_is_told_though_it_began_to_lead_between_two_steps() -> None:
+def test_second_leader_is_detected_even_if_elected_between_steps() -> None:
     class LeadsOnceApplied(Raft):
         def applied(self, index: int) -> None:
             self.role = Role.LEADER
@@ -70,21 +70,21 @@ def test_a_second_leader_is_told_though_it_began_to_lead_between_two_steps() -> 
     first.applied(0)
     first.report(3, PeerEvent.UNREACHABLE)
     second.applied(0)
-    with pytest.raises(RuleViolated, match="member 1 leads term 1 too"):
+    with pytest.raises(RuleViolated, match="member 1 was already elected in term 1"):
         second.report(3, PeerEvent.UNREACHABLE)
 
 
-def test_the_rules_see_the_configuration_that_a_core_acts_on() -> None:
+def test_invariants_see_the_configuration_that_the_core_uses() -> None:
     class Forgetful(Raft):
         @property
         def configuration(self) -> Configuration:
             return Configuration((1, 2))
 
-    with pytest.raises(RuleViolated, match="is in force"):
+    with pytest.raises(RuleViolated, match="but the latest in its log is"):
         CheckedCore(Forgetful(1, DISK[1], DISK[0], rng=Random(1)), *DISK, observer=Observer())
 
 
-def test_a_late_answer_to_a_question_of_an_earlier_start_is_no_fault() -> None:
+def test_late_read_reply_from_before_a_restart_is_allowed() -> None:
     core = checked(Raft)
     core.step(Heartbeat(2, 1, 5, 1, 1))
     core.step(ReadIndexReply(2, 1, 5, (99,), 1))
@@ -93,15 +93,15 @@ def test_a_late_answer_to_a_question_of_an_earlier_start_is_no_fault() -> None:
     assert [state.context for state in ready.reads] == [99], "the host drops it: it knows its own contexts"
 
 
-def test_the_parts_are_those_of_the_core_inside() -> None:
+def test_parts_are_those_of_the_wrapped_core() -> None:
     hard_state, entries = DISK
     short = CheckedCore(Figure2(1, entries, hard_state, rng=Random(1)), hard_state, entries)
     assert short.parts == Figure2.parts
     assert checked(Raft).parts == Raft.parts
 
 
-def test_a_start_from_a_snapshot_is_not_accused() -> None:
-    """What it stands for is taken as given, however much that is, and the rules hold behind it."""
+def test_start_from_a_snapshot_passes() -> None:
+    """The snapshot is trusted whatever its index, and the entries after it are checked."""
     snapshot = Snapshot(10**12, 3, Configuration((1, 2, 3)))
     first = Entry(3, 10**12 + 1, EntryKind.COMMAND, b"x")
     hard_state = HardState(3, 2, 10**12)
@@ -111,11 +111,11 @@ def test_a_start_from_a_snapshot_is_not_accused() -> None:
     settle(member)
     assert member.status().applied_index == first.index
     rewrite(core, first.index)
-    with pytest.raises(RuleViolated, match="Log matching"):
+    with pytest.raises(RuleViolated, match="Log Matching"):
         member.tick()
 
 
-# ---------------------------------------------------------------- a member that runs for long
+# ---------------------------------------------------------------- a long-running member
 
 WINDOW = 64
 
@@ -128,8 +128,8 @@ def settle(member: CheckedCore) -> None:
             member.applied(ready.committed[-1].index)
 
 
-def lone_leader() -> tuple[Raft, CheckedCore]:
-    """Return a leader of one member, watched through a small window."""
+def single_leader() -> tuple[Raft, CheckedCore]:
+    """Return the leader of a single-member cluster, checked with a small window."""
     hard_state, entries = HardState(1, 0, 1), [bootstrap_entry((1,), b"")]
     core = Raft(1, entries, hard_state, rng=Random(1))
     member = CheckedCore(core, hard_state, entries, window=WINDOW)
@@ -147,13 +147,13 @@ def run_for(member: CheckedCore, proposals: int) -> None:
 
 
 def rewrite(core: Raft, index: int) -> None:
-    """Put another entry of the term in the place of all from ``index`` on."""
+    """Replace the entries from ``index`` on with one different entry of the current term."""
     core.log.truncate_from(index)
     core.log.append(Entry(core.current_term, index, EntryKind.COMMAND, b"another"))
 
 
 def objects_of(ledger: Ledger) -> int:
-    """Return how many objects a ledger holds, all that they hold included."""
+    """Count the objects reachable from a ledger."""
     seen: set[int] = set()
     waiting: list[object] = [ledger]
     while waiting:
@@ -164,9 +164,9 @@ def objects_of(ledger: Ledger) -> int:
     return len(seen)
 
 
-def test_what_is_kept_of_a_long_run_is_bounded() -> None:
-    """Ten times as many entries, votes and reads later it is no more than before."""
-    _, member = lone_leader()
+def test_ledger_memory_is_bounded() -> None:
+    """Ten times as many entries and reads do not make the ledger larger."""
+    _, member = single_leader()
     run_for(member, 500)
     ledger = member._observer.ledger
     before = objects_of(ledger)
@@ -188,9 +188,9 @@ def test_votes_and_leaders_of_many_terms_are_bounded() -> None:
     assert len(core._observer.ledger.votes) == WINDOW
 
 
-def test_a_read_that_waited_longer_than_the_window_is_not_accused() -> None:
-    """Whoever forgot when it was asked does not say that nobody asked for it."""
-    core, member = lone_leader()
+def test_read_older_than_the_window_is_not_a_violation() -> None:
+    """A ledger that has discarded a read's request must not report the read as unrequested."""
+    core, member = single_leader()
     core.start_read_round = lambda: None  # type: ignore[method-assign]
     for context in range(3 * WINDOW):
         member.read_index(context)
@@ -222,8 +222,8 @@ def test_a_read_that_waited_longer_than_the_window_is_not_accused() -> None:
         "durable term",
     ],
 )
-def test_a_broken_rule_is_caught_within_the_window_after_a_long_run(harm: Callable[[Raft], None]) -> None:
-    core, member = lone_leader()
+def test_violation_within_the_window_is_caught_after_a_long_run(harm: Callable[[Raft], None]) -> None:
+    core, member = single_leader()
     run_for(member, 1000)
     harm(core)
     with pytest.raises(RuleViolated):

@@ -1,4 +1,4 @@
-"""A log that forgets its beginning answers as the whole one does, as far as it can."""
+"""``PartialLog`` behaves like the whole log for the entries that it retains."""
 
 import pytest
 
@@ -15,7 +15,7 @@ def forgetful(position: int) -> PartialLog:
 
 
 @pytest.mark.parametrize("position", range(7))
-def test_what_is_left_answers_as_the_whole_log_does(position: int) -> None:
+def test_retained_entries_match_the_whole_log(position: int) -> None:
     log = forgetful(position)
     assert len(log) == 6 and log == PartialLog(WHOLE) == log.copy()
     assert log[0:6] == log[:] == WHOLE[position:]
@@ -26,13 +26,13 @@ def test_what_is_left_answers_as_the_whole_log_does(position: int) -> None:
         assert log[at:] == WHOLE[at:]
 
 
-def test_one_entry_that_is_forgotten_is_an_error() -> None:
+def test_indexing_a_discarded_entry_raises() -> None:
     for position in (0, 1, -6, 6):
         with pytest.raises(IndexError):
             forgetful(2)[position]
 
 
-def test_what_is_forgotten_counts_as_held() -> None:
+def test_discarded_entries_count_as_present() -> None:
     log, other = forgetful(3), WHOLE[5]._replace(data=b"other")
     assert all(map(log.holds, WHOLE))
     assert log.holds(other._replace(index=3))
@@ -40,7 +40,7 @@ def test_what_is_forgotten_counts_as_held() -> None:
     assert not log.holds(other._replace(index=7))
 
 
-def test_a_suffix_is_replaced_also_where_it_begins_in_what_is_forgotten() -> None:
+def test_replace_can_start_in_the_discarded_prefix() -> None:
     log = forgetful(3)
     log.replace(4, WHOLE[5:])
     assert log[:] == [WHOLE[3], WHOLE[5]] and len(log) == 5
@@ -48,7 +48,7 @@ def test_a_suffix_is_replaced_also_where_it_begins_in_what_is_forgotten() -> Non
     assert (log.start, log[:], len(log)) == (1, WHOLE[1:3], 3)
 
 
-def test_logs_differ_by_length_or_by_what_both_know() -> None:
+def test_equality_compares_length_and_retained_entries() -> None:
     other = [*WHOLE[:5], WHOLE[5]._replace(data=b"other")]
     assert forgetful(2) == forgetful(4) == WHOLE
     assert forgetful(6) == other

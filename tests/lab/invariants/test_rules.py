@@ -1,6 +1,6 @@
-"""Each rule is broken by a step made by hand for it, and by none that is right.
+"""Each invariant is violated by a step constructed for it, and none by a correct step.
 
-That the rules never accuse the reference core is what the random schedules show.
+The random schedules show that the invariants raise no false alarms on raftkv's own core.
 """
 
 from collections.abc import Callable
@@ -266,7 +266,7 @@ BROKEN: list[tuple[str, Step, Setup]] = [
 
 
 def observer_of(rules: tuple[Rule, ...], setup: Setup = nothing) -> Observer:
-    """Return an observer who knows three members with the entries 1 and 2 on disk, in term 2."""
+    """Return an observer of three members in term 2, each with entries 1 and 2 on disk."""
     observer = Observer(rules)
     for node in VOTERS:
         observer.ledger.adopt(node, HardState(2), [BOOT, SECOND])
@@ -275,7 +275,7 @@ def observer_of(rules: tuple[Rule, ...], setup: Setup = nothing) -> Observer:
 
 
 @pytest.mark.parametrize(("name", "wrong", "setup"), BROKEN, ids=[case[0] for case in BROKEN])
-def test_a_rule_notices_what_breaks_it(name: str, wrong: Step, setup: Setup) -> None:
+def test_invariant_detects_its_violation(name: str, wrong: Step, setup: Setup) -> None:
     (one,) = [candidate for candidate in RULES if candidate.name == name]
     with pytest.raises(RuleViolated) as caught:
         observer_of((one,), setup).observe(wrong)
@@ -283,7 +283,19 @@ def test_a_rule_notices_what_breaks_it(name: str, wrong: Step, setup: Setup) -> 
     assert one.section in str(caught.value) and one.text in str(caught.value)
 
 
-def test_every_rule_is_broken_by_some_case() -> None:
+def test_invariants_name_figure_3_and_cite_the_paper() -> None:
+    assert {one.text.partition(":")[0]: one.citation for one in RULES if ":" in one.text} == {
+        "Election Safety": "paper §5.2, thesis §3.4",
+        "Leader Append-Only": "paper §5.3, thesis §3.5",
+        "Log Matching": "paper §5.3, thesis §3.5",
+        "Leader Completeness": "paper §5.4.3, thesis §3.6.3",
+        "State Machine Safety": "paper §5.4.3, thesis §3.6.3",
+        "Election restriction": "paper §5.4.1, thesis §3.6.1",
+    }
+    assert {one.citation for one in RULES if one.section == "§9.6"} == {"thesis §9.6"}
+
+
+def test_every_invariant_has_a_violating_case() -> None:
     assert {name for name, _, _ in BROKEN} == {candidate.name for candidate in RULES}
 
 
@@ -305,15 +317,15 @@ RIGHT = [
 
 
 @pytest.mark.parametrize("right", RIGHT)
-def test_no_rule_accuses_a_step_that_is_right(right: Step) -> None:
+def test_correct_step_violates_nothing(right: Step) -> None:
     def led_by_1(ledger: Ledger) -> None:
         ledger.leaders[2] = 1
 
     observer_of(RULES, led_by_1).observe(right)
 
 
-def test_a_leader_who_comes_late_need_not_have_what_a_later_term_committed() -> None:
-    """A candidate stood still with a majority's votes unread, and others went on: seed 412803."""
+def test_late_leader_need_not_have_entries_committed_in_a_later_term() -> None:
+    """A candidate was paused with a majority of votes unread while others moved on (seed 412803)."""
     rules = tuple(rule for rule in RULES if rule.name == "leader_completeness")
 
     def one_of_term_4_led(ledger: Ledger) -> None:
@@ -326,12 +338,12 @@ def test_a_leader_who_comes_late_need_not_have_what_a_later_term_committed() -> 
     led = leader(BOOT, OTHER, term=4)
     observer.observe(step(led, led._replace(commit_index=2))._replace(node_id=2))
     observer.observe(step(status(BOOT, term=3), leader(BOOT, term=3)))
-    with pytest.raises(RuleViolated, match=r"committed entry .* is not in the log of leader 1"):
+    with pytest.raises(RuleViolated, match=r"the log of leader 1 lacks the committed entry 2 of term 2"):
         observer.observe(step(status(BOOT, term=5), leader(BOOT, term=5)))
 
 
-def test_a_disk_is_known_by_its_acknowledged_writes() -> None:
-    """What a Write holds counts once ``persisted`` says so, and the cut comes before the entries."""
+def test_ledger_tracks_disks_by_acknowledged_writes() -> None:
+    """A Write counts once it is persisted, and its truncation comes before its entries."""
     observer = observer_of(RULES)
     cut = Write(1, HardState(3, 0, 1), 2, (Entry(3, 2, 0, b"new"),), ())
     new = status(BOOT, Entry(3, 2, 0, b"new"), term=3, durable_index=1)
@@ -343,8 +355,8 @@ def test_a_disk_is_known_by_its_acknowledged_writes() -> None:
     assert observer.ledger.members[1].hard_state == HardState(3, 0, 1)
 
 
-def test_what_a_snapshot_stands_for_counts_as_held() -> None:
-    """A compacted log, and one that an installed snapshot replaced, are those with the whole prefix."""
+def test_entries_covered_by_a_snapshot_count_as_present() -> None:
+    """The ledger expands both a local and an installed snapshot to the committed prefix."""
     observer = observer_of(RULES, commits(BOOT, SECOND))
     compacted = status(log=RaftLog((), 2, 2), snapshot=AT_2, commit_index=2)
     observer.observe(step(status(commit_index=2), compacted, sent=(ACK_2,)))
@@ -357,7 +369,7 @@ def test_what_a_snapshot_stands_for_counts_as_held() -> None:
     assert observer.ledger.members[1].disk == [BOOT, SECOND]
 
 
-def test_the_entries_behind_an_installed_snapshot_replace_those_of_the_old_log() -> None:
+def test_entries_after_an_installed_snapshot_replace_the_old_log() -> None:
     observer = observer_of(RULES, commits(BOOT, SECOND))
     observer.ledger.adopt(1, HardState(2), [BOOT, Entry(1, 2, 0, b"old"), Entry(1, 3, 0, b"old")])
     new = status(log=RaftLog((THIRD,), 2, 2), snapshot=AT_2, commit_index=2, durable_index=1)
@@ -367,7 +379,7 @@ def test_the_entries_behind_an_installed_snapshot_replace_those_of_the_old_log()
     assert (member.changed_from, member.truncated) == (2, True)
 
 
-def test_an_observer_who_came_later_does_not_miss_what_a_snapshot_stands_for() -> None:
+def test_late_observer_trusts_a_snapshot() -> None:
     observer = Observer([one for one in RULES if not one.whole_cluster])
     after = status(log=RaftLog((THIRD,), 2, 2), snapshot=AT_2, durable_index=3, commit_index=2)
     started = Started(HardState(2), (THIRD,), AT_2)
@@ -375,7 +387,7 @@ def test_an_observer_who_came_later_does_not_miss_what_a_snapshot_stands_for() -
     observer.observe(step(after, after._replace(commit_index=3), committed=(THIRD,)))
 
 
-def test_a_read_is_measured_by_what_was_committed_when_it_was_asked() -> None:
+def test_read_is_checked_against_the_commit_index_at_its_request() -> None:
     observer = observer_of(RULES, commits(BOOT))
     observer.observe(step(status(), status(), event=ReadAsked(7)))
     committed = status(commit_index=2)

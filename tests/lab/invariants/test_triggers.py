@@ -1,4 +1,4 @@
-"""A rule that is not asked about a step has nothing to say about it: the aspects leave nothing unseen."""
+"""The triggers miss nothing: an invariant that a step does not trigger is never violated by it."""
 
 from random import Random
 
@@ -14,12 +14,12 @@ from raftkv.raft.core import Raft
 from tests.raft.mutants import CATALOGUE, FURTHER
 
 
-class Unseen(Exception):
-    """A rule had something to say about a step that does not concern it."""
+class MissedTrigger(Exception):
+    """A step violated an invariant without triggering it."""
 
 
-class AsksAll(Observer):
-    """Asks every rule, and fails when one complains of a step that does not concern it."""
+class ChecksAll(Observer):
+    """Checks every invariant, and fails if one is violated without being triggered."""
 
     skipped = 0
 
@@ -29,32 +29,32 @@ class AsksAll(Observer):
         broken = [(rule, detail) for rule in self.rules if (detail := rule.check(step, self.ledger))]
         unseen = [rule.name for rule, _ in broken if not rule.concerns & triggers]
         if unseen:
-            raise Unseen(f"{unseen} would not have been asked about {step}")
+            raise MissedTrigger(f"{unseen} were not triggered by {step}")
         if broken:
             rule, detail = broken[0]
             raise RuleViolated(Violation(rule, step.node_id, detail))
-        AsksAll.skipped += sum(not rule.concerns & triggers for rule in self.rules)
+        ChecksAll.skipped += sum(not rule.concerns & triggers for rule in self.rules)
 
 
 def play_some(make: CoreMaker, seeds: range) -> None:
     for seed in seeds:
-        schedule = Schedule(3, slow_disks=seed % 2 == 0, seed=seed, make=make, observer=AsksAll)
+        schedule = Schedule(3, slow_disks=seed % 2 == 0, seed=seed, make=make, observer=ChecksAll)
         try:
             play(schedule, random_choices(Random(seed), 200))
         except (AssertionError, RaftKvError):
-            continue  # what a bug of the core may well lead to
+            continue  # expected from a mutant
 
 
-def test_the_reference_core_breaks_no_rule_that_is_not_asked() -> None:
-    before = AsksAll.skipped
+def test_correct_core_violates_no_untriggered_invariant() -> None:
+    before = ChecksAll.skipped
     play_some(Raft, range(20))
-    assert AsksAll.skipped > before, "nothing was left out, so nothing was shown"
+    assert ChecksAll.skipped > before, "no invariant was skipped, so the test proves nothing"
 
 
 @pytest.mark.parametrize("mutant", [*CATALOGUE.values(), *FURTHER.values()], ids=lambda core: core.__name__)
-def test_no_bug_breaks_a_rule_that_is_not_asked(mutant: type[Raft]) -> None:
+def test_no_mutant_violates_an_untriggered_invariant(mutant: type[Raft]) -> None:
     play_some(mutant, range(4))
 
 
-def test_every_rule_concerns_something() -> None:
+def test_every_invariant_has_a_trigger() -> None:
     assert all(0 < rule.concerns <= ALL for rule in RULES)

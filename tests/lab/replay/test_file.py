@@ -1,4 +1,4 @@
-"""A record as a file: what was written is read again, bounds and faults of the disk harm nobody."""
+"""Record files can be read back, and a size limit or I/O error does not affect the member."""
 
 import errno
 from io import BytesIO
@@ -24,7 +24,7 @@ def member(record: RecordFile) -> RecordedCore:
 
 
 def written(ticks: int = 50) -> bytes:
-    """Return the file of a member that hears nobody."""
+    """Return the record file of a member that receives no messages."""
     stream = BytesIO()
     core = member(RecordFile(stream, discard))
     for _ in range(ticks):
@@ -37,14 +37,14 @@ def read(data: bytes) -> list[Record]:
     return list(read_records(BytesIO(data)))
 
 
-def test_what_was_written_is_replayed() -> None:
+def test_written_records_replay() -> None:
     records = read(written())
     assert len(records) == 101
     assert [record.sequence for record in records] == list(range(1, 102))
     assert replay(records, make_core) == (101, 0, None)
 
 
-def test_a_file_cut_anywhere_gives_all_records_before_the_cut() -> None:
+def test_truncated_file_yields_its_complete_records() -> None:
     """A kill or a full disk may cut the last record short."""
     data = written(5)
     whole = read(data)
@@ -68,14 +68,14 @@ def test_a_file_cut_anywhere_gives_all_records_before_the_cut() -> None:
         (msgpack.packb([FORMAT, VERSION]) + msgpack.packb([1, 2, 3]), "damaged"),
     ],
 )
-def test_what_is_no_record_is_refused(data: bytes, reason: str) -> None:
+def test_invalid_file_is_refused(data: bytes, reason: str) -> None:
     with pytest.raises(RecordUnreadable, match=reason):
         read(data)
 
 
 @pytest.mark.parametrize("limit", [0, 10, 500, 3000])
-def test_a_full_file_ends_and_the_member_goes_on(limit: int) -> None:
-    """It is told once; what is in the file is whole, and replayed to its end."""
+def test_size_limit_stops_the_recording_but_not_the_member(limit: int) -> None:
+    """One event is emitted, and the file holds only complete records, which replay."""
     stream, events = BytesIO(), list[Event]()
     core = member(RecordFile(stream, events.append, limit))
     for _ in range(200):
@@ -83,15 +83,15 @@ def test_a_full_file_ends_and_the_member_goes_on(limit: int) -> None:
         core.ready()
     assert len(stream.getvalue()) <= limit
     if limit < 30:
-        assert events == [RecordEnded(0, "the file is as large as it may be")]
+        assert events == [RecordEnded(0, "the file has reached its size limit")]
         return
     records = read(stream.getvalue())
-    assert events == [RecordEnded(len(records), "the file is as large as it may be")]
+    assert events == [RecordEnded(len(records), "the file has reached its size limit")]
     assert replay(records, make_core) == (len(records), 0, None)
 
 
 class FullDisk(BytesIO):
-    """Takes some bytes, and then no more."""
+    """A stream that raises ENOSPC after a number of bytes."""
 
     def __init__(self, room: int) -> None:
         super().__init__()
@@ -118,7 +118,7 @@ def test_a_full_disk_ends_the_record_and_not_the_member() -> None:
     assert len(events) == 1
 
 
-def test_a_disk_that_is_full_at_the_end_is_told_too() -> None:
+def test_full_disk_at_close_is_reported() -> None:
     class FullAtClose(BytesIO):
         def close(self) -> NoReturn:
             raise OSError(errno.ENOSPC, "No space left on device")
@@ -133,7 +133,7 @@ def test_a_disk_that_is_full_at_the_end_is_told_too() -> None:
 
 
 def test_a_kill_costs_no_more_than_the_last_interval(tmp_path: Path) -> None:
-    """What waited is in the file after each tick, without a close."""
+    """The buffer is flushed after each tick, without a close."""
     path = tmp_path / "record"
     with path.open("xb", buffering=1 << 20) as stream:
         core = member(RecordFile(stream, discard))
@@ -150,15 +150,15 @@ def test_the_call_that_failed_is_the_last_one_in_the_record() -> None:
 
     class Fails(Raft):
         def on_append_entries(self, message: AppendEntries) -> None:
-            raise AssertionError("an own bug")
+            raise AssertionError("an internal error")
 
     stream = BytesIO()
     core = RecordedCore(Fails, RecordFile(stream, discard), 1, LOG, HardState(1, 0, 1), rng=Random(1))
-    with pytest.raises(AssertionError, match="an own bug"):
+    with pytest.raises(AssertionError, match="an internal error"):
         core.step(AppendEntries(2, 1, 2, 1, 1, (), 1))
     records = read(stream.getvalue())
     assert [record.call for record in records] == ["start", "step"]
     assert replay(records, Fails) == (2, 0, None)
     difference = replay(records, Raft).difference
     assert difference is not None and difference.record == records[1]
-    assert "an own bug" in str(difference)
+    assert "an internal error" in str(difference)

@@ -1,4 +1,4 @@
-"""A recorded member is replayed bit for bit; anything else is named."""
+"""A recording replays byte for byte, and any mismatch is reported."""
 
 from collections.abc import Callable
 from random import Random
@@ -48,7 +48,7 @@ class Run:
         self.make, self.recorder, self.options = make, recorder, options
         self.chance = Random(seed)
         self.disks: dict[int, tuple[HardState, list[Entry]]] = {n: (FRESH, list(LOG)) for n in VOTERS}
-        self.busy_links: list[Message] = []
+        self.in_flight: list[Message] = []
         self.cores = {node: self.start(node) for node in VOTERS}
         self.committed = 0
 
@@ -61,14 +61,14 @@ class Run:
     def carry_out(self, node: int) -> None:
         core = self.cores[node]
         while (ready := core.ready()) is not None:
-            self.busy_links += ready.messages
+            self.in_flight += ready.messages
             if ready.write is not None:
                 hard_state, entries = self.disks[node]
                 if ready.write.truncate_from:
                     entries = entries[: ready.write.truncate_from - 1]
                 self.disks[node] = ready.write.hard_state or hard_state, [*entries, *ready.write.entries]
                 core.persisted(ready.write.number)
-                self.busy_links += ready.write.after
+                self.in_flight += ready.write.after
             if ready.committed:
                 self.committed += 1
                 core.applied(ready.committed[-1].index)
@@ -76,8 +76,8 @@ class Run:
     def act(self) -> None:
         node, dice = self.chance.choice(VOTERS), self.chance.random()
         core = self.cores[node]
-        if self.busy_links and dice < 0.7:
-            message = self.busy_links.pop(self.chance.randrange(len(self.busy_links)))
+        if self.in_flight and dice < 0.7:
+            message = self.in_flight.pop(self.chance.randrange(len(self.busy_links)))
             node, core = message.target, self.cores[message.target]
             if dice < 0.68:
                 core.step(message)
@@ -114,7 +114,7 @@ def one_member(**options: Any) -> tuple[RecordedCore, Recorder]:
 
 
 def election(core: RecordedCore) -> None:
-    """Let member 1 of three lead, its disk at its heels."""
+    """Make member 1 of three the leader, persisting every Write immediately."""
 
     def settle() -> None:
         while (ready := core.ready()) is not None:
@@ -145,21 +145,21 @@ def test_a_recorded_run_is_replayed_bit_for_bit(seed: int) -> None:
     assert any(record.draws for record in records)
 
 
-def test_a_short_core_is_recorded_as_well() -> None:
-    """The contract is all that is used."""
+def test_figure2_core_can_be_recorded() -> None:
+    """The recorder uses only the ``Consensus`` interface."""
     records = recorded(Figure2)
     assert replay(records, Figure2) == (len(records), 0, None)
 
 
 def test_options_are_recorded_and_given_to_the_new_core() -> None:
-    """The election time-out of the recorded core is that of the replayed one."""
+    """The election timeout of the recorded core is that of the replayed one."""
     records = recorded(election_ticks=4)
     assert replay(records, Raft).difference is None
     assert {draw for record in records for draw in record.draws} == {4, 5, 6, 7}
 
 
-def test_a_core_that_runs_without_a_recorder_does_the_same() -> None:
-    """Recording changes nothing: equal messages and chance give equal effects."""
+def test_recording_does_not_change_behaviour() -> None:
+    """The same inputs and random numbers give the same effects with and without a recorder."""
     core, _ = one_member()
     bare = Raft(1, LOG, FRESH, rng=Random(1))
     for _ in range(30):
@@ -195,14 +195,14 @@ def test_the_intervals_of_a_tick_reach_the_core() -> None:
     ],
     ids=["last term", "vote", "term", "commit", "log"],
 )
-def test_states_that_differ_have_other_digests(other: Raft) -> None:
+def test_different_states_have_different_digests(other: Raft) -> None:
     one = Raft(1, [*LOG, Entry(2, 2, EntryKind.NOOP, b"")], HardState(3, 2, 1), rng=Random(1))
     assert len(digest_of(one.status())) == 8
     assert digest_of(one.status()) != digest_of(other.status())
 
 
-def test_another_core_differs_where_its_bug_shows() -> None:
-    """A record of the right core names the first call at which a mutant does otherwise."""
+def test_mutant_differs_where_its_bug_takes_effect() -> None:
+    """Replaying a correct recording on a mutant reports the first call that differs."""
     records = recorded()
     for mutant, what in ((L9, "effects"), (E12, "draws")):
         difference = replay(records, mutant).difference
@@ -219,7 +219,7 @@ def test_another_core_differs_where_its_bug_shows() -> None:
         ("sequence", lambda record: record._replace(sequence=record.sequence + 1)),
     ],
 )
-def test_a_tampered_record_is_named(what: str, change: Callable[[Record], Record]) -> None:
+def test_modified_record_is_reported(what: str, change: Callable[[Record], Record]) -> None:
     """The difference says which record, and which part of it."""
     records = recorded()
     position = next(n for n, record in enumerate(records) if n > 700 and record.call == "ready")
@@ -232,8 +232,8 @@ def test_a_tampered_record_is_named(what: str, change: Callable[[Record], Record
     assert f"{what}" in str(difference) and "replayed" in str(difference)
 
 
-def test_a_tampered_argument_shows() -> None:
-    """Another command proposed is another entry written."""
+def test_modified_argument_is_detected() -> None:
+    """A different proposal leads to a different Write."""
     core, recorder = one_member()
     election(core)
     core.propose(b"one")
@@ -244,7 +244,7 @@ def test_a_tampered_argument_shows() -> None:
     assert difference is not None and (difference.record.call, difference.what) == ("ready", "effects")
 
 
-def test_a_missing_record_is_named() -> None:
+def test_missing_record_is_reported() -> None:
     records = recorded()
     gone = records.pop(500)
     difference = replay(records, Raft).difference
@@ -257,12 +257,12 @@ def test_an_unknown_call_is_refused() -> None:
     core.tick()
     records = recorder.records()
     records[1] = records[1]._replace(call="sleep")
-    with pytest.raises(ValueError, match="no call of the contract: 'sleep'"):
+    with pytest.raises(ValueError, match="not a method of Consensus: 'sleep'"):
         replay(records, Raft)
 
 
 def test_an_assertion_of_the_replayed_core_is_a_difference() -> None:
-    """A record that no core could have made does not pass for one."""
+    """A record that makes the core fail is reported as a mismatch."""
     core, recorder = one_member()
     election(core)
     core.tick()
@@ -273,7 +273,7 @@ def test_an_assertion_of_the_replayed_core_is_a_difference() -> None:
     assert difference is not None and "two leaders in term 2" in str(difference)
 
 
-def test_refusals_are_effects() -> None:
+def test_errors_are_recorded_as_effects() -> None:
     """An error that a call raised is recorded, and raised again in the replay."""
     core, recorder = one_member()
     with pytest.raises(NoLeader):
@@ -309,7 +309,7 @@ def test_changes_transfers_and_snapshots_are_replayed() -> None:
 
 
 def test_a_start_from_a_snapshot_is_replayed() -> None:
-    """What the disk held is all in the start record."""
+    """The start record holds the complete disk state."""
     snapshot = Snapshot(7, 3, Configuration(VOTERS, (4,)))
     entries = [Entry(3, 8, EntryKind.COMMAND, b"x")]
     recorder = Recorder(10)
@@ -321,7 +321,7 @@ def test_a_start_from_a_snapshot_is_replayed() -> None:
 
 
 def test_the_ring_keeps_the_last_records_and_counts_the_others() -> None:
-    """Memory is bounded; calls of members whose start is gone are skipped, and said to be."""
+    """Calls whose start record was dropped are skipped and counted."""
     core, recorder = one_member()
     for _ in range(2000):
         core.tick()
@@ -343,8 +343,7 @@ def test_a_later_start_in_the_ring_is_where_the_replay_begins() -> None:
     assert replay(recorder.records(), Raft) == (5, 15, None)
 
 
-def test_every_draw_is_noted() -> None:
-    """Whichever of the methods a core uses."""
+def test_every_random_number_is_recorded() -> None:
     chance, twin = RecordingRandom(Random(3)), Random(3)
     drawn = [chance.randrange(5, 9), chance.randint(1, 6), chance.random(), chance.randrange(4)]
     assert drawn == [twin.randrange(5, 9), twin.randint(1, 6), twin.random(), twin.randrange(4)]

@@ -1,4 +1,4 @@
-"""Messages as bytes: what goes in comes out, and nothing but PeerProtocolError comes of bad bytes."""
+"""The peer wire format: every message survives a round trip, and bad bytes raise only PeerProtocolError."""
 
 import tracemalloc
 from typing import Any
@@ -91,14 +91,14 @@ def packed(*fields: Any) -> bytes:
 
 
 @given(MESSAGES)
-def test_every_message_comes_out_as_it_went_in(message: Message) -> None:
+def test_every_message_survives_a_round_trip(message: Message) -> None:
     decoded = decode_message(encode_message(message))
     assert decoded == message
     assert type(decoded) is type(message)
 
 
 @given(append_entries())
-def test_entries_come_out_as_entries(message: AppendEntries) -> None:
+def test_decoded_entries_are_entry_objects(message: AppendEntries) -> None:
     decoded = decode_message(encode_message(message))
     assert isinstance(decoded, AppendEntries)
     assert all(type(entry) is Entry for entry in decoded.entries)
@@ -109,8 +109,8 @@ def test_every_message_type_has_a_tag_of_its_own() -> None:
     assert len(set(TAGS.values())) == len(TAGS)
 
 
-def test_bytes_on_the_wire_stay_what_they_are() -> None:
-    """Members of different versions talk to each other: these bytes are a promise."""
+def test_wire_format_is_stable() -> None:
+    """Members of different versions must understand each other, so these bytes never change."""
     assert encode_message(HEARTBEAT).hex() == "96070102030405"
     assert encode_message(APPEND).hex() == "980501 02030a03 929403 0b00c40161 94030c02c400 0a".replace(
         " ", ""
@@ -143,30 +143,30 @@ ALMOST_NUMBERS = st.integers(-1, 3) | st.booleans() | st.sampled_from([1.0, 7.0,
 
 
 @given(st.sampled_from(sorted(TAGS.values())) | ALMOST_NUMBERS, st.lists(ALMOST_NUMBERS, max_size=8))
-def test_what_is_read_at_once_is_what_is_read_field_by_field(tag: Any, fields: list[Any]) -> None:
-    is_read_at_once(packed(tag, *fields))
+def test_fast_decoder_agrees_with_the_checking_decoder(tag: Any, fields: list[Any]) -> None:
+    fast_decoder_accepts(packed(tag, *fields))
 
 
-def test_entries_that_are_read_at_once_are_looked_at_as_closely() -> None:
+def test_fast_decoder_validates_entries_as_strictly() -> None:
     def append(*fields: Any) -> bytes:
         return packed(*fields[:6], [fields[6:10], fields[10:14]], fields[14])
 
     right = [5, 1, 2, 3, 0, 0, 1, 1, 0, b"a", 1, 2, 0, b"b", 1]
-    assert is_read_at_once(append(*right))
+    assert fast_decoder_accepts(append(*right))
     for wrong in (-1, 0, 1, 2, 9, True, False, 1.0, 5.0, None, b"\1\1\0\0", "abcd", [], [1], {}):
         for place in range(len(right)):
-            is_read_at_once(append(*right[:place], wrong, *right[place + 1 :]))
-        assert not is_read_at_once(packed(*right[:6], [wrong], 1))
+            fast_decoder_accepts(append(*right[:place], wrong, *right[place + 1 :]))
+        assert not fast_decoder_accepts(packed(*right[:6], [wrong], 1))
 
 
-def is_read_at_once(data: bytes) -> bool:
-    """Fails if it is, and field by field it is another message or none."""
+def fast_decoder_accepts(data: bytes) -> bool:
+    """Return whether the fast decoder accepts ``data``, and assert that the checking decoder agrees."""
     at_once = codec._plain_message(data)
     if at_once is not None:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(codec, "_plain_message", lambda data: None)
             slowly = decode_message(data)
-        assert repr(at_once) == repr(slowly)  # also the types: True is equal to 1
+        assert repr(at_once) == repr(slowly)  # compares types too, because True == 1
     return at_once is not None
 
 
@@ -196,11 +196,11 @@ def test_bytes_after_the_message_are_refused(message: Message, rest: bytes) -> N
     assert f"followed by {len(rest)} bytes" in refused(encode_message(message) + rest)
 
 
-def test_the_tag_of_a_newer_message_is_named() -> None:
+def test_unknown_tag_is_reported() -> None:
     assert refused(packed(99, 1, 2, 3)) == "unknown message tag 99: is the peer of a newer version?"
 
 
-def test_a_byte_string_with_the_numbers_of_a_message_is_none() -> None:
+def test_byte_string_is_not_decoded_as_an_array() -> None:
     assert "malformed" in refused(msgpack.packb(bytes((7, 1, 2, 3, 4, 5))))
 
 
@@ -246,7 +246,7 @@ def test_a_field_of_a_wrong_type_or_range_is_refused(changed: dict[str, Any], wh
         ((3, 12, 0, b""), "entry 12 where 11 follows"),
     ],
 )
-def test_an_entry_that_is_not_one_is_refused(entry: Any, why: str) -> None:
+def test_malformed_entry_is_refused(entry: Any, why: str) -> None:
     assert why in refused(packed(5, 1, 2, 3, 10, 3, (entry,), 10))
 
 
@@ -260,12 +260,12 @@ def test_a_gap_between_entries_is_refused() -> None:
     "data",
     [b"", b"\x90", packed((1,), (), ()), packed((b"1",), (), (), b""), b"\xc1", CONFIGURATION + b"1"],
 )
-def test_a_configuration_that_is_none_does_not_reach_the_core(data: bytes) -> None:
+def test_malformed_configuration_is_refused(data: bytes) -> None:
     entry = Entry(3, 11, EntryKind.CONFIGURATION, data)
     assert "not a configuration" in refused(encode_message(APPEND._replace(entries=(entry,))))
 
 
-def test_a_reply_is_granted_by_a_boolean_only() -> None:
+def test_granted_must_be_a_boolean() -> None:
     assert refused(packed(4, 1, 2, 3, 1)) == "RequestVoteReply: 1 is not a boolean"
 
 
@@ -292,7 +292,7 @@ def test_more_items_than_any_member_sends_are_refused() -> None:
         b"\x98\x05\x01\x02\x03\x0a\x03" + b"\x91" * 100_000,
     ],
 )
-def test_a_few_bytes_that_promise_much_take_little_memory(hostile: bytes) -> None:
+def test_huge_length_fields_allocate_little_memory(hostile: bytes) -> None:
     tracemalloc.start()
     try:
         refused(hostile)

@@ -1,4 +1,4 @@
-"""The two disks, for everything that must hold on both."""
+"""A fixture that runs a test on both the real and the simulated disk."""
 
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -13,7 +13,7 @@ from raftkv.server.storage.disk import Disk, FileDisk
 async def disk(
     request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Disk]:
-    """A disk that is closed after the test; relative paths are in an empty folder."""
+    """A disk that is closed after the test. Relative paths are in an empty directory."""
     monkeypatch.chdir(tmp_path)
     disk: Disk = FileDisk() if request.param == "file" else SimDisk()
     yield disk

@@ -1,12 +1,11 @@
-"""What a crash and what a flipped bit do to a log, as tables: ``python -m tests.server.storage.crash_table``.
+"""Prints tables of the WAL's behaviour under crashes and bit flips.
 
     python -m tests.server.storage.crash_table [--seeds 20]
 
-The first table: a run with everything that a log does is cut off at each of its I/O calls, and each time
-the disk is left in each way in which a power loss may leave it; ``--seeds`` is how often those that have
-chance in them are drawn. The second: one bit of each byte of a small log is flipped, of one that is whole
-and of one that has lost its first segments. A case that loses anything acknowledged, or finds what
-never was, ends the program with an error.
+For the first table, a run that uses every WAL operation is crashed at each I/O call, with every kind of
+power-loss outcome. ``--seeds`` is the number of samples of each random outcome. For the other two, one bit in
+each byte of a small WAL is flipped, before and after its first segments are released. The program fails if
+any case loses acknowledged data or recovers data that was never written.
 """
 
 import argparse
@@ -54,7 +53,7 @@ def flip_rows(title: str, found: Counter[tuple[str, str]]) -> Iterator[str]:
 
 
 async def main(seeds: int) -> None:
-    """Try everything and print it."""
+    """Run all cases and print the tables."""
     rows = [*crash_rows(await check_power_losses(crash_points(), seeds))]
     rows += flip_rows("flips in a whole log", await check_everywhere(flip, 1, STEPS))
     rows += flip_rows("flips after a release", await check_everywhere(flip, 1, RELEASED_STEPS))
@@ -63,5 +62,5 @@ async def main(seeds: int) -> None:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description="Crash points and flipped bits of the log, as tables.")
-    parser.add_argument("--seeds", type=int, default=3, help="draws of each outcome with chance in it")
+    parser.add_argument("--seeds", type=int, default=3, help="samples of each random outcome")
     asyncio.run(main(parser.parse_args().seeds))

@@ -1,4 +1,4 @@
-"""Crash the script of ``logs`` at an I/O call, start again, and compare; also used on mutants."""
+"""Crashes the script in ``logs`` at an I/O call, recovers, and compares. Also used on mutants."""
 
 from collections import Counter
 from collections.abc import AsyncIterable, AsyncIterator
@@ -12,7 +12,7 @@ from tests.server.storage.logs import DIRECTORY, SEGMENT, Run, abandon, held
 
 
 def outcomes(seeds: int) -> list[tuple[Outcome, int]]:
-    """Return every outcome of a crash, those with chance in them ``seeds`` times."""
+    """Return every power-loss outcome, with ``seeds`` samples of the random ones."""
     sure = [(outcome, 0) for outcome in (Outcome.NOTHING, Outcome.ALL)]
     chance = (Outcome.PREFIX, Outcome.TORN, Outcome.SECTORS)
     return sure + [(outcome, seed) for outcome in chance for seed in range(seeds)]
@@ -29,12 +29,12 @@ class Crash(NamedTuple):
 
     @property
     def action(self) -> str:
-        """The kind of I/O call in place of which the crash came."""
+        """The kind of I/O call that the crash replaced."""
         return self.disk.steps[-1].rpartition(" ")[0]
 
 
 async def crashed_run(crash_at: int) -> tuple[SimDisk, Run, bool]:
-    """Play the script up to a crash; return also whether it ended before."""
+    """Run the script until a crash. Also return whether it finished first."""
     disk, run = SimDisk(), Run()
     disk.crash_at = crash_at
     try:
@@ -52,7 +52,7 @@ async def crashed_run(crash_at: int) -> tuple[SimDisk, Run, bool]:
 
 
 async def recover(disk: SimDisk, run: Run) -> Recovered | None:
-    """Open what a crash left and compare; None when the log had not been created."""
+    """Recover the WAL and compare it with the model. Return None if it was never created."""
     if not await Wal.exists(disk, DIRECTORY):
         assert run.acknowledged is None, "a created log is gone"
         return None
@@ -66,7 +66,7 @@ async def recover(disk: SimDisk, run: Run) -> Recovered | None:
 
 
 async def crash_points(stride: int = 1) -> AsyncIterator[Crash]:
-    """Yield a run for each I/O call, or each so many, that ended there."""
+    """Yield a run that crashed at each ``stride``-th I/O call."""
     for crash_at in count(1, stride):
         disk, run, ended = await crashed_run(crash_at)
         if ended:
@@ -106,7 +106,7 @@ async def check_power_losses(crashes: AsyncIterable[Crash], seeds: int = 3) -> T
 
 
 def finding(recovered: Recovered | None, run: Run) -> str:
-    """Say in short what a start after a crash has found."""
+    """Classify the state recovered after a crash."""
     if recovered is None:
         return "no log yet"
     return "as acknowledged" if held(recovered) == run.acknowledged else "one step more"

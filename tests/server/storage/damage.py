@@ -1,4 +1,4 @@
-"""Damage a small log everywhere, one place at a time; also used on mutants."""
+"""Corrupts a small WAL at every offset, one at a time. Also used on mutants."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -53,7 +53,7 @@ RELEASED_STEPS: tuple[Step, ...] = (
     (install(40, 6), append(41, 3, term=6)),
     (append(44, 2, term=6),),
 )
-"""Small logs with everything that a log can hold: whole, and without its first segments."""
+"""Small WALs with every record type, with and without their first segments."""
 
 Damage = Callable[[bytearray, int], None]
 
@@ -64,12 +64,12 @@ def flip(content: bytearray, offset: int) -> None:
 
 
 def wipe(content: bytearray, offset: int) -> None:
-    """Lose 48 bytes, less than the smallest batch."""
+    """Zero 48 bytes, which is less than the smallest batch."""
     content[offset : offset + 48] = bytes(len(content[offset : offset + 48]))
 
 
 class Killed(NamedTuple):
-    """A log whose process was killed. ``last``: where the last save starts in the last segment used."""
+    """The WAL of a killed process. ``last`` is the offset of the last batch in the last used segment."""
 
     disk: SimDisk
     ends: dict[str, int]
@@ -80,7 +80,7 @@ class Killed(NamedTuple):
 
 
 async def killed_log(steps: tuple[Step, ...] = STEPS) -> Killed:
-    """Return a log of several segments, everything in it durable, the last save not proven so."""
+    """Return a durable WAL of several segments, with no later header to prove its last batch durable."""
     disk = SimDisk()
     log = await create(disk, SMALL_SEGMENT)
     model = before = FIRST_MODEL
@@ -103,10 +103,10 @@ async def killed_log(steps: tuple[Step, ...] = STEPS) -> Killed:
 async def check_everywhere(
     damage: Damage, width: int, steps: tuple[Step, ...] = STEPS
 ) -> Counter[tuple[str, str]]:
-    """Damage ``width`` bytes at each place of the log; count by what was hit and what became of it.
+    """Corrupt ``width`` bytes at each offset, and count the cases by region and result.
 
-    Before the last save it must be refused; in the last save, which may be a torn one, it must be cut
-    with a report; behind the end it must be harmless. Raises AssertionError.
+    Before the last batch, recovery must fail. The last batch could be torn, so it must be erased and
+    reported. After the end, corruption must be harmless. Raises AssertionError.
     """
     log = await killed_log(steps)
     regions = await regions_of(log)
@@ -115,7 +115,7 @@ async def check_everywhere(
         for offset in range(len(log.disk.content(path))):
             proven = path != log.last_path or offset < log.last
             if path == log.last_path and offset < log.last < offset + width:
-                continue  # two batches at once, of which nothing may be left that proves anything
+                continue  # this spans the last two batches, and may destroy the proof of durability
             wanted = "harmless" if offset >= end else "refused" if proven else "cut"
             if await _check_place(log, path, offset, damage, wanted):
                 found[regions[path][offset], wanted] += 1
@@ -128,7 +128,7 @@ async def check_every_flip() -> None:
 
 
 async def regions_of(log: Killed) -> dict[str, list[str]]:
-    """Return what each byte of each segment is for."""
+    """Return the name of the region that each byte of each segment belongs to."""
     regions = {path: ["not used"] * len(log.disk.content(path)) for path in log.ends}
 
     def note(segment: Segment, batch: Batch, data: bytes) -> None:
@@ -150,7 +150,7 @@ async def regions_of(log: Killed) -> dict[str, list[str]]:
 
 
 async def _check_place(log: Killed, path: str, offset: int, damage: Damage, wanted: str) -> bool:
-    """Check that damage at a place is taken as ``wanted``; False if it changes nothing there."""
+    """Check that corruption at an offset has the result ``wanted``. Return False if no byte changed."""
     disk = log.disk.power_loss(Outcome.ALL)
     intact = bytes(disk.content(path))
     damage(disk.content(path), offset)
@@ -161,7 +161,7 @@ async def _check_place(log: Killed, path: str, offset: int, damage: Damage, want
     try:
         recovered = await reopen(disk, SMALL_SEGMENT)
     except StorageCorrupt as error:
-        assert wanted == "refused", f"{place}: {wanted} was wanted, but it was refused: {error}"
+        assert wanted == "refused", f"{place}: expected {wanted}, but recovery failed: {error}"
         return True
     except StorageError as error:
         raise AssertionError(f"{place}: {error!r}") from error

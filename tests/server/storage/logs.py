@@ -1,4 +1,4 @@
-"""What the tests of the log share: small logs, a naive model, and a script that uses everything."""
+"""Helpers for the WAL tests: small logs, a simple model, and a script that uses every operation."""
 
 import asyncio
 from collections.abc import Awaitable, Sequence
@@ -22,7 +22,7 @@ FIRST_ENTRIES = (Entry(1, 1, 1, b"members"),)
 
 
 def entry(index: int, term: int = 1, size: int = 40) -> Entry:
-    """Return an entry whose data tells where it belongs."""
+    """Return an entry whose data encodes its term and index."""
     return Entry(term, index, 0, (b"%d.%d " % (term, index) * size)[:size])
 
 
@@ -42,25 +42,25 @@ def replace(first: int, count: int, term: int, size: int = 40) -> Write:
 
 
 def ref(index: int, term: int = 1) -> SnapshotRef:
-    """Return the file of a snapshot at ``index``."""
+    """Return a reference to a snapshot at ``index``."""
     snapshot = Snapshot(index, term, Configuration((1, 2, 3), (4,), (9,)))
     return SnapshotRef(snapshot, 1000 + index, index.to_bytes(32, "big"))
 
 
 def install(index: int, term: int) -> Write:
-    """Return a Write that begins the log anew after a snapshot."""
+    """Return a Write that replaces the log with a snapshot."""
     return Write(0, HardState(term, 0, index), 0, (), (), ref(index, term).snapshot)
 
 
 def refs_of(writes: Sequence[Write]) -> list[SnapshotRef]:
-    """Return the files of the snapshots in ``writes``."""
+    """Return references to the snapshots in ``writes``."""
     return [ref(w.snapshot.index, w.snapshot.term) for w in writes if w.snapshot is not None]
 
 
 class Model(NamedTuple):
-    """What a log must hold: term and vote (the commit index is only a hint), entries and snapshots.
+    """The expected contents of a WAL: term, vote, entries and snapshots. The commit index is only a hint.
 
-    The entries are those after the oldest snapshot that counts; a log may hold more of them.
+    ``entries`` start after the oldest registered snapshot. The WAL may also hold earlier ones.
     """
 
     term: int
@@ -75,7 +75,7 @@ class Model(NamedTuple):
 
     @property
     def oldest(self) -> int:
-        """Index of the oldest snapshot that counts, else 0."""
+        """Index of the oldest registered snapshot, or 0."""
         return self.snapshots[0].snapshot.index if self.snapshots else 0
 
     def after(self, writes: Sequence[Write]) -> "Model":
@@ -92,7 +92,7 @@ class Model(NamedTuple):
         return Model(term, vote, entries, snapshots)
 
     def marked(self, kept: Sequence[SnapshotRef]) -> "Model":
-        """Return the model once ``kept`` are the snapshots that count."""
+        """Return the model after ``kept`` are registered."""
         oldest = kept[0].snapshot.index
         entries = tuple(entry for entry in self.entries if entry.index > oldest)
         return self._replace(entries=entries, snapshots=tuple(kept))
@@ -102,7 +102,7 @@ FIRST_MODEL = Model(1, 0, FIRST_ENTRIES)
 
 
 def held(recovered: Recovered) -> Model:
-    """Return what was recovered, as a model."""
+    """Convert a recovered state to a model."""
     term, vote, _ = recovered.hard_state
     model = Model(term, vote, (), recovered.snapshots)
     return model._replace(entries=tuple(recovered.entries_after(model.oldest)))
@@ -124,7 +124,7 @@ async def reopen(disk: Disk, segment_bytes: int = SEGMENT) -> Recovered:
 
 
 async def abandon(wal: Wal | None) -> None:
-    """Let go of a log whose disk has crashed."""
+    """Close a WAL whose disk has crashed, ignoring errors."""
     if wal is not None:
         try:
             await wal.close()
@@ -133,18 +133,18 @@ async def abandon(wal: Wal | None) -> None:
 
 
 class Mark(NamedTuple):
-    """Snapshots of the member's own that are to count."""
+    """Step that registers the member's own snapshots."""
 
     kept: tuple[SnapshotRef, ...]
 
 
 class Release(NamedTuple):
-    """The log up to the oldest snapshot is given up, while ``writes`` are saved."""
+    """Step that releases the log up to the oldest snapshot while ``writes`` are saved concurrently."""
 
     writes: tuple[Write, ...]
 
 
-RESTART = "an orderly end and a new start"
+RESTART = "a clean shutdown and a restart"
 Step = tuple[Write, ...] | Mark | Release | str
 
 SCRIPT: tuple[Step, ...] = (
@@ -182,11 +182,11 @@ SCRIPT: tuple[Step, ...] = (
     RESTART,
     (append(313, 2, term=12),),
 )
-"""One run: saves, marks, installed snapshots, releases. Many segment switches, two oversized batches."""
+"""A run with saves, snapshots, releases, many segment switches and two oversized batches."""
 
 
 def after_step(model: Model, step: Step) -> Model:
-    """Return the model once ``step``, which is no new start, is durable."""
+    """Return the model after ``step``, which must not be a restart."""
     if isinstance(step, Mark):
         return model.marked(step.kept)
     assert not isinstance(step, str)
@@ -194,7 +194,7 @@ def after_step(model: Model, step: Step) -> Model:
 
 
 async def carry_out(wal: Wal, model: Model, step: Step) -> None:
-    """Carry out ``step``, which is no new start, on a log that holds ``model``."""
+    """Execute ``step``, which must not be a restart, on a WAL that holds ``model``."""
     if isinstance(step, Mark):
         await wal.register_snapshots(step.kept)
     elif isinstance(step, Release):
@@ -205,7 +205,7 @@ async def carry_out(wal: Wal, model: Model, step: Step) -> None:
 
 
 async def together(*calls: Awaitable[None]) -> None:
-    """Run calls side by side to the end of all of them, then raise what the first of them raised."""
+    """Run calls concurrently until all have finished, then raise the first error."""
     for outcome in await asyncio.gather(*calls, return_exceptions=True):
         if outcome is not None:
             raise outcome
@@ -213,7 +213,7 @@ async def together(*calls: Awaitable[None]) -> None:
 
 @dataclass(slots=True)
 class Run:
-    """A run of ``SCRIPT``, as its user sees it."""
+    """A run of ``SCRIPT``, with what was submitted and acknowledged so far."""
 
     acknowledged: Model | None = None
     submitted: Model | None = None
@@ -221,7 +221,7 @@ class Run:
     wal: Wal | None = field(default=None, repr=False)
 
     async def play(self, disk: Disk) -> None:
-        """Create a log and carry out the script, to the end or to an error."""
+        """Create a WAL and execute the script, until it ends or fails."""
         self.submitted = FIRST_MODEL
         self.wal = await create(disk)
         self.acknowledged, self.boot = FIRST_MODEL, 1

@@ -1,7 +1,7 @@
-"""Crash a member at every I/O call of making and receiving snapshots; also used on mutants.
+"""Crashes a member at every I/O call while it creates and receives snapshots. Also used on mutants.
 
-What must hold after every crash, whatever of the unsynced survived it: each file that has a snapshot's
-name is whole; one that was published, and not pruned since, is there; and the next start can go on.
+After every crash, whatever unsynced data survives: each ``.snap`` file is complete, every snapshot that was
+published and not pruned exists, and the next start succeeds.
 """
 
 from collections import Counter
@@ -36,41 +36,41 @@ KINDS = {
 
 @dataclass
 class Script:
-    """Three snapshots made, one received; all but the newest two are pruned on the way."""
+    """Creates three snapshots and receives one, pruning all but the newest two along the way."""
 
     published: list[SnapshotRef] = field(default_factory=list)
     doomed: list[SnapshotRef] = field(default_factory=list)
 
     async def play(self, disk: SimDisk) -> None:
-        folder = SnapshotDirectory(disk, DIRECTORY)
-        await folder.keep([])
+        store = SnapshotDirectory(disk, DIRECTORY)
+        await store.keep([])
         for index in (1, 2, 3):
-            await self.publish(folder, index)
-            await self.prune(folder)
-        await (await folder.create(meta(9))).discard()
-        await self.receive(disk, folder, 4)
-        await self.prune(folder)
-        assert [block async for block in folder.read(self.published[0])] == blocks(3)
+            await self.publish(store, index)
+            await self.prune(store)
+        await (await store.create(meta(9))).discard()
+        await self.receive(disk, store, 4)
+        await self.prune(store)
+        assert [block async for block in store.read(self.published[0])] == blocks(3)
 
-    async def publish(self, folder: SnapshotDirectory, index: int) -> None:
-        draft = await folder.create(meta(index))
+    async def publish(self, store: SnapshotDirectory, index: int) -> None:
+        draft = await store.create(meta(index))
         for block in blocks(index):
             await draft.write(block)
         await draft.finish()
-        self.published.append(await folder.publish(draft))
+        self.published.append(await store.publish(draft))
 
-    async def receive(self, disk: SimDisk, folder: SnapshotDirectory, index: int) -> None:
+    async def receive(self, disk: SimDisk, store: SnapshotDirectory, index: int) -> None:
         ref, content = await sent(disk, index)
-        incoming = await folder.receive(ref)
+        incoming = await store.receive(ref)
         while not incoming.complete:
             await incoming.write(incoming.offset, content[incoming.offset : incoming.offset + 700])
         await incoming.finish()
-        self.published.append(await folder.publish(incoming))
+        self.published.append(await store.publish(incoming))
 
-    async def prune(self, folder: SnapshotDirectory) -> None:
+    async def prune(self, store: SnapshotDirectory) -> None:
         self.doomed += self.published[:-2]
         del self.published[:-2]
-        await folder.keep(self.published)
+        await store.keep(self.published)
 
 
 def meta(index: int) -> SnapshotMeta:
@@ -82,18 +82,18 @@ def blocks(index: int) -> list[Block]:
 
 
 async def sent(disk: SimDisk, index: int) -> tuple[SnapshotRef, bytes]:
-    """Return a snapshot as another member, whose disk is not part of the crash, has it."""
+    """Return a snapshot from another member, whose disk does not crash."""
     other = Script()
-    folder = SnapshotDirectory(SimDisk(), OTHER)
-    await other.publish(folder, index)
-    file = await folder.open(other.published[0])
+    store = SnapshotDirectory(SimDisk(), OTHER)
+    await other.publish(store, index)
+    file = await store.open(other.published[0])
     content = await file.read(0, other.published[0].size)
     await file.close()
     return other.published[0], content
 
 
 async def crashed_run(crash_at: int) -> tuple[SimDisk, Script, bool]:
-    """Play the script up to a crash; return also whether it ended before."""
+    """Run the script until a crash. Also return whether it finished first."""
     disk, script = SimDisk(), Script()
     disk.crash_at = crash_at
     try:
@@ -108,16 +108,16 @@ async def crashed_run(crash_at: int) -> tuple[SimDisk, Script, bool]:
 
 
 async def check_after(disk: SimDisk, script: Script) -> None:
-    """Look at what a crash left, as the next start does, and go on."""
+    """Check the directory after a crash, clean it up as a start does, and publish another snapshot."""
     for name in await disk.list(DIRECTORY):
         if name.endswith(SUFFIX):
             check_whole(name, bytes(disk.content(f"{DIRECTORY}/{name}")))
-    folder = SnapshotDirectory(disk, DIRECTORY)
+    store = SnapshotDirectory(disk, DIRECTORY)
     for ref in script.published:
-        assert [block async for block in folder.read(ref)] == blocks(ref.snapshot.index), "another content"
-    await folder.keep(script.published)
+        assert [block async for block in store.read(ref)] == blocks(ref.snapshot.index), "another content"
+    await store.keep(script.published)
     assert await disk.list(DIRECTORY) == sorted(snapshot_name(ref.snapshot) for ref in script.published)
-    await script.publish(folder, 20)
+    await script.publish(store, 20)
 
 
 def check_whole(name: str, content: bytes) -> None:

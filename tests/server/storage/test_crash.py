@@ -1,4 +1,4 @@
-"""A crash at every I/O call: what was acknowledged is there afterwards, and nothing invented."""
+"""A crash at any I/O call loses no acknowledged data, and recovers nothing that was not written."""
 
 from itertools import cycle
 
@@ -27,7 +27,7 @@ from tests.server.storage.logs import (
 )
 
 
-async def test_a_power_loss_at_any_io_call_loses_nothing_acknowledged_and_invents_nothing() -> None:
+async def test_power_loss_at_any_io_call_recovers_what_was_acknowledged() -> None:
     table = await check_power_losses(crash_points())
     assert set(table.points) == {*WRITE_CALLS, *READ_CALLS}, "every kind of I/O call is hit"
     assert set(table.cases) == {(kind, outcome) for kind in WRITE_CALLS + READ_CALLS for outcome in Outcome}
@@ -36,8 +36,8 @@ async def test_a_power_loss_at_any_io_call_loses_nothing_acknowledged_and_invent
     assert table.findings["sync", "one step more"] > 20, "durable without being acknowledged"
 
 
-async def test_the_crashes_come_at_every_turn_of_a_log_s_life() -> None:
-    """Segment switches, markers, new beginnings and removals are all among what is interrupted."""
+async def test_crash_script_covers_every_wal_operation() -> None:
+    """The script switches segments, registers and installs snapshots, and removes segments."""
     disk, run = SimDisk(), Run()
     await run.play(disk)
     assert run.wal is not None
@@ -48,8 +48,8 @@ async def test_the_crashes_come_at_every_turn_of_a_log_s_life() -> None:
     assert run.acknowledged.snapshots == (ref(312, 12),)
 
 
-async def test_a_killed_process_finds_all_it_wrote_and_has_it_durable_once_open_returns() -> None:
-    """What was written and not synced is in the page cache; a power loss after open must not take it."""
+async def test_data_of_a_killed_process_is_durable_after_open() -> None:
+    """Unsynced data is in the page cache. A power loss after ``open`` must not lose it."""
     async for disk, run in crash_points():
         after = disk.kill()
         first = await recover(after, run)
@@ -60,14 +60,14 @@ async def test_a_killed_process_finds_all_it_wrote_and_has_it_durable_once_open_
         await recover(after.power_loss(Outcome.NOTHING), later)
 
 
-async def test_a_second_crash_at_any_io_call_of_the_recovery_changes_nothing() -> None:
+async def test_second_crash_during_recovery_changes_nothing() -> None:
     chosen = cycle(OUTCOMES)
     async for disk, run in crash_points(stride=5):
         outcome, seed = next(chosen)
         await crash_while_recovering(disk, run, outcome, seed)
 
 
-async def test_a_log_recovered_from_a_crash_takes_saves_and_finds_them_again() -> None:
+async def test_recovered_wal_accepts_new_saves() -> None:
     async for disk, _ in crash_points(stride=3):
         after = disk.power_loss(Outcome.SECTORS, len(disk.steps))
         if not await Wal.exists(after, DIRECTORY):
@@ -82,8 +82,8 @@ async def test_a_log_recovered_from_a_crash_takes_saves_and_finds_them_again() -
         assert again.torn is None
 
 
-async def test_what_a_killed_process_wrote_is_made_durable_even_when_open_writes_elsewhere() -> None:
-    """The boot record goes into the next segment when this one is full; its sync does not help this one."""
+async def test_open_fsyncs_a_full_segment_that_it_does_not_write_to() -> None:
+    """The boot record goes into the next segment, so its fsync does not cover the full one."""
     disk = SimDisk()
     log = await create(disk)
     await log.save([append(2, size=log._segment.size - log._segment.offset - 400)])

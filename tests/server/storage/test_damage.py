@@ -1,4 +1,4 @@
-"""What a damaged log does: it is refused, or harmless, or its last save is cut with a report."""
+"""Corruption of a WAL is refused, is harmless, or is reported and erased as a torn tail."""
 
 import pytest
 from hypothesis import given, settings
@@ -48,7 +48,7 @@ EVERYTHING = {
 
 
 @pytest.mark.parametrize("steps", [STEPS, RELEASED_STEPS], ids=["whole", "released"])
-async def test_a_flipped_bit_is_refused_below_the_last_save_and_cuts_the_last_save(
+async def test_bit_flip_is_refused_unless_it_is_in_the_last_batch(
     steps: tuple[Step, ...],
 ) -> None:
     found = await check_everywhere(flip, 1, steps)
@@ -59,13 +59,13 @@ async def test_a_flipped_bit_is_refused_below_the_last_save_and_cuts_the_last_sa
 
 
 @pytest.mark.parametrize("steps", [STEPS, RELEASED_STEPS], ids=["whole", "released"])
-async def test_lost_bytes_are_refused_below_the_last_save_and_cut_the_last_save(
+async def test_zeroed_bytes_are_refused_unless_they_are_in_the_last_batch(
     steps: tuple[Step, ...],
 ) -> None:
     assert (await check_everywhere(wipe, 48, steps)).total() > 1000
 
 
-async def test_after_an_orderly_end_damage_to_the_last_save_is_refused_too() -> None:
+async def test_after_a_clean_shutdown_a_corrupt_last_batch_is_refused() -> None:
     disk = SimDisk()
     log = await create(disk)
     start = log._segment.offset
@@ -100,8 +100,8 @@ async def test_an_emptied_segment_is_refused(number: int) -> None:
 
 
 @pytest.mark.parametrize("size", [0, 1, 7, 85])
-async def test_a_segment_that_ends_where_its_header_should_be_is_refused_though_all_zero(size: int) -> None:
-    """It can't be an unused one: these have their full size from the beginning."""
+async def test_all_zero_segment_shorter_than_a_header_is_refused(size: int) -> None:
+    """It cannot be an unused segment, because those are preallocated to their full size."""
     log = await killed_log()
     disk = log.disk.power_loss(Outcome.ALL)
     disk.content(log.last_path)[:] = bytes(size)
@@ -110,7 +110,7 @@ async def test_a_segment_that_ends_where_its_header_should_be_is_refused_though_
 
 
 @pytest.mark.parametrize("number", [4, 5])
-async def test_after_a_release_a_missing_segment_is_refused_if_a_snapshot_does_not_stand_for_it(
+async def test_missing_segment_not_covered_by_a_snapshot_is_refused(
     number: int,
 ) -> None:
     log = await killed_log(MARKED_STEPS)
@@ -122,7 +122,7 @@ async def test_after_a_release_a_missing_segment_is_refused_if_a_snapshot_does_n
 
 
 async def test_a_segment_without_its_checkpoint_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No crash leaves one, its checksums are right, and nothing would be missed by the records alone."""
+    """No crash can cause this. The checksums are correct and no entries are missing."""
     monkeypatch.setattr(wal_module, "encode_checkpoint", lambda _: b"")
     disk = SimDisk()
     log = await create(disk)
@@ -133,7 +133,7 @@ async def test_a_segment_without_its_checkpoint_is_refused(monkeypatch: pytest.M
         await reopen(disk)
 
 
-async def test_a_missing_segment_that_a_snapshot_stands_for_is_as_good_as_released() -> None:
+async def test_missing_segment_covered_by_a_snapshot_is_accepted() -> None:
     log = await killed_log(MARKED_STEPS[:-2])
     disk = log.disk.power_loss(Outcome.ALL)
     for number in (1, 2, 3):
@@ -147,7 +147,7 @@ async def test_a_segment_under_the_name_of_another_is_refused() -> None:
     log = await killed_log()
     disk = log.disk.power_loss(Outcome.ALL)
     disk.content(f"{DIRECTORY}/{segment_name(2)}")[:] = disk.content(f"{DIRECTORY}/{segment_name(3)}")
-    with pytest.raises(StorageCorrupt, match="segment 3 under another name"):
+    with pytest.raises(StorageCorrupt, match="its header says segment 3"):
         await reopen(disk, SMALL_SEGMENT)
 
 
@@ -164,7 +164,7 @@ async def test_a_segment_of_another_log_is_refused() -> None:
 
 
 async def test_a_log_without_any_good_batch_is_refused() -> None:
-    """The first batch was durable before its segment had a name: it can't be a torn one."""
+    """The first batch was durable before its segment was named, so it cannot be torn."""
     disk = SimDisk()
     log = await create(disk)
     start = log._segment.offset
@@ -176,8 +176,8 @@ async def test_a_log_without_any_good_batch_is_refused() -> None:
         await reopen(disk.power_loss(Outcome.ALL))
 
 
-async def test_the_cut_of_a_torn_segment_is_durable_before_anything_is_saved_in_front_of_it() -> None:
-    """Else its bytes could come back after a power loss and pass for proof that a torn save was durable."""
+async def test_erasing_a_torn_segment_is_durable_before_the_next_save() -> None:
+    """Otherwise its bytes could reappear after a power loss and seem to prove a torn batch durable."""
     disk, _ = await killed_after(append(2))
     disk.content(f"{DIRECTORY}/{segment_name(2)}")[512:700] = b"x" * 188
     disk.settle()
@@ -204,7 +204,7 @@ async def killed_after(writes: Write) -> tuple[SimDisk, int]:
     return disk, start
 
 
-async def test_every_way_of_cutting_the_last_save_short_is_a_torn_tail() -> None:
+async def test_every_prefix_of_the_last_batch_is_a_torn_tail() -> None:
     disk, start = await killed_after(append(2, 4, size=200))
     full = bytes(disk.content(FIRST)).rstrip(b"\0")
     for cut in range(start, len(full)):
@@ -217,7 +217,7 @@ async def test_every_way_of_cutting_the_last_save_short_is_a_torn_tail() -> None
 
 
 @pytest.mark.parametrize("steps", [STEPS, RELEASED_STEPS], ids=["whole", "released"])
-async def test_a_file_that_was_cut_short_is_refused_unless_only_unused_room_went(
+async def test_truncated_file_is_refused_unless_only_unused_space_is_lost(
     steps: tuple[Step, ...],
 ) -> None:
     log = await killed_log(steps)
@@ -239,7 +239,7 @@ async def test_a_file_that_was_cut_short_is_refused_unless_only_unused_room_went
     assert harmless > 100
 
 
-async def test_a_value_that_looks_like_a_later_batch_does_not_turn_a_torn_tail_into_damage() -> None:
+async def test_value_that_looks_like_a_batch_does_not_make_a_torn_tail_corrupt() -> None:
     """A client can store any bytes, but can't guess the log's marker."""
     forged, _ = encode_batch(b"guessed!", BatchHeader(99, 7, 1 << 40, HardState(9, 9, 9)), b"")
     disk, start = await killed_after(Write(0, None, 0, (Entry(1, 2, 0, forged * 8),), ()))
@@ -251,7 +251,7 @@ async def test_a_value_that_looks_like_a_later_batch_does_not_turn_a_torn_tail_i
     assert len(recovered.entries) == 1
 
 
-async def test_a_value_that_holds_an_old_batch_of_this_very_log_proves_nothing() -> None:
+async def test_value_that_holds_an_old_batch_of_the_same_log_proves_nothing() -> None:
     """Someone may store a copy of a log in the store itself."""
     disk = SimDisk()
     log = await create(disk)
@@ -267,7 +267,7 @@ async def test_a_value_that_holds_an_old_batch_of_this_very_log_proves_nothing()
     assert len(recovered.entries) == 1
 
 
-async def test_stale_bytes_of_another_life_in_the_prepared_segment_are_cut_and_reported() -> None:
+async def test_stale_bytes_in_the_spare_segment_are_erased_and_reported() -> None:
     disk, _ = await killed_after(append(2))
     spare = f"{DIRECTORY}/{segment_name(2)}"
     other, _ = await killed_after(append(2, 3))
@@ -279,7 +279,7 @@ async def test_stale_bytes_of_another_life_in_the_prepared_segment_are_cut_and_r
     assert len(recovered.entries) == 2
 
 
-async def test_a_log_of_a_later_format_version_is_refused_and_the_versions_are_named() -> None:
+async def test_newer_format_version_is_refused_with_both_versions() -> None:
     disk, _ = await killed_after(append(2))
     _forge_version(disk, 2)
     with pytest.raises(FormatTooNew, match=r"version 2; this raftkv reads up to version 1"):
@@ -303,7 +303,7 @@ def _forge_version(disk: SimDisk, version: int) -> None:
     ),
     number=st.integers(1, 2),
 )
-async def test_any_damage_gives_a_log_that_was_or_a_typed_refusal(
+async def test_any_corruption_gives_an_earlier_state_or_a_storage_error(
     patches: list[tuple[int, bytes]], number: int
 ) -> None:
     disk, _ = await killed_after(append(2, 4, size=200))

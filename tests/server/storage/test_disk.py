@@ -1,4 +1,4 @@
-"""The port to the disk: one contract for the real and the simulated one, and the real one's own faults."""
+"""The ``Disk`` interface on the real and the simulated disk, and system call failures on the real one."""
 
 import asyncio
 import errno
@@ -27,15 +27,15 @@ from tests.server.storage.logs import FIRST_MODEL, append, create, held, reopen
 
 REAL: Disk = FileDisk.__new__(FileDisk)
 SIMULATED: Disk = SimDisk()
-"""Both fulfil the protocol: mypy checks these assignments."""
+"""Both implement the protocol; mypy checks these assignments."""
 
 
-async def new_file(disk: Disk, path: str = "folder/file") -> File:
-    await disk.make_directories("folder")
+async def new_file(disk: Disk, path: str = "dir/file") -> File:
+    await disk.make_directories("dir")
     return await disk.create(path)
 
 
-async def test_what_is_written_is_read(disk: Disk) -> None:
+async def test_written_data_can_be_read(disk: Disk) -> None:
     file = await new_file(disk)
     await file.write(0, b"hello world", sync=True)
     await file.write(6, b"there", sync=False)
@@ -47,14 +47,14 @@ async def test_what_is_written_is_read(disk: Disk) -> None:
     await file.close()
 
 
-async def test_a_write_behind_the_end_leaves_zeros(disk: Disk) -> None:
+async def test_write_past_the_end_leaves_zeros(disk: Disk) -> None:
     file = await new_file(disk)
     await file.write(4, b"x", sync=True)
     assert await file.read(0, 9) == b"\0\0\0\0x"
     await file.close()
 
 
-async def test_preallocated_room_reads_as_zeros_and_keeps_what_is_there(disk: Disk) -> None:
+async def test_preallocate_adds_zeros_and_keeps_existing_data(disk: Disk) -> None:
     file = await new_file(disk)
     await file.write(0, b"abc", sync=False)
     await file.preallocate(3_000_000)
@@ -65,47 +65,47 @@ async def test_preallocated_room_reads_as_zeros_and_keeps_what_is_there(disk: Di
     await file.close()
 
 
-async def test_create_empties_what_is_there_and_open_does_not(disk: Disk) -> None:
+async def test_create_truncates_and_open_does_not(disk: Disk) -> None:
     file = await new_file(disk)
     await file.write(0, b"abc", sync=True)
     await file.close()
-    file = await disk.open("folder/file")
+    file = await disk.open("dir/file")
     assert await file.size() == 3
     await file.close()
-    file = await disk.create("folder/file")
+    file = await disk.create("dir/file")
     assert await file.size() == 0
     await file.close()
     with pytest.raises(StorageError):
-        await disk.open("folder/other")
+        await disk.open("dir/other")
 
 
-async def test_names_are_listed_renamed_over_each_other_and_removed(disk: Disk) -> None:
+async def test_list_rename_and_remove(disk: Disk) -> None:
     for name in ("b", "a", "c"):
-        file = await new_file(disk, f"folder/{name}")
+        file = await new_file(disk, f"dir/{name}")
         await file.write(0, name.encode(), sync=True)
         await file.close()
-    await disk.rename("folder/c", "folder/a")
-    await disk.sync_directory("folder")
-    assert await disk.list("folder") == ["a", "b"]
-    file = await disk.open("folder/a")
+    await disk.rename("dir/c", "dir/a")
+    await disk.sync_directory("dir")
+    assert await disk.list("dir") == ["a", "b"]
+    file = await disk.open("dir/a")
     assert await file.read(0, 9) == b"c"
     await file.close()
-    await disk.remove("folder/a")
-    await disk.remove("folder/a")
-    assert await disk.list("folder") == ["b"]
+    await disk.remove("dir/a")
+    await disk.remove("dir/a")
+    assert await disk.list("dir") == ["b"]
     assert await disk.list("nowhere") == []
     with pytest.raises(StorageError):
-        await disk.rename("folder/a", "folder/x")
+        await disk.rename("dir/a", "dir/x")
 
 
-async def test_a_lock_is_held_by_one_until_it_is_released(disk: Disk) -> None:
-    await disk.make_directories("folder")
-    lock: Lock = await disk.lock("folder/lock")
+async def test_lock_is_exclusive_until_released(disk: Disk) -> None:
+    await disk.make_directories("dir")
+    lock: Lock = await disk.lock("dir/lock")
     with pytest.raises(DataDirInUse, match="in use by process"):
-        await disk.lock("folder/lock")
+        await disk.lock("dir/lock")
     await lock.release()
     await lock.release()
-    await (await disk.lock("folder/lock")).release()
+    await (await disk.lock("dir/lock")).release()
 
 
 async def test_a_file_may_be_closed_again(disk: Disk) -> None:
@@ -136,19 +136,19 @@ def failing(number: int) -> object:
     return fail
 
 
-def modes_below(folder: Path) -> dict[str, int]:
-    return {str(path): path.stat().st_mode & 0o777 for path in folder.rglob("*")}
+def modes_below(directory: Path) -> dict[str, int]:
+    return {str(path): path.stat().st_mode & 0o777 for path in directory.rglob("*")}
 
 
-async def test_only_the_owner_may_look_at_files_and_folders(real: FileDisk) -> None:
-    await real.make_directories("folder/deeper")
-    await (await real.create("folder/file")).close()
-    await (await real.lock("folder/lock")).release()
+async def test_files_and_directories_are_private_to_the_owner(real: FileDisk) -> None:
+    await real.make_directories("dir/deeper")
+    await (await real.create("dir/file")).close()
+    await (await real.lock("dir/lock")).release()
     assert modes_below(Path()) == {
-        "folder": 0o700,
-        "folder/deeper": 0o700,
-        "folder/file": 0o600,
-        "folder/lock": 0o600,
+        "dir": 0o700,
+        "dir/deeper": 0o700,
+        "dir/file": 0o600,
+        "dir/lock": 0o600,
     }
 
 
@@ -156,7 +156,7 @@ def start_holder(program: str) -> "subprocess.Popen[bytes]":
     return subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
 
-async def test_the_lock_of_another_process_names_that_process_and_ends_with_it(real: FileDisk) -> None:
+async def test_lock_error_names_the_holder_and_the_lock_ends_with_its_process(real: FileDisk) -> None:
     program = "import fcntl,os,sys;f=open('lock','w');fcntl.flock(f,fcntl.LOCK_EX);"
     program += "f.write(str(os.getpid()));f.flush();print('held',flush=True);sys.stdin.read()"
     with start_holder(program) as holder:
@@ -168,14 +168,14 @@ async def test_the_lock_of_another_process_names_that_process_and_ends_with_it(r
         holder.kill()
         os.waitid(os.P_PID, holder.pid, os.WEXITED | os.WNOWAIT)  # noqa: ASYNC222 - it was killed
         if sys.platform == "linux":
-            assert disk_module.lock_holder("lock") is None, "it has ended, though nobody has waited for it"
+            assert disk_module.lock_holder("lock") is None, "a zombie does not hold the lock"
         holder.wait()
         assert disk_module.lock_holder("lock") is None
     await (await real.lock("lock")).release()
 
 
 @pytest.mark.parametrize("content", [None, "", "no number"])
-def test_a_lock_file_that_names_nobody_is_held_by_nobody(tmp_path: Path, content: str | None) -> None:
+def test_lock_file_without_a_pid_has_no_holder(tmp_path: Path, content: str | None) -> None:
     path = tmp_path / "lock"
     if content is not None:
         path.write_text(content, "ascii")
@@ -210,7 +210,7 @@ async def test_after_a_failed_sync_every_call_on_the_file_fails(
 
 
 @pytest.mark.parametrize("number", [errno.ENOSPC, errno.EDQUOT])
-async def test_a_full_disk_or_quota_is_no_space(
+async def test_full_disk_or_quota_raises_no_space(
     real: FileDisk, monkeypatch: pytest.MonkeyPatch, number: int
 ) -> None:
     file = await real.create("file")
@@ -220,9 +220,7 @@ async def test_a_full_disk_or_quota_is_no_space(
     await file.close()
 
 
-async def test_a_write_that_the_system_cuts_short_is_completed(
-    real: FileDisk, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_short_write_is_completed(real: FileDisk, monkeypatch: pytest.MonkeyPatch) -> None:
     pwrite = os.pwrite
     monkeypatch.setattr(os, "pwrite", lambda descriptor, data, offset: pwrite(descriptor, data[:3], offset))
     file = await real.create("file")
@@ -261,47 +259,47 @@ async def test_a_cancelled_open_leaks_no_descriptor(real: FileDisk) -> None:
     assert descriptors() == before
 
 
-async def test_the_name_of_a_folder_that_was_there_already_is_made_durable_too(
+async def test_existing_directory_is_made_durable_too(
     real: FileDisk, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """An attempt killed between making a folder and syncing it leaves such a folder."""
-    await real.make_directories("folder/deeper")
+    """A process killed between mkdir and fsync leaves such a directory."""
+    await real.make_directories("dir/deeper")
     synced: list[str] = []
     monkeypatch.setattr("raftkv.server.storage.disk._sync_directory", synced.append)
-    await real.make_directories("folder/deeper")
-    assert synced[:2] == [str(tmp_path / "folder"), str(tmp_path)]
+    await real.make_directories("dir/deeper")
+    assert synced[:2] == [str(tmp_path / "dir"), str(tmp_path)]
 
 
-async def test_a_folder_that_cannot_be_made_is_an_error_that_names_it(real: FileDisk) -> None:
+async def test_mkdir_error_names_the_directory(real: FileDisk) -> None:
     await (await real.create("file")).close()
     with pytest.raises(StorageError, match="file/deeper"):
         await real.make_directories("file/deeper")
 
 
-async def test_on_the_simulated_disk_a_sync_makes_durable_what_was_there_when_it_began() -> None:
+async def test_simulated_fsync_covers_only_data_written_before_it_started() -> None:
     disk = SimDisk()
     disk.delay = lambda action: 0.01 if action.startswith("sync") else 0.0
-    file = await disk.create("folder/file")
-    await disk.sync_directory("folder")
+    file = await disk.create("dir/file")
+    await disk.sync_directory("dir")
     await file.write(0, b"first", sync=False)
-    under_way = asyncio.create_task(file.sync())
+    syncing = asyncio.create_task(file.sync())
     await asyncio.sleep(0)
     await file.write(5, b"later", sync=False)
-    await under_way
-    assert bytes(disk.power_loss(Outcome.NOTHING).content("folder/file")) == b"first"
+    await syncing
+    assert bytes(disk.power_loss(Outcome.NOTHING).content("dir/file")) == b"first"
     await file.sync()
-    assert bytes(disk.power_loss(Outcome.NOTHING).content("folder/file")) == b"firstlater"
-    under_way = asyncio.create_task(disk.sync_directory("folder"))
+    assert bytes(disk.power_loss(Outcome.NOTHING).content("dir/file")) == b"firstlater"
+    syncing = asyncio.create_task(disk.sync_directory("dir"))
     await asyncio.sleep(0)
-    await disk.create("folder/other")
-    await under_way
-    assert list(disk.power_loss(Outcome.NOTHING).names) == ["folder/file"]
-    await disk.sync_directory("folder")
-    assert list(disk.power_loss(Outcome.NOTHING).names) == ["folder/file", "folder/other"]
+    await disk.create("dir/other")
+    await syncing
+    assert list(disk.power_loss(Outcome.NOTHING).names) == ["dir/file"]
+    await disk.sync_directory("dir")
+    assert list(disk.power_loss(Outcome.NOTHING).names) == ["dir/file", "dir/other"]
 
 
 class Stopwatch:
-    """A clock that stands still but while a synced write runs: then it goes on by ``took`` seconds."""
+    """A clock that advances only during a synced write, by ``took`` seconds."""
 
     def __init__(self) -> None:
         self.took = FAST_SYNC_SECONDS / 2
@@ -312,7 +310,7 @@ class Stopwatch:
         return self._readings // 2 * self.took
 
 
-async def test_synced_writes_leave_the_worker_only_while_they_are_quick(
+async def test_synced_writes_run_inline_only_on_a_fast_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     threads: list[bool] = []
@@ -328,7 +326,7 @@ async def test_synced_writes_leave_the_worker_only_while_they_are_quick(
     file = await disk.create(str(tmp_path / "file"))
     for _ in range(WARM_UP_WRITES + 2):
         await file.write(0, b"x", sync=True)
-    assert threads[:8] == [False] * 8, "nothing is known of the disk yet"
+    assert threads[:8] == [False] * 8, "a new disk is assumed to be slow"
     assert threads[WARM_UP_WRITES:] == [True] * 2
     watch.took = 2 * FAST_SYNC_SECONDS
     await file.write(0, b"x", sync=True)
@@ -340,15 +338,15 @@ async def test_synced_writes_leave_the_worker_only_while_they_are_quick(
     await file.write(0, b"x", sync=True)
     threads.clear()
     await file.write(0, b"x", sync=True)
-    assert threads == [False], "one that stalls does"
+    assert threads == [False], "a stall does"
     for _ in range(8):
         await file.write(0, b"x", sync=True)
-    assert threads == [False] * 9, "and it has to show for a while that it is quick again"
+    assert threads == [False] * 9, "it takes several fast writes to recover"
     await file.close()
     await disk.close()
 
 
-async def test_a_synced_write_does_not_overtake_what_the_worker_does(tmp_path: Path) -> None:
+async def test_inline_write_does_not_overtake_the_worker(tmp_path: Path) -> None:
     disk = FileDisk(stopwatch=lambda: 0.0)
     path = str(tmp_path / "file")
     file = await disk.create(path)
@@ -363,9 +361,7 @@ async def test_a_synced_write_does_not_overtake_what_the_worker_does(tmp_path: P
     await disk.close()
 
 
-async def test_a_long_write_leaves_the_event_loop_alone(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_large_write_runs_on_the_worker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     threads: list[bool] = []
     write = os.pwrite
 

@@ -1,4 +1,4 @@
-"""A look at a log from outside changes nothing, and a member that writes meanwhile does not look damaged."""
+"""Inspection does not modify a WAL, and does not report a concurrent writer as corruption."""
 
 import pytest
 
@@ -13,7 +13,7 @@ SNAPSHOTS = "data/snap"
 
 
 class BusyDisk(SimDisk):
-    """A disk on which the first segment reads as damaged the first ``bad`` times that somebody looks."""
+    """A disk whose first segment reads as corrupt the first ``bad`` times."""
 
     def __init__(self, bad: int) -> None:
         super().__init__()
@@ -24,7 +24,7 @@ class BusyDisk(SimDisk):
         if directory == DIRECTORY and self.bad >= 0:
             content = self.content(f"{directory}/{names[0]}")
             if self.bad == 0:
-                flip(content, 300)  # back to what it was
+                flip(content, 300)  # undo the corruption
             self.bad -= 1
         return names
 
@@ -41,7 +41,7 @@ async def marked_disk(disk: SimDisk) -> SimDisk:
     return disk
 
 
-async def test_a_look_makes_no_call_that_changes_anything() -> None:
+async def test_inspection_makes_no_modifying_call() -> None:
     disk = await marked_disk(SimDisk())
     found = await look(disk, records=True)
     assert found.corruption is None
@@ -57,14 +57,14 @@ async def test_records_are_kept_only_when_they_are_asked_for() -> None:
     assert Snapshots((ref(13, 4),), reset=False) in [r for b in with_records.batches for r in b.records]
 
 
-async def test_a_snapshot_whose_file_is_missing_is_told_and_the_log_is_still_read() -> None:
+async def test_missing_snapshot_file_is_reported_and_the_log_is_still_read() -> None:
     found = await look(await marked_disk(SimDisk()))
     assert list(found.bad_snapshots) == [ref(13, 4)]
     assert not found.is_intact
     assert found.log.replay.last_index == 24
 
 
-async def test_what_was_read_before_the_damage_is_shown() -> None:
+async def test_batches_before_the_corruption_are_returned() -> None:
     log = await killed_log(MARKED_STEPS)
     disk = log.disk.power_loss(Outcome.ALL)
     first, second = list(log.ends)[:2]
@@ -82,13 +82,13 @@ async def busy_disk(bad: int) -> SimDisk:
 
 
 @pytest.mark.parametrize("bad", [1, MAX_REREADS])
-async def test_a_log_that_is_written_to_is_read_again_before_it_is_called_damaged(bad: int) -> None:
+async def test_live_log_is_read_again_before_corruption_is_reported(bad: int) -> None:
     assert (await look(await busy_disk(bad), written=True)).corruption is None
 
 
-async def test_a_log_that_stays_damaged_is_called_so_even_when_it_is_written_to() -> None:
+async def test_persistent_corruption_in_a_live_log_is_reported() -> None:
     assert (await look(await busy_disk(MAX_REREADS + 1), written=True)).corruption is not None
 
 
-async def test_a_log_that_nobody_writes_to_is_read_once() -> None:
+async def test_log_without_a_writer_is_read_once() -> None:
     assert (await look(await busy_disk(1))).corruption is not None

@@ -1,4 +1,4 @@
-"""A real process, really killed: what it said was saved is there."""
+"""A real process that is killed with SIGKILL loses no acknowledged save."""
 
 import asyncio
 import sys

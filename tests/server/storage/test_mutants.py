@@ -1,4 +1,4 @@
-"""Bugs with a history, put in one at a time: the crash and damage checks must find each of them."""
+"""Model-written mutants of the WAL, after known storage bugs. The crash and corruption checks catch each."""
 
 import re
 from collections.abc import Awaitable, Callable, Sequence
@@ -36,7 +36,7 @@ async def check_crashes() -> None:
 
 
 async def check_failing_sync() -> None:
-    """A save whose sync fails is not acknowledged; what is acknowledged outlives a power loss."""
+    """Check that a save with a failed fsync is not acknowledged, and that earlier ones survive."""
     disk = SimDisk()
     log = await create(disk)
     disk.fail_next("sync", StorageError("input/output error"))
@@ -60,7 +60,7 @@ Check = Callable[[], Awaitable[None]]
 
 
 def w1_checksum_not_checked(patch: Patch) -> None:
-    """W1: records are believed whatever their checksum says."""
+    """W1: the records' checksum is not verified."""
 
     def believe(data: bytes, offset: int, marker: bytes) -> Batch:
         batch = decode_batch_header(data, offset, marker)
@@ -77,11 +77,11 @@ def w2_damage_taken_for_a_torn_tail(patch: Patch) -> None:
 
 
 def w3_torn_tail_is_fatal(patch: Patch) -> None:
-    """W3: a torn tail is taken for damage."""
+    """W3: a torn tail is treated as corruption."""
     patch.setattr(recovery, "_proves_durable", lambda *_: True)
 
 
-def w4_folder_not_synced(patch: Patch) -> None:
+def w4_directory_not_synced(patch: Patch) -> None:
     """W4: a new segment's name is not made durable."""
 
     async def forget(*_: Any) -> None:
@@ -91,7 +91,7 @@ def w4_folder_not_synced(patch: Patch) -> None:
 
 
 def w6_sync_error_ignored(patch: Patch) -> None:
-    """W6: a failed write or sync is taken for a good one."""
+    """W6: a failed write or fsync is treated as a success."""
     write = Wal._write
 
     async def ignore(self: Wal, segment: Segment, data: bytes) -> None:
@@ -105,7 +105,7 @@ def w6_sync_error_ignored(patch: Patch) -> None:
 
 
 def w6_sync_tried_again(patch: Patch) -> None:
-    """W6: after a failed sync the file is opened anew and synced again, which reports success."""
+    """W6: after a failed fsync, the file is reopened and fsynced again, which reports success."""
     write = Wal._write
 
     async def again(self: Wal, segment: Segment, data: bytes) -> None:
@@ -152,7 +152,7 @@ def e4_term_and_vote_in_two_writes(patch: Patch) -> None:
 
 
 def a1_truncation_and_entries_in_two_writes(patch: Patch) -> None:
-    """A1: what belongs together (truncation, entries, term) is stored by two writes."""
+    """A1: a truncation and the entries and term that belong to it are stored by two writes."""
 
     async def one_by_one(self: Wal, change: Any) -> None:
         truncations = [record for record in change.records if len(record) == 16 and record[0] == 2]
@@ -190,8 +190,8 @@ def s8_renamed_before_synced(patch: Patch) -> None:
     patch.setattr(wal, "publish_segment", early)
 
 
-def s8_log_cut_before_the_marker_is_durable(patch: Patch) -> None:
-    """S8: a marker is held for durable, and the log cut, before it is."""
+def s8_released_before_the_snapshot_record_is_durable(patch: Patch) -> None:
+    """S8: segments are released before the snapshot record is durable."""
     mark = Wal.register_snapshots
 
     async def written_only(self: Wal, kept: Sequence[SnapshotRef]) -> None:
@@ -203,7 +203,7 @@ def s8_log_cut_before_the_marker_is_durable(patch: Patch) -> None:
 
 
 def w4_removals_not_synced_one_by_one(patch: Patch) -> None:
-    """W4: segments are removed with one sync of the folder at the end."""
+    """W4: segments are removed with a single directory fsync at the end."""
     sync = SimDisk.sync_directory
     release = Wal.release
 
@@ -220,7 +220,7 @@ def w4_removals_not_synced_one_by_one(patch: Patch) -> None:
 
 
 def s8_released_too_far(patch: Patch) -> None:
-    """S8: a segment goes though it holds entries above the oldest snapshot."""
+    """S8: a segment is released although it holds entries after the oldest snapshot."""
     release = Wal.release
 
     async def too_far(self: Wal, index: int) -> None:
@@ -244,7 +244,7 @@ def s4_checkpoint_without_snapshots(patch: Patch) -> None:
 
 
 def a1_new_beginning_and_entries_in_two_writes(patch: Patch) -> None:
-    """A1: an installed snapshot and what was saved with it take force apart."""
+    """A1: an installed snapshot and the entries saved with it are stored by two writes."""
     save = Wal.save
 
     async def apart(self: Wal, writes: Sequence[Write], refs: Sequence[SnapshotRef] = ()) -> None:
@@ -256,7 +256,7 @@ def a1_new_beginning_and_entries_in_two_writes(patch: Patch) -> None:
 
 
 def s1_snapshot_throws_away_newer_entries(patch: Patch) -> None:
-    """S1: the marker of a member's own snapshot makes the log begin anew after it."""
+    """S1: registering a member's own snapshot discards the entries after it."""
 
     def always(refs: Sequence[SnapshotRef], *, reset: bool) -> bytes:
         return encode_snapshots(refs, reset=reset or bool(refs))
@@ -268,7 +268,7 @@ MUTANTS: list[tuple[Callable[[Patch], None], Check, str]] = [
     (w1_checksum_not_checked, check_every_flip, "damage was not seen|FormatTooNew"),
     (w2_damage_taken_for_a_torn_tail, check_every_flip, "damage was not seen"),
     (w3_torn_tail_is_fatal, check_crashes, "StorageCorrupt"),
-    (w4_folder_not_synced, check_crashes, "the segment is missing|a created log is gone"),
+    (w4_directory_not_synced, check_crashes, "the segment is missing|a created log is gone"),
     (w6_sync_error_ignored, check_failing_sync, "an acknowledged save is gone"),
     (w6_sync_tried_again, check_failing_sync, "damaged at offset"),
     (e2_vote_not_stored, check_crashes, "neither acknowledged nor submitted"),
@@ -277,16 +277,20 @@ MUTANTS: list[tuple[Callable[[Patch], None], Check, str]] = [
     (a1_truncation_and_entries_in_two_writes, check_crashes, "neither acknowledged nor submitted"),
     (l9_save_not_synced, check_crashes, "neither acknowledged nor submitted|a boot number came twice"),
     (s8_renamed_before_synced, check_crashes, "the segment header is missing"),
-    (s8_log_cut_before_the_marker_is_durable, check_crashes, "the segment is missing|neither acknowledged"),
+    (
+        s8_released_before_the_snapshot_record_is_durable,
+        check_crashes,
+        "the segment is missing|neither acknowledged",
+    ),
     (w4_removals_not_synced_one_by_one, check_crashes, "the segment is missing"),
     (s8_released_too_far, check_crashes, "the segment is missing|a new start changed|only the crash"),
-    (s4_checkpoint_without_snapshots, check_crashes, "a checkpoint that does not fit"),
+    (s4_checkpoint_without_snapshots, check_crashes, "a checkpoint contradicts"),
     (a1_new_beginning_and_entries_in_two_writes, check_crashes, "neither acknowledged nor submitted"),
     (s1_snapshot_throws_away_newer_entries, check_crashes, "a new start changed|neither|only the crash"),
 ]
 
 
-async def test_the_log_as_it_is_passes_the_check_with_a_failing_sync() -> None:
+async def test_unmodified_wal_passes_the_failed_fsync_check() -> None:
     """It passes the other two in ``test_crash`` and ``test_damage``."""
     await check_failing_sync()
 

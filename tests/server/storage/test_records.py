@@ -1,4 +1,4 @@
-"""The decoder: what was encoded comes back; any other bytes give a typed error."""
+"""WAL records survive a round trip, and invalid bytes raise a typed error."""
 
 import tracemalloc
 from typing import Any
@@ -60,13 +60,13 @@ def replay_of(payload: bytes) -> Replay:
 
 
 @given(header=HEADERS, tail=st.binary(max_size=20))
-def test_a_segment_header_comes_back(header: SegmentHeader, tail: bytes) -> None:
+def test_segment_header_round_trip(header: SegmentHeader, tail: bytes) -> None:
     data = encode_segment_header(header)
     assert decode_segment_header(data + tail) == (header, len(data))
 
 
 @given(number=U64, previous=U32, durable=U64, state=st.builds(HardState, U64, U64, U64), payload=st.binary())
-def test_a_batch_header_comes_back(
+def test_batch_header_round_trip(
     number: int, previous: int, durable: int, state: HardState, payload: bytes
 ) -> None:
     header = BatchHeader(number, previous, durable, state)
@@ -78,7 +78,7 @@ def test_a_batch_header_comes_back(
 @given(
     st.lists(st.builds(lambda term, kind, data: (term, kind, data), U64, st.integers(0, 255), st.binary()))
 )
-def test_entries_come_back_with_their_bytes_unchanged(parts: list[tuple[int, int, bytes]]) -> None:
+def test_entries_round_trip(parts: list[tuple[int, int, bytes]]) -> None:
     entries = [Entry(term, index, kind, data) for index, (term, kind, data) in enumerate(parts, start=1)]
     records: list[bytes] = []
     encode_entries(entries, records)
@@ -87,7 +87,7 @@ def test_entries_come_back_with_their_bytes_unchanged(parts: list[tuple[int, int
     assert replay.hard_state == HardState(1, 2, 3)
 
 
-def test_truncation_forgets_from_its_index_on() -> None:
+def test_truncate_deletes_from_its_index_on() -> None:
     records: list[bytes] = []
     encode_entries([Entry(1, index, 0, b"x") for index in range(1, 6)], records)
     records.append(encode_truncate(3))
@@ -119,12 +119,12 @@ def records_of(payload: bytes) -> list[Any]:
 
 
 @given(refs=REFS, reset=st.booleans())
-def test_the_snapshots_that_count_come_back(refs: tuple[SnapshotRef, ...], reset: bool) -> None:
+def test_snapshots_record_round_trip(refs: tuple[SnapshotRef, ...], reset: bool) -> None:
     assert records_of(encode_snapshots(refs, reset=reset)) == [Snapshots(refs, reset)]
 
 
 @given(boot=st.integers(1, 2**64 - 1), further=st.integers(0, 9), refs=REFS)
-def test_a_checkpoint_comes_back_and_reading_can_begin_with_it(
+def test_checkpoint_round_trip_and_replay_can_start_there(
     boot: int, further: int, refs: tuple[SnapshotRef, ...]
 ) -> None:
     last_index = min(refs[-1].snapshot.index + further, 2**64 - 1)
@@ -141,13 +141,13 @@ def entries(*indexes: int) -> bytes:
     return b"".join(records)
 
 
-def test_after_an_installed_snapshot_the_log_begins_behind_it() -> None:
+def test_log_restarts_after_an_installed_snapshot() -> None:
     replay = replay_of(entries(1, 2, 3) + encode_snapshots([ref(9)], reset=True) + entries(10, 11))
     assert [entry.index for entry in replay.entries] == [10, 11]
     assert (replay.base_index, replay.last_index, replay.snapshots) == (9, 11, (ref(9),))
 
 
-def test_a_truncation_that_reaches_into_what_was_released_forgets_all_that_is_there() -> None:
+def test_truncation_into_released_segments_deletes_all_entries() -> None:
     """The first entries after the checkpoint were replaced later, by entries that are all there."""
     begin = encode_checkpoint(Checkpoint(1, 20, (ref(10),)))
     replay = replay_of(begin + entries(21, 22) + encode_truncate(16) + entries(16, 17))
@@ -167,38 +167,38 @@ def record(record_type: int, body: bytes, kind: int = 0) -> bytes:
 @pytest.mark.parametrize(
     ("payload", "reason"),
     [
-        (b"\1", "cut off"),
-        (record(1, bytes(16))[:-1], "cut off"),
+        (b"\1", "truncated"),
+        (record(1, bytes(16))[:-1], "truncated"),
         (record(1, bytes(15)), "has 15 bytes"),
         (record(1, bytes(16)), "entry 0 follows entry 0"),
         (encode_truncate(2), "truncation at index 2"),
         (encode_truncate(0), "truncation at index 0"),
         (record(2, bytes(7)), "has 7 bytes"),
-        (encode_boot(2), "start 2 of the member follows start 0"),
-        (b"\1\0\0\0\xff\xff\xff\xff", "cut off"),
-        (encode_snapshots([ref(2)], reset=False), "snapshots at the indexes .2. in a log to 0"),
-        (encode_snapshots([], reset=False), "snapshots at the indexes"),
-        (encode_snapshots([ref(2), ref(2)], reset=True), "snapshots at the indexes"),
-        (encode_snapshots([ref(0)], reset=True), "snapshots at the indexes"),
-        (encode_snapshots([ref(2)], reset=True)[:-1], "cut off"),
-        (record(4, encode_snapshots([ref(2)], reset=True)[8:-1]), "cut off"),
-        (record(4, bytes(67)), "marker is cut off"),
-        (record(4, bytes(56) + b"\xff" * 12), "configuration is cut off"),
+        (encode_boot(2), "boot record 2 follows boot record 0"),
+        (b"\1\0\0\0\xff\xff\xff\xff", "truncated"),
+        (encode_snapshots([ref(2)], reset=False), "invalid snapshot indexes .2. in a log that ends at 0"),
+        (encode_snapshots([], reset=False), "invalid snapshot indexes"),
+        (encode_snapshots([ref(2), ref(2)], reset=True), "invalid snapshot indexes"),
+        (encode_snapshots([ref(0)], reset=True), "invalid snapshot indexes"),
+        (encode_snapshots([ref(2)], reset=True)[:-1], "truncated"),
+        (record(4, encode_snapshots([ref(2)], reset=True)[8:-1]), "truncated"),
+        (record(4, bytes(67)), "reference is truncated"),
+        (record(4, bytes(56) + b"\xff" * 12), "configuration is truncated"),
         (record(4, b"", kind=2), "type 4 and kind 2"),
         (record(5, bytes(15)), "has 15 bytes"),
-        (encode_checkpoint(Checkpoint(0, 7, (ref(7),))), "does not fit"),
-        (encode_boot(1) + encode_checkpoint(Checkpoint(1, 7, (ref(7),))), "does not fit"),
-        (encode_boot(1) + encode_checkpoint(Checkpoint(2, 0, ())), "does not fit"),
+        (encode_checkpoint(Checkpoint(0, 7, (ref(7),))), "contradicts"),
+        (encode_boot(1) + encode_checkpoint(Checkpoint(1, 7, (ref(7),))), "contradicts"),
+        (encode_boot(1) + encode_checkpoint(Checkpoint(2, 0, ())), "contradicts"),
         (encode_snapshots([ref(5)], reset=True) + encode_truncate(5), "truncation at index 5"),
         (encode_snapshots([ref(5)], reset=True) + encode_truncate(7), "truncation at index 7"),
     ],
 )
-def test_records_that_make_no_sense_are_refused(payload: bytes, reason: str) -> None:
+def test_malformed_records_are_refused(payload: bytes, reason: str) -> None:
     with pytest.raises(BadFrame, match=reason):
         replay_of(payload)
 
 
-def test_a_record_type_of_a_later_version_is_refused_as_such() -> None:
+def test_unknown_record_type_raises_format_too_new() -> None:
     with pytest.raises(FormatTooNew, match="record of type 9"):
         replay_of(record(9, b""))
 
@@ -234,7 +234,7 @@ def test_any_records_give_entries_in_order_or_a_typed_error(payload: bytes) -> N
     assert all(ref.snapshot.index <= replay.last_index for ref in replay.snapshots)
 
 
-def test_a_record_that_announces_more_than_there_is_costs_no_memory() -> None:
+def test_oversized_length_field_allocates_no_memory() -> None:
     payloads = (
         b"\1\0\0\0\xff\xff\xff\xff" + bytes(16),
         record(4, bytes(56) + b"\xff\xff\xff\x7f" * 3),
@@ -271,7 +271,7 @@ def test_a_changed_batch_is_refused_unless_its_checksums_are_right(
 
 
 @given(data=st.binary(max_size=200), magic=st.booleans())
-def test_any_bytes_with_a_right_checksum_are_a_segment_header_or_refused(data: bytes, magic: bool) -> None:
+def test_arbitrary_bytes_decode_as_a_segment_header_or_are_refused(data: bytes, magic: bool) -> None:
     if magic:
         length = (16 + len(data)).to_bytes(4, "little")
         data = b"raftkvwl" + crc32(length + data).to_bytes(4, "little") + length + data

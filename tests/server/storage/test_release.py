@@ -1,4 +1,4 @@
-"""Snapshots' markers, installed snapshots and the release of segments: what counts, what goes, what stays."""
+"""Registering and installing snapshots in the WAL, and releasing the segments that they cover."""
 
 import pytest
 
@@ -38,7 +38,7 @@ async def grown(disk: Disk, entries: int = 60) -> Wal:
     return wal
 
 
-async def test_a_log_created_after_a_snapshot_begins_behind_it(disk: Disk) -> None:
+async def test_wal_created_with_a_snapshot_starts_after_it(disk: Disk) -> None:
     wal, recovered = await Wal.create(
         disk, DIRECTORY, METADATA, HardState(1, 0, 7), [entry(8)], snapshot=ref(7), segment_bytes=SEGMENT
     )
@@ -48,7 +48,7 @@ async def test_a_log_created_after_a_snapshot_begins_behind_it(disk: Disk) -> No
     assert (await reopen(disk)).entries == [entry(8), entry(9), entry(10)]
 
 
-async def test_only_the_snapshots_of_the_last_mark_count(disk: Disk) -> None:
+async def test_registering_snapshots_replaces_the_earlier_list(disk: Disk) -> None:
     wal = await grown(disk)
     await wal.register_snapshots([ref(10), ref(20)])
     await wal.register_snapshots([ref(20), ref(60)])
@@ -60,7 +60,7 @@ async def test_only_the_snapshots_of_the_last_mark_count(disk: Disk) -> None:
     assert [e.index for e in recovered.entries_after(57)] == [58, 59, 60]
 
 
-async def test_a_release_removes_the_segments_below_the_oldest_snapshot_and_no_others(disk: Disk) -> None:
+async def test_release_removes_only_segments_below_the_oldest_snapshot(disk: Disk) -> None:
     wal = await grown(disk)
     before = await numbers(disk)
     first_kept = max(s.sequence for s in wal._segments if s.last_index <= 31)
@@ -77,11 +77,11 @@ async def test_a_release_removes_the_segments_below_the_oldest_snapshot_and_no_o
     assert recovered.entries == [entry(i, size=150) for i in range(recovered.base_index + 1, 61)]
 
 
-async def test_segments_go_oldest_first_and_each_name_durably_before_the_next() -> None:
+async def test_segments_are_removed_oldest_first_with_an_fsync_each() -> None:
     disk = SimDisk()
     wal = await grown(disk)
     await wal.register_snapshots([ref(60)])
-    assert await wal.reserve(), "nothing is under way in the background"
+    assert await wal.reserve(), "no background work is pending"
     before = len(disk.steps)
     await wal.release(60)
     steps = disk.steps[before:]
@@ -92,7 +92,7 @@ async def test_segments_go_oldest_first_and_each_name_durably_before_the_next() 
     await wal.close()
 
 
-async def test_a_release_of_nothing_costs_nothing() -> None:
+async def test_release_with_nothing_to_remove_removes_nothing() -> None:
     disk = SimDisk()
     wal = await grown(disk)
     before = len(disk.steps)
@@ -103,7 +103,7 @@ async def test_a_release_of_nothing_costs_nothing() -> None:
     await wal.close()
 
 
-async def test_a_log_that_is_marked_and_released_stays_small_however_much_goes_through(disk: Disk) -> None:
+async def test_regular_releases_keep_the_wal_small(disk: Disk) -> None:
     wal = await create(disk)
     most = 0
     for round_ in range(25):
@@ -123,7 +123,7 @@ async def test_a_log_that_is_marked_and_released_stays_small_however_much_goes_t
     assert min(await numbers(disk)) > 20
 
 
-async def test_an_installed_snapshot_forgets_the_log_the_older_snapshots_and_then_the_files(
+async def test_installed_snapshot_replaces_the_log_and_older_snapshots(
     disk: Disk,
 ) -> None:
     wal = await grown(disk)
@@ -139,7 +139,7 @@ async def test_an_installed_snapshot_forgets_the_log_the_older_snapshots_and_the
 
 
 async def test_a_snapshot_below_the_end_of_the_log_replaces_it_too(disk: Disk) -> None:
-    """What the log held was another leader's and never committed."""
+    """The discarded entries came from another leader and were never committed."""
     wal = await grown(disk)
     writes = [install(40, 3), append(41, 30, term=3, size=100)]
     await wal.save(writes, refs_of(writes))
@@ -149,8 +149,8 @@ async def test_a_snapshot_below_the_end_of_the_log_replaces_it_too(disk: Disk) -
     assert held(await reopen(disk)) == FIRST_MODEL.after(writes).marked([ref(40, 3), ref(70, 3)])
 
 
-async def test_a_log_is_read_from_a_segment_whose_first_entries_were_replaced_later(disk: Disk) -> None:
-    """The segment begins after entry 60 of an old leader, and goes on with a truncation back to 41."""
+async def test_recovery_starts_at_a_segment_whose_first_entries_were_replaced(disk: Disk) -> None:
+    """The segment starts after entry 60 of an old leader, and later truncates back to 41."""
     wal = await grown(disk)
     while wal._segment.last_index < 60:
         await wal.save([append(wal._state.last_index + 1, 2, size=150)])
@@ -166,7 +166,7 @@ async def test_a_log_is_read_from_a_segment_whose_first_entries_were_replaced_la
 
 
 @pytest.mark.parametrize("kept", [[ref(61)], [ref(20), ref(10)], [ref(10), ref(10)]])
-async def test_a_mark_that_makes_no_sense_is_refused_as_a_bug(kept: list[object]) -> None:
+async def test_registering_invalid_snapshots_fails_an_assertion(kept: list[object]) -> None:
     disk = SimDisk()
     wal = await grown(disk)
     before = len(disk.steps)
@@ -176,7 +176,7 @@ async def test_a_mark_that_makes_no_sense_is_refused_as_a_bug(kept: list[object]
     await wal.close()
 
 
-async def test_snapshots_from_before_the_log_s_beginning_can_not_be_marked_again() -> None:
+async def test_snapshot_before_the_start_of_the_log_cannot_be_registered() -> None:
     disk = SimDisk()
     wal = await grown(disk)
     await wal.register_snapshots([ref(10), ref(60)])
@@ -189,10 +189,10 @@ async def test_snapshots_from_before_the_log_s_beginning_can_not_be_marked_again
     await wal.close()
 
 
-async def test_a_segment_that_began_behind_a_replaced_tail_is_released_and_later_snapshots_count(
+async def test_segment_that_starts_in_a_replaced_suffix_is_released(
     disk: Disk,
 ) -> None:
-    """A leader that was cut off wrote up to 60; the snapshot that it was sent later is at 15."""
+    """An isolated leader wrote up to index 60, and later installs a snapshot at 15."""
     wal = await grown(disk)
     assert wal._segments[-1].last_index > 40
     writes = [install(15, 3), append(16, 5, term=3, size=150)]

@@ -1,4 +1,4 @@
-"""The benchmark of reading a log still runs: on a small one, its figures not looked at."""
+"""Smoke test for bench/wal_replay.py. Its timings are not checked."""
 
 import json
 import subprocess

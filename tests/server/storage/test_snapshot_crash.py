@@ -1,4 +1,4 @@
-"""No crash leaves half a snapshot under a snapshot's name, nor takes away a published one."""
+"""No crash leaves an incomplete ``.snap`` file or loses a published snapshot."""
 
 import re
 from collections.abc import Callable
@@ -33,7 +33,7 @@ def s8_not_synced(patch: Patch) -> None:
 
 
 def s8_renamed_first(patch: Patch) -> None:
-    """S8: the sync comes after the name."""
+    """S8: the fsync comes after the rename."""
 
     async def forget(_: UnpublishedSnapshot) -> None:
         return None
@@ -50,8 +50,8 @@ def s8_renamed_first(patch: Patch) -> None:
     patch.setattr(SnapshotDirectory, "publish", late)
 
 
-def s8_folder_not_synced(patch: Patch) -> None:
-    """S8: the name itself is not durable when the snapshot is taken for published."""
+def s8_directory_not_synced(patch: Patch) -> None:
+    """S8: a snapshot counts as published before its name is durable."""
 
     async def forget(*_: Any) -> None:
         return None
@@ -65,7 +65,7 @@ def written_under_its_own_name(patch: Patch) -> None:
 
 
 def older_ones_removed_first(patch: Patch) -> None:
-    """Publishing makes room before the new one is there."""
+    """Older snapshots are removed before the new one is published."""
     publish = SnapshotDirectory.publish
 
     async def greedy(self: SnapshotDirectory, finished: UnpublishedSnapshot) -> SnapshotRef:
@@ -77,7 +77,7 @@ def older_ones_removed_first(patch: Patch) -> None:
 
 
 def end_never_checked(patch: Patch) -> None:
-    """With S8: whoever reads doesn't mind that the end is missing."""
+    """Together with S8: the reader does not notice a missing trailer."""
     s8_not_synced(patch)
     patch.setattr(SnapshotDecoder, "finish", lambda _: None)
 
@@ -85,7 +85,7 @@ def end_never_checked(patch: Patch) -> None:
 MUTANTS: list[tuple[Callable[[Patch], None], str]] = [
     (s8_not_synced, "damaged at offset"),
     (s8_renamed_first, "damaged at offset"),
-    (s8_folder_not_synced, "the file is missing"),
+    (s8_directory_not_synced, "the file is missing"),
     (written_under_its_own_name, "damaged at offset"),
     (older_ones_removed_first, "the file is missing"),
     (end_never_checked, "bytes where it had|another content|damaged at offset"),

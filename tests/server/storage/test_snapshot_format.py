@@ -1,4 +1,4 @@
-"""The bytes of a snapshot: read as written whatever the pieces, and refused when anything differs."""
+"""The snapshot format: round trips in chunks of any size, and rejection of any modified byte."""
 
 import tracemalloc
 from contextlib import suppress
@@ -58,7 +58,7 @@ def test_a_snapshot_reads_as_it_was_written() -> None:
 
 
 @pytest.mark.parametrize("step", [1, 2, 3, 7, 31, 64, 100])
-def test_the_size_of_the_pieces_makes_no_difference(step: int) -> None:
+def test_chunk_size_does_not_matter(step: int) -> None:
     assert decoded(WHOLE, step) == (META, BLOCKS)
 
 
@@ -103,13 +103,13 @@ def test_every_truncation_is_refused() -> None:
 
 
 @pytest.mark.parametrize("step", [1, 1 << 20])
-def test_anything_behind_the_end_is_refused(step: int) -> None:
+def test_trailing_bytes_are_refused(step: int) -> None:
     with pytest.raises(SnapshotDamaged, match="something follows"):
         decoded(WHOLE + b"\x00", step)
 
 
-def test_a_damaged_block_is_not_handed_out_and_nothing_after_it() -> None:
-    """Even by a reader that goes on feeding; what came before the damage may have been handed out."""
+def test_no_block_is_returned_from_the_corruption_on() -> None:
+    """This holds even if the caller keeps feeding. Earlier blocks may have been returned."""
     for offset in range(len(WHOLE)):
         flipped = bytearray(WHOLE)
         flipped[offset] ^= 1 << offset * 5 % 8
@@ -123,7 +123,7 @@ def test_a_damaged_block_is_not_handed_out_and_nothing_after_it() -> None:
             decoder.finish()
 
 
-def test_blocks_can_not_be_left_out_doubled_or_moved() -> None:
+def test_missing_duplicated_or_reordered_blocks_are_refused() -> None:
     header, *blocks, end = pieces()
     for wrong in (blocks[1:], blocks[:-1], [blocks[0], *blocks], [blocks[1], blocks[0], *blocks[2:]], []):
         with pytest.raises(SnapshotDamaged, match="belongs here"):
@@ -138,7 +138,7 @@ def test_a_block_of_another_snapshot_does_not_fit() -> None:
     assert len(other) == len(first)
 
 
-def test_a_newer_format_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_newer_format_version_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshot_format, "FORMAT_VERSION", 2)
     newer = pieces()[0]
     monkeypatch.undo()
@@ -147,7 +147,7 @@ def test_a_newer_format_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("version", [0, 1])
-def test_a_header_with_a_right_checksum_and_no_sense_is_refused(version: int) -> None:
+def test_malformed_header_with_a_valid_checksum_is_refused(version: int) -> None:
     for body in (b"", bytes(3), bytes(40), bytes(67), bytes(68) + b"\x01" * 8):
         with pytest.raises(SnapshotDamaged):
             SnapshotDecoder("it").feed(header_of(version.to_bytes(4, "little") + body))
@@ -159,19 +159,19 @@ def header_of(fields: bytes) -> bytes:
 
 
 def frame_of(header: bytes, length: int, name: bytes = b"store", data: bytes = b"") -> bytes:
-    """Return a block's header, right in itself, that announces ``length`` bytes."""
+    """Return a valid block header that announces ``length`` bytes."""
     fields = Struct("<IIIIB3x").pack(crc32(header[12:]), length, crc32(data), 1, len(name)) + name
     return crc32(fields).to_bytes(4, "little") + fields + data
 
 
 @pytest.mark.parametrize("length", [MAX_BLOCK_BYTES + 1, 2**32 - 1])
-def test_a_block_that_announces_too_much_is_refused_at_once(length: int) -> None:
+def test_oversized_block_is_refused_immediately(length: int) -> None:
     header = pieces()[0]
     with pytest.raises(SnapshotDamaged, match="belongs here"):
         SnapshotDecoder("it").feed(header + frame_of(header, length))
 
 
-def test_what_is_announced_and_does_not_arrive_takes_no_memory() -> None:
+def test_announced_length_allocates_no_memory() -> None:
     header = pieces()[0]
     tracemalloc.start()
     try:
@@ -193,7 +193,7 @@ def test_a_header_of_an_impossible_length_is_refused_at_once(length: int) -> Non
 
 
 @pytest.mark.parametrize("name", [b"Store", b"1", b"s\xff", b"a" * 33, b"a b", b"a\n"])
-def test_a_part_has_a_plain_name(name: bytes) -> None:
+def test_invalid_section_name_is_refused(name: bytes) -> None:
     header = pieces()[0]
     with pytest.raises(SnapshotDamaged, match="belongs here"):
         SnapshotDecoder("it").feed(header + frame_of(header, 0, name))
@@ -224,7 +224,7 @@ FRAGMENTS = st.one_of(
 @settings(max_examples=400, deadline=None)
 @given(st.sampled_from([b"", pieces()[0]]), st.lists(FRAGMENTS, max_size=5), st.integers(1, 60))
 def test_any_bytes_are_a_snapshot_or_refused(start: bytes, parts: list[bytes], step: int) -> None:
-    """Whole frames with right checksums in any order: nothing but the typed errors comes out."""
+    """Valid frames in any order raise only the typed errors."""
     data = b"".join([start, *parts])
     try:
         meta, _ = decoded(data, step)

@@ -1,4 +1,4 @@
-"""A full disk: refused before anything is promised, never half written, and over by itself."""
+"""On a full disk, the WAL refuses a save before writing any of it, and recovers when space is freed."""
 
 import asyncio
 from collections import Counter
@@ -29,12 +29,12 @@ THREE_SEGMENTS = 3 * SEGMENT
 
 @pytest.fixture(autouse=True)
 def retry_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let the log look for room whenever others run, and not only every second."""
+    """Make the WAL retry on every turn of the event loop instead of once a second."""
     monkeypatch.setattr(wal_module, "RETRY_SECONDS", 0)
 
 
 async def fill(disk: SimDisk) -> tuple[Wal, Model]:
-    """Save entries until there is no room for more."""
+    """Save entries until the disk is full."""
     wal = await create(disk)
     model = FIRST_MODEL
     while True:
@@ -46,7 +46,7 @@ async def fill(disk: SimDisk) -> tuple[Wal, Model]:
         model = model.after(writes)
 
 
-async def test_a_lack_of_room_shows_a_whole_segment_before_entries_are_refused() -> None:
+async def test_full_disk_is_detected_a_segment_before_entries_are_refused() -> None:
     disk = SimDisk(capacity=2 * SEGMENT)
     wal = await create(disk)
     rooms = [wal.has_space]
@@ -66,13 +66,13 @@ async def test_a_lack_of_room_shows_a_whole_segment_before_entries_are_refused()
 
 
 async def reopen_somewhere(disk: SimDisk) -> Model:
-    """Open a copy of the log on a disk with room."""
+    """Open a copy of the WAL on a disk with unlimited space."""
     copy = disk.power_loss(Outcome.NOTHING)
     copy.capacity = None
     return held(await reopen(copy))
 
 
-async def test_refused_entries_leave_nothing_behind_and_votes_are_still_taken() -> None:
+async def test_refused_entries_write_nothing_and_votes_are_still_saved() -> None:
     disk = SimDisk(capacity=THREE_SEGMENTS)
     wal, model = await fill(disk)
     assert not wal.has_space
@@ -86,7 +86,7 @@ async def test_refused_entries_leave_nothing_behind_and_votes_are_still_taken() 
     await wal.close()
 
 
-async def test_the_log_can_be_opened_on_a_full_disk_and_goes_on_voting() -> None:
+async def test_wal_opens_and_saves_votes_on_a_full_disk() -> None:
     disk = SimDisk(capacity=THREE_SEGMENTS)
     wal, model = await fill(disk)
     await wal.close()
@@ -98,7 +98,7 @@ async def test_the_log_can_be_opened_on_a_full_disk_and_goes_on_voting() -> None
     assert await reopen_somewhere(disk) == Model(9, 2, model.entries)
 
 
-async def test_votes_too_are_refused_when_the_reserve_is_used_up_and_nothing_is_lost() -> None:
+async def test_votes_are_refused_without_loss_once_the_reserve_is_used_up() -> None:
     disk = SimDisk(capacity=THREE_SEGMENTS)
     wal, model = await fill(disk)
     term = 2
@@ -114,7 +114,7 @@ async def test_votes_too_are_refused_when_the_reserve_is_used_up_and_nothing_is_
 
 
 @pytest.mark.parametrize("by", ["itself", "reserve", "the next save"])
-async def test_the_log_goes_on_when_there_is_room_again(by: str) -> None:
+async def test_wal_resumes_when_space_is_freed(by: str) -> None:
     disk = SimDisk(capacity=THREE_SEGMENTS)
     wal, model = await fill(disk)
     assert not await wal.reserve()
@@ -140,7 +140,7 @@ async def test_a_batch_larger_than_a_segment_is_refused_whole() -> None:
     assert len((await reopen_somewhere(disk)).entries) == 11
 
 
-async def test_a_batch_larger_than_a_segment_leaves_room_for_votes_behind_it() -> None:
+async def test_oversized_batch_leaves_a_reserve_for_votes() -> None:
     disk = SimDisk()
     wal = await create(disk)
     big = [append(2, 1, size=4 * SEGMENT)]
@@ -153,7 +153,7 @@ async def test_a_batch_larger_than_a_segment_leaves_room_for_votes_behind_it() -
     assert await reopen_somewhere(disk) == FIRST_MODEL.after([*big, vote(5)])
 
 
-async def test_a_log_that_finds_no_room_is_not_created_and_leaves_nothing() -> None:
+async def test_create_on_a_full_disk_leaves_no_files() -> None:
     disk = SimDisk(capacity=SEGMENT // 2)
     with pytest.raises(NoSpace):
         await create(disk)
@@ -164,12 +164,12 @@ async def test_a_log_that_finds_no_room_is_not_created_and_leaves_nothing() -> N
 
 
 @pytest.mark.parametrize("action", ["write", "sync"])
-async def test_room_that_was_reserved_and_is_not_there_ends_the_log(action: str) -> None:
-    """It is no refusal: part of the save may be on the disk."""
+async def test_enospc_in_reserved_space_makes_the_wal_unusable(action: str) -> None:
+    """This is not a clean refusal, because part of the batch may be on disk."""
     disk = SimDisk()
     wal = await create(disk)
     disk.fail_next(action, NoSpace("no space left on device"))
-    with pytest.raises(StorageError, match="reserved was not there") as ended:
+    with pytest.raises(StorageError, match="although space had been reserved") as ended:
         await wal.save([append(2)])
     assert not isinstance(ended.value, NoSpace)
     await abandon(wal)
@@ -177,7 +177,7 @@ async def test_room_that_was_reserved_and_is_not_there_ends_the_log(action: str)
 
 
 async def test_crashes_at_every_io_call_of_a_full_disk_lose_nothing() -> None:
-    """As the crash tests do, with refusals and room that comes and goes."""
+    """Like the crash tests, but the disk repeatedly fills up and is freed."""
     crash_at, ended = 0, False
     while not ended:
         crash_at += 1
@@ -207,8 +207,8 @@ async def test_crashes_at_every_io_call_of_a_full_disk_lose_nothing() -> None:
                 assert held(await reopen(after)) in (acknowledged, submitted)
 
 
-async def test_a_lack_of_room_at_any_io_call_is_refused_or_ends_the_log_and_loses_nothing() -> None:
-    """Most calls can't lack room, on a usual file system; but none may be trusted with it."""
+async def test_enospc_at_any_io_call_loses_nothing() -> None:
+    """On common file systems most calls cannot fail this way, but the WAL must not rely on that."""
     kinds: Counter[tuple[str, str]] = Counter()
     step, reached = 0, True
     while reached:
@@ -231,11 +231,11 @@ async def test_a_lack_of_room_at_any_io_call_is_refused_or_ends_the_log_and_lose
     assert {kind for kind, _ in kinds} == {*WRITE_CALLS, *READ_CALLS, "none"}, "every kind of I/O call is hit"
     assert kinds["preallocate", "went on"] > 5, "the next segment is made a little later"
     assert kinds["create", "went on"] > 5
-    assert kinds["write", "went on"] == 0, "room that was reserved"
+    assert kinds["write", "went on"] == 0, "a write to reserved space is fatal"
     assert kinds["none", "went on"] == 1
 
 
-async def test_close_leaves_no_task_looking_for_room() -> None:
+async def test_close_cancels_the_preallocation_task() -> None:
     disk = SimDisk(capacity=THREE_SEGMENTS)
     wal, _ = await fill(disk)
     assert len(asyncio.all_tasks()) == 2

@@ -1,4 +1,4 @@
-"""The log on both disks: what is saved is found again, at the price of one write and one sync."""
+"""The WAL on both disks: every save is recovered, and costs one write and one fsync."""
 
 import asyncio
 
@@ -42,7 +42,7 @@ async def test_a_created_log_holds_what_it_was_created_with(disk: Disk) -> None:
     assert await reopen(disk) == recovered._replace(boot=2)
 
 
-async def test_a_script_of_saves_and_new_starts_is_found_again(disk: Disk) -> None:
+async def test_script_of_saves_and_restarts_is_recovered(disk: Disk) -> None:
     run = Run()
     await run.play(disk)
     recovered = await reopen(disk)
@@ -51,12 +51,12 @@ async def test_a_script_of_saves_and_new_starts_is_found_again(disk: Disk) -> No
     assert recovered.metadata == METADATA
 
 
-async def test_every_start_has_a_number_of_its_own(disk: Disk) -> None:
+async def test_every_open_increments_the_boot_number(disk: Disk) -> None:
     await (await create(disk)).close()
     assert [(await reopen(disk)).boot for _ in range(3)] == [2, 3, 4]
 
 
-async def test_a_log_that_is_there_is_not_created_again(disk: Disk) -> None:
+async def test_create_refuses_an_existing_wal(disk: Disk) -> None:
     assert not await Wal.exists(disk, DIRECTORY)
     await (await create(disk)).close()
     assert await Wal.exists(disk, DIRECTORY)
@@ -65,7 +65,7 @@ async def test_a_log_that_is_there_is_not_created_again(disk: Disk) -> None:
     assert held(await reopen(disk)) == FIRST_MODEL
 
 
-async def test_a_log_that_is_not_there_is_not_opened(disk: Disk) -> None:
+async def test_open_refuses_a_missing_wal(disk: Disk) -> None:
     with pytest.raises(StorageError):
         await Wal.open(disk, DIRECTORY)
     await disk.make_directories(DIRECTORY)
@@ -113,7 +113,7 @@ async def test_a_save_of_nothing_new_costs_no_io() -> None:
     assert (await reopen(disk)).hard_state == HardState(1, 0, 9), "the commit hint came with the next batch"
 
 
-async def test_a_switch_to_the_next_segment_costs_a_save_no_more_io_than_any_other() -> None:
+async def test_segment_switch_adds_no_io_to_a_save() -> None:
     disk = SimDisk()
     wal = await create(disk)
     switches = 0
@@ -148,7 +148,7 @@ async def test_entries_that_end_in_megabytes_of_zeros_are_found_again(disk: Disk
     assert recovered.torn is None
 
 
-async def test_what_follows_megabytes_of_zeros_is_found_in_its_place(disk: Disk) -> None:
+async def test_entry_after_megabytes_of_zeros_is_recovered(disk: Disk) -> None:
     wal = await create(disk, 8 << 20)
     zeros = Entry(1, 2, 0, bytes(5 << 20))
     await wal.save([append(2)._replace(entries=(zeros,))])
@@ -181,7 +181,7 @@ async def test_leftover_drafts_are_removed_by_open(disk: Disk) -> None:
 
 
 @pytest.mark.parametrize("action", ["write", "sync"])
-async def test_after_an_error_nothing_more_is_taken_and_what_was_acknowledged_is_kept(action: str) -> None:
+async def test_io_error_stops_further_saves_and_keeps_acknowledged_ones(action: str) -> None:
     disk = SimDisk()
     wal = await create(disk)
     await wal.save([append(2)])
@@ -197,10 +197,10 @@ async def test_after_an_error_nothing_more_is_taken_and_what_was_acknowledged_is
 
 
 @pytest.mark.parametrize("saves", range(1, 10))
-async def test_what_a_failed_sync_left_behind_is_durable_once_it_was_recovered(saves: int) -> None:
-    """The kernel marks the pages as clean: they are read back, and another sync alone would not write them.
+async def test_data_recovered_after_a_failed_fsync_is_made_durable(saves: int) -> None:
+    """The kernel marks the pages clean, so they can be read but another fsync would not write them.
 
-    Some of these saves begin a segment, so that its header is part of what has to be written again.
+    Some of these saves start a segment, whose header must then be rewritten too.
     """
     disk = SimDisk()
     wal = await create(disk)
@@ -218,8 +218,8 @@ async def test_what_a_failed_sync_left_behind_is_durable_once_it_was_recovered(s
     assert held(await reopen(disk.power_loss(Outcome.NOTHING))) == recovered
 
 
-async def test_the_length_of_a_segment_whose_sync_failed_is_durable_before_it_is_used() -> None:
-    """A large save makes the spare segment longer; when that sync fails, only the page cache knows."""
+async def test_segment_length_is_made_durable_after_a_failed_fsync() -> None:
+    """A large save grows the spare. If that fsync fails, the new length is only in the page cache."""
     disk = SimDisk()
     wal = await create(disk)
     for index in range(2, 5):
@@ -238,11 +238,11 @@ async def test_the_length_of_a_segment_whose_sync_failed_is_durable_before_it_is
 
 
 @pytest.mark.parametrize("action", ["create", "preallocate", "sync", "rename", "sync directory"])
-async def test_an_error_while_the_next_segment_is_made_ends_the_log_too(action: str) -> None:
+async def test_error_while_creating_the_next_segment_stops_the_wal(action: str) -> None:
     disk = SimDisk()
     wal = await create(disk)
     index = 2
-    with pytest.raises(StorageError, match="next segment could not be made: input/output error"):
+    with pytest.raises(StorageError, match="next segment could not be created: input/output error"):
         while True:
             segment = wal._segment
             await wal.save([append(index, size=200)])
@@ -267,8 +267,8 @@ async def test_an_error_while_opening_releases_the_lock(action: str, during: str
     assert held(await reopen(disk)) == FIRST_MODEL
 
 
-async def test_a_save_that_is_cancelled_ends_the_log() -> None:
-    """Whether it is on the disk is unknown, and a later save in its place could be torn into it."""
+async def test_cancelled_save_makes_the_wal_unusable() -> None:
+    """The batch may or may not be on disk, and a later one at the same offset could be mixed with it."""
     disk = SimDisk()
     wal = await create(disk)
     saving = asyncio.create_task(wal.save([append(2)]))
@@ -282,8 +282,8 @@ async def test_a_save_that_is_cancelled_ends_the_log() -> None:
     assert held(await reopen(disk)) in (FIRST_MODEL, FIRST_MODEL.after([append(2)]))
 
 
-async def test_a_log_closed_while_a_save_waits_for_the_next_segment_is_left_whole() -> None:
-    """The save fails; it must not be written behind the end that close has reached."""
+async def test_close_while_a_save_waits_for_a_segment_leaves_the_wal_intact() -> None:
+    """The save must fail instead of writing after the WAL was closed."""
     disk = SimDisk()
     wal = await create(disk, SMALL_SEGMENT)
     saving = asyncio.create_task(wal.save([append(2, 1, size=SEGMENT)]))
@@ -295,7 +295,7 @@ async def test_a_log_closed_while_a_save_waits_for_the_next_segment_is_left_whol
     assert held(await reopen(disk)) == FIRST_MODEL
 
 
-async def test_a_closed_log_takes_nothing_and_may_be_closed_again(disk: Disk) -> None:
+async def test_closed_wal_refuses_saves_and_close_is_idempotent(disk: Disk) -> None:
     wal = await create(disk)
     await wal.close()
     await wal.close()
@@ -308,7 +308,7 @@ async def test_a_closed_log_takes_nothing_and_may_be_closed_again(disk: Disk) ->
 @pytest.mark.parametrize(
     "write", [append(3), append(1), replace(3, 1, term=2), Write(0, None, 0, (entry(2), entry(4)), ())]
 )
-async def test_entries_that_leave_a_gap_are_refused_as_a_bug_before_anything_is_written(write: Write) -> None:
+async def test_gap_in_entries_fails_an_assertion_before_any_write(write: Write) -> None:
     disk = SimDisk()
     wal = await create(disk)
     before = len(disk.steps)
@@ -333,7 +333,7 @@ WRITES = st.one_of(
     outcome=st.sampled_from(list(Outcome)),
     seed=st.integers(0, 9),
 )
-async def test_any_saves_and_any_crash_leave_what_was_acknowledged_or_one_save_more(
+async def test_crash_recovers_the_acknowledged_saves_and_at_most_one_more(
     saves: list[list[tuple[str, int, int]]], crash_at: int, outcome: Outcome, seed: int
 ) -> None:
     disk = SimDisk()

@@ -1,4 +1,4 @@
-"""A message that only tells of a commit is not answered, but for those whose answer is waited for."""
+"""An AppendEntries that only advances the commit index gets no reply, except from a removed member."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from raftkv.raft.messages import AppendEntriesReply
 from tests.raft.single import Single, of
 
 
-def test_news_of_a_commit_is_not_answered_and_a_question_is() -> None:
+def test_commit_update_gets_no_reply_but_a_probe_does() -> None:
     one = Single(make_core)
     assert len(of(AppendEntriesReply, one.append((1, 1), 1, commit=1))) == 1
     assert of(AppendEntriesReply, one.append((2, 1), commit=2)) == []
@@ -17,7 +17,7 @@ def test_news_of_a_commit_is_not_answered_and_a_question_is() -> None:
 
 
 @pytest.mark.parametrize(("size", "removed"), [(3, 2), (3, 3), (4, 4), (5, 2)])
-def test_a_leader_lets_go_of_who_knows_that_it_was_removed(size: int, removed: int) -> None:
+def test_leader_drops_a_removed_peer_that_knows_of_its_removal(size: int, removed: int) -> None:
     group = Group(size)
     group.timeout(1)
     group.stabilize()
