@@ -130,7 +130,8 @@ ELSEWHERE = [
     (
         "W2",
         "corruption inside the WAL is mistaken for its end",
-        "tests/server/storage/test_damage.py: test_zeroed_bytes_are_refused_unless_they_are_in_the_last_batch",
+        "tests/server/storage/test_damage.py: "
+        "test_zeroed_bytes_are_refused_unless_they_are_in_the_last_batch",
     ),
     (
         "W3",
@@ -146,7 +147,8 @@ ELSEWHERE = [
     (
         "S5",
         "a snapshot omits the deduplication table",
-        "tests/server/state/test_snapshot_view.py: test_a_request_that_was_applied_before_the_snapshot_is_a_duplicate_after_it",
+        "tests/server/state/test_snapshot_view.py: "
+        "test_a_request_that_was_applied_before_the_snapshot_is_a_duplicate_after_it",
     ),
     (
         "S6",
@@ -193,12 +195,14 @@ ELSEWHERE = [
     (
         "K3",
         "deletions miscount revisions or versions",
-        "tests/server/state/mvcc/test_write_txn.py: test_a_deletion_ends_a_life_and_the_next_put_starts_at_version_1",
+        "tests/server/state/mvcc/test_write_txn.py: "
+        "test_a_deletion_ends_a_life_and_the_next_put_starts_at_version_1",
     ),
     (
         "K4",
         "an old revision shows newer data",
-        "tests/server/state/mvcc/test_range.py: test_an_old_revision_shows_the_state_then_and_the_header_the_revision_now",
+        "tests/server/state/mvcc/test_range.py: "
+        "test_an_old_revision_shows_the_state_then_and_the_header_the_revision_now",
     ),
     (
         "K5",
@@ -231,7 +235,8 @@ ELSEWHERE = [
     (
         "T8",
         "a watch delivers uncommitted changes",
-        "tests/server/node/test_watch.py: test_a_thousand_watchers_are_told_the_true_events_when_a_leader_is_killed",
+        "tests/server/node/test_watch.py: "
+        "test_a_thousand_watchers_are_told_the_true_events_when_a_leader_is_killed",
     ),
     (
         "Z1",
@@ -265,7 +270,7 @@ PREFACE = """\
 # Tested properties of the core
 
 `python -m tests.raft.claims --write` generates this page from the tests. Section numbers refer to D. Ongaro,
-*Consensus: Bridging Theory and Practice* (2014). A test that lists parts is skipped for a core without those features.
+*Consensus: Bridging Theory and Practice* (2014). A test is skipped for a core that lacks its parts.
 
 `python -m tests.raft.matrix` injects each known bug into the core and prints the tests that fail.
 `python -m tests.raft.matrix --claims` prints, for each test, the faulty variants of the core that fail it.
