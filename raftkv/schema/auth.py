@@ -1,4 +1,4 @@
-"""etcd's Auth messages, names and numbers as in its 3.5 wire format (authpb, etcdserverpb)."""
+"""etcd's Auth messages, with the field names and numbers of etcd 3.5 (authpb, etcdserverpb)."""
 
 from dataclasses import dataclass
 from enum import IntEnum
@@ -17,7 +17,7 @@ class PermissionType(IntEnum):
 
 @dataclass(slots=True)
 class Permission:
-    """authpb.Permission: what a role may do with a range of keys."""
+    """A role's permission to read or write a key range (authpb.Permission)."""
 
     permType: int = enum(1, PermissionType)
     key: bytes = bytes_(2)
@@ -26,43 +26,43 @@ class Permission:
 
 @dataclass(slots=True)
 class UserAddOptions:
-    """authpb.UserAddOptions: a user without a password comes in by a certificate only."""
+    """Options for a new user. A user without a password can authenticate only with a certificate."""
 
     no_password: bool = bool_(1)
 
 
 @dataclass(slots=True)
 class AuthEnableRequest:
-    """Ask for tokens from now on."""
+    """Enable authentication."""
 
 
 @dataclass(slots=True)
 class AuthEnableResponse:
-    """It is so."""
+    """Confirms that authentication is enabled."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
 @dataclass(slots=True)
 class AuthDisableRequest:
-    """Let everybody do everything again."""
+    """Disable authentication, which gives every client full access."""
 
 
 @dataclass(slots=True)
 class AuthDisableResponse:
-    """It is so."""
+    """Confirms that authentication is disabled."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
 @dataclass(slots=True)
 class AuthStatusRequest:
-    """Ask whether tokens are wanted."""
+    """Check whether authentication is enabled."""
 
 
 @dataclass(slots=True)
 class AuthStatusResponse:
-    """Whether they are, and how often users, roles and permissions have changed."""
+    """Whether authentication is enabled, and the revision of the users, roles and permissions."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     enabled: bool = bool_(2)
@@ -71,7 +71,7 @@ class AuthStatusResponse:
 
 @dataclass(slots=True)
 class AuthenticateRequest:
-    """Ask for a token."""
+    """Log in with a user name and password to get a token."""
 
     name: str = string(1)
     password: str = string(2)
@@ -79,7 +79,7 @@ class AuthenticateRequest:
 
 @dataclass(slots=True)
 class AuthenticateResponse:
-    """A token, to be sent with every call."""
+    """The token to send with later calls."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     token: str = string(2)
@@ -87,7 +87,7 @@ class AuthenticateResponse:
 
 @dataclass(slots=True)
 class AuthUserAddRequest:
-    """Add a user. In the log there is a hash, and no password."""
+    """Add a user. Only the password's hash is written to the Raft log."""
 
     name: str = string(1)
     password: str = string(2)
@@ -97,21 +97,21 @@ class AuthUserAddRequest:
 
 @dataclass(slots=True)
 class AuthUserAddResponse:
-    """It is there."""
+    """Confirms that the user was added."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
 @dataclass(slots=True)
 class AuthUserGetRequest:
-    """Ask for a user's roles."""
+    """Get a user's roles."""
 
     name: str = string(1)
 
 
 @dataclass(slots=True)
 class AuthUserGetResponse:
-    """These."""
+    """The user's roles."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     roles: list[str] = repeated(2, Kind.STRING)
@@ -119,21 +119,21 @@ class AuthUserGetResponse:
 
 @dataclass(slots=True)
 class AuthUserDeleteRequest:
-    """Remove a user, and its tokens."""
+    """Delete a user and invalidate the user's tokens."""
 
     name: str = string(1)
 
 
 @dataclass(slots=True)
 class AuthUserDeleteResponse:
-    """It is gone."""
+    """Confirms that the user was deleted."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
 @dataclass(slots=True)
 class AuthUserChangePasswordRequest:
-    """Give a user another password; its tokens end. In the log there is a hash, and no password."""
+    """Change a user's password and invalidate the user's tokens. Only the hash is written to the Raft log."""
 
     name: str = string(1)
     password: str = string(2)
@@ -142,14 +142,14 @@ class AuthUserChangePasswordRequest:
 
 @dataclass(slots=True)
 class AuthUserChangePasswordResponse:
-    """It has."""
+    """Confirms that the password was changed."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
 @dataclass(slots=True)
 class AuthUserGrantRoleRequest:
-    """Give a user a role."""
+    """Grant a role to a user."""
 
     user: str = string(1)
     role: str = string(2)
@@ -157,14 +157,14 @@ class AuthUserGrantRoleRequest:
 
 @dataclass(slots=True)
 class AuthUserGrantRoleResponse:
-    """It has it."""
+    """Confirms that the role was granted."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
 @dataclass(slots=True)
 class AuthUserRevokeRoleRequest:
-    """Take a role from a user."""
+    """Revoke a role from a user."""
 
     name: str = string(1)
     role: str = string(2)
@@ -172,19 +172,19 @@ class AuthUserRevokeRoleRequest:
 
 @dataclass(slots=True)
 class AuthUserRevokeRoleResponse:
-    """It has it no more."""
+    """Confirms that the role was revoked."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
 @dataclass(slots=True)
 class AuthUserListRequest:
-    """Ask for all users."""
+    """List all users."""
 
 
 @dataclass(slots=True)
 class AuthUserListResponse:
-    """Their names, in order."""
+    """The names of all users, sorted."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     users: list[str] = repeated(2, Kind.STRING)
@@ -199,21 +199,21 @@ class AuthRoleAddRequest:
 
 @dataclass(slots=True)
 class AuthRoleAddResponse:
-    """It is there."""
+    """Confirms that the role was added."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
 @dataclass(slots=True)
 class AuthRoleGetRequest:
-    """Ask what a role may do."""
+    """Get a role's permissions."""
 
     role: str = string(1)
 
 
 @dataclass(slots=True)
 class AuthRoleGetResponse:
-    """This, in the order of keys."""
+    """The role's permissions, sorted by key."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     perm: list[Permission] = repeated(2, Permission)
@@ -221,26 +221,26 @@ class AuthRoleGetResponse:
 
 @dataclass(slots=True)
 class AuthRoleDeleteRequest:
-    """Remove a role, from its users too."""
+    """Delete a role and revoke it from all users."""
 
     role: str = string(1)
 
 
 @dataclass(slots=True)
 class AuthRoleDeleteResponse:
-    """It is gone."""
+    """Confirms that the role was deleted."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
 @dataclass(slots=True)
 class AuthRoleListRequest:
-    """Ask for all roles."""
+    """List all roles."""
 
 
 @dataclass(slots=True)
 class AuthRoleListResponse:
-    """Their names, in order."""
+    """The names of all roles, sorted."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     roles: list[str] = repeated(2, Kind.STRING)
@@ -248,7 +248,7 @@ class AuthRoleListResponse:
 
 @dataclass(slots=True)
 class AuthRoleGrantPermissionRequest:
-    """Let a role do more."""
+    """Grant a role a permission on a key range."""
 
     name: str = string(1)
     perm: Permission | None = message(2, Permission)
@@ -256,14 +256,14 @@ class AuthRoleGrantPermissionRequest:
 
 @dataclass(slots=True)
 class AuthRoleGrantPermissionResponse:
-    """It may."""
+    """Confirms that the permission was granted."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
 @dataclass(slots=True)
 class AuthRoleRevokePermissionRequest:
-    """Take exactly this range from a role."""
+    """Revoke a role's permission on exactly this key range."""
 
     role: str = string(1)
     key: bytes = bytes_(2)
@@ -272,6 +272,6 @@ class AuthRoleRevokePermissionRequest:
 
 @dataclass(slots=True)
 class AuthRoleRevokePermissionResponse:
-    """It may no more."""
+    """Confirms that the permission was revoked."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)

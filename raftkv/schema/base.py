@@ -1,9 +1,9 @@
-"""How a message of the client API is declared: once, with field number, name and type.
+"""Helpers that declare a message's fields with their protobuf number and type.
 
-A message is a dataclass with slots whose every field has a declared ``Kind``. Absent equals zero, as
-in proto3: a scalar's default is its zero value, a sub-message's is None, a repeated field's is empty.
-Enum fields hold plain integers, because a number outside the enum must survive (etcd passes it on).
-The codecs (JSON, packed, and later protobuf) compile themselves from these declarations.
+A message is a dataclass with slots in which every field has a ``Kind``. As in proto3, an absent field equals
+its zero value: None for a sub-message, and an empty list for a repeated field. Enum fields hold plain
+integers, because etcd preserves numbers that are not in the enum. All codecs are generated from these
+declarations.
 """
 
 import dataclasses
@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 
 class Kind(Enum):
-    """Wire types of the fields in use."""
+    """The protobuf field types that the API uses."""
 
     BYTES = "bytes"
     STRING = "string"
@@ -38,7 +38,7 @@ ZERO: dict[Kind, Any] = {
 
 
 class FieldSpec(NamedTuple):
-    """One declared field. ``of`` is the enum or message class; ``oneof`` the group's name or ""."""
+    """A declared field. ``of`` is its enum or message class, and ``oneof`` the name of its group, if any."""
 
     name: str
     number: int
@@ -83,7 +83,7 @@ def bool_(number: int) -> Any:
 
 
 def enum(number: int, of: type[IntEnum]) -> Any:
-    """Declare a field that holds a member (or a stray number) of ``of`` as an integer."""
+    """Declare a field of the enum ``of``. It is stored as an integer, which need not be in the enum."""
     return _field(Kind.ENUM, number, of)
 
 
@@ -102,12 +102,12 @@ def repeated(number: int, of: type | Kind) -> Any:
 
 
 def forward(name: str) -> Any:
-    """Name a message class that is declared further down in the same module."""
+    """Refer by name to a message class that is declared later in the same module."""
     return name
 
 
 def fields_of(cls: type) -> tuple[FieldSpec, ...]:
-    """Return the declared fields of a message class, in the order of their numbers."""
+    """Return the declared fields of a message class, ordered by field number."""
     specs = []
     for field in dataclasses.fields(cls):
         number, kind, is_repeated, of, oneof = field.metadata["spec"]

@@ -1,5 +1,3 @@
-"""Base64 as Go's standard encoding takes it, with Go's errors."""
-
 import re
 from binascii import a2b_base64
 
@@ -8,14 +6,17 @@ _ALPHABET = frozenset(b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123
 
 
 class IllegalBase64(ValueError):
-    """Bad text; the message is Go's, with the offset of the fault."""
+    """Invalid base64. The message is Go's, and gives the offset of the error."""
 
     def __init__(self, offset: int) -> None:
         super().__init__(f"illegal base64 data at input byte {offset}")
 
 
 def decode(text: str) -> bytes:
-    """Decode ``text``: standard alphabet, padding required, line ends ignored. Raises IllegalBase64."""
+    """Decode base64 as Go does: standard alphabet, required padding, newlines ignored.
+
+    Raises IllegalBase64.
+    """
     try:
         return a2b_base64(text, strict_mode=True)
     except ValueError:
@@ -31,7 +32,7 @@ def _decode_without_line_ends(text: str) -> bytes:
 
 
 def _fault_offset(data: bytes) -> int:
-    """Find the offset Go reports: the odd character, or the start of an unfinished group of four."""
+    """Return the offset that Go reports: the invalid character, or the start of an incomplete quantum."""
     match = _WHOLE_QUANTA.match(data)
     start = match.end() if match else 0
     for position in range(start, min(start + 4, len(data))):

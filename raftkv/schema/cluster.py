@@ -1,4 +1,4 @@
-"""etcd's Cluster messages, names and numbers as in its 3.5 wire format."""
+"""etcd's Cluster messages, with the field names and numbers of etcd 3.5."""
 
 from dataclasses import dataclass
 
@@ -19,7 +19,7 @@ class Member:
 
 @dataclass(slots=True)
 class MemberListRequest:
-    """Ask for the members; ``linearizable`` False = as this member knows them."""
+    """List the members. Without ``linearizable`` the list is this member's local view."""
 
     linearizable: bool = bool_(1)
 
@@ -34,7 +34,7 @@ class MemberListResponse:
 
 @dataclass(slots=True)
 class MemberAddRequest:
-    """Add a member that will listen at ``peerURLs``, as a learner or with a vote."""
+    """Add a voter or a learner that will listen at ``peerURLs``."""
 
     peerURLs: list[str] = repeated(1, Kind.STRING)
     isLearner: bool = bool_(2)
@@ -42,7 +42,7 @@ class MemberAddRequest:
 
 @dataclass(slots=True)
 class MemberAddResponse:
-    """The new member, and all members with it."""
+    """The new member, and the member list that includes it."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     member: Member | None = message(2, Member)
@@ -51,14 +51,14 @@ class MemberAddResponse:
 
 @dataclass(slots=True)
 class MemberRemoveRequest:
-    """Take a member out of the cluster for good."""
+    """Remove a member from the cluster permanently."""
 
     ID: int = uint64(1)
 
 
 @dataclass(slots=True)
 class MemberRemoveResponse:
-    """The members that are left."""
+    """The remaining members."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     members: list[Member] = repeated(2, Member)
@@ -66,7 +66,7 @@ class MemberRemoveResponse:
 
 @dataclass(slots=True)
 class MemberUpdateRequest:
-    """Give a member other peer URLs."""
+    """Change a member's peer URLs."""
 
     ID: int = uint64(1)
     peerURLs: list[str] = repeated(2, Kind.STRING)
@@ -74,7 +74,7 @@ class MemberUpdateRequest:
 
 @dataclass(slots=True)
 class MemberUpdateResponse:
-    """All members, with the new URLs."""
+    """The member list after the update."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     members: list[Member] = repeated(2, Member)
@@ -82,14 +82,14 @@ class MemberUpdateResponse:
 
 @dataclass(slots=True)
 class MemberPromoteRequest:
-    """Give a learner its vote."""
+    """Promote a learner to a voter."""
 
     ID: int = uint64(1)
 
 
 @dataclass(slots=True)
 class MemberPromoteResponse:
-    """All members, the learner a voter now."""
+    """The member list after the promotion."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     members: list[Member] = repeated(2, Member)

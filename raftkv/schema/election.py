@@ -1,4 +1,4 @@
-"""etcd's Election messages (v3electionpb), names and numbers as in its 3.5 wire format."""
+"""etcd's Election messages, with the field names and numbers of etcd 3.5 (v3electionpb)."""
 
 from dataclasses import dataclass
 
@@ -8,7 +8,7 @@ from raftkv.schema.kv import KeyValue, ResponseHeader
 
 @dataclass(slots=True)
 class LeaderKey:
-    """What a leader of an election holds: its key, that key's create revision ``rev``, its lease."""
+    """Proof of leadership in an election: the leader's key, its create revision ``rev``, and its lease."""
 
     name: bytes = bytes_(1)
     key: bytes = bytes_(2)
@@ -18,7 +18,7 @@ class LeaderKey:
 
 @dataclass(slots=True)
 class CampaignRequest:
-    """Stand in the election ``name`` with a proposal, and wait until elected."""
+    """Campaign in the election ``name`` with a ``value``, and wait until elected."""
 
     name: bytes = bytes_(1)
     lease: int = int64(2)
@@ -27,7 +27,7 @@ class CampaignRequest:
 
 @dataclass(slots=True)
 class CampaignResponse:
-    """Elected."""
+    """The leader key of the campaign that won."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     leader: LeaderKey | None = message(2, LeaderKey)
@@ -35,7 +35,7 @@ class CampaignResponse:
 
 @dataclass(slots=True)
 class ProclaimRequest:
-    """Replace the leader's proposal without another election."""
+    """Change the leader's value without a new election."""
 
     leader: LeaderKey | None = message(1, LeaderKey)
     value: bytes = bytes_(2)
@@ -43,21 +43,21 @@ class ProclaimRequest:
 
 @dataclass(slots=True)
 class ProclaimResponse:
-    """Replaced."""
+    """Confirms that the value was changed."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
 @dataclass(slots=True)
 class LeaderRequest:
-    """Ask who leads (or, in a stream, who leads from now on)."""
+    """Get the current leader of an election or, as a stream, observe each new leader and value."""
 
     name: bytes = bytes_(1)
 
 
 @dataclass(slots=True)
 class LeaderResponse:
-    """The leader's key and proposal."""
+    """The leader's key and value."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     kv: KeyValue | None = message(2, KeyValue)
@@ -65,13 +65,13 @@ class LeaderResponse:
 
 @dataclass(slots=True)
 class ResignRequest:
-    """Give leadership up."""
+    """Resign as the leader of an election."""
 
     leader: LeaderKey | None = message(1, LeaderKey)
 
 
 @dataclass(slots=True)
 class ResignResponse:
-    """Given up."""
+    """Confirms the resignation."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)

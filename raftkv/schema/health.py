@@ -17,13 +17,13 @@ class ServingStatus(IntEnum):
 
 @dataclass(slots=True)
 class HealthCheckRequest:
-    """Ask for one service, or with "" for the whole server."""
+    """Check the health of one service, or of the whole server if ``service`` is empty."""
 
     service: str = string(1)
 
 
 @dataclass(slots=True)
 class HealthCheckResponse:
-    """Whether it can be called."""
+    """The serving status."""
 
     status: int = enum(1, ServingStatus)

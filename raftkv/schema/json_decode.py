@@ -1,9 +1,10 @@
-"""JSON to messages, as etcd 3.5's gateway reads them (jsonpb of grpc-gateway v1.16).
+"""Decoding of JSON to messages, as in etcd 3.5's gateway (jsonpb of grpc-gateway v1.16).
 
-Field names in snake_case or lowerCamelCase (the latter wins if both are there), unknown ones ignored,
-null as if absent, 64-bit integers as numbers or strings, enums by name or number, of two members of a
-oneof one wins (here the last). Texts of errors are those of Go's packages. Nesting is limited to
-``MAX_NESTING`` messages, where etcd has no limit.
+- Field names may be snake_case or lowerCamelCase; the latter wins if both are present.
+- Unknown fields are ignored, and null means absent.
+- 64-bit integers may be numbers or strings, and enums may be names or numbers.
+- If several members of a oneof are set, one wins (here the last).
+- Error texts are Go's. Nesting is limited to ``MAX_NESTING`` messages, whereas etcd has no limit.
 """
 
 import json
@@ -30,7 +31,7 @@ OBJECT = "map[string]json.RawMessage"
 LIST = "[]json.RawMessage"
 
 TOP_LEVEL_ENUMS = frozenset({"AlarmType"})
-"""Enums that etcd declares outside a message; errors name an enum with where it is declared."""
+"""Enums that etcd declares outside any message. Error texts qualify the others with their message's name."""
 
 RANGES = {
     Kind.INT64: (-(1 << 63), (1 << 63) - 1),
@@ -43,13 +44,13 @@ _LONGEST_INTEGER = 20
 
 
 class _Literal(str):
-    """A number that no integer field can hold, as it was written."""
+    """The source text of a number that fits no integer field."""
 
     __slots__ = ()
 
 
 class _NotJson(ValueError):
-    """A word that JSON does not have (NaN, Infinity)."""
+    """Raised for NaN and Infinity, which Python's parser accepts but JSON does not."""
 
 
 def _parse_int(text: str) -> int | _Literal:
@@ -64,10 +65,10 @@ _parser = json.JSONDecoder(parse_float=_Literal, parse_int=_parse_int, parse_con
 
 
 def decode(cls: type[M], body: bytes, max_parts: int = MAX_PARTS) -> M:
-    """Decode the first JSON value of ``body`` to a message; nothing and null stand for ``{}``.
+    """Decode the first JSON value in ``body``. An empty body and null both mean ``{}``.
 
-    Raises InvalidRequest with Go's text, and TooManyOps for a body of more than ``max_parts`` members
-    and elements: only a txn has that many, and to decode them would hold the event loop too long.
+    Raises InvalidRequest with Go's text. Raises TooManyOps if the body has more than ``max_parts`` members
+    and elements: only a txn can have that many, and decoding them would block the event loop too long.
     """
     if len(body) > max_parts and _has_more_parts(body, max_parts):
         raise TooManyOps
@@ -75,14 +76,17 @@ def decode(cls: type[M], body: bytes, max_parts: int = MAX_PARTS) -> M:
     if value is None:
         return cls()
     if type(value) is not dict:
-        # the parser stops early at a number like "1.", which Go's reads to its bad end
+        # Python's parser accepts the "1" of "1." and stops, whereas Go's reports a syntax error
         raise InvalidRequest(stream_error(body) or wrong_type(value, OBJECT))
     message: M = decoder_of(cls)(value, 0)  # type: ignore[arg-type]  # mypy: a class is hashable
     return message
 
 
 def _has_more_parts(body: bytes, most: int) -> bool:
-    """Whether there are more; ``find`` passes over long values thirty times as fast as ``count``."""
+    """Return whether ``body`` has more than ``limit`` commas and opening brackets.
+
+    ``find`` is tried first because it skips long values thirty times faster than ``count``.
+    """
     if len(body) <= _SHORT_BYTES:
         return len(body) - len(body.translate(None, b",{[")) > most
     found, place = 0, -1
@@ -112,7 +116,7 @@ def camel_case(name: str) -> str:
 
 
 _Field = tuple[str, Convert, str | None, str]
-"""Of a name in JSON: the field, its converter, another spelling that wins where both are there, its oneof."""
+"""For one JSON name: the field, its converter, the spelling that takes precedence, and its oneof group."""
 
 
 def _fields_by_name(cls: type) -> dict[str, _Field]:
@@ -126,7 +130,7 @@ def _fields_by_name(cls: type) -> dict[str, _Field]:
 
 @cache
 def decoder_of(cls: type[M]) -> Callable[[Any, int], M]:
-    """Return the decoding function of a message class; it takes a JSON object and its depth."""
+    """Return the decoder for a message class. It takes a JSON object and its nesting depth."""
     fields: dict[str, _Field] = {}
 
     def decode_object(value: Any, depth: int) -> M:
@@ -134,7 +138,7 @@ def decoder_of(cls: type[M]) -> Callable[[Any, int], M]:
             raise InvalidRequest(wrong_type(value, OBJECT))
         if depth > MAX_NESTING:
             raise InvalidRequest(MAX_DEPTH_TEXT.replace("[", "{"))
-        if not fields:  # not before the first use, because a class may hold itself
+        if not fields:  # filled on first use, because message classes can be recursive
             fields.update(_fields_by_name(cls))
         message = cls()
         chosen: dict[str, str] = {}
@@ -163,7 +167,7 @@ def _converter(owner: type, spec: FieldSpec) -> Convert:
     def convert_list(value: Any, depth: int) -> Any:
         if type(value) is not list:
             raise InvalidRequest(wrong_type(value, LIST))
-        if len(value) == 1 and value[0] is not None:  # as most are, and a comprehension is a call
+        if len(value) == 1 and value[0] is not None:  # the common case; a comprehension costs a call
             return [one(value[0], depth)]
         return [zero() if item is None else one(item, depth) for item in value]
 
@@ -209,7 +213,7 @@ def _to_byte(value: Any) -> int:
 def _to_string(value: Any, depth: int) -> str:
     if type(value) is not str:
         raise InvalidRequest(wrong_type(value, "string"))
-    # a lone surrogate can't be encoded again: Go puts the replacement character
+    # a lone surrogate cannot be encoded as UTF-8; Go substitutes U+FFFD
     return value.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
 
 
@@ -236,7 +240,7 @@ def _integer_converter(kind: Kind) -> Convert:
 
 
 def _parse_quoted(text: str) -> Any:
-    """Parse the content of a quoted number, which may be any JSON, as Go's does."""
+    """Parse the content of a quoted number. As in Go, it may be any JSON value."""
     error = text_error(text.encode("utf-8", "replace"))
     if error is not None:
         raise InvalidRequest(error)
@@ -264,7 +268,7 @@ def _enum_converter(owner: type, spec: FieldSpec) -> Convert:
 
 
 def wrong_type(value: Any, wanted: str, *, literal: bool = False) -> str:
-    """Return Go's text for a JSON value that does not fit the type ``wanted``."""
+    """Return Go's error text for a JSON value that does not fit the Go type ``wanted``."""
     if type(value) is bool:
         found = "bool"
     elif type(value) in (int, _Literal):

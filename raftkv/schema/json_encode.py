@@ -1,7 +1,8 @@
-"""Messages to JSON, as etcd 3.5's gateway writes them (jsonpb of grpc-gateway v1.16).
+"""Encoding of messages as JSON, as in etcd 3.5's gateway (jsonpb of grpc-gateway v1.16).
 
-Fields in the order of their numbers under their declared names, zero values left out, a set but empty
-sub-message as ``{}``, 64-bit integers as decimal strings, bytes as base64, enums by name, no white space.
+Fields appear under their declared names, ordered by number, without white space. Zero values are omitted, but
+a sub-message that is set and empty becomes ``{}``. 64-bit integers are decimal strings, bytes are base64, and
+enums are names.
 """
 
 import json
@@ -25,11 +26,11 @@ def encode(message: Any) -> bytes:
 
 
 def encode_chunks(message: Any, chunk_bytes: int = CHUNK_BYTES) -> Iterator[bytes]:
-    """Yield the JSON text of a message in slices of about ``chunk_bytes``, the last one shorter.
+    """Yield a message's JSON text in chunks of about ``chunk_bytes``, so that it is never encoded whole.
 
-    So that a reply with many pairs can be sent without ever being encoded as a whole. A slice is longer
-    only by its last field (a value, at most 1.5 MiB before base64). The message is used up: its lists of
-    sub-messages are empty at the end, because to free a million pairs at once takes 30 ms.
+    A chunk exceeds that size only by its last field (a value has at most 1.5 MiB before base64). This
+    consumes the message: its lists of sub-messages are emptied along the way, because freeing a million pairs
+    in one step takes 30 ms.
     """
     pending: list[bytes] = []
     size = 0
@@ -45,13 +46,13 @@ def encode_chunks(message: Any, chunk_bytes: int = CHUNK_BYTES) -> Iterator[byte
 
 
 def quote(text: str) -> bytes:
-    """Return ``text`` as a JSON string, escaped as Go's encoder does it (HTML characters too)."""
+    """Return ``text`` as a JSON string with Go's escaping, which includes HTML characters."""
     return json.dumps(text, ensure_ascii=False).translate(_HTML_SAFE).encode("utf-8", "replace")
 
 
 @cache
 def encoder_of(cls: type) -> Write:
-    """Make the encoding function of a message class."""
+    """Generate the encoder for a message class."""
     known: dict[str, Any] = {"base64": b2a_base64}
     lines = ["parts = []"]
     for place, spec in enumerate(fields_of(cls)):
@@ -59,7 +60,7 @@ def encoder_of(cls: type) -> Write:
         if spec.kind is Kind.MESSAGE:
             link(known, f"encode{place}", encoder_of, spec.of)
         form, value = _IN_PLACE.get((spec.kind, spec.repeated), ("%s", "write{}(value)"))
-        # a sub-message that is there is true, even with all its fields zero
+        # a sub-message is truthy even if all its fields are zero
         lines.append(f"if value := message.{spec.name}:")
         lines.append(f"    parts.append(b'\"{spec.name}\":{form}' % {value.format(place)})")
     lines.append("return b'{%s}' % b','.join(parts)")
@@ -75,7 +76,7 @@ _IN_PLACE = {
     (Kind.MESSAGE, False): ("%s", "encode{}(value)"),
     (Kind.MESSAGE, True): ("[%s]", "b','.join(map(encode{}, value))"),
 }
-"""By kind and whether it is repeated, what is quicker written where it stands than called: form and value."""
+"""Format and expression for the field types that are inlined to save a call, by (kind, repeated)."""
 
 
 def _writer(spec: FieldSpec) -> Write:
@@ -115,7 +116,7 @@ _SCALAR_WRITERS: dict[Kind, Write] = {
 
 @cache
 def _is_flat(cls: type) -> bool:
-    """Whether a message's text is small enough to be made in one piece (no list, no sub-message)."""
+    """Return whether a class has no lists or sub-messages, so that it can be encoded in one piece."""
     return all(spec.kind is not Kind.MESSAGE and not spec.repeated for spec in fields_of(cls))
 
 

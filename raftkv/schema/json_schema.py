@@ -1,7 +1,7 @@
-"""Messages as OpenAPI 3.0 describes their JSON, made from the declarations.
+"""OpenAPI 3.0 schemas for the messages' JSON form, derived from their declarations.
 
-Nothing is required, since what is zero is left out. Names are those that members write; they also read them
-in lowerCamelCase, and numbers of 64 bits without quotes.
+No field is required, because zero values are omitted. The schemas describe what a member writes. A member
+also accepts lowerCamelCase names and unquoted 64-bit integers.
 """
 
 from collections.abc import Iterable
@@ -23,17 +23,17 @@ _SCALARS: dict[Kind, Schema] = {
 
 
 def reference(name: str) -> Schema:
-    """Return what stands for a schema of the document."""
+    """Return a ``$ref`` to a named schema."""
     return {"$ref": f"#/components/schemas/{name}"}
 
 
 def about(cls: type) -> str:
-    """Return what a class says of itself, as Markdown."""
+    """Return a class's docstring as Markdown."""
     return cleandoc(cls.__doc__ or "").replace("``", "`")
 
 
 def schemas_of(classes: Iterable[type]) -> dict[str, Schema]:
-    """Return the schemas of message classes, and of all in them, by name: each class has one of its own."""
+    """Return the schemas of ``classes`` and all their sub-messages, keyed by class name, which is unique."""
     waiting, found = list(classes), dict[str, Schema]()
     while waiting:
         cls = waiting.pop()
@@ -50,7 +50,7 @@ def _schema_of(cls: type) -> Schema:
     properties = {spec.name: _field(spec) for spec in specs}
     schema: Schema = {"type": "object", "description": about(cls), "properties": properties}
     if len({spec.oneof for spec in specs}) == 1 and specs[0].oneof:
-        schema["maxProperties"] = 1  # it is one of several things, and nothing else
+        schema["maxProperties"] = 1  # the whole message is a single oneof
     return schema
 
 

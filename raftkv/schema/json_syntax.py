@@ -1,7 +1,8 @@
-"""What is wrong with a piece of JSON, in the words of Go's parser, which etcd's clients know.
+"""Go's error texts for invalid JSON and base64, which etcd's clients expect.
 
-Only asked after a fast parser has refused the text. Strings are skipped as a whole, and after
-``MAX_TOKENS`` tokens the search ends with a general sentence, so that a hostile body costs little.
+These scanners run only after Python's fast parsers have rejected the input. The JSON scanner skips each
+string in one step, and gives up with a generic error after ``MAX_TOKENS`` tokens, so that a hostile body
+costs little.
 """
 
 import re
@@ -21,7 +22,7 @@ _LITERALS = {"t": "true", "f": "false", "n": "null"}
 
 
 class _State(Enum):
-    """What may come next; the value is Go's phrase for what may not."""
+    """The scanner's state. Its value is the phrase in Go's error for an unexpected character."""
 
     VALUE = "looking for beginning of value"
     FIRST_ELEMENT = "looking for beginning of value "
@@ -48,7 +49,7 @@ _STEPS = {
 
 
 class _Fault(Exception):
-    """The text breaks the grammar at ``position``, where ``phrase`` was being read."""
+    """A syntax error at ``position``. ``phrase`` is Go's description of the context."""
 
     def __init__(self, position: int, phrase: str, *, inside: bool = True) -> None:
         super().__init__(position, phrase)
@@ -58,17 +59,17 @@ class _Fault(Exception):
 
 
 def stream_error(data: bytes) -> str | None:
-    """Return the error in the first JSON value of ``data``, or None; what follows it is not read."""
+    """Return Go's error for the first JSON value in ``data``, or None. Anything after it is ignored."""
     return _error(data, whole=False)
 
 
 def text_error(data: bytes) -> str | None:
-    """Return the error in ``data`` taken as exactly one JSON value, or None."""
+    """Return Go's error for ``data`` parsed as exactly one JSON value, or None."""
     return _error(data, whole=True)
 
 
 def _error(data: bytes, *, whole: bool) -> str | None:
-    # one character a byte, because Go's parser names the offending byte
+    # one character per byte, because Go's parser reports the offending byte
     text = data.decode("latin-1")
     try:
         _scan(text, whole=whole)

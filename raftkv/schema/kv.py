@@ -1,4 +1,4 @@
-"""etcd's KV messages, names and numbers as in its 3.5 wire format (mvccpb, etcdserverpb)."""
+"""etcd's KV messages, with the field names and numbers of etcd 3.5 (mvccpb, etcdserverpb)."""
 
 from dataclasses import dataclass
 from enum import IntEnum
@@ -57,7 +57,7 @@ class KeyValue:
 
 @dataclass(slots=True)
 class ResponseHeader:
-    """Who answered, at which revision of the store, in which term."""
+    """The responding cluster and member, with the store's revision and the Raft term."""
 
     cluster_id: int = uint64(1)
     member_id: int = uint64(2)
@@ -86,7 +86,7 @@ class RangeRequest:
 
 @dataclass(slots=True)
 class RangeResponse:
-    """What a range found; ``count`` is before limit and filters."""
+    """The matching pairs. ``count`` is their number before the limit and filters are applied."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     kvs: list[KeyValue] = repeated(2, KeyValue)
@@ -108,7 +108,7 @@ class PutRequest:
 
 @dataclass(slots=True)
 class PutResponse:
-    """The revision of a put, and the pair before if it was asked for."""
+    """The put's revision, and the previous pair if it was requested."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     prev_kv: KeyValue | None = message(2, KeyValue)
@@ -125,7 +125,7 @@ class DeleteRangeRequest:
 
 @dataclass(slots=True)
 class DeleteRangeResponse:
-    """How many keys were deleted, and which if it was asked for."""
+    """The number of deleted keys, and the deleted pairs if they were requested."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     deleted: int = int64(2)
@@ -134,7 +134,7 @@ class DeleteRangeResponse:
 
 @dataclass(slots=True)
 class Compare:
-    """One guard of a txn; the field of the oneof that fits ``target`` is the one compared with."""
+    """One condition of a txn. The key is compared with the oneof field that matches ``target``."""
 
     result: int = enum(1, CompareResult)
     target: int = enum(2, CompareTarget)
@@ -149,7 +149,7 @@ class Compare:
 
 @dataclass(slots=True)
 class RequestOp:
-    """One operation of a txn: exactly one member is set."""
+    """One operation of a txn. Exactly one field is set."""
 
     request_range: RangeRequest | None = message(1, RangeRequest, oneof="request")
     request_put: PutRequest | None = message(2, PutRequest, oneof="request")
@@ -159,7 +159,7 @@ class RequestOp:
 
 @dataclass(slots=True)
 class TxnRequest:
-    """If all of ``compare`` hold do ``success``, else ``failure``, in one revision."""
+    """Atomically run ``success`` if every condition in ``compare`` holds, and ``failure`` otherwise."""
 
     compare: list[Compare] = repeated(1, Compare)
     success: list[RequestOp] = repeated(2, RequestOp)
@@ -168,7 +168,7 @@ class TxnRequest:
 
 @dataclass(slots=True)
 class ResponseOp:
-    """The answer to one operation of a txn, of the same kind."""
+    """The response to one operation of a txn."""
 
     response_range: RangeResponse | None = message(1, RangeResponse, oneof="response")
     response_put: PutResponse | None = message(2, PutResponse, oneof="response")
@@ -178,7 +178,7 @@ class ResponseOp:
 
 @dataclass(slots=True)
 class TxnResponse:
-    """Which branch ran, and its answers."""
+    """Whether the conditions held, and the responses of the branch that ran."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     succeeded: bool = bool_(2)
@@ -187,7 +187,7 @@ class TxnResponse:
 
 @dataclass(slots=True)
 class CompactionRequest:
-    """History before ``revision`` may go; ``physical``: answer when it is gone here."""
+    """Discard the history before ``revision``. With ``physical``, wait until this member has removed it."""
 
     revision: int = int64(1)
     physical: bool = bool_(2)

@@ -1,4 +1,4 @@
-"""etcd's Lease messages, names and numbers as in its 3.5 wire format."""
+"""etcd's Lease messages, with the field names and numbers of etcd 3.5."""
 
 from dataclasses import dataclass
 
@@ -8,7 +8,7 @@ from raftkv.schema.kv import ResponseHeader
 
 @dataclass(slots=True)
 class LeaseGrantRequest:
-    """Make a lease of ``TTL`` seconds; ``ID`` 0: the server picks one."""
+    """Grant a lease of ``TTL`` seconds. If ``ID`` is 0, the server chooses one."""
 
     TTL: int = int64(1)
     ID: int = int64(2)
@@ -16,7 +16,7 @@ class LeaseGrantRequest:
 
 @dataclass(slots=True)
 class LeaseGrantResponse:
-    """The lease, and the seconds granted; ``error`` is never set."""
+    """The lease's id and its granted TTL in seconds. ``error`` is never set."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     ID: int = int64(2)
@@ -26,7 +26,7 @@ class LeaseGrantResponse:
 
 @dataclass(slots=True)
 class LeaseRevokeRequest:
-    """End a lease and delete its keys."""
+    """Revoke a lease and delete its keys."""
 
     ID: int = int64(1)
 
@@ -40,7 +40,7 @@ class LeaseRevokeResponse:
 
 @dataclass(slots=True)
 class LeaseCheckpoint:
-    """The seconds that a lease has left (only in the log)."""
+    """A lease's remaining TTL in seconds. Used only in the Raft log."""
 
     ID: int = int64(1)
     remaining_TTL: int = int64(2)
@@ -48,28 +48,28 @@ class LeaseCheckpoint:
 
 @dataclass(slots=True)
 class LeaseCheckpointRequest:
-    """Keep for the next leader how long leases have left (only in the log)."""
+    """Record the remaining TTLs of leases for the next leader. Used only in the Raft log."""
 
     checkpoints: list[LeaseCheckpoint] = repeated(1, LeaseCheckpoint)
 
 
 @dataclass(slots=True)
 class LeaseCheckpointResponse:
-    """Kept."""
+    """Confirms that the checkpoints were recorded."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
 @dataclass(slots=True)
 class LeaseKeepAliveRequest:
-    """Let a lease begin anew."""
+    """Renew a lease for its full TTL."""
 
     ID: int = int64(1)
 
 
 @dataclass(slots=True)
 class LeaseKeepAliveResponse:
-    """The lease's new seconds; ``TTL`` 0: there is no such lease. The header is from before."""
+    """The renewed TTL in seconds, or 0 if the lease does not exist. The header predates the renewal."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     ID: int = int64(2)
@@ -78,7 +78,7 @@ class LeaseKeepAliveResponse:
 
 @dataclass(slots=True)
 class LeaseTimeToLiveRequest:
-    """Ask how long a lease has left, and for its keys."""
+    """Get a lease's remaining TTL and, optionally, its keys."""
 
     ID: int = int64(1)
     keys: bool = bool_(2)
@@ -86,7 +86,7 @@ class LeaseTimeToLiveRequest:
 
 @dataclass(slots=True)
 class LeaseTimeToLiveResponse:
-    """Whole seconds left, rounded down; ``TTL`` -1: there is no such lease."""
+    """The remaining TTL in seconds, rounded down, or -1 if the lease does not exist."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     ID: int = int64(2)
@@ -97,12 +97,12 @@ class LeaseTimeToLiveResponse:
 
 @dataclass(slots=True)
 class LeaseLeasesRequest:
-    """Ask for the ids of all leases."""
+    """List the ids of all leases."""
 
 
 @dataclass(slots=True)
 class LeaseStatus:
-    """One lease of a list."""
+    """One lease in a list of leases."""
 
     ID: int = int64(1)
 

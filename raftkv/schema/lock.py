@@ -1,4 +1,4 @@
-"""etcd's Lock messages (v3lockpb), names and numbers as in its 3.5 wire format."""
+"""etcd's Lock messages, with the field names and numbers of etcd 3.5 (v3lockpb)."""
 
 from dataclasses import dataclass
 
@@ -8,7 +8,10 @@ from raftkv.schema.kv import ResponseHeader
 
 @dataclass(slots=True)
 class LockRequest:
-    """Take the lock ``name`` for as long as ``lease`` lives (0: the server grants one of 60 s)."""
+    """Acquire the lock ``name`` for the lifetime of ``lease``.
+
+    If that is 0, the server grants a 60 s lease.
+    """
 
     name: bytes = bytes_(1)
     lease: int = int64(2)
@@ -16,7 +19,7 @@ class LockRequest:
 
 @dataclass(slots=True)
 class LockResponse:
-    """The lock is held; ``key`` exists for as long as it is."""
+    """The acquired lock's ``key``, which exists for as long as the lock is held."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     key: bytes = bytes_(2)
@@ -24,13 +27,13 @@ class LockResponse:
 
 @dataclass(slots=True)
 class UnlockRequest:
-    """Give up the lock that ``key`` stands for."""
+    """Release the lock identified by ``key``."""
 
     key: bytes = bytes_(1)
 
 
 @dataclass(slots=True)
 class UnlockResponse:
-    """Given up."""
+    """Confirms that the lock was released."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)

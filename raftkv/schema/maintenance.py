@@ -1,4 +1,4 @@
-"""etcd's Maintenance messages, names and numbers as in its 3.5 wire format."""
+"""etcd's Maintenance messages, with the field names and numbers of etcd 3.5."""
 
 from dataclasses import dataclass
 from enum import IntEnum
@@ -8,7 +8,7 @@ from raftkv.schema.kv import ResponseHeader
 
 
 class AlarmType(IntEnum):
-    """What is wrong with a member; NONE asks for all."""
+    """Alarm types. In a query, NONE selects all of them."""
 
     NONE = 0
     NOSPACE = 1
@@ -33,12 +33,12 @@ class DowngradeAction(IntEnum):
 
 @dataclass(slots=True)
 class StatusRequest:
-    """Ask one member for its own state."""
+    """Get the status of one member."""
 
 
 @dataclass(slots=True)
 class StatusResponse:
-    """One member's own state."""
+    """The status of the responding member."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     version: str = string(2)
@@ -54,7 +54,7 @@ class StatusResponse:
 
 @dataclass(slots=True)
 class AlarmRequest:
-    """List alarms, or raise or clear the alarm of exactly one member (0 is a member too, not all)."""
+    """List alarms, or raise or clear one member's alarm. Member id 0 is an ordinary id, not a wildcard."""
 
     action: int = enum(1, AlarmAction)
     memberID: int = uint64(2)
@@ -63,7 +63,7 @@ class AlarmRequest:
 
 @dataclass(slots=True)
 class AlarmMember:
-    """An alarm that is raised."""
+    """An active alarm of one member."""
 
     memberID: int = uint64(1)
     alarm: int = enum(2, AlarmType)
@@ -71,7 +71,7 @@ class AlarmMember:
 
 @dataclass(slots=True)
 class AlarmResponse:
-    """The alarms raised, or the one that was changed."""
+    """The active alarms, or the one that was changed."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     alarms: list[AlarmMember] = repeated(2, AlarmMember)
@@ -79,19 +79,19 @@ class AlarmResponse:
 
 @dataclass(slots=True)
 class DefragmentRequest:
-    """Let one member give up the room that it does not need."""
+    """Release one member's unused storage."""
 
 
 @dataclass(slots=True)
 class DefragmentResponse:
-    """Done; as in etcd the header is never filled."""
+    """Confirms the defragmentation. As in etcd, the header is never set."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
 @dataclass(slots=True)
 class SnapshotRequest:
-    """Ask one member for all its data."""
+    """Stream a backup of one member's data."""
 
 
 @dataclass(slots=True)
@@ -105,12 +105,12 @@ class SnapshotResponse:
 
 @dataclass(slots=True)
 class HashRequest:
-    """Ask one member for a hash of everything it stores."""
+    """Get a hash of everything that one member stores."""
 
 
 @dataclass(slots=True)
 class HashResponse:
-    """The hash of one member's whole storage: for tests of one member, not for comparing two."""
+    """The hash of one member's whole storage. It is for tests, and is not comparable between members."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     hash: int = uint32(2)
@@ -118,14 +118,14 @@ class HashResponse:
 
 @dataclass(slots=True)
 class HashKVRequest:
-    """Ask for a hash of the keys and their history up to ``revision`` (0: now)."""
+    """Get a hash of the keys and their history up to ``revision``, or up to the current one if that is 0."""
 
     revision: int = int64(1)
 
 
 @dataclass(slots=True)
 class HashKVResponse:
-    """The hash: equal on all members at an equal revision and compact revision."""
+    """The hash, which is the same on all members for the same revision and compact revision."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     hash: int = uint32(2)
@@ -134,21 +134,21 @@ class HashKVResponse:
 
 @dataclass(slots=True)
 class MoveLeaderRequest:
-    """Ask the leader to hand leadership to ``targetID``."""
+    """Transfer leadership to the member ``targetID``. Must be sent to the leader."""
 
     targetID: int = uint64(1)
 
 
 @dataclass(slots=True)
 class MoveLeaderResponse:
-    """Done; as in etcd the header is never filled."""
+    """Confirms the transfer. As in etcd, the header is never set."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
 
 
 @dataclass(slots=True)
 class DowngradeRequest:
-    """Check, begin or give up a downgrade of the cluster to ``version``."""
+    """Validate, start or cancel a downgrade of the cluster to ``version``."""
 
     action: int = enum(1, DowngradeAction)
     version: str = string(2)

@@ -1,9 +1,8 @@
-"""Messages as positional lists: the form that goes through msgpack into the log.
+"""Conversion between messages and positional lists, which msgpack encodes into the Raft log.
 
-A message becomes the list of its fields' values in the order of their numbers; trailing fields that
-hold their zero value are left out, so fields may be added behind the last one without a new version.
-A sub-message is such a list in turn, or None where it is absent; bytes, strings, integers and booleans
-stand for themselves.
+A message becomes the list of its field values, ordered by field number. Trailing zero values are omitted, so
+new fields can be appended without a new format version. A sub-message is a nested list, or None if it is
+absent. Bytes, strings, integers and booleans are stored unchanged.
 """
 
 from collections.abc import Callable, Sequence
@@ -33,9 +32,9 @@ def pack(message: Any) -> list[Any]:
 
 
 def unpack(cls: type[M], values: Sequence[Any]) -> M:
-    """Return the message of class ``cls`` whose positional form is ``values`` (list or tuple).
+    """Build a ``cls`` from its positional form, a list or tuple.
 
-    Raises ValueError when ``values`` is not the positional form of such a message.
+    Raises ValueError if ``values`` does not fit.
     """
     unpacked: M = unpacker_of(cls)(values)  # type: ignore[arg-type]  # mypy: a class is hashable
     return unpacked
@@ -43,7 +42,7 @@ def unpack(cls: type[M], values: Sequence[Any]) -> M:
 
 @cache
 def packer_of(cls: type) -> Packer:
-    """Make the packing function of a message class."""
+    """Generate the packing function for a message class."""
     known: dict[str, Any] = {}
     values: list[str] = []
     lines = ["return []"]
@@ -51,7 +50,7 @@ def packer_of(cls: type) -> Packer:
         value = field = f"message.{spec.name}"
         if spec.kind is Kind.MESSAGE:
             link(known, f"pack{place}", packer_of, spec.of)
-            # a sub-message that is there is true, even with all its fields zero
+            # a sub-message is truthy even if all its fields are zero
             value = f"[*map(pack{place}, {field})]" if spec.repeated else f"{field} and pack{place}({field})"
         values.append(value)
         lines.insert(0, f"if {field}: return [{', '.join(values)}]")
@@ -61,7 +60,7 @@ def packer_of(cls: type) -> Packer:
 
 @cache
 def unpacker_of(cls: type[M]) -> Callable[[Sequence[Any]], M]:
-    """Make the unpacking function of a message class."""
+    """Generate the unpacking function for a message class."""
     specs = fields_of(cls)
     known: dict[str, Any] = {"cls": cls, "refuse": partial(_refuse, cls), "unpack_list": _unpack_list}
     known["absent"] = tuple(map(_absent, specs))
@@ -91,14 +90,14 @@ def _absent(spec: FieldSpec) -> Any:
 
 def _unpack_list(spec: FieldSpec, value: Any) -> list[Any]:
     if type(value) not in (list, tuple):
-        raise ValueError(f"{spec.name} is no list: {value!r:.80}")
+        raise ValueError(f"{spec.name} is not a list: {value!r:.80}")
     if spec.of is not None and spec.kind is Kind.MESSAGE:
         return [*map(unpacker_of(spec.of), value)]
     if any(type(item) is not SCALAR_TYPE[spec.kind] for item in value):
-        raise ValueError(f"{spec.name} has what is no {spec.kind.value}: {value!r:.80}")
+        raise ValueError(f"{spec.name} has an element that is not of type {spec.kind.value}: {value!r:.80}")
     return list(value)
 
 
 def _refuse(cls: type, values: Any, spec: FieldSpec | None = None) -> NoReturn:
-    wrong = "" if spec is None else f", {spec.name} is no {spec.kind.value}"
+    wrong = "" if spec is None else f", {spec.name} is not of type {spec.kind.value}"
     raise ValueError(f"not the fields of a {cls.__name__}{wrong}: {values!r:.80}")

@@ -1,8 +1,8 @@
-"""Messages to protobuf and back, the wire format of gRPC: codecs compiled from the declarations.
+"""The protobuf codec for gRPC, generated from the message declarations.
 
-proto3's rules: what is zero is left out, repeated numbers are packed and may also come one by one, of two
-members of a oneof the last one counts, unknown fields are passed over. Texts of errors are those of Go's
-generated code in etcd 3.5. Nesting and the number of messages are limited, where etcd has no limit.
+It follows proto3: zero values are omitted, repeated numbers are written packed and accepted either way, the
+last member of a oneof wins, and unknown fields are skipped. Error texts are those of etcd 3.5's generated Go
+code. Unlike in etcd, nesting and the number of fields are limited.
 """
 
 from collections.abc import Callable, Generator, Iterator
@@ -19,16 +19,16 @@ Encode = Callable[[Any], bytes]
 
 MAX_NESTING = 100
 MAX_PARTS = 20_000
-"""Fields and elements within one message: to read more of them would hold the event loop too long."""
+"""Fields and list elements per message. More would block the event loop, and raise TooManyOps."""
 
 STEP_ITEMS = 2000
-"""Elements of a list that are measured before others run: a millisecond."""
+"""List elements measured before yielding to the event loop: about 1 ms."""
 
 STEP_MESSAGES = 200
-"""The same for sub-messages that have some of their own, wherever they stand."""
+"""Sub-messages with nested content, at any depth, measured before yielding to the event loop."""
 
 PIECE_BYTES = 16 * 1024
-"""A piece of a long message has about so many bytes."""
+"""Approximate size of each piece that ``encode_pieces`` yields."""
 
 VARINT, FIXED64, LENGTH, START_GROUP, END_GROUP, FIXED32 = range(6)
 """The wire types."""
@@ -39,14 +39,14 @@ _SIGN = 1 << 63
 
 
 _known_fields = cache(fields_of)
-"""To look them up anew took most of the time of a message with thousands of others in it."""
+"""Cached, because this lookup dominated the time for a message with thousands of sub-messages."""
 
 
-# ---------------------------------------------------------------- to protobuf
+# ---------------------------------------------------------------- encoding
 
 
 def encode(message: Any) -> bytes:
-    """Return a message in protobuf."""
+    """Return the protobuf encoding of a message."""
     return encoder_of(message.__class__)(message)
 
 
@@ -61,7 +61,7 @@ def varint(number: int) -> bytes:
 
 @lru_cache(maxsize=1024)
 def _long_varint(number: int) -> bytes:
-    """Ids of members and of the cluster are long, and the same in every reply."""
+    """Encode a long varint. Cached, because every response repeats the same member and cluster ids."""
     groups = bytearray()
     while number > 127:
         groups.append(number & 127 | 128)
@@ -72,7 +72,7 @@ def _long_varint(number: int) -> bytes:
 
 @cache
 def encoder_of(cls: type) -> Encode:
-    """Make the encoding function of a message class."""
+    """Generate the encoder for a message class."""
     known: dict[str, Any] = {"varint": varint, "encoder_of": encoder_of}
     lines = ["parts = []"]
     for place, spec in enumerate(fields_of(cls)):
@@ -92,7 +92,7 @@ def _tag_of(spec: FieldSpec) -> bytes:
 
 
 def _written(spec: FieldSpec, place: int) -> Iterator[str]:
-    """Yield what adds a field that is not zero to ``parts``."""
+    """Yield the source lines that append a non-zero field to ``parts``."""
     content = {Kind.BYTES: "%s", Kind.STRING: "%s.encode('utf-8', 'replace')"}
     if spec.kind in (*content, Kind.MESSAGE):
         text = content.get(spec.kind, f"encoder_of(of{place})(%s)")
@@ -111,9 +111,9 @@ def _written(spec: FieldSpec, place: int) -> Iterator[str]:
 
 
 def size_in_steps(message: Any, sizes: dict[int, int]) -> Generator[None, None, int]:
-    """Return the size of a message of any length. Between two steps others can run.
+    """Compute the encoded size of a large message, yielding regularly so that other tasks can run.
 
-    ``sizes`` gets those of its sub-messages that have lists, by their ``id``, for ``pieces_of``.
+    The sizes of sub-messages that are not flat are stored in ``sizes`` by ``id()``, for ``encode_pieces``.
     """
     total = 0
     for spec in _known_fields(message.__class__):
@@ -139,10 +139,10 @@ def size_in_steps(message: Any, sizes: dict[int, int]) -> Generator[None, None, 
 
 
 def pieces_of(message: Any, sizes: dict[int, int]) -> Iterator[bytes]:
-    """Encode a message piece by piece, each when it is asked for: who reads slowly costs no second copy.
+    """Encode a message lazily in pieces, so that a slow reader does not cost a second copy in memory.
 
-    ``sizes`` is what ``size_in_steps`` has noted. The message is used up: its lists of sub-messages are empty
-    at the end, because to free a million pairs at once takes 30 ms.
+    ``sizes`` comes from ``size_in_steps``. This consumes the message: its lists of sub-messages are emptied
+    along the way, because freeing a million pairs in one step takes 30 ms.
     """
     parts: list[bytes] = []
     size = 0
@@ -185,15 +185,15 @@ def _with_only(message: Any, spec: FieldSpec, value: Any) -> Any:
 
 @cache
 def is_flat(cls: type) -> bool:
-    """Whether messages of a class have no list and no sub-message, and so are encoded at once."""
+    """Return whether a class has no lists or sub-messages, so that it can be encoded in one piece."""
     return all(spec.kind is not Kind.MESSAGE and not spec.repeated for spec in fields_of(cls))
 
 
-# ---------------------------------------------------------------- from protobuf
+# ---------------------------------------------------------------- decoding
 
 
 class _Bounds:
-    """What is left of the limits of one message while it is decoded."""
+    """The nesting depth and number of fields still allowed while one message is decoded."""
 
     __slots__ = ("nesting", "parts")
 
@@ -230,7 +230,7 @@ def _decode_into(message: Any, data: bytes, position: int, end: int, bounds: _Bo
 
 
 def _read_varint(data: bytes, position: int, end: int) -> tuple[int, int]:
-    """Return a number below 2^64 and the position behind it."""
+    """Return a varint, truncated to 64 bits, and the position after it."""
     number = shift = 0
     while position < end:
         byte = data[position]
@@ -245,7 +245,7 @@ def _read_varint(data: bytes, position: int, end: int) -> tuple[int, int]:
 
 
 def _read_length(data: bytes, position: int, end: int) -> tuple[int, int]:
-    """Return where a content that begins with its length begins and ends."""
+    """Read a length prefix, and return the start and end of the content that follows it."""
     if position < end and data[position] < 128:
         start = position + 1
         stop = start + data[position]
@@ -261,7 +261,7 @@ def _read_length(data: bytes, position: int, end: int) -> tuple[int, int]:
 
 @cache
 def _readers_of(cls: type) -> dict[int, Read]:
-    """Return what reads each field, by its tag."""
+    """Return the reader for each field of a class, keyed by tag."""
     readers: dict[int, Read] = {}
     specs = fields_of(cls)
     for spec in specs:
@@ -337,7 +337,7 @@ def _message_reader(spec: FieldSpec, others: list[tuple[str, Any]]) -> Read:
         bounds.nesting -= 1
         if not bounds.nesting:
             raise InvalidRequest("proto: exceeded max depth")
-        # a field that comes twice is merged, but for a member of a oneof: so does Go's code
+        # as in Go, a repeated occurrence is merged into the earlier one, except in a oneof
         before = None if spec.repeated or spec.oneof else getattr(message, name)
         value = cls() if before is None else before
         _decode_into(value, data, start, stop, bounds)
@@ -379,7 +379,7 @@ def _numbers_of(cls: type) -> dict[int, str]:
 
 
 def _check_unknown(cls: type, tag: int) -> None:
-    """Raise InvalidRequest for a tag that is none, and for a known field of another wire type."""
+    """Raise InvalidRequest for an illegal tag, or for a known field with the wrong wire type."""
     number, wire_type = tag >> 3, tag & 7
     if wire_type == END_GROUP:
         raise InvalidRequest(f"proto: {cls.__name__}: wiretype end group for non-group")
@@ -391,7 +391,7 @@ def _check_unknown(cls: type, tag: int) -> None:
 
 
 def _pass_over(wire_type: int, data: bytes, position: int, end: int, bounds: _Bounds) -> int:
-    """Return the position behind an unknown field, which may be a group of others."""
+    """Skip an unknown field, which may be a group of fields, and return the position after it."""
     depth = 0
     while True:
         position = _skip(wire_type, data, position, end)

@@ -1,8 +1,7 @@
-"""How many bytes a message takes in protobuf, the measure of etcd's size limits.
+"""The protobuf size of a message, computed without encoding it. etcd's size limits use this measure.
 
-Only the size: nothing is encoded. proto3's rules hold: a scalar that is zero takes no room, a
-sub-message that is there takes its tag and length even when it is empty, an enum or a number is a
-varint (a negative one takes ten bytes), a repeated number is packed.
+As in proto3, a zero scalar takes no space, and a sub-message that is set takes its tag and length even if it
+is empty. Enums and integers are varints, of ten bytes if negative. Repeated numbers are packed.
 """
 
 from collections.abc import Callable, Iterator
@@ -30,7 +29,7 @@ def varint_size(number: int) -> int:
 
 @cache
 def sizer_of(cls: type) -> Size:
-    """Make the size function of a message class."""
+    """Generate the size function for a message class."""
     known: dict[str, Any] = {"varint_size": varint_size}
     lines = ["total = 0"]
     for place, spec in enumerate(fields_of(cls)):
@@ -42,11 +41,11 @@ def sizer_of(cls: type) -> Size:
 
 
 def _added(spec: FieldSpec, nested: str) -> Iterator[str]:
-    """Yield what adds the size of a field that is not zero; ``nested`` is the size of a sub-message."""
+    """Yield the source lines that add a non-zero field's size. ``nested`` computes a sub-message's size."""
     tag = varint_size(spec.number << 3)
     if spec.kind in (Kind.BYTES, Kind.STRING, Kind.MESSAGE):
         content = {Kind.BYTES: "len(%s)", Kind.STRING: "len(%s.encode())"}.get(spec.kind, nested)
-        # most lengths take one byte: that is told without a call
+        # most lengths fit into one byte, so that case is inlined
         one = f"total += {tag + 1} + size if size < 128 else {tag} + varint_size(size) + size"
         if spec.repeated:
             yield "    for item in value:"

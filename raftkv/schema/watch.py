@@ -1,4 +1,4 @@
-"""etcd's Watch messages, names and numbers as in its 3.5 wire format (mvccpb, etcdserverpb)."""
+"""etcd's Watch messages, with the field names and numbers of etcd 3.5 (mvccpb, etcdserverpb)."""
 
 from dataclasses import dataclass
 from enum import IntEnum
@@ -15,7 +15,7 @@ class EventType(IntEnum):
 
 
 class FilterType(IntEnum):
-    """WatchCreateRequest.FilterType: what is left out."""
+    """Event types that a watch can filter out (WatchCreateRequest.FilterType)."""
 
     NOPUT = 0
     NODELETE = 1
@@ -23,7 +23,7 @@ class FilterType(IntEnum):
 
 @dataclass(slots=True)
 class Event:
-    """mvccpb.Event: one change of one key; of a deletion ``kv`` has only key and mod_revision."""
+    """A change to one key (mvccpb.Event). For a deletion, ``kv`` has only the key and ``mod_revision``."""
 
     type: int = enum(1, EventType)
     kv: KeyValue | None = message(2, KeyValue)
@@ -32,7 +32,7 @@ class Event:
 
 @dataclass(slots=True)
 class WatchCreateRequest:
-    """Watch a range from ``start_revision`` on (0: from now on)."""
+    """Watch a key range from ``start_revision``, or from now if that is 0."""
 
     key: bytes = bytes_(1)
     range_end: bytes = bytes_(2)
@@ -46,19 +46,19 @@ class WatchCreateRequest:
 
 @dataclass(slots=True)
 class WatchCancelRequest:
-    """End one watch of the stream."""
+    """Cancel one watch of the stream."""
 
     watch_id: int = int64(1)
 
 
 @dataclass(slots=True)
 class WatchProgressRequest:
-    """Ask how far all watches of the stream are."""
+    """Request the revision that all watches of the stream have reached."""
 
 
 @dataclass(slots=True)
 class WatchRequest:
-    """One request of a watch stream: exactly one member is set."""
+    """One request on a watch stream. Exactly one field is set."""
 
     create_request: WatchCreateRequest | None = message(1, WatchCreateRequest, oneof="request_union")
     cancel_request: WatchCancelRequest | None = message(2, WatchCancelRequest, oneof="request_union")
@@ -67,7 +67,7 @@ class WatchRequest:
 
 @dataclass(slots=True)
 class WatchResponse:
-    """One reply of a watch stream, about the watch ``watch_id`` (-1: about all, or none)."""
+    """One response on a watch stream. ``watch_id`` is -1 if it concerns all watches or none."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
     watch_id: int = int64(2)

@@ -1,6 +1,7 @@
-"""TLS, for whoever serves or calls: members, clients, the command line.
+"""TLS support shared by members, clients and the command line.
 
-``contexts`` makes what a connection needs from files in PEM, and says which file is of no use; ``renewed``
-notices that they were renewed; ``names`` reads certificates; ``accepting`` lets a port begin with TLS.
-``making`` makes certificates, and alone needs a package for that.
+- ``config`` and ``suites``: a member's TLS flags. ``trust``: a client's.
+- ``contexts``: SSL contexts from PEM files. ``reload`` rebuilds them when the files change.
+- ``acceptor``: server-side handshakes within a connection limit.
+- ``x509``: reading certificates. ``generate``: creating them, the only part that needs ``cryptography``.
 """

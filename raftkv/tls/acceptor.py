@@ -1,7 +1,8 @@
-"""How connections are accepted, where asyncio's server falls short: until the end, and before TLS.
+"""Workarounds for two gaps in asyncio's server: limiting TLS handshakes, and closing without leaks.
 
-Given a context, it tells of a connection only when that has shaken hands: who never does would not be
-counted, and could take all files of this member. So each is taken as it comes, counted, and begun anew.
+Given an SSL context, asyncio reports a connection only after its handshake. Clients that never finish one
+would go uncounted, and could use up the member's file descriptors. Each connection is therefore accepted as
+plain TCP, counted, and then restarted with TLS.
 """
 
 import asyncio
@@ -14,16 +15,16 @@ from typing import Final, Generic, TypeVar, cast
 HANDSHAKE_SECONDS: Final = 10.0
 
 FEW: Final = 16
-"""So many that shake hands are not why there is no room, and may end it."""
+"""With at most this many handshakes pending, none is evicted: they are not why the listener is full."""
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 
 async def accept_no_more(servers: Sequence[asyncio.Server]) -> None:
-    """Close ``servers``, and return when all that they had accepted has come to its protocol.
+    """Close ``servers``, and wait until every accepted connection has reached its protocol.
 
-    A server of asyncio's that is closed in the turn of the loop in which it accepts forgets that connection,
-    and its socket stays open. One of uvloop's accepts until it is closed, whatever is done to its sockets.
+    An asyncio server that is closed in the loop iteration in which it accepts a connection leaks that socket.
+    A uvloop server keeps accepting until it is closed, whatever is done to its sockets.
     """
     loop = asyncio.get_running_loop()
     for one in (one for server in servers for one in server.sockets):
@@ -35,18 +36,18 @@ async def accept_no_more(servers: Sequence[asyncio.Server]) -> None:
 
 
 async def _let_protocols_begin() -> None:
-    await asyncio.sleep(0)  # makes the transports
-    await asyncio.sleep(0)  # tells the protocols
+    await asyncio.sleep(0)  # creates the transports
+    await asyncio.sleep(0)  # calls connection_made
 
 
 class Handshakes(Generic[P]):
-    """Makes the protocols for ``create_server``, and lets what they take go on as yours.
+    """Protocol factory for ``create_server`` that runs the TLS handshake and then hands over to a protocol.
 
-    ``begin`` returns who takes a connection once it is safe, or None if there are too many; ``failed`` is
-    told of one that never was, maybe twice. ``context`` is asked for each time.
+    ``begin`` returns the protocol for a new connection, or None if there are too many. ``failed`` is called,
+    possibly twice, with a protocol whose handshake did not complete. ``context`` is called per connection.
 
-    When there are too many, who has taken longest makes room: strangers who never shake hands would keep all
-    others out, and members from each other.
+    When the listener is full, the oldest pending handshake is evicted. Otherwise clients that never finish a
+    handshake could lock out all others, including the member's peers.
     """
 
     def __init__(
@@ -61,30 +62,30 @@ class Handshakes(Generic[P]):
         self._failed = failed
         self._seconds = seconds
         self._tasks: set[asyncio.Task[None]] = set()
-        self._under_way: dict[asyncio.Task[None], P] = {}  # oldest first; none that had to make room
+        self._under_way: dict[asyncio.Task[None], P] = {}  # oldest first, without evicted ones
         self._is_over = False
 
     def __call__(self) -> asyncio.Protocol:
-        """Return what takes one connection."""
+        """Return the protocol for one new connection."""
         return _BeforeTls(self._accept)
 
     async def end(self) -> None:
-        """End those that are going on, and return when their connections are closed."""
-        self._is_over = True  # some may have been accepted that are not here yet
+        """Cancel all pending handshakes, and wait until their connections are closed."""
+        self._is_over = True  # connections that are already accepted may still arrive
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        await asyncio.sleep(0)  # a transport closes its socket in the next turn of the loop
+        await asyncio.sleep(0)  # a transport closes its socket in the next loop iteration
 
     def _accept(self, file: int) -> None:
-        """Begin TLS on the socket of a connection, of which the caller keeps and closes its own handle."""
+        """Start TLS on a duplicate of the socket ``fd``. The caller closes the original."""
         if self._is_over:
             return
         try:
             client = socket(fileno=os.dup(file))
         except OSError:
-            return  # there is no file left for it
+            return  # out of file descriptors
         protocol = self._begin() or self._begin_instead()
         if protocol is None:
             client.close()
@@ -95,7 +96,7 @@ class Handshakes(Generic[P]):
             task.add_done_callback(self._done)
 
     def _begin_instead(self) -> P | None:
-        """Let the oldest handshake make room for a connection, unless there are few."""
+        """Evict the oldest handshake to admit a new connection, unless only a few are pending."""
         if len(self._under_way) <= FEW:
             return None
         oldest = next(iter(self._under_way))
@@ -114,7 +115,7 @@ class Handshakes(Generic[P]):
                 lambda: protocol, client, ssl=self._context(), ssl_handshake_timeout=self._seconds
             )
             is_safe = True
-        except OSError:  # ssl's errors too: no TLS, none that both know, too late, or gone
+        except OSError:  # includes SSL errors: not TLS, no common version, timeout or disconnect
             pass
         finally:
             if not is_safe:
@@ -122,12 +123,12 @@ class Handshakes(Generic[P]):
 
 
 class _BeforeTls(asyncio.Protocol):
-    """A connection that is to begin with TLS."""
+    """A plain TCP connection that is about to be restarted with TLS."""
 
     def __init__(self, accept: Callable[[int], None]) -> None:
         self._accept = accept
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Pass the socket on."""
+        """Hand the socket to the acceptor, and drop this transport."""
         self._accept(transport.get_extra_info("socket").fileno())
         cast("asyncio.Transport", transport).abort()

@@ -1,7 +1,7 @@
-"""What a connection with TLS needs, made from files in PEM; each error says which file, and what to do.
+"""SSL contexts built from PEM files, with errors that name the file and suggest a fix.
 
-TLS 1.2 is the oldest that is spoken. Trusted is what the given authorities signed, and without any what the
-system trusts; an authority need not be a root, as for etcd.
+The minimum version is TLS 1.2. A context trusts the given CAs, or the system's if there are none. As in etcd,
+a trusted CA need not be a root.
 """
 
 import re
@@ -15,22 +15,22 @@ from raftkv.errors import ConfigError
 from raftkv.tls.x509 import Certificate, common_name, good_until, is_for
 
 PROTOCOLS: Final = ("h2", "http/1.1")
-"""What a client can choose from (ALPN, RFC 7301); what it then speaks is told by its first bytes."""
+"""Protocols offered by ALPN (RFC 7301). The listener detects the actual one from the first bytes."""
 
 _USE_HTTPS: Final = b"Client sent an HTTP request to an HTTPS server; use https://\n"
 PLAIN_HTTP: Final = b"HTTP/1.0 400 Bad Request\r\nContent-Length: %d\r\n\r\n%s" % (
     len(_USE_HTTPS),
     _USE_HTTPS,
 )
-"""The answer to who forgot the s."""
+"""The response to a client that uses http:// on a TLS port."""
 
-ADVICE: Final = "raftkv certs makes certificates"
+ADVICE: Final = "'raftkv certs' generates certificates"
 
 
 class Files(NamedTuple):
-    """Paths of one side's certificate, its key, the authorities trusted, and what these revoked; "" for none.
+    """Paths of a certificate, its key, the trusted CAs and their revocation list; empty if not given.
 
-    ``flags`` are the names under which they were given.
+    ``flags`` holds the corresponding flag names, for error messages.
     """
 
     certificate: str = ""
@@ -40,23 +40,23 @@ class Files(NamedTuple):
     flags: tuple[str, str, str, str] = ("--cert-file", "--key-file", "--trusted-ca-file", "--client-crl-file")
 
     def paths(self) -> list[str]:
-        """Return those that are given."""
+        """Return the paths that are set."""
         return [path for path in self[:4] if path]
 
 
 class Allowed(NamedTuple):
-    """Who may be at the other end, of those with a certificate: without ``names`` and ``hosts`` all."""
+    """Common names and host names allowed in the peer's certificate. If both are empty, any is allowed."""
 
     names: Sequence[str] = ()
     hosts: Sequence[str] = ()
 
     def refusal(self, certificate: Certificate) -> str:
-        """Return why a certificate is not welcome, "" when it is."""
+        """Return the reason why ``certificate`` is not allowed, or the empty string."""
         name = common_name(certificate)
         if self.names and name not in self.names:
-            return f"the certificate is for {name!r}, which is not allowed"
+            return f"the certificate's common name {name!r} is not allowed"
         if self.hosts and not any(is_for(certificate, host) for host in self.hosts):
-            return f"the certificate of {name!r} is for no host that is allowed"
+            return f"the certificate of {name!r} matches no allowed host name"
         return ""
 
 
@@ -64,15 +64,15 @@ EVERYBODY: Final = Allowed()
 
 
 _NOISE: Final = re.compile(r"^\[.*?\] | \(_ssl\.c:\d+\)$")
-"""What Python's errors say besides."""
+"""The prefix and suffix that Python adds to OpenSSL's error texts."""
 
 
 class _Handshake(ssl.SSLObject):
-    """A handshake that looks at the other side's names before anything is said, and tells why it fails.
+    """An SSL object that checks the peer's names before any data is exchanged, and reports failures.
 
-    asyncio drops a connection at once when this raises, and what OpenSSL has to tell the client with it. So
-    where there is such an alert it looks first as if more were to come: then it is sent. The client ends the
-    connection, or the time does.
+    When the handshake raises, asyncio aborts the connection and discards the alert that OpenSSL has queued
+    for the client. If there is such an alert, this class first pretends to need more data, which makes
+    asyncio send it. The client or the handshake timeout then closes the connection.
     """
 
     outgoing: ssl.MemoryBIO
@@ -90,30 +90,30 @@ class _Handshake(ssl.SSLObject):
             raise
         except ssl.SSLError as error:
             context.tell(_NOISE.sub("", error.strerror or str(error)))
-            if getattr(error, "reason", "") == "HTTP_REQUEST":  # as Go's server has it
+            if getattr(error, "reason", "") == "HTTP_REQUEST":  # respond as Go's server does
                 self.outgoing.write(PLAIN_HTTP)
             if not (self.server_side and self.outgoing.pending):
                 raise
             self._failure = error
-            raise ssl.SSLWantReadError(ssl.SSL_ERROR_WANT_READ, "the client is told") from None
+            raise ssl.SSLWantReadError(ssl.SSL_ERROR_WANT_READ, "sending the alert to the client") from None
         if refusal := context.allowed.refusal(self.getpeercert() or {}):
             context.tell(refusal)
             raise ssl.SSLCertVerificationError(1, refusal)
 
 
 def _nobody(reason: str) -> None:
-    """Take why a handshake failed, and do nothing with it."""
+    """Ignore a handshake failure."""
 
 
 class Context(ssl.SSLContext):
-    """A context of this module: with who may be at the other end, and who is told why others may not."""
+    """An SSL context with an allowlist of peers, and a callback that receives the reason for each failure."""
 
     sslobject_class = _Handshake
     allowed = EVERYBODY
     tell: Callable[[str], None] = staticmethod(_nobody)
 
     def __repr__(self) -> str:
-        """Return what aiohttp puts into the texts of its errors."""
+        """Return "True", since aiohttp includes this in its error messages."""
         return "True"
 
     def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *more: Any, **options: Any) -> Any:
@@ -125,15 +125,15 @@ class Context(ssl.SSLContext):
 
 
 def server_context(files: Files, allowed: Allowed = EVERYBODY, *, asks: bool = False) -> Context:
-    """Return what a port needs. Raises ConfigError.
+    """Return the context for a listener. Raises ConfigError.
 
-    Clients have to show a certificate if ``asks``, and also where ``files`` have authorities, as in etcd.
+    Clients must present a certificate if ``client_cert_auth`` is set or, as in etcd, if ``files`` names a CA.
     """
     context = _context(ssl.PROTOCOL_TLS_SERVER, files)
     context.set_alpn_protocols(PROTOCOLS)
     if asks or files.authorities:
         context.verify_mode = ssl.CERT_REQUIRED
-        context.num_tickets = 0  # who comes again is looked at again
+        context.num_tickets = 0  # no session resumption: every connection's certificate is verified
         context.options |= ssl.OP_NO_TICKET  # the same for TLS 1.2
         context.allowed = allowed
         _trust(context, files, ssl.Purpose.CLIENT_AUTH)
@@ -141,7 +141,7 @@ def server_context(files: Files, allowed: Allowed = EVERYBODY, *, asks: bool = F
 
 
 def client_context(files: Files, allowed: Allowed = EVERYBODY, *, trusts_all: bool = False) -> Context:
-    """Return what is needed to call a port. Raises ConfigError. ``trusts_all``: whoever answers will do."""
+    """Return the context for outgoing connections. ``trusts_all`` skips verification. Raises ConfigError."""
     context = _context(ssl.PROTOCOL_TLS_CLIENT, files)
     context.hostname_checks_common_name = False
     if trusts_all:
@@ -164,7 +164,7 @@ def _context(protocol: Any, files: Files) -> Context:
 def _load(context: Context, files: Files) -> None:
     certificate, key, *_ = files.flags
     if not (files.certificate and files.key):
-        raise ConfigError(f"{certificate} and {key}: give both, or none")
+        raise ConfigError(f"{certificate} and {key} must be given together")
     _check(certificate, files.certificate, "CERTIFICATE-----", "certificate")
     _check(key, files.key, "PRIVATE KEY-----", "private key")
     both = f"{certificate} {files.certificate}, {key} {files.key}"
@@ -172,7 +172,7 @@ def _load(context: Context, files: Files) -> None:
         context.load_cert_chain(files.certificate, files.key, password=_no_password)
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
-            raise ConfigError(f"{both}: this key belongs to another certificate") from error
+            raise ConfigError(f"{both}: the key does not match the certificate") from error
         raise ConfigError(f"{both}: {error.reason or error}") from error
     except (OSError, ValueError) as error:
         raise ConfigError(f"{both}: {error}") from error
@@ -188,7 +188,9 @@ def _trust(context: Context, files: Files, purpose: ssl.Purpose) -> None:
         context.load_default_certs(purpose)
     if files.revoked:
         if "CERTIFICATE-----" in _check(revoked, files.revoked, "X509 CRL-----", "revocation list"):
-            raise ConfigError(f"{revoked} {files.revoked}: a certificate is in it too, and would be trusted")
+            raise ConfigError(
+                f"{revoked} {files.revoked}: the file also contains a certificate, which would become trusted"
+            )
         _read(context, revoked, files.revoked)
         context.verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF
 
@@ -201,33 +203,33 @@ def _read(context: Context, flag: str, path: str) -> None:
 
 
 def _check(flag: str, path: str, mark: str, what: str) -> str:
-    """Return a file's text. Say in words what OpenSSL says in codes, or without the file's name."""
+    """Return a PEM file's text. Raises ConfigError naming the file, where OpenSSL would give only a code."""
     try:
         text = Path(path).read_text("ascii", "replace")
     except OSError as error:
         raise ConfigError(f"{flag} {path}: {error.strerror}; {ADVICE}") from error
     if mark not in text:
-        raise ConfigError(f"{flag} {path}: there is no {what} in PEM in it; {ADVICE}")
+        raise ConfigError(f"{flag} {path}: the file contains no PEM {what}; {ADVICE}")
     return text
 
 
 def _no_password() -> str:
-    raise ValueError("the key needs a password: give one without")
+    raise ValueError("the key is protected by a password; use an unencrypted key")
 
 
 def expiry(path: str, now: datetime) -> str:
-    """Return what is wrong with a certificate or revocation list that is over, "" for one that is good."""
+    """Return a message if the certificate or revocation list has expired, else the empty string."""
     try:
         text = Path(path).read_text("ascii", "replace")
         end = good_until(text)
     except (OSError, ValueError, IndexError):
-        return ""  # not for this to say
+        return ""  # unreadable files are reported when they are loaded
     if now < end:
         return ""
     what = "revocation list" if "X509 CRL-----" in text else "certificate"
-    return f"{path}: this {what} ended on {end:%Y-%m-%d %H:%M} UTC; renew it"
+    return f"{path}: this {what} expired on {end:%Y-%m-%d %H:%M} UTC; renew it"
 
 
 def utc_now() -> datetime:
-    """Return the time by which certificates are looked at: OpenSSL has no other either."""
+    """Return the real time. Certificates never use an injected clock, since OpenSSL cannot."""
     return datetime.now(UTC)

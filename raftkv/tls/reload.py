@@ -1,4 +1,4 @@
-"""Certificates that are renewed while a member runs: a file that changed is read again."""
+"""Reloading of certificates that are renewed while a member runs."""
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -13,14 +13,14 @@ T = TypeVar("T")
 
 
 class Renewed(Generic[T]):
-    """What was made from files (a context, or some), made anew when one of them has changed since.
+    """A callable that returns SSL contexts built from files, and rebuilds them when a file changes.
 
-    It is asked for at each handshake, as etcd reads its files then; looking at them costs some microseconds.
-    Files that are of no use are told of, and the old ones serve on.
+    It is called for every handshake, which is when etcd reads its files; the check costs a few microseconds.
+    If the new files are unusable, it emits an event and keeps the previous contexts.
     """
 
     def __init__(self, make: Callable[[], T], paths: Sequence[str], emit: Emit) -> None:
-        """``make`` reads the files at ``paths``. Raises ConfigError."""
+        """``make`` builds the contexts from the files at ``paths``. Raises ConfigError."""
         self._make = make
         self._paths = paths
         self._emit = emit
@@ -29,14 +29,14 @@ class Renewed(Generic[T]):
         self._warn()
 
     def __call__(self) -> T:
-        """Return it as the files are now."""
+        """Return the contexts for the current files."""
         stamps = self._look()
         if stamps != self._stamps:
-            self._stamps = stamps  # before they are read: what changes meanwhile is seen next time
+            self._stamps = stamps  # before reading, so that a concurrent change is noticed next time
             try:
                 self._made = self._make()
             except ConfigError as error:
-                self._emit(CertificateRefused(f"{error}; the old one serves on"))
+                self._emit(CertificateRefused(f"{error}; the previous certificate remains in use"))
             else:
                 self._emit(CertificatesRead(", ".join(self._paths)))
                 self._warn()
@@ -46,7 +46,10 @@ class Renewed(Generic[T]):
         return [_stamp(path) for path in self._paths]
 
     def _warn(self) -> None:
-        """Tell of what is over. It keeps no member from starting: the next is read at once."""
+        """Report expired files.
+
+        They do not prevent startup, since a renewed file takes effect immediately.
+        """
         for path in self._paths:
             if problem := expiry(path, utc_now()):
                 self._emit(CertificateRefused(problem))

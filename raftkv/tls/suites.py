@@ -1,7 +1,6 @@
-"""What is spoken with TLS 1.2, by the names that Go has for it, and so etcd (``--cipher-suites``).
+"""TLS 1.2 cipher suites for ``--cipher-suites``, under the names that Go and etcd use.
 
-Those of TLS 1.3 are all good and nobody can choose among them, in Go neither. Where only such are named,
-TLS 1.2 is not spoken.
+TLS 1.3 suites are all secure and, as in Go, not configurable. Listing only those disables TLS 1.2.
 """
 
 import ssl
@@ -14,7 +13,7 @@ TLS_1_2: Final = {
     "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256": "ECDHE-ECDSA-AES128-GCM-SHA256",
     "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384": "ECDHE-ECDSA-AES256-GCM-SHA384",
     "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256": "ECDHE-ECDSA-CHACHA20-POLY1305",
-    "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305": "ECDHE-ECDSA-CHACHA20-POLY1305",  # as Go once called it
+    "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305": "ECDHE-ECDSA-CHACHA20-POLY1305",  # Go's former name
     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256": "ECDHE-ECDSA-AES128-SHA256",
     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA": "ECDHE-ECDSA-AES128-SHA",
     "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA": "ECDHE-ECDSA-AES256-SHA",
@@ -31,20 +30,22 @@ TLS_1_2: Final = {
     "TLS_RSA_WITH_AES_128_CBC_SHA": "AES128-SHA",
     "TLS_RSA_WITH_AES_256_CBC_SHA": "AES256-SHA",
 }
-"""OpenSSL's names. Go also has some with RC4 and 3DES, which OpenSSL speaks no more."""
+"""OpenSSL's name for each of Go's. Go's RC4 and 3DES suites are missing, because OpenSSL has dropped them."""
 
 TLS_1_3: Final = ("TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256")
 
 
 def check(names: Sequence[str]) -> None:
-    """Refuse a name that is none. Raises ConfigError, which lists those that are."""
+    """Raise ConfigError, listing the valid names, if a name is unknown."""
     for name in names:
         if name not in TLS_1_2 and name not in TLS_1_3:
-            raise ConfigError(f"--cipher-suites {name!r}: use some of {', '.join((*TLS_1_2, *TLS_1_3))}")
+            raise ConfigError(
+                f"--cipher-suites {name!r} is unknown; choose from {', '.join((*TLS_1_2, *TLS_1_3))}"
+            )
 
 
 def choose(context: ssl.SSLContext, names: Sequence[str]) -> None:
-    """Let a context speak these only; without any, what Python takes for good. Raises ConfigError."""
+    """Restrict a context to the named suites; without names, keep Python's defaults. Raises ConfigError."""
     if not names:
         return
     known = [TLS_1_2[name] for name in names if name in TLS_1_2]
@@ -54,4 +55,6 @@ def choose(context: ssl.SSLContext, names: Sequence[str]) -> None:
     try:
         context.set_ciphers(":".join(known))
     except ssl.SSLError as error:
-        raise ConfigError(f"--cipher-suites {','.join(names)}: OpenSSL speaks none of these here") from error
+        raise ConfigError(
+            f"--cipher-suites {','.join(names)}: the installed OpenSSL supports none of these"
+        ) from error

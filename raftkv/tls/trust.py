@@ -1,4 +1,4 @@
-"""What a client shows and trusts. Light, for the command line: the rest is imported for https only."""
+"""A client's TLS options. Imports are deferred, so that the command line loads ``ssl`` only for https."""
 
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -7,22 +7,23 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
 _NOT_LET_IN: Final = re.compile("ALERT.*(CERTIFICATE|CA|ACCESS_DENIED|HANDSHAKE_FAILURE|PROTOCOL_VERSION)")
-"""What only a server says that has not taken anything yet: its word may come after the first request."""
+"""Alerts that mean the server accepted no data, even if they arrive after the first request was sent."""
 
 _WORDS: Final = {
-    "TLSV13_ALERT_CERTIFICATE_REQUIRED": "it wants a certificate: --cert and --key",
-    "TLSV1_ALERT_UNKNOWN_CA": "it does not know who signed the certificate that was shown",
-    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "the certificate that was shown is over",
-    "SSLV3_ALERT_CERTIFICATE_REVOKED": "the certificate that was shown was revoked",
-    "WRONG_VERSION_NUMBER": "it does not speak TLS: use http://",
-    "RECORD_LAYER_FAILURE": "it does not speak TLS: use http://",
+    "TLSV13_ALERT_CERTIFICATE_REQUIRED": "it requires a client certificate: use --cert and --key",
+    "TLSV1_ALERT_UNKNOWN_CA": "it does not trust the CA that signed the client certificate",
+    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "the client certificate has expired",
+    "SSLV3_ALERT_CERTIFICATE_REVOKED": "the client certificate has been revoked",
+    "WRONG_VERSION_NUMBER": "it does not use TLS: use http://",
+    "RECORD_LAYER_FAILURE": "it does not use TLS: use http://",
 }
 
 
 class Tls(NamedTuple):
-    """Paths of files in PEM: the authorities trusted ("": the system's), and a certificate with its key.
+    """Paths of PEM files: the trusted CAs (the system's if empty), and a client certificate with its key.
 
-    ``trusts_all``: whoever answers will do, which only helps against those who just listen.
+    ``trusts_all`` skips verification of the server, which leaves protection only against passive
+    eavesdroppers.
     """
 
     cacert: str = ""
@@ -31,7 +32,7 @@ class Tls(NamedTuple):
     trusts_all: bool = False
 
     def context(self) -> "SSLContext":
-        """Return what a connection needs. Raises ConfigError, which names the file."""
+        """Return the SSL context for these options. Raises ConfigError, which names the file."""
         from raftkv.errors import ConfigError
         from raftkv.tls.contexts import Files, client_context, expiry, utc_now
 
@@ -44,10 +45,10 @@ class Tls(NamedTuple):
 
 
 def not_let_in(error: BaseException | None) -> str:
-    """Return why there is no TLS with a member, "" where the error says something else.
+    """Return why the TLS handshake with a member failed, or the empty string for any other error.
 
-    Then certainly no request was taken. Only what caused the error counts, and not its context: that is
-    whatever the caller was dealing with, as the refusal of another member.
+    After a failed handshake, the member has certainly not processed the request. Only the chain of
+    ``__cause__`` is examined: ``__context__`` may be an unrelated error, such as another member's rejection.
     """
     from ssl import SSLCertVerificationError, SSLError
 
@@ -55,7 +56,7 @@ def not_let_in(error: BaseException | None) -> str:
         error = error.__cause__
     if error is None:
         return ""
-    error = getattr(error, "certificate_error", error)  # aiohttp's has this one in it
+    error = getattr(error, "certificate_error", error)  # aiohttp wraps the original error
     if isinstance(error, SSLCertVerificationError):
         text = getattr(error, "verify_message", "") or str(error)
         return f"its certificate is not trusted: {text}"

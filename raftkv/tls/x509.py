@@ -1,4 +1,4 @@
-"""What a certificate says: whose it is, and until when it is good (RFC 5280)."""
+"""Reading a certificate's common name, host names and expiry time (RFC 5280)."""
 
 import re
 from base64 import b64decode
@@ -15,17 +15,17 @@ VERSION: Final = 0xA0
 _PEM: Final = re.compile("-----BEGIN (CERTIFICATE|X509 CRL)-----(.*?)-----END", re.DOTALL)
 
 Certificate = Mapping[str, Any]
-"""As ``getpeercert`` of a connection returns it."""
+"""A certificate as ``SSLSocket.getpeercert`` returns it."""
 
 
 def common_name(certificate: Certificate) -> str:
-    """Return the name of who was given a certificate: the last CN there is, as Go has it; "" for none."""
+    """Return the subject's common name, or the empty string. As in Go, the last of several wins."""
     names = [value for part in certificate.get("subject", ()) for name, value in part if name == "commonName"]
     return names[-1] if names else ""
 
 
 def is_for(certificate: Certificate, host: str) -> bool:
-    """Tell whether a certificate is good for a host's name or address. The CN says nothing about that."""
+    """Return whether a certificate is valid for a host name or IP address. The common name is ignored."""
     for kind, value in certificate.get("subjectAltName", ()):
         if kind == "DNS" and _fits(value.lower().rstrip("."), host.lower().rstrip(".")):
             return True
@@ -35,7 +35,7 @@ def is_for(certificate: Certificate, host: str) -> bool:
 
 
 def _fits(pattern: str, host: str) -> bool:
-    """Compare names; ``*.`` stands for one label in front (RFC 9525 §6.3)."""
+    """Match a host name against a pattern in which a leading ``*.`` is one label (RFC 9525 §6.3)."""
     if not pattern.startswith("*."):
         return pattern == host
     first, _, rest = host.partition(".")
@@ -50,28 +50,31 @@ def _same_address(one: str, other: str) -> bool:
 
 
 def good_until(pem: str) -> datetime:
-    """Return when the first certificate, or revocation list, of a text in PEM ends.
+    """Return the expiry time of the first certificate or revocation list in ``pem``.
 
-    The ssl module tells that only of the other side's, so it is looked up here: the second time in the fourth
-    or fifth part of what was signed (RFC 5280 §4.1), and of a list among these parts (§5.1). Raises
-    ValueError where there is none of them, and IndexError for a list that has no end.
+    The ``ssl`` module exposes this only for the peer's certificate, so the DER is read here. The result is
+    the second time value in a certificate's validity field (RFC 5280 §4.1), or among a list's top-level
+    fields (§5.1). Raises ValueError if there is neither, and IndexError for a list without ``nextUpdate``.
     """
     found = _PEM.search(pem)
     if found is None:
-        raise ValueError("no certificate in PEM")
+        raise ValueError("no PEM certificate found")
     (_, whole), *_ = _parts(b64decode(found[2]))
     (_, signed), *_ = _parts(whole)
     parts = [part for part in _parts(signed) if part[0] != VERSION]
     times = [part for part in parts if part[0] in (UTC_TIME, GENERALIZED_TIME)] or [*_parts(parts[3][1])]
     kind, text = times[1]
     written = text.decode("ascii")
-    if kind == UTC_TIME:  # two digits of the year, from 1950 to 2049
+    if kind == UTC_TIME:  # a two-digit year, from 1950 to 2049
         written = ("19" if written >= "50" else "20") + written
     return datetime.strptime(written, "%Y%m%d%H%M%SZ").replace(tzinfo=UTC)
 
 
 def _parts(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield tag and content of each value in DER (X.690 §8.1). Raises ValueError where it is cut off."""
+    """Yield the tag and content of each DER value (X.690 §8.1).
+
+    Raises ValueError if ``data`` is truncated.
+    """
     position = 0
     while position < len(data):
         tag, length = data[position], data[position + 1]
@@ -81,6 +84,6 @@ def _parts(data: bytes) -> Iterator[tuple[int, bytes]]:
             length = int.from_bytes(data[position : position + size], "big")
             position += size
         if position + length > len(data):
-            raise ValueError("a certificate that ends too early")
+            raise ValueError("truncated certificate")
         yield tag, data[position : position + length]
         position += length

@@ -1,4 +1,11 @@
-"""The door for clients: etcd's JSON gateway and gRPC, and what belongs beside it."""
+"""The client API: etcd's JSON gateway and gRPC services, plus health, metrics and debug endpoints.
+
+A put in JSON takes this path: ``listener`` accepts the connection, ``http.connection`` parses the request,
+``router`` looks up its path, ``http.gateway`` decodes the body, and ``routes`` calls ``KvService.put``. A
+gRPC put goes from ``listener`` through ``grpc.connection`` and ``grpc.calls`` to the same ``routes``.
+
+``http.fast_path`` is an optimization that a first reading can skip.
+"""
 
 from collections.abc import Callable, Mapping
 
@@ -17,14 +24,13 @@ OFTEN_SENT = (b"POST /v3/kv/", b"POST /v3/lease/keepalive ")
 """How the heads begin that are worth a look."""
 
 WATCHERS = 64
-"""Connections to ``--listen-metrics-urls``: some of ``port.RESERVED_FILES``."""
+"""Connections to ``--listen-metrics-urls``; more are dropped. Part of ``listener.RESERVED_FILES``."""
 
 
 def build(node: Node, clock: Callable[[], float], events: EventBus | None = None) -> ClientPort:
-    """Return the client port of a node: ``await port.start(urls)``, later ``await port.stop()``.
+    """Return a node's client listener; call ``await listener.start(urls)``, and later ``stop()``.
 
-    ``clock`` tells the seconds since 1970. ``events`` is where those of the node can be heard; without it
-    there is no page for them.
+    ``clock`` returns Unix time. ``events`` is the node's event bus; without it there is no trace endpoint.
     """
     return _port_of(Gateway(node, clock, events))
 
@@ -38,10 +44,10 @@ def build_both(
     *,
     live: LiveFrames | None = None,
 ) -> tuple[ClientPort, ClientPort]:
-    """Return the client port of a node, and the one for whoever watches it (``--listen-metrics-urls``).
+    """Return a node's client listener and its metrics listener (``--listen-metrics-urls``).
 
-    ``traffic`` is where that with the other members is counted, ``more`` has pages for the client port.
-    Without ``live`` there is no live page.
+    ``traffic`` holds the peer traffic counters. ``more`` adds endpoints to the client listener. Without
+    ``live`` there is no live page.
     """
     gateway = Gateway(node, clock, events, traffic, more, live=live)
     few = gateway.limits._replace(connections=WATCHERS)

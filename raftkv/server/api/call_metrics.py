@@ -1,4 +1,4 @@
-"""Counts of calls, under the names that gRPC gives them: etcd counts those through its gateway as well."""
+"""Per-method call metrics. As in etcd, calls to the JSON gateway count under their gRPC method."""
 
 import asyncio
 from collections.abc import Mapping
@@ -28,17 +28,17 @@ CODES = (
     "DataLoss",
     "Unauthenticated",
 )
-"""Names of the codes, by number."""
+"""Names of the gRPC status codes, indexed by code."""
 
 OK, CANCELED, UNKNOWN = 0, 1, 2
 
 SECONDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 
 MAX_VERSIONS = 32
-"""Versions of clients that are told apart."""
+"""Distinct client versions that are counted separately; further ones count as "unknown"."""
 
 LONGEST_VERSION = 32
-"""Characters of a version that are kept: a client can send a whole head of them."""
+"""A longer version is truncated, since a client could otherwise fill a whole header with it."""
 
 VERSION_HEADER = "Grpc-Metadata-client-api-version"
 UNTOLD = "unknown"
@@ -60,7 +60,7 @@ METHODS = {
     ("etcdserverpb.Watch", "Watch"): "bidi_stream",
     ("grpc.health.v1.Health", "Watch"): "server_stream",
 }
-"""(service, method) -> kind of call, for all that etcd 3.5.1 counts: not lock and election."""
+"""The gRPC call type of each (service, method) that etcd 3.5.1 counts, which excludes locks and elections."""
 
 PATHS = {
     "/v3/kv/range": ("etcdserverpb.KV", "Range"),
@@ -108,11 +108,11 @@ PATHS = {
     "/v3/auth/role/grant": ("etcdserverpb.Auth", "RoleGrantPermission"),
     "/v3/auth/role/revoke": ("etcdserverpb.Auth", "RoleRevokePermission"),
 }
-"""Path of a call -> its service and method."""
+"""The gRPC service and method for each path of the JSON gateway."""
 
 
 def refusal(error: RaftKvError | TimeoutError, metrics: Metrics) -> Status:
-    """Return what a client is told about an error; one that tells of a limit is counted."""
+    """Return the status for ``error``, and count a rejection if the error reports a limit."""
     if isinstance(error, TimeoutError):
         return DEADLINE_EXCEEDED
     if (limit := LIMIT_OF_ERROR.get(type(error))) is not None:
@@ -121,12 +121,12 @@ def refusal(error: RaftKvError | TimeoutError, metrics: Metrics) -> Status:
 
 
 def is_member_full(error: Exception) -> bool:
-    """Whether a stream ended at a limit and could resume at another member; a backup cannot."""
+    """Return whether a stream hit a limit and could resume at another member. A backup cannot resume."""
     return isinstance(error, TooManyStreams | TooManyRequests) and not isinstance(error, TooManyBackups)
 
 
 class CallCounts:
-    """The calls of one method. A message that could not be decoded was no call, as in etcd."""
+    """Counters for one gRPC method. As in etcd, a request that cannot be decoded is not counted."""
 
     __slots__ = ("handled", "received", "received_bytes", "seconds", "sent", "sent_bytes", "started")
 
@@ -141,7 +141,7 @@ class CallCounts:
 
 
 class Call:
-    """One call under way: a context manager that counts its end."""
+    """Context manager that records one call's messages, status code and duration."""
 
     __slots__ = ("_begin", "_code", "_counts", "_metrics")
 
@@ -162,25 +162,25 @@ class Call:
         self._counts.sent_bytes += size
 
     def answer_more(self, size: int) -> None:
-        """Count more bytes of the last response."""
+        """Add ``size`` bytes to the last response."""
         self._counts.sent_bytes += size
 
     def answer_line(self, text: bytes) -> None:
-        """Count a response that is a line, or a part of it that is not its end."""
+        """Count a piece of a line-delimited stream; a piece that ends in a newline completes a response."""
         self._counts.sent += text.endswith(b"\n")
         self._counts.sent_bytes += len(text)
 
     def fail(self, status: Status) -> Status:
-        """Note with what the call fails, and return it."""
+        """Record that the call failed with ``status``, and return it."""
         self._code = status.code
         return status
 
     def refuse(self, error: RaftKvError | TimeoutError) -> Status:
-        """Note the error with which the call fails, and return what the client is told."""
+        """Record that the call failed with ``error``, and return the status for the client."""
         return self.fail(refusal(error, self._metrics))
 
     def interrupt(self, error: RaftKvError | TimeoutError) -> Status:
-        """Like ``refuse``, for a stream: a limit of this member is Unavailable, as another one may have room.
+        """Like ``reject``, for a stream: overload becomes Unavailable, so the client tries another member.
 
         etcd's Go clients resume a watch only after Unavailable or Internal (``isHaltErr``).
         """
@@ -202,25 +202,25 @@ class Call:
 
 
 class Calls:
-    """The calls of all methods; ``versions`` counts them by kind and the version that clients tell."""
+    """Counters for all methods. ``versions`` counts calls by call type and reported client version."""
 
     def __init__(self, metrics: Metrics) -> None:
-        """``metrics`` has the clock that calls are measured with, and counts what is too much."""
+        """Time calls with the clock of the node's metrics, and count rejections there."""
         self._metrics = metrics
         self.methods = {method: CallCounts() for method in METHODS}
         self.versions: dict[tuple[str, str], int] = {}
 
     def of(self, path: str) -> CallCounts:
-        """Return the counts of the calls under a path; nobody is shown those that etcd does not count."""
+        """Return the counters for a path. Those of methods that etcd does not count are never exported."""
         method = PATHS.get(path)
         return CallCounts() if method is None else self.methods[method]
 
     def refuse(self, error: RaftKvError | TimeoutError) -> Status:
-        """Return what a client is told about an error before which no call began."""
+        """Return the status for an error that occurred before a call started."""
         return refusal(error, self._metrics)
 
     def begin(self, counts: CallCounts, headers: Mapping[str, str], *, stream: bool = False) -> Call:
-        """Count a call that begins; what is returned counts what comes of it."""
+        """Count the start of a call, and return the context manager that records its outcome."""
         version = headers.get(VERSION_HEADER, UNTOLD)[:LONGEST_VERSION]
         kind = "stream" if stream else "unary"
         try:

@@ -1,4 +1,4 @@
-"""What a client may say about a call in headers: a deadline, that a leader has to be known, who it is."""
+"""Per-call options that a client sends in headers: a timeout, "require leader" and an auth token."""
 
 import asyncio
 import re
@@ -9,7 +9,7 @@ from typing import NamedTuple
 from raftkv.errors import InvalidRequest
 
 SHORTEST_SECONDS = 1e-5
-"""A deadline shorter than this is over already."""
+"""A shorter timeout counts as already expired."""
 
 PREFIX_BITS = 64
 
@@ -18,10 +18,11 @@ _TIMEOUT = re.compile(r"([+-]?[0-9]{1,18})([HMSmun])")
 
 
 class CallOptions(NamedTuple):
-    """What the headers of a call say. ``headers`` are those themselves, or what of them is still of use.
+    """The options of one call.
 
-    ``address`` is that of the client, for a login only.
-    ``name``: whose certificate the client has shown, None where that says nothing of who asks.
+    ``seconds`` is the timeout. ``headers`` holds the request's headers, or only those that are still needed.
+    ``address`` is the client's address, set only for a login. ``name`` is the common name of the client's
+    certificate, or None if the certificate does not authenticate the caller.
     """
 
     seconds: float | None
@@ -33,12 +34,15 @@ class CallOptions(NamedTuple):
 
 
 def options_of(headers: Mapping[str, str]) -> CallOptions:
-    """Return what headers say. Raises InvalidRequest with etcd's text."""
+    """Parse the options in ``headers``. Raises InvalidRequest with etcd's text."""
     return CallOptions(timeout_of(headers), requires_leader(headers), token_of(headers), headers)
 
 
 def address_of(transport: asyncio.BaseTransport | None) -> str:
-    """Return the address that a client has to itself: of IPv6, where one has 2^64 of them, their prefix."""
+    """Return the address that identifies a client.
+
+    For IPv6 it is the /64 prefix: one client has all of it.
+    """
     peer = None if transport is None else transport.get_extra_info("peername")
     if not isinstance(peer, tuple):
         return ""
@@ -51,13 +55,13 @@ def address_of(transport: asyncio.BaseTransport | None) -> str:
 
 
 def token_of(headers: Mapping[str, str]) -> str:
-    """Return the token that a client shows, "" without one; ``Bearer`` may stand before it."""
+    """Return the auth token without any ``Bearer`` prefix, or the empty string."""
     token = headers.get("Grpc-Metadata-token") or headers.get("Authorization", "")
     return token.removeprefix("Bearer ")
 
 
 def timeout_of(headers: Mapping[str, str]) -> float | None:
-    """Return the seconds of the ``Grpc-Timeout`` header, None without one or for zero.
+    """Return the ``Grpc-Timeout`` header in seconds, or None if it is absent or zero.
 
     Raises InvalidRequest with etcd's text.
     """
@@ -71,11 +75,11 @@ def timeout_of(headers: Mapping[str, str]) -> float | None:
 
 
 def check_begins(seconds: float | None) -> None:
-    """Raise TimeoutError for a deadline that is over before the call could begin: then it must not."""
+    """Raise TimeoutError if the deadline has already passed, so that the call never starts."""
     if seconds is not None and seconds < SHORTEST_SECONDS:
         raise TimeoutError
 
 
 def requires_leader(headers: Mapping[str, str]) -> bool:
-    """Whether the call is to be refused if this member knows no leader."""
+    """Return whether the call must fail when this member has no leader."""
     return headers.get("Grpc-Metadata-hasleader") == "true"

@@ -1,7 +1,7 @@
-"""Which request goes where: etcd's multiplexer.
+"""Request routing for the client listener, modelled on etcd's HTTP multiplexer.
 
-A hot route is found by its raw path in one lookup; everything else takes the long way, where paths are
-decoded and cleaned and the refusals are made.
+A ``/v3/`` call with a canonical path is found with one dictionary lookup. Any other path is first decoded and
+cleaned as Go's multiplexer does it, and then matched, redirected or rejected.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -34,7 +34,7 @@ METRICS = "/metrics"
 
 
 class Gateway:
-    """Everything a node serves to clients; ``clock`` tells the seconds since 1970. ``grpc`` has its calls."""
+    """Dispatches a node's HTTP requests. ``grpc`` serves its gRPC calls, and ``clock`` returns Unix time."""
 
     def __init__(
         self,
@@ -46,7 +46,10 @@ class Gateway:
         *,
         live: LiveFrames | None = None,
     ) -> None:
-        """``more``: pages by their path that look at the method themselves; ``live``: for the live page."""
+        """``more`` adds endpoints by path, which check the method themselves.
+
+        ``live`` feeds the live page.
+        """
         self._node = node
         self._routes = Routes(node, clock)
         config, seconds = node.config, node.config.max_message_seconds
@@ -65,7 +68,7 @@ class Gateway:
         self._access = Access(node.config.host_whitelist, node.config.cors, self._client_urls)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        """Answer one request."""
+        """Handle one request to the client listener."""
         if (refusal := self._access.refusal(request)) is not None:
             return refusal
         replies.origin_allowed.set(self._access.origin_of(request))
@@ -73,23 +76,23 @@ class Gateway:
         return response if response.prepared else replies.fit_to_origin(response)
 
     def find_call(self, head: RequestHead) -> KnownCall | None:
-        """Return what answers every POST with this head, None if that is not for ``KnownHeads``."""
+        """Return the fast path's call for every POST with these headers, or None to use ``handle``."""
         if self._access.refusal(head) is not None:
             return None
         return self._calls.known_call(head, self._access.origin_of(head))
 
     def budget_of(self, method: str, raw_path: str) -> BodyBudget:
-        """Return the budget for the unread body of a request: that of calls only if it is read promptly."""
+        """Return the budget for a request's unread body. Only promptly read bodies use the calls' budget."""
         route = self._calls.routes.get(paths.parse(raw_path).path)
         is_call = method == "POST" and route is not None and not isinstance(route, DuplexRoute)
         return self._budgets.calls if is_call else self._budgets.streams
 
     def end_streams(self) -> None:
-        """End all streams and all waits for a lock or an election with Unavailable, and refuse new ones."""
+        """End all streams and all lock and election waits with Unavailable, and reject new ones."""
         self._node.streams.stop()
 
     def _client_urls(self) -> Iterator[str]:
-        """Yield where clients reach this member and the others."""
+        """Yield the client URLs of this member and of all other members."""
         config = self._node.config
         yield from (*config.listen_client_urls, *config.advertise_client_urls)
         for member in self._node.machine.membership.members():
@@ -114,7 +117,7 @@ class Gateway:
             route = self._calls.routes.get(target.path)
             return await self._calls.handle(request, route) if route else replies.text_error(404, "Not Found")
         if (page := self._more.get(target.path)) is not None:
-            return await page(request, _query_of(target))  # where these want a token, it is one of their own
+            return await page(request, _query_of(target))  # these endpoints check their own token, if any
         if target.path.startswith(PREFIX):
             if (refusal := self._access.name_refusal(request) or await self._refusal(request)) is not None:
                 return refusal
@@ -122,7 +125,7 @@ class Gateway:
         return await _show(request, target, self._pages.routes.get(target.path))
 
     async def _refusal(self, request: web.BaseRequest) -> web.Response | None:
-        """Refuse raftkv's own pages to all but root, where tokens are wanted: they show what all wrote."""
+        """Return an error response if auth is on and the caller is not root: these endpoints show data."""
         try:
             await self._routes.hear_of_token(self._calls.options_of(request))
             self._check_root(request)
@@ -143,7 +146,7 @@ class Gateway:
         return True
 
     async def handle_watched(self, request: web.BaseRequest) -> web.StreamResponse:
-        """Answer a request to ``--listen-metrics-urls``: metrics and health, and nothing else."""
+        """Handle a request to the metrics listener (``--listen-metrics-urls``): metrics and health only."""
         target = paths.parse(request.raw_path)
         if target.path == METRICS:
             return replies.without_origin(await self._metrics(request, {}))

@@ -1,4 +1,4 @@
-"""What the connections of clients are held to."""
+"""Limits on client connections."""
 
 from collections.abc import Callable
 from typing import Final, NamedTuple
@@ -10,9 +10,10 @@ from raftkv.text.durations import parse_duration
 
 
 class PingTimes(NamedTuple):
-    """Seconds: ``least`` between two pings of a client while calls go on (``--grpc-keepalive-min-time``).
+    """The ``--grpc-keepalive-*`` settings, in seconds.
 
-    One that says nothing for ``idle`` is asked (``-interval``), and has ``answer`` to answer (``-timeout``).
+    ``min_time`` is the minimum interval between a client's pings while it has calls. The server pings a
+    client that has been silent for ``interval``, and waits ``timeout`` for the acknowledgement.
     """
 
     least: float = 5.0
@@ -24,13 +25,15 @@ PING_TIMES: Final = PingTimes()
 
 
 class ConnectionLimits(NamedTuple):
-    """``connections`` of all clients (0: as many as files may be open), and for each of them the rest.
+    """Limits on the connections of one listener.
 
-    ``calls``: those of all connections together over HTTP/2.
-
-    ``streams``: calls at a time over HTTP/2. ``head_bytes``: headers of a request. ``refuse`` is told the
-    name of a limit at which something ended. ``scheduler``: turns for long bodies; without it none waits.
-    ``head_seconds``: for the headers to come; ``write_seconds``: without a byte taken of an answer.
+    - ``connections``: open connections; 0 means as many as the file descriptor limit allows.
+    - ``streams``: concurrent HTTP/2 streams per connection.
+    - ``calls``: concurrent HTTP/2 streams on all connections together.
+    - ``header_bytes``, ``header_seconds``: size of a request's headers, and the time to receive them.
+    - ``write_seconds``: how long a client may read nothing of a response.
+    - ``on_reject``: called with the name of a limit whenever that limit rejects something.
+    - The scheduler paces the reading of large bodies; without one they are read at full speed.
     """
 
     connections: int = 0
@@ -48,7 +51,7 @@ DEFAULT: Final = ConnectionLimits()
 
 
 def limits_of(config: Config, metrics: Metrics, scheduler: Scheduler) -> ConnectionLimits:
-    """Return the limits that a member was started with."""
+    """Return the limits set by a member's configuration."""
     times = config.grpc_keepalive_min_time, config.grpc_keepalive_interval, config.grpc_keepalive_timeout
     return ConnectionLimits(
         config.max_connections,

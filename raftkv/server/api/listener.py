@@ -1,8 +1,8 @@
-"""The port clients connect to: one for HTTP/1.1, and for HTTP/2 with or without gRPC.
+"""The client listener, which serves HTTP/1.1, HTTP/2 and gRPC on the same port.
 
-Each connection starts as a ``FirstBytes``, which waits until it can tell the protocol. HTTP/1.1 goes on
-as an ``HttpConnection``, HTTP/2 as an ``Http2Connection``. The number of connections, the size of heads,
-and the time a request may take to come in are bounded here.
+Each connection starts as a ``ProtocolDetector``, which reads until it can identify the protocol. It then
+becomes an ``HttpConnection`` or an ``Http2Connection``. The listener limits the number of connections, the
+size of request headers, and the time that a client may take to send them.
 """
 
 import asyncio
@@ -39,24 +39,30 @@ FLUSH_SECONDS = 0.1
 BACKLOG = 1024
 
 ACCEPTED_PER_TURN = 16
-"""How many new connections a turn of the loop takes. A server of uvloop takes one, so there are as many
-servers on each socket: else the last of many clients would wait as many turns, and some turns are long."""
+"""Connections accepted per loop iteration.
+
+A uvloop server accepts only one, so each socket gets this many servers. Otherwise the last client of a burst
+would wait one iteration for each client before it, and some iterations are long.
+"""
 
 HTTP_PORT = 80
 
 RESERVED_FILES = 512
-"""Files kept for the log, those who watch, the peer port, where strangers may hold 256, and all else that is
-no client. Without one left for its log a member ends."""
+"""File descriptors that clients can never take, because a member exits if it cannot open its WAL.
+
+They cover the WAL, the metrics listener, the peer listener (where unknown peers may hold 256) and all other
+files.
+"""
 
 
 def connection_limit() -> int:
-    """Return how many client connections this process can take without starving its own files."""
+    """Return the number of client connections that the file descriptor limit allows."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return max(16, min(soft, 65_536) - RESERVED_FILES)
 
 
 class FirstBytes(asyncio.Protocol):
-    """A connection that has not said yet which protocol it speaks."""
+    """A new connection whose protocol is not known yet."""
 
     def __init__(self, port: "ClientPort", now: float) -> None:
         self._port = port
@@ -65,18 +71,18 @@ class FirstBytes(asyncio.Protocol):
         self.transport: asyncio.Transport | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Wait for the first bytes, unless there are too many connections."""
+        """Register the connection, or abort it if there are too many."""
         # no isinstance: uvloop's transports do not derive from asyncio's
         self.transport = cast("asyncio.Transport", transport)
         if not self._port.admit(self):
             self.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Forget the connection."""
+        """Unregister the connection."""
         self._port.forget(self)
 
     def data_received(self, data: bytes) -> None:
-        """Collect bytes until they tell the protocol, then hand over."""
+        """Buffer data until it identifies the protocol, then hand the connection over."""
         self._data += data
         if len(self._data) < len(PREFACE) and PREFACE.startswith(self._data):
             return
@@ -89,7 +95,7 @@ class FirstBytes(asyncio.Protocol):
 
 
 class ClientPort:
-    """Listens on the client URLs and hands each request to ``handler``."""
+    """Listens on the client URLs, and passes each HTTP request to ``handler``."""
 
     def __init__(
         self,
@@ -101,16 +107,16 @@ class ClientPort:
         budget_of: BudgetOf | None = None,
         on_stop: Callable[[], None] = lambda: None,
     ) -> None:
-        """``heads`` has the requests that need not go through aiohttp's server; without it all do.
+        """Create a listener; ``start`` binds it.
 
-        ``calls`` takes the headers of a gRPC call, and as ``name`` whose certificate was shown, if any;
-        without it those go to ``handler`` too. ``budget_of`` bounds unread request bodies over HTTP/2.
-        ``on_stop`` is called by ``stop``, to end the requests that would never finish.
+        ``heads`` enables the HTTP/1.1 fast path. ``calls`` takes a gRPC call's headers and, as ``name``, the
+        client certificate's common name; without it gRPC requests go to ``handler`` too. ``budget_of`` limits
+        unread HTTP/2 request bodies. ``stop`` calls ``on_stop`` to end requests that would never finish.
         """
         self._handler = handler
         self._heads = heads
         self._limits = limits
-        most = connection_limit()  # more would leave the log without files, and end this member
+        most = connection_limit()  # more connections could leave no file descriptor for the WAL
         self._max_connections = min(limits.connections or most, most)
         self._handshake_seconds = min(limits.head_seconds, HANDSHAKE_SECONDS)
         self._servers: list[asyncio.Server] = []
@@ -125,18 +131,18 @@ class ClientPort:
         self._handshakes: list[Handshakes[FirstBytes]] = []
 
     def forget_heads(self) -> None:
-        """Let aiohttp's server answer everything on connections to come."""
+        """Turn off the fast path for future connections."""
         self._heads = None
 
     @property
     def addresses(self) -> list[tuple[str, int]]:
-        """The addresses bound, as (host, port)."""
+        """The bound addresses, as (host, port)."""
         bound = (one.getsockname()[:2] for server in self._servers for one in server.sockets)
         return list(dict.fromkeys(bound))
 
     @property
     def connections(self) -> int:
-        """How many clients are connected."""
+        """The number of open client connections."""
         http = len(self._http.connections) if self._http is not None else 0
         return len(self._undecided) + http + len(self._http2)
 
@@ -147,10 +153,10 @@ class ClientPort:
         *,
         tls: Callable[[], SSLContext] | None = None,
     ) -> None:
-        """Listen on ``urls`` (``http://HOST:PORT``, with ``tls`` also ``https``), which ``flag`` gave.
+        """Listen on ``urls`` (``http://HOST:PORT``, or ``https`` with ``tls``).
 
-        ``tls`` is asked for what each connection needs: certificates may be renewed.
-        Raises ConfigError if one can't be bound.
+        ``tls`` is called for every connection, so that renewed certificates take effect. Raises ConfigError,
+        naming ``flag``, if a URL cannot be bound.
         """
         self._http = web.Server(self._serve, handler_cancellation=True)
         for url in urls:
@@ -176,7 +182,7 @@ class ClientPort:
             self._servers.append(await loop.create_server(accept, sock=same, backlog=BACKLOG))
 
     async def stop(self, seconds: float = STOP_SECONDS) -> None:
-        """Accept no more, let requests under way finish for up to ``seconds``, then close everything."""
+        """Stop accepting, give requests in flight up to ``seconds`` to finish, then close all connections."""
         await accept_no_more(self._servers)
         if self._sweeper is not None:
             self._sweeper.cancel()
@@ -198,7 +204,7 @@ class ClientPort:
         self._servers.clear()
 
     async def _end_http2(self, seconds: float) -> None:
-        """Wait until all calls over HTTP/2 are answered, and end those that are not in time."""
+        """Wait up to ``seconds`` for HTTP/2 calls to finish, then end the remaining ones."""
         await self._wait_http2_closed(seconds)
         for connection in list(self._http2):
             connection.interrupt(status_of(NodeStopped()))
@@ -213,10 +219,10 @@ class ClientPort:
                 while self._http2:
                     await next(iter(self._http2)).closed.wait()
 
-    # ---------------------------------------------------------------- for FirstBytes
+    # ---------------------------------------------------------------- new connections
 
     def admit(self, connection: FirstBytes) -> bool:
-        """Count a new connection in, or return False if there are too many."""
+        """Register a new connection, or return False if there are too many."""
         if connection not in self._undecided and self.connections >= self._max_connections:
             self._limits.refuse("max-connections")
             return False
@@ -224,25 +230,25 @@ class ClientPort:
         return True
 
     def forget(self, connection: FirstBytes) -> None:
-        """Count a connection out that is closed or has told its protocol."""
+        """Unregister a connection that has closed or whose protocol is now known."""
         self._undecided.pop(connection, None)
 
     def _first_bytes(self) -> FirstBytes:
         return FirstBytes(self, asyncio.get_running_loop().time())
 
     def _admitted(self) -> FirstBytes | None:
-        """Return a connection that is counted before it has shaken hands, None if there are too many."""
+        """Register a connection before its TLS handshake and return it, or None if there are too many."""
         connection = self._first_bytes()
         return connection if self.admit(connection) else None
 
     def _unsafe(self, connection: FirstBytes) -> None:
-        """Count a connection out that has not shaken hands."""
+        """Unregister a connection whose TLS handshake failed or timed out."""
         if asyncio.get_running_loop().time() - connection.opened >= self._handshake_seconds:
             self._limits.refuse("max-header-seconds")
         self.forget(connection)
 
     def serve_http(self, transport: asyncio.Transport, data: bytes) -> None:
-        """Let a connection go on as HTTP/1.1; ``data`` has come in already."""
+        """Serve a connection as HTTP/1.1, starting with ``data``, which has already been received."""
         assert self._http is not None
         connection = HttpConnection(self._http, asyncio.get_running_loop(), self._heads, self._limits)
         transport.set_protocol(connection)
@@ -250,7 +256,7 @@ class ClientPort:
         connection.data_received(data)
 
     def serve_http2(self, transport: asyncio.Transport, data: bytes) -> None:
-        """Let a connection go on as HTTP/2; ``data`` has come in already."""
+        """Serve a connection as HTTP/2, starting with ``data``, which has already been received."""
         loop = asyncio.get_running_loop()
         certificate = transport.get_extra_info("peercert")
         name = common_name(certificate) if certificate else None
@@ -269,7 +275,7 @@ class ClientPort:
         connection.connection_made(transport)
         connection.data_received(data)
 
-    # ----------------------------------------------------------------
+    # ---------------------------------------------------------------- requests and timeouts
 
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
         connection: Any = request.protocol
@@ -281,7 +287,7 @@ class ClientPort:
             connection.serving = False
 
     async def _sweep(self) -> None:
-        """Close what takes too long to say what it wants."""
+        """Close connections that are idle or too slow to send their headers. Runs until cancelled."""
         now = asyncio.get_running_loop().time
         while True:
             await asyncio.sleep(SWEEP_SECONDS)

@@ -1,7 +1,7 @@
-"""``/openapi.json``: what this member can be asked, for programs that make clients, tests or pages of it.
+"""``/openapi.json``: a description of the HTTP API, for generators of clients, tests and documentation.
 
-The calls are made from the routes, and their messages from the declarations; only what is no call is written
-down here. It is OpenAPI 3.0, which more programs read than its successors.
+The ``/v3/`` calls are derived from the routes, and their messages from ``raftkv.schema``. Only the GET
+endpoints are listed by hand. The document uses OpenAPI 3.0, which more tools support than later versions.
 """
 
 import json
@@ -24,17 +24,17 @@ JSON, TEXT, HTML, EVENTS = "application/json", "text/plain", "text/html", "text/
 BYTES = "application/octet-stream"
 
 _ABOUT = """\
-Calls are etcd v3's, as POST with a message in JSON. What is zero or empty is left out of answers. Numbers of
-64 bits are strings, bytes are base64; unknown fields are ignored. A call may have a deadline in the header
-`Grpc-Timeout`.
+The calls are those of etcd v3, each a POST with a JSON message. Responses omit fields that are zero or empty.
+64-bit integers are strings, bytes are base64, and unknown fields are ignored. The `Grpc-Timeout` header sets
+a timeout for a call.
 
-Of a stream the answer is no JSON document: it is a sequence of them, one a line, each with a `result`, or
-with the `error` that the stream ended with. It may have no end.
+A streaming call returns a sequence of JSON documents, one per line. Each has a `result`, or the `error` that
+ended the stream. A stream may never end.
 """
 
 
 class Shown(NamedTuple):
-    """A page, which is asked for by GET: what it shows, as what, and what can be said in its address."""
+    """Description of a GET endpoint: its summary, media type, query parameters and error statuses."""
 
     what: str
     media: str = JSON
@@ -44,52 +44,52 @@ class Shown(NamedTuple):
 
 PAGES = {
     PATH: Shown("This document."),
-    "/version": Shown("The etcd version whose API is spoken, the cluster's, and raftkv's own."),
+    "/version": Shown("The etcd API version, the cluster version and raftkv's version."),
     "/health": Shown(
-        "Whether a linearizable read passes and no alarm is raised.",
+        "Whether a linearizable read succeeds and no alarm is raised.",
         TEXT,
         ("exclude", "serializable"),
         (503,),
     ),
-    "/livez": Shown("Whether this process answers.", TEXT, ("exclude", "verbose"), (503,)),
-    "/readyz": Shown("Whether this member should be sent requests.", TEXT, ("exclude", "verbose"), (503,)),
-    "/livez/{check}": Shown("One check of those that `verbose` lists.", TEXT, ("verbose",), (404, 503)),
-    "/readyz/{check}": Shown("One check of those that `verbose` lists.", TEXT, ("verbose",), (404, 503)),
-    "/metrics": Shown("Metrics for Prometheus, under etcd's names.", TEXT),
-    "/debug/vars": Shown("The command line and Raft's state."),
+    "/livez": Shown("Whether the process responds.", TEXT, ("exclude", "verbose"), (503,)),
+    "/readyz": Shown("Whether the member is ready for requests.", TEXT, ("exclude", "verbose"), (503,)),
+    "/livez/{check}": Shown("One of the checks that `verbose` lists.", TEXT, ("verbose",), (404, 503)),
+    "/readyz/{check}": Shown("One of the checks that `verbose` lists.", TEXT, ("verbose",), (404, 503)),
+    "/metrics": Shown("Prometheus metrics, with etcd's names.", TEXT),
+    "/debug/vars": Shown("The command line and the Raft status."),
     "/": Shown("The live page.", HTML),
-    "/raftkv/v1/counters": Shown("What this member did since it started."),
-    "/raftkv/v1/status": Shown("What this member is to the others, and what it knows of them."),
-    "/raftkv/v1/log": Shown("Entries of the log in memory.", JSON, ("from", "to", "limit"), (400,)),
-    "/raftkv/v1/snapshots": Shown("The snapshots that the log goes on from."),
-    "/raftkv/v1/snapshot": Shown("The file of a snapshot.", BYTES, ("index",), (400, 404, 429)),
-    "/raftkv/v1/trace": Shown("What happens in this member, as it happens.", EVENTS),
-    "/raftkv/v1/live": Shown("What the live page is told.", EVENTS),
-    "/raftkv/v1/window": Shown("An empty page, from which the live page asks other members.", HTML),
+    "/raftkv/v1/counters": Shown("The member's counters since it started."),
+    "/raftkv/v1/status": Shown("The member's Raft state and its view of its peers."),
+    "/raftkv/v1/log": Shown("Raft log entries that are in memory.", JSON, ("from", "to", "limit"), (400,)),
+    "/raftkv/v1/snapshots": Shown("The member's snapshots, oldest first."),
+    "/raftkv/v1/snapshot": Shown("Download a snapshot file.", BYTES, ("index",), (400, 404, 429)),
+    "/raftkv/v1/trace": Shown("The member's trace events, as they occur.", EVENTS),
+    "/raftkv/v1/live": Shown("The stream of updates for the live page.", EVENTS),
+    "/raftkv/v1/window": Shown("An empty page through which the live page reaches other members.", HTML),
 }
-"""Those under ``/raftkv/v1/`` and ``/`` are there unless ``--enable-raftkv-api=false`` turns them off."""
+"""The GET endpoints. ``--enable-raftkv-api=false`` turns off ``/`` and those under ``/raftkv/v1/``."""
 
 
 WITHOUT_ROOT = (400, 401, 403)
-"""With auth enabled raftkv's own pages want root's token."""
+"""Statuses of the debug endpoints when auth is enabled and the caller is not root."""
 
 
 class OpenApiPage:
-    """The document of one member, made when it is first asked for."""
+    """The ``/openapi.json`` endpoint. The document is built at the first request."""
 
     def __init__(self, routes: Mapping[str, AnyRoute]) -> None:
         self._routes = routes
         self._body = b""
 
     async def __call__(self, request: web.BaseRequest, query: Query) -> web.Response:
-        """Show it."""
+        """Serve the document."""
         if not self._body:
             self._body = json.dumps(document(self._routes)).encode()
         return replies.json(self._body)
 
 
 def document(routes: Mapping[str, AnyRoute]) -> dict[str, Any]:
-    """Return the document: every call of ``routes``, and all pages."""
+    """Return the OpenAPI document for ``routes`` and all GET endpoints."""
     messages = [cls for route in routes.values() for cls in (route.request, response_of(route.request))]
     return {
         "openapi": "3.0.3",
@@ -107,9 +107,11 @@ def document(routes: Mapping[str, AnyRoute]) -> dict[str, Any]:
         "components": {
             "schemas": {
                 **schemas_of(messages),
-                "Failure": _object("Why a call failed.", error="string", code="integer", message="string"),
+                "Failure": _object(
+                    "The error of a failed call.", error="string", code="integer", message="string"
+                ),
                 "StreamFailure": _object(
-                    "Why a stream ended.",
+                    "The error that ended a stream.",
                     grpc_code="integer",
                     http_code="integer",
                     message="string",
@@ -122,7 +124,7 @@ def document(routes: Mapping[str, AnyRoute]) -> dict[str, Any]:
                     "type": "apiKey",
                     "in": "header",
                     "name": "Authorization",
-                    "description": "What `/v3/auth/authenticate` gives; needed once auth is enabled.",
+                    "description": "A token from `/v3/auth/authenticate`; required once auth is enabled.",
                 }
             },
         },
@@ -138,7 +140,7 @@ def _object(what: str, **types: str) -> Schema:
 
 
 def response_of(request: type) -> type:
-    """Return the class of the responses to a class of requests: in etcd's API they have the same name."""
+    """Return the response class for a request class: ``PutResponse`` for ``PutRequest``."""
     cls: type = getattr(sys.modules[request.__module__], request.__name__.replace("Request", "Response"))
     return cls
 
@@ -147,11 +149,11 @@ def _call(path: str, route: AnyRoute) -> Schema:
     response: Schema = reference(response_of(route.request).__name__)
     answer, failed = "The response.", "Failed"
     if not isinstance(route, Route):
-        answer, failed = "A stream: such an object a line.", "StreamFailed"
+        answer, failed = "A stream with one such object per line.", "StreamFailed"
         response = {"type": "object", "properties": {"result": response, "error": reference("StreamFailure")}}
     body = {"content": {JSON: {"schema": reference(route.request.__name__)}}}
     if isinstance(route, DuplexRoute):
-        body["description"] = "One request, or several one after another."  # type: ignore[assignment]
+        body["description"] = "One request, or a sequence of requests."  # type: ignore[assignment]
     return {
         "operationId": _name(path),
         "tags": [path.split("/")[2]],
@@ -165,12 +167,12 @@ def _call(path: str, route: AnyRoute) -> Schema:
 
 
 def _failures() -> dict[str, Schema]:
-    """Describe why a call failed; a stream that began, and had no response yet, tells it as it does later."""
+    """Describe the error responses. A stream that fails before its first response may use either form."""
     plain = reference("Failure")
-    told = {"type": "object", "properties": {"error": reference("StreamFailure")}}
-    schemas = {"Failed": plain, "StreamFailed": {"anyOf": [plain, told]}}
+    streamed = {"type": "object", "properties": {"error": reference("StreamFailure")}}
+    schemas = {"Failed": plain, "StreamFailed": {"anyOf": [plain, streamed]}}
     return {
-        name: {"description": "It failed.", "content": {JSON: {"schema": schema}}}
+        name: {"description": "The call failed.", "content": {JSON: {"schema": schema}}}
         for name, schema in schemas.items()
     }
 
@@ -188,12 +190,15 @@ def _page(path: str, page: Shown) -> Schema:
         "parameters": named,
         "responses": {
             "200": {"description": page.what, "content": {page.media: {"schema": schema}}},
-            **{str(status): {"description": "Not now, not this, or not for you."} for status in statuses},
+            **{
+                str(status): {"description": "The request was rejected, or a check failed."}
+                for status in statuses
+            },
         },
     }
 
 
 def _name(path: str) -> str:
-    """Return what generated code may call it: ``kv_range``."""
+    """Return the ``operationId`` for a path, such as ``kv_range``."""
     words = path.removeprefix("/v3/").strip("/").translate(str.maketrans("/-.", "___", "{}"))
     return words or "home"

@@ -1,4 +1,4 @@
-"""What Go's request multiplexer does to a path before it looks for a handler."""
+"""Decoding and cleaning of request paths, as Go's HTTP multiplexer does it before routing."""
 
 import posixpath
 from typing import NamedTuple
@@ -8,14 +8,14 @@ _SAFE = "/:@!$&'()*+,;=~-._"
 
 
 class Target(NamedTuple):
-    """A request target: the decoded path, and the query with its question mark or empty."""
+    """A request target: the decoded path, and the query string with its leading "?", if any."""
 
     path: str
     query: str
 
 
 def parse(raw: str) -> Target:
-    """Take a request target apart; ``/v3beta/`` is an old name of ``/v3/``."""
+    """Split a request target into path and query, and replace the old prefix ``/v3beta/`` with ``/v3/``."""
     if not raw.startswith("/"):
         raw = _origin_form(raw)
     path, mark, query = raw.partition("?")
@@ -23,7 +23,7 @@ def parse(raw: str) -> Target:
 
 
 def _origin_form(raw: str) -> str:
-    """Return the path and query of an absolute URL; anything else stays as it is."""
+    """Return the path and query of an absolute URL, and any other target unchanged."""
     try:
         url = urlsplit(raw)
     except ValueError:
@@ -34,11 +34,11 @@ def _origin_form(raw: str) -> str:
 
 
 def clean(path: str) -> str:
-    """Return ``path`` without empty, ``.`` and ``..`` parts; a slash at its end stays."""
+    """Remove empty, ``.`` and ``..`` segments from ``path``, keeping a trailing slash."""
     cleaned = "/" + posixpath.normpath(f"/{path}").lstrip("/")
     return cleaned + "/" if path.endswith("/") and cleaned != "/" else cleaned
 
 
 def location(target: Target) -> str:
-    """Return ``target`` as it goes into a Location header."""
+    """Encode ``target`` for a ``Location`` header."""
     return quote(target.path, safe=_SAFE) + target.query

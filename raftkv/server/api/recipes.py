@@ -1,9 +1,3 @@
-"""Locks and elections as calls: whatever fails in them is told as code 2, Unknown, with the text as it is.
-
-etcd runs both through a client of its own inside the server, and what comes back from that has lost its code.
-The exception is a member that stops: that stays Unavailable, so that the client tries another member.
-"""
-
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
 from typing import Any
@@ -17,12 +11,16 @@ Stream = Callable[[Any], AsyncGenerator[Any, None]]
 
 
 def failed(error: RaftKvError) -> CallFailed:
-    """Return what is told in place of an error."""
+    """Convert an error of a lock or election call to code 2 (Unknown), keeping its text.
+
+    etcd runs these calls through a client inside the server, which loses the code. The wrappers below make an
+    exception for a member that is stopping: that stays Unavailable, so the client tries another member.
+    """
     return CallFailed(status_of(error).text)
 
 
 def recipe(call: Unary) -> Unary:
-    """Return ``call`` with its errors as CallFailed."""
+    """Wrap a lock or election method so that its errors have code Unknown."""
 
     async def answer(message: Any) -> Any:
         try:
@@ -36,9 +34,9 @@ def recipe(call: Unary) -> Unary:
 
 
 def waiting_recipe(call: Unary, streams: OpenStreams) -> Unary:
-    """Like ``recipe``, for a call that may wait indefinitely: it ends when the member begins to stop.
+    """Like ``_concurrency_call``, for a method that may block: it ends when the member starts to stop.
 
-    The call removes its key from the queue before the client is answered, so a retry finds no stale key.
+    The method removes its key from the queue before the client is answered, so a retry finds no stale key.
     """
 
     async def answer(message: Any) -> Any:
@@ -49,7 +47,7 @@ def waiting_recipe(call: Unary, streams: OpenStreams) -> Unary:
 
 
 def recipe_stream(call: Stream) -> Stream:
-    """Return ``call``, which answers with many messages, with its errors as CallFailed."""
+    """Like ``_concurrency_call``, for a method with a stream of responses."""
 
     async def answer(message: Any) -> AsyncGenerator[Any, None]:
         try:

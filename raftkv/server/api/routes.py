@@ -1,4 +1,7 @@
-"""Which service answers which call, whatever it came over: HTTP/1.1 with JSON, or gRPC."""
+"""The table that maps each API call to a service method, shared by the JSON gateway and gRPC.
+
+``Routes.answer`` authenticates the caller, runs the checks that apply to every call, and calls the method.
+"""
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
@@ -76,11 +79,11 @@ OF_RECIPES = (
 )
 
 SMALL_RANGE = 16
-"""A response of so few pairs is encoded at once."""
+"""A response with at most this many items is encoded in one piece, and a larger one in time slices."""
 
 
 class Route(NamedTuple):
-    """One call: the class of its request and what answers it, with one response."""
+    """A unary call: its request class, its service method and its counters."""
 
     request: type
     call: Callable[[Any], Awaitable[Any]]
@@ -88,7 +91,7 @@ class Route(NamedTuple):
 
 
 class StreamRoute(NamedTuple):
-    """One call that is answered with many responses."""
+    """A server-streaming call: one request, many responses."""
 
     request: type
     call: Callable[[Any], AsyncGenerator[Any, None]]
@@ -96,9 +99,9 @@ class StreamRoute(NamedTuple):
 
 
 class DuplexRoute(NamedTuple):
-    """One call: the class of its requests, and what turns a stream of them into one of responses.
+    """A bidirectional call: ``call`` turns a stream of requests into a stream of responses.
 
-    ``once`` answers a request that is alone, where each has one response.
+    If each request has exactly one response, ``once`` serves a stream that consists of a single request.
     """
 
     request: type
@@ -111,9 +114,9 @@ AnyRoute: TypeAlias = Route | StreamRoute | DuplexRoute
 
 
 class Routes:
-    """The calls of one member by their paths in etcd's JSON gateway; ``clock`` tells the seconds since 1970.
+    """A member's routes, keyed by their path in etcd's JSON gateway.
 
-    ``calls`` counts them.
+    ``clock`` returns Unix time. ``calls`` holds the call metrics.
     """
 
     def __init__(self, node: Node, clock: Callable[[], float]) -> None:
@@ -194,9 +197,10 @@ class Routes:
         return {f"/v3/auth/{name}": route for name, route in calls.items()}
 
     def answer(self, route: Route, message: Any, options: CallOptions) -> Awaitable[Any]:
-        """Return the response to a request, to be awaited at once. Raises RaftKvError and TimeoutError.
+        """Call a unary route; await the result immediately. Raises RaftKvError or TimeoutError.
 
-        No coroutine: a call that waits is put aside and taken up again through each one on its way.
+        This is deliberately not a coroutine: each coroutine in the chain costs time whenever the call
+        suspends and resumes.
         """
         if self._node.machine.auth.enabled and not isinstance(message, NEEDS_NO_TOKEN):
             return self._answer_user(route, message, options)
@@ -214,7 +218,7 @@ class Routes:
             return await self.carry_out(route.call, message, options)
 
     async def _caller_for(self, message: Any, options: CallOptions) -> tuple[Caller, CallOptions]:
-        """See ``caller_of``; for locks and elections its error is one of theirs."""
+        """Like ``caller_of``, but a lock or election call reports an invalid token with code Unknown."""
         try:
             return await self.caller_of(options)
         except InvalidAuthToken as error:
@@ -225,22 +229,22 @@ class Routes:
     def carry_out(
         self, call: Callable[[Any], Awaitable[Any]], message: Any, options: CallOptions
     ) -> Awaitable[Any]:
-        """Return the response of ``call`` for who is ``acting_as``, as ``answer`` does."""
+        """Check a request and pass it to ``call``, under its timeout. The caller is already authenticated."""
         self.check(message)
         if options.needs_leader and not self._node.has_leader:
             raise NoLeader
         return call(message) if options.seconds is None else _within(options.seconds, call, message)
 
     def check(self, message: Any) -> None:
-        """Refuse a request that is not for a learner, or not for who asks. Raises RequestError."""
+        """Raise RequestError if access is denied, or if a learner cannot serve this request."""
         check_learner(self._node, message)
         authorize(self._node, message)
 
     async def caller_of(self, options: CallOptions) -> tuple[Caller, CallOptions]:
-        """Return what tells who calls, for as long as that goes on, and the options with the time left.
+        """Authenticate a call. Return a function that gives its principal, and options with the time left.
 
-        Whatever changes about users, the token is looked at anew then. Raises InvalidAuthToken, and what
-        ``hear_of_token`` raises.
+        The function checks the token again whenever the auth store has changed, which matters for long calls.
+        Raises InvalidAuthToken and the errors of ``wait_for_token``.
         """
         options = await self.hear_of_token(options)
         token, name = options.token, options.name
@@ -255,10 +259,10 @@ class Routes:
         return caller, options
 
     async def hear_of_token(self, options: CallOptions) -> CallOptions:
-        """Wait for a token that another member has just given out, as etcd does: a client may ask any next.
+        """Wait until this member has applied a token that another member has just issued, as etcd does.
 
-        Returns the options with the time that is left. Raises NoLeader, TimeoutError and what
-        ``Node.read_barrier`` raises.
+        A client may log in at one member and send its next request to any other. Returns the options with the
+        remaining timeout. Raises NoLeader, TimeoutError and the errors of a linearizable read.
         """
         if not options.token or not self._node.machine.auth.enabled:
             return options
@@ -272,9 +276,9 @@ class Routes:
         return options if end is None else options._replace(seconds=end - asyncio.get_running_loop().time())
 
     def principal_of(self, token: str, name: str | None = None) -> Principal:
-        """Return who shows this token, and without one a certificate with this ``name``.
+        """Return the principal for ``token`` or, without a token, for a certificate's common ``name``.
 
-        Raises InvalidAuthToken; while none is wanted none is looked at.
+        Raises InvalidAuthToken. Tokens are ignored while auth is disabled.
         """
         auth = self._node.machine.auth
         if not auth.enabled or not (token or name is not None):
@@ -291,10 +295,10 @@ async def _within(seconds: float, call: Callable[[Any], Awaitable[Any]], message
 
 
 def pairs_in(response: Any) -> int:
-    """Return how many key-value pairs, keys, leases or operations a response holds."""
+    """Return the number of key-value pairs, keys, leases or operations in a response."""
     match response:
         case PutResponse():
-            return 0  # first, for it comes most often
+            return 0  # first, because it is the most common
         case RangeResponse():
             return len(response.kvs)
         case DeleteRangeResponse():

@@ -1,6 +1,6 @@
-"""Errors to etcd's status codes and texts: the one place of both.
+"""The mapping from raftkv's errors to etcd's status codes and error texts.
 
-Clients key their behaviour on the exact text, so these are etcd 3.5's byte for byte.
+Clients match on the exact texts, so these are etcd 3.5's, byte for byte.
 """
 
 from typing import NamedTuple
@@ -8,11 +8,11 @@ from typing import NamedTuple
 from raftkv import errors
 
 UNKNOWN_CODE, EXHAUSTED_CODE, UNIMPLEMENTED_CODE, INTERNAL_CODE = 2, 8, 12, 13
-"""Codes of errors that are not etcd's own; the first is for those that have none."""
+"""gRPC codes for errors that etcd does not define. Unknown is for errors without a code."""
 
 
 class CallFailed(errors.RaftKvError):
-    """A call failed inside the server, in a way that is told with the text of this error."""
+    """An error that is reported to the client with its own text and gRPC ``code``."""
 
     def __init__(self, text: str, code: int = UNKNOWN_CODE) -> None:
         super().__init__(text)
@@ -20,7 +20,7 @@ class CallFailed(errors.RaftKvError):
 
 
 class Status(NamedTuple):
-    """What a failed call is answered with: gRPC code, HTTP status and text."""
+    """The gRPC code, HTTP status and text of a failed call."""
 
     code: int
     http: int
@@ -58,7 +58,7 @@ _FIXED: dict[type[errors.RaftKvError], Status] = {
         9, 400, "etcdserver: can only promote a learner member which is in sync with leader"
     ),
     errors.TooManyLearners: Status(9, 400, "etcdserver: too many learner members in cluster"),
-    # declared FailedPrecondition by etcd, but what leaves its server is Unknown
+    # etcd declares FailedPrecondition, but its server actually sends Unknown
     errors.MemberNotEnoughStarted: Status(
         2, 500, "etcdserver: re-configuration failed due to not enough started members"
     ),
@@ -70,7 +70,7 @@ _FIXED: dict[type[errors.RaftKvError], Status] = {
     errors.LeaderKeyMissing: Status(2, 500, '"leader" field must be provided'),
     errors.NoLeader: Status(14, 503, "etcdserver: no leader"),
     errors.NotCapable: Status(14, 503, "etcdserver: not capable"),
-    # etcd declares ResourceExhausted here, but what leaves its server is Unknown
+    # etcd declares ResourceExhausted, but its server actually sends Unknown
     **dict.fromkeys(
         (
             errors.TooManyRequests,
@@ -81,7 +81,7 @@ _FIXED: dict[type[errors.RaftKvError], Status] = {
         Status(2, 500, "etcdserver: too many requests"),
     ),
     errors.TooManyBackups: Status(8, 429, "raftkv: too many backups are being sent, try again later"),
-    errors.MessageTooSlow: Status(13, 500, "a message was begun and not ended"),
+    errors.MessageTooSlow: Status(13, 500, "timed out waiting for the rest of a message"),
     errors.RequestTimedOut: Status(14, 503, "etcdserver: request timed out"),
     errors.NotLeader: Status(9, 400, "etcdserver: not leader"),
     errors.BadTransferee: Status(9, 400, "etcdserver: bad leader transferee"),
@@ -119,17 +119,17 @@ _FIXED: dict[type[errors.RaftKvError], Status] = {
 
 
 def http_statuses() -> list[int]:
-    """Return the statuses with which calls fail."""
+    """Return all HTTP statuses that a failed call can have."""
     return sorted({status.http for status in (DEADLINE_EXCEEDED, *_FIXED.values())})
 
 
 def unavailable(text: str) -> Status:
-    """Return the status after which etcd's clients open a stream again, at any member."""
+    """Return an Unavailable status, after which etcd's clients reopen a stream at any member."""
     return Status(14, 503, text)
 
 
 def status_of(error: errors.RaftKvError) -> Status:
-    """Return what a client is told about ``error``."""
+    """Return the status that a client receives for ``error``."""
     fixed = _FIXED.get(type(error))
     if fixed is not None:
         return fixed

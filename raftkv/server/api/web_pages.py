@@ -1,4 +1,4 @@
-"""Pages beside the calls: ``/version``, health, ``/debug/vars`` and raftkv's own."""
+"""``/version`` and ``/debug/vars``: a member's versions and runtime state, in etcd's formats."""
 
 import json
 import resource
@@ -32,7 +32,7 @@ _GO_STATES = {
 
 
 class WebPages:
-    """What a browser, a load balancer or a person asks for."""
+    """The informational endpoints of one member."""
 
     def __init__(self, node: Node, events: EventBus | None, live: LiveFrames | None = None) -> None:
         self._node = node
@@ -51,8 +51,8 @@ class WebPages:
             self.routes |= {"/": home, "/raftkv/v1/window": home.window, "/raftkv/v1/live": LivePage(live)}
 
     async def version(self, request: web.BaseRequest, query: Query) -> web.Response:
-        """Tell the etcd version whose API is spoken, the cluster's, and raftkv's own."""
-        # the members are known from the log on, and only an elected leader lets it be applied
+        """Return the etcd API version, the cluster version and raftkv's own version."""
+        # the membership comes from the log, which is applied only after a leader has been elected
         decided = bool(self._node.machine.membership.members())
         body = b'{"etcdserver":%s,"etcdcluster":%s,"raftkv":%s}' % (
             quote(ETCD_VERSION),
@@ -62,14 +62,14 @@ class WebPages:
         return replies.json(body)
 
     async def debug_vars(self, request: web.BaseRequest, query: Query) -> web.Response:
-        """Tell what etcd tells here, but for the statistics of Go's memory."""
+        """Return the variables that etcd exports, except for Go's memory statistics."""
         variables = {
             "cmdline": sys.argv,
             "file_descriptor_limit": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
             "raft.status": self._raft_status(),
         }
         response = replies.json(json.dumps(variables).encode())
-        response.headers["Content-Type"] = "application/json; charset=utf-8"  # as Go's expvar has it
+        response.headers["Content-Type"] = "application/json; charset=utf-8"  # as Go's expvar does
         return response
 
     def _raft_status(self) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""raftkv's own pages: what a member holds and does, to read and to draw. They change nothing."""
+"""Read-only debug endpoints under ``/raftkv/v1/``: a member's counters, Raft status, log and snapshots."""
 
 import asyncio
 from typing import Any
@@ -16,19 +16,19 @@ PREFIX = "/raftkv/v1/"
 DEFAULT_ENTRIES = 100
 MAX_ENTRIES = 1000
 MAX_ENTRY_BYTES = 256 * 1024
-"""Data of the entries in one answer; the first one is always there."""
+"""Bytes of entry data per response; the rest is left for the next request. One entry is always included."""
 
 ENTRIES_AT_ONCE = 50
-"""Entries decoded between two turns of the event loop: one or two milliseconds, unless they are large."""
+"""Entries decoded before yielding to the event loop: 1 to 2 ms, unless they are large."""
 
 READ_BYTES = 256 * 1024
 
 MAX_DOWNLOADS = 4
-"""Snapshots sent at once."""
+"""Concurrent snapshot downloads; more get status 429."""
 
 
 class OwnPages:
-    """The pages about one member."""
+    """The debug endpoints of one member."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -42,11 +42,11 @@ class OwnPages:
         }
 
     async def counters(self, request: web.BaseRequest, query: Query) -> web.Response:
-        """Tell what this member did since it started: batches and fsyncs of its log, indexes, step times."""
+        """Return the member's counters since it started: WAL batches, fsyncs, indexes, step durations."""
         return page(self._node.counters())
 
     async def status(self, request: web.BaseRequest, query: Query) -> web.Response:
-        """Tell what this member is to the others, and what it knows of them."""
+        """Return the member's Raft state and its view of its peers."""
         status, store = self._node.status(), self._node.machine.store
         return page(
             {
@@ -82,12 +82,12 @@ class OwnPages:
         )
 
     def _connected(self) -> list[str]:
-        """Return the members to which a stream is up."""
+        """Return the ids of the peers that this member is connected to."""
         others = (member.id for member in self._node.members() if member.id != self._node.member_id)
         return ids(member for member in others if self._node.connected_for(member) is not None)
 
     def _places(self) -> dict[str, int]:
-        """Return how far the log reaches, and how far what became of it."""
+        """Return the log's bounds, and its snapshot, applied, commit and durable indexes."""
         status = self._node.status()
         return {
             "snapshot_index": status.snapshot.index if status.snapshot is not None else 0,
@@ -99,10 +99,10 @@ class OwnPages:
         }
 
     async def log(self, request: web.BaseRequest, query: Query) -> web.Response:
-        """Show entries of the log in memory: ``?from=`` and ``?to=`` are indexes, both included.
+        """Return the in-memory log entries with indexes ``?from=`` to ``?to=``, inclusive.
 
-        At most ``?limit=`` of them and some 256 KiB of data; by default the newest 100. ``next`` is the
-        index to go on from, 0 at the end of what was asked for.
+        A response holds at most ``?limit=`` entries and about 256 KiB of data; the default is the newest 100.
+        ``next`` is the index to continue from, or 0 at the end of the requested range.
         """
         try:
             low, high, limit = (_number(query, name) for name in ("from", "to", "limit"))
@@ -122,7 +122,7 @@ class OwnPages:
         return page({**places, "entries": shown, "next": following if following <= high else 0})
 
     async def snapshots(self, request: web.BaseRequest, query: Query) -> web.Response:
-        """List the snapshots that the log goes on from, oldest first."""
+        """List the snapshots that are registered in the WAL, oldest first."""
         return page({"snapshots": [_snapshot_json(ref) for ref in self._node.snapshots()]})
 
     async def snapshot(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
@@ -135,7 +135,7 @@ class OwnPages:
         if not found:
             return refused(404, "this member has no such snapshot")
         if self._downloads >= MAX_DOWNLOADS:
-            return refused(429, f"{MAX_DOWNLOADS} snapshots are being sent")
+            return refused(429, f"too many snapshot downloads: at most {MAX_DOWNLOADS} can run at a time")
         self._downloads += 1
         try:
             return await self._send(request, found[-1])
@@ -151,7 +151,7 @@ class OwnPages:
             try:
                 while sent < ref.size:
                     piece = await file.read(sent, READ_BYTES)
-                    if not piece:  # shorter than it was: the client must not take it for whole
+                    if not piece:  # the file has shrunk; abort, so that the download does not look complete
                         raise streams.ClientGone
                     await streams.write_chunk(request, reply.write, piece)
                     sent += len(piece)
@@ -161,7 +161,7 @@ class OwnPages:
 
 
 def _number(query: Query, name: str) -> int:
-    """Return a parameter as a number, 0 without one. Raises ValueError."""
+    """Return an integer query parameter, or 0 if it is absent. Raises ValueError."""
     text = query.get(name, ("",))[-1]
     if not text:
         return 0
@@ -171,7 +171,7 @@ def _number(query: Query, name: str) -> int:
 
 
 def _reached(index: int, places: dict[str, int]) -> dict[str, bool]:
-    """Return what has become of an entry here."""
+    """Return whether an entry is durable, committed and applied on this member."""
     return {
         "durable": index <= places["durable_index"],
         "committed": index <= places["commit_index"],

@@ -1,4 +1,4 @@
-"""``/``: the live page. It shows the whole cluster, and asks each member itself."""
+"""``/``: the live page, which shows the whole cluster by connecting to every member from the browser."""
 
 import re
 from collections.abc import Iterable
@@ -17,11 +17,12 @@ _EMPTY = b'<!DOCTYPE html>\n<html lang="en"><title>raftkv</title></html>\n'
 
 
 class HomePage:
-    """The page of one member, and the frames from which it asks the others.
+    """Serves the live page, and the iframe through which it reaches the other members.
 
-    A page's policy stays as it was when the page was opened, and members come. So that of the page names
-    nobody else. That of ``window``, an empty page, names the members there are now: the page opens one in a
-    frame whenever it hears of a new member, and what is asked from there goes by the frame's policy.
+    A page's content security policy is fixed when it loads, but members can be added later. The page's own
+    policy therefore names no other member. Instead, ``window`` serves an empty page whose policy names the
+    current members. The live page opens it in an iframe whenever it learns of a new member, and requests made
+    from there follow the iframe's policy.
     """
 
     def __init__(self, node: Node) -> None:
@@ -29,13 +30,13 @@ class HomePage:
         self._text: LivePageText | None = None
 
     async def __call__(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
-        """Show it."""
+        """Serve the live page."""
         if self._text is None:
             self._text = live_page()
         return replies.page(self._text.html, f"{self._text.policy}; connect-src 'self'; frame-src 'self'")
 
     async def window(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
-        """Return an empty page that may ask all members."""
+        """Serve an empty page whose policy allows connections to all current members."""
         members = self._node.machine.membership.members()
         sources = " ".join(sources_of(url for member in members for url in member.client_urls))
         reply = replies.page(_EMPTY, f"default-src 'none'; connect-src {sources}; frame-ancestors 'self'")
@@ -44,9 +45,9 @@ class HomePage:
 
 
 def sources_of(urls: Iterable[str]) -> list[str]:
-    """Return what a content security policy has to name so that a page may ask ``urls``.
+    """Return the content security policy sources that allow connections to ``urls``.
 
-    A policy can't name an IPv6 address: there the scheme stands for it.
+    A policy cannot name an IPv6 address, so the whole scheme is allowed in that case.
     """
     found = ["'self'"]
     for url in urls:

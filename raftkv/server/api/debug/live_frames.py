@@ -1,19 +1,23 @@
-"""What is new about a member since the last look, as the live page wants it: frames, which are JSON objects.
+"""``/raftkv/v1/live`` and the live page at ``/``, which draws the cluster from that stream.
+
+The stream consists of server-sent events, at most ten a second. Each is a frame: a JSON object with the
+changes in one member since the previous frame. A new viewer first receives the full state. A frame is built
+once however many viewers there are, and no work is done without viewers.
 
 ::
 
-    {"t": 5123.25,                              seconds, on a clock that members of one machine share
+    {"t": 5123.25,                              seconds, on a clock shared by the members of one machine
      "about": {"name": "n1", ...},              see ``LiveFrames.about``
-     "set": {"role": "leader", ...},            as in the steps of a document of ``raftkv.viewer``
+     "set": {"role": "leader", ...},            as in the steps of a ``raftkv.viewer`` document
      "entries": [[17, 3, "command", "put k v"]],        index, term, kind, text
      "events": [{"t": 5123.2, "text": "became leader in term 3", "weight": 2, "set": {...}, "rule": "..."}],
      "messages": [[5123.2, true, "n2", "AppendEntries", "term 3, ...", 1]],
      "skipped": 12}
 
-All but ``t`` may be missing: then it is as it was. A message has its time, whether it was sent (else it
-arrived), the name of the other member, type, text and weight. ``skipped`` counts the messages that were too
-many: only the first ones of a frame are told, and so are only the newest entries. An event of a fault
-has ``fault``: its place, what it is and, where it is a link, ``ends``.
+Every key but ``t`` is omitted when nothing has changed. A message consists of its time, whether it was sent
+(or received), the peer's name, its type, text and weight. A frame holds only its first messages and its
+newest entries; ``skipped`` counts the messages left out. The event for an injected fault also has ``fault``,
+with the fault's place, its description and, for a link, its ``ends``.
 """
 
 from collections.abc import Callable
@@ -39,7 +43,10 @@ from raftkv.trace import FaultSet, describe
 
 MOST_EVENTS = 200
 MOST_MESSAGES = 20
-"""Of usual messages in one frame; a busy leader sends thousands a second. Those of elections all count."""
+"""Routine messages per frame; more are skipped, since a busy leader sends thousands a second.
+
+Election messages have their own, higher limit.
+"""
 
 MOST_ELECTION_MESSAGES = 200
 MOST_ENTRIES = 20
@@ -47,13 +54,13 @@ FIRST_ENTRIES = 60
 """Entries in the first frame."""
 
 QUIET_SECONDS = 1.0
-"""After so long without news there is a frame all the same: the member is alive."""
+"""After this long without changes an empty frame is sent, to show that the member is alive."""
 
 
 class LiveFrames:
-    """Frames of one member, while somebody looks: ``start``, then ``next`` again and again, then ``stop``.
+    """Builds one member's frames. Call ``start``, then ``next`` repeatedly, then ``stop``.
 
-    ``now`` tells the seconds of a clock that nobody sets, ``wall`` those since 1970 as the events have them.
+    ``now`` is a monotonic clock in seconds. ``wall`` returns Unix time, which events are stamped with.
     """
 
     def __init__(
@@ -79,25 +86,25 @@ class LiveFrames:
         self._told_at = 0.0
 
     def start(self) -> None:
-        """Begin to hear of messages and events."""
+        """Subscribe to the member's messages and events."""
         self._listener = self._stack.enter_context(self._events.subscribe(MOST_EVENTS, lambda: None))
         self._stack.enter_context(self._transport.shown_to(self._see))
         self._told, self._state = self.about(), self._state_now()
         self._newest, self._told_at = self._end_of_log(), self._now()
 
     def stop(self) -> None:
-        """Hear no more."""
+        """Unsubscribe."""
         self._stack.close()
         self._messages.clear()
 
     def whole(self) -> dict[str, Any]:
-        """Return a frame with all that is known now, for who joins."""
+        """Return a frame with the full current state, for a new viewer."""
         last = self._node.status().log.last_index
         entries = self._entries(last - FIRST_ENTRIES + 1)
         return {"t": self._now(), "about": self.about(), "set": self._state_now(), "entries": entries}
 
     def next(self) -> dict[str, Any] | None:
-        """Return what is new since the last call; None when nothing is, and has not been for long."""
+        """Return the changes since the last call, or None if there are none and no keepalive frame is due."""
         now = self._now()
         about, state = self.about(), self._state_now()
         found = {
@@ -115,10 +122,10 @@ class LiveFrames:
         self._told_at = now
         return {"t": round(now, 6), **news}
 
-    # ---------------------------------------------------------------- what there is
+    # ---------------------------------------------------------------- state
 
     def about(self) -> dict[str, Any]:
-        """Return what a member tells beside its state in Raft; ``sees``: to whom a stream is up."""
+        """Return the member's state outside Raft. ``sees`` lists the peers that it is connected to."""
         node, store = self._node, self._node.machine.store
         members = node.machine.membership.members()
         return {
@@ -126,7 +133,7 @@ class LiveFrames:
             "version": raftkv.__version__,
             "cluster": f"{node.cluster_id:x}",
             "chaos": node.config.chaos,
-            "core": Path(node.config.core).name,  # where the file lies is nobody's business
+            "core": Path(node.config.core).name,  # the file name only: the directory is private
             "begun": round(self._begun, 3),
             "members": [
                 {"name": one.name, "urls": one.client_urls, "learner": one.is_learner}
@@ -158,7 +165,7 @@ class LiveFrames:
         return log.last_index, log.term(log.last_index) or 0
 
     def _new_entries(self) -> list[list[Any]]:
-        """Return the newest entries that were not told; all of the end of the log where it was replaced."""
+        """Return the newest unsent entries, or the whole tail of the log if it has been overwritten."""
         end, (index, term) = self._end_of_log(), self._newest
         if end == self._newest:
             return []
@@ -188,7 +195,7 @@ class LiveFrames:
     # ---------------------------------------------------------------- messages
 
     def _see(self, message: Message) -> None:
-        """Take note of a message, unless there were too many since the last frame."""
+        """Record a message for the next frame, or count it as skipped if the frame is full."""
         if message_weight(message) > 1:
             self._elections += 1
             has_room = self._elections <= MOST_ELECTION_MESSAGES

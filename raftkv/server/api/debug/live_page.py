@@ -1,9 +1,3 @@
-"""``/raftkv/v1/live``: what is new about this member, ten times a second at most, as server-sent events.
-
-However many look, each frame is made once. Who joins gets one with all there is first. Nothing is done while
-nobody looks.
-"""
-
 import asyncio
 import json
 from typing import Any
@@ -21,11 +15,11 @@ FRAME_SECONDS = 0.1
 MOST_VIEWERS = 64
 
 MOST_WAITING = 50
-"""Frames that wait for a slow viewer; then its stream ends, and it may begin anew."""
+"""Frames queued for a slow viewer. When the queue is full its stream ends, and it may reconnect."""
 
 
 class LivePage:
-    """Sends frames of one member to everybody who looks."""
+    """The ``/raftkv/v1/live`` endpoint, which sends a member's frames to every viewer."""
 
     def __init__(self, frames: LiveFrames) -> None:
         self._frames = frames
@@ -33,9 +27,9 @@ class LivePage:
         self._timer: asyncio.TimerHandle | None = None
 
     async def __call__(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
-        """Send frames until the client goes away, is too slow, or may look no more."""
+        """Send frames until the client disconnects, falls behind or loses its permission."""
         if len(self._viewers) >= MOST_VIEWERS:
-            return refused(429, f"{MOST_VIEWERS} pages are looking at this member")
+            return refused(429, f"too many viewers: at most {MOST_VIEWERS} can follow this member")
         reply, is_allowed = replies.event_stream(), may_look.get()
         waiting: asyncio.Queue[bytes] = asyncio.Queue(MOST_WAITING)
         self._join(waiting)
@@ -67,7 +61,7 @@ class LivePage:
             self._frames.stop()
 
     def _wait(self) -> None:
-        """Look again at the next tenth of a second: members of one machine then look at the same moments."""
+        """Schedule the next frame at a multiple of ``FRAME_SECONDS``, in step with other local members."""
         loop = asyncio.get_running_loop()
         self._timer = loop.call_at((loop.time() // FRAME_SECONDS + 1) * FRAME_SECONDS, self._look)
 

@@ -1,7 +1,7 @@
-"""Shows the messages of a member, as they leave and arrive, to whoever looks; the transport is another one.
+"""A transport wrapper that shows every sent and received Raft message to observers.
 
-While nobody looks this costs a comparison a message. Who looks is called at once, so it may neither block
-nor raise.
+Without observers it costs one comparison per message. Observers are called synchronously, so they must
+neither block nor raise.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -11,11 +11,11 @@ from raftkv.raft.messages import Message
 from raftkv.server.node.transport import Connection, Receiver, SnapshotChunk, Transport
 
 Look = Callable[[Message], None]
-"""Takes a message; whether it leaves or arrives is told by its source."""
+"""Called with each message. Its ``source`` shows whether it was sent or received."""
 
 
 class ShownTransport:
-    """Implements ``raftkv.server.node.transport.Transport`` over another one."""
+    """A ``Transport`` that passes each message to its observers and then to the wrapped transport."""
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
@@ -23,7 +23,7 @@ class ShownTransport:
 
     @contextmanager
     def shown_to(self, look: Look) -> Iterator[None]:
-        """Show every message from now on to the end of the block."""
+        """Call ``observer`` with every message for the duration of the block."""
         self._looking = (*self._looking, look)
         try:
             yield
@@ -31,11 +31,11 @@ class ShownTransport:
             self._looking = tuple(one for one in self._looking if one is not look)
 
     def show(self, message: Message) -> None:
-        """Show one message."""
+        """Pass a message to all observers."""
         for look in self._looking:
             look(message)
 
-    # ---------------------------------------------------------------- the port
+    # ---------------------------------------------------------------- Transport
 
     def start(self, receiver: Receiver) -> None:
         """See ``Transport``."""
@@ -70,7 +70,7 @@ class ShownTransport:
 
 
 class _ShownReceiver:
-    """What the transport behind calls: the node, which is shown each message first."""
+    """A ``Receiver`` that shows each incoming message to the observers before the node gets it."""
 
     def __init__(self, receiver: Receiver, transport: ShownTransport) -> None:
         self._receiver = receiver

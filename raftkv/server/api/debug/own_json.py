@@ -21,38 +21,38 @@ from raftkv.server.state.commands import decode_command
 from raftkv.server.state.membership import MemberChange, MemberInfo, decode_context
 
 SHOWN_BYTES = 256
-"""Bytes of a key or value that are shown."""
+"""A longer key or value is truncated."""
 
 SECRET = frozenset({"password", "hashedPassword", "secret"})
-"""Fields of requests that nobody is shown."""
+"""Request fields whose values are never shown."""
 
 _NO_SPEC = (0, None, False, None, "")
 
 
 def page(value: Any, status: int = 200) -> web.Response:
-    """Answer with a JSON document."""
+    """Return a JSON response."""
     return replies.json(json.dumps(value).encode(), status)
 
 
 def refused(status: int, reason: str) -> web.Response:
-    """Answer that there is no such thing, or that the question makes no sense."""
+    """Return a JSON error response."""
     return page({"error": reason}, status)
 
 
 def ids(members: Iterable[int]) -> list[str]:
-    """Return the ids of members."""
+    """Return member ids in hexadecimal."""
     return [f"{member:x}" for member in members]
 
 
 def configuration_json(configuration: Configuration) -> dict[str, list[str]]:
-    """Return who votes, who listens and who is gone."""
+    """Return the ids of the voters, learners and removed members."""
     return {name: ids(members) for name, members in configuration._asdict().items()}
 
 
 def bytes_json(data: bytes) -> str | dict[str, Any]:
-    """Return bytes as a string if they are short and can be printed.
+    """Return ``data`` as a string if it is short and printable.
 
-    Else the first of them as ``text`` or ``base64``, and the ``size`` of all.
+    Otherwise return its first bytes as ``text`` or ``base64``, and its full ``size``.
     """
     part = data[:SHOWN_BYTES]
     try:
@@ -67,7 +67,7 @@ def bytes_json(data: bytes) -> str | dict[str, Any]:
 
 
 def message_json(message: Any) -> dict[str, Any]:
-    """Return the fields of a message that are not zero, with numbers and enums as in etcd's JSON."""
+    """Return a message's non-zero fields, with integers and enums as in etcd's JSON."""
     shown = {}
     for field in fields(message):
         value = getattr(message, field.name)
@@ -95,7 +95,7 @@ def _field_json(value: Any, kind: Kind | None, of: Any) -> Any:
 
 
 def entry_json(entry: Entry) -> dict[str, Any]:
-    """Return an entry: its place, and what it says."""
+    """Return an entry's index, term, size, kind and decoded content."""
     place = {"index": entry.index, "term": entry.term, "bytes": len(entry.data)}
     try:
         match entry.kind:
@@ -132,5 +132,5 @@ def _change_json(data: bytes) -> dict[str, Any]:
 
 
 def member_json(member: MemberInfo) -> dict[str, Any]:
-    """Return what the cluster knows of a member."""
+    """Return a member's record, with its id in hexadecimal."""
     return {**member._asdict(), "id": f"{member.id:x}"}

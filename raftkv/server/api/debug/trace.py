@@ -1,4 +1,4 @@
-"""``/raftkv/v1/trace``: what happens in this member, as it happens, as server-sent events."""
+"""``/raftkv/v1/trace``: a member's trace events as they occur, sent as server-sent events."""
 
 import asyncio
 import json
@@ -15,31 +15,31 @@ from raftkv.server.runtime.event_bus import EventBus, Subscription, TimedEvent
 from raftkv.trace import describe
 
 CAPACITY = 1000
-"""Events kept for a client that reads slowly."""
+"""Events queued for a slow client; beyond this the oldest are dropped."""
 
 MAX_CLIENTS = 16
 
 QUIET_SECONDS = 10.0
-"""After so long without an event a comment is sent, so that a client that is gone is noticed."""
+"""After this long without an event a comment is sent, which detects a disconnected client."""
 
 IDS = frozenset({"candidate", "cluster_id", "leader", "member_id", "peer", "source"})
-"""Fields of events that are ids, and so text in hexadecimal."""
+"""Event fields that hold ids, which are sent as hexadecimal strings."""
 
 
 class TracePage:
-    """Sends the events of one member to everybody who asks."""
+    """The trace endpoint of one member."""
 
     def __init__(self, node: Node, events: EventBus) -> None:
         self._node = node
         self._events = events
 
     async def __call__(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
-        """Send events until the client goes away, or may look no more.
+        """Send events until the client disconnects or loses its permission.
 
-        A client that reads too slowly loses the oldest of those that wait, and is told how many.
+        A slow client loses the oldest queued events, and receives a ``Lost`` event with their number.
         """
         if self._events.count >= MAX_CLIENTS:
-            return refused(429, f"{MAX_CLIENTS} clients are being told of events")
+            return refused(429, f"too many trace clients: at most {MAX_CLIENTS} can follow this member")
         woken = asyncio.Event()
         with self._events.subscribe(CAPACITY, woken.set) as listener:
             reply = replies.event_stream()
@@ -55,7 +55,7 @@ class TracePage:
             return reply
 
     async def _next(self, listener: Subscription, woken: asyncio.Event) -> bytes:
-        """Return what there is to be sent, after a wait at most ``QUIET_SECONDS`` long."""
+        """Return the next encoded events, or a keepalive comment after ``KEEPALIVE_SECONDS``."""
         try:
             async with asyncio.timeout(QUIET_SECONDS):
                 await woken.wait()
@@ -69,7 +69,7 @@ class TracePage:
 
 
 def _json_of(heard: TimedEvent, names: dict[int, str]) -> tuple[str, dict[str, Any]]:
-    """Return an event's kind, and its fields with when it was and a line of text for people."""
+    """Return an event's type, and its fields together with a timestamp and a readable description."""
     fields = {name: f"{value:x}" if name in IDS else value for name, value in heard.event._asdict().items()}
     text = describe(heard.event, lambda member: names.get(member) or f"{member:x}")
     kind = type(heard.event).__name__

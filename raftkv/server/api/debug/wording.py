@@ -42,13 +42,13 @@ from raftkv.trace import (
 NameOf = Callable[[int], str]
 
 MOST_CHARACTERS = 80
-"""Longer texts end in three dots."""
+"""A longer text is truncated and ends in "..."."""
 
 MOST_COMMANDS = 4
-"""Commands of one message that are told."""
+"""Commands shown for one message; the rest are only counted."""
 
 MOST_ENTRY_BYTES = 16 * 1024
-"""A larger entry is not looked into."""
+"""A larger entry is shown by its size, without being decoded."""
 
 KINDS: Mapping[int, str] = {
     EntryKind.COMMAND: "command",
@@ -58,12 +58,12 @@ KINDS: Mapping[int, str] = {
 
 
 def shortened(text: str, most: int = MOST_CHARACTERS) -> str:
-    """Return the text, or its begin."""
+    """Return ``text``, truncated to ``max_chars`` characters."""
     return text if len(text) <= most else text[: most - 3] + "..."
 
 
 def state_of(status: Status, name: NameOf) -> dict[str, Any]:
-    """Return the values of ``set`` in a document's steps that a core tells."""
+    """Return a core's state as the ``set`` object of a step in a viewer document."""
     return {
         "role": status.role.value,
         "term": status.term,
@@ -82,7 +82,7 @@ def state_of(status: Status, name: NameOf) -> dict[str, Any]:
 
 
 def message_text(message: Message) -> str:
-    """Return what a message says beside its type, source and target."""
+    """Describe a Raft message's fields other than its type, source and target."""
     return f"term {message.term}{_content(message)}"
 
 
@@ -131,7 +131,7 @@ def _confirmation(message: Message) -> str:
 
 
 def message_weight(message: Message) -> int:
-    """Return how much a message matters, as ``raftkv.viewer`` has it."""
+    """Return a message's weight in the viewer: 0 for heartbeats, 2 for elections and snapshots, else 1."""
     if isinstance(message, Heartbeat | HeartbeatReply):
         return 0
     elections = RequestPreVote | PreVoteReply | RequestVote | RequestVoteReply | TimeoutNow | InstallSnapshot
@@ -147,14 +147,14 @@ def _range(entries: tuple[Entry, ...]) -> str:
 
 
 def entry_row(entry: Entry, name: NameOf) -> list[Any]:
-    """Return an entry as the documents have it: index, term, kind, text."""
+    """Return an entry as a row of a viewer document: index, term, kind and text."""
     size = len(entry.data)
     text = entry_text(entry, name) if size <= MOST_ENTRY_BYTES else f"{size} bytes"
     return [entry.index, entry.term, KINDS.get(entry.kind, str(entry.kind)), text]
 
 
 def entry_text(entry: Entry, name: NameOf) -> str:
-    """Return what an entry does, in short."""
+    """Return a one-line summary of an entry."""
     if entry.kind == EntryKind.CONFIGURATION:
         return _configuration(entry.data, name)
     return shortened(_command(entry.data)) if entry.kind == EntryKind.COMMAND else ""
@@ -198,7 +198,7 @@ def _request(request: Any) -> str:
 
 
 def _text(data: bytes) -> str:
-    # no character has more than four bytes, so what is cut off here would not be shown
+    # a character has at most four bytes, so this keeps everything that can be shown
     return data[: 4 * MOST_CHARACTERS].decode("utf-8", "backslashreplace")
 
 
@@ -206,12 +206,12 @@ def _text(data: bytes) -> str:
 
 
 def event_weight(event: Event) -> int:
-    """Return how much an event matters, as ``raftkv.viewer`` has it."""
+    """Return an event's importance in the viewer: 1 for routine events, else 2."""
     return 1 if isinstance(event, PeerUp | PeerDown | SlowStep | VoteCast) else 2
 
 
 def event_state(event: Event, own: str, name: NameOf) -> dict[str, Any]:
-    """Return the values of ``set`` in a document's steps that an event of the member ``own`` tells."""
+    """Return the changes to the viewer's ``set`` object implied by an event of the member named ``own``."""
     match event:
         case RoleChanged():
             also = {"candidate": {"vote": own}, "leader": {"leader": own}}
@@ -229,27 +229,27 @@ def event_state(event: Event, own: str, name: NameOf) -> dict[str, Any]:
 
 
 def event_rule(event: Event) -> str:
-    """Return the rule of Raft that is behind an event, and where it is written; "" for none."""
+    """Return the Raft rule that explains an event, with its section in the thesis, or the empty string."""
     match event:
         case RoleChanged():
             return _ROLE_RULES[event.role]
         case VoteCast(pre_vote=True):
-            return "A pre-vote binds nobody, and is refused while a leader is heard (thesis §9.6)."
+            return "A pre-vote is not binding, and is refused while the leader is in contact (thesis §9.6)."
         case VoteCast():
-            return "One vote a term, and only for a log that is as complete as its own (thesis §3.6.1)."
+            return "A member votes once per term, and only for a log at least as up to date (thesis §3.6.1)."
         case LogTruncated():
-            return "Where logs differ, the leader's log holds (thesis §3.5)."
+            return "Conflicting entries are replaced by the leader's (thesis §3.5)."
         case SnapshotTaken():
-            return "Each member takes snapshots on its own, of what is committed (thesis §5.1)."
+            return "Each member snapshots its committed state independently (thesis §5.1)."
         case SnapshotInstalled():
-            return "Who lacks what the leader's log no longer has gets its snapshot (thesis §5.3)."
+            return "A follower that needs compacted entries receives the leader's snapshot (thesis §5.3)."
         case _:
             return ""
 
 
 _ROLE_RULES = {
-    "follower": "It heard a leader or a higher term (thesis §3.4), or reached no majority (thesis §6.2).",
-    "pre-candidate": "Without a leader it asks first whether it could win, in no new term (thesis §9.6).",
-    "candidate": "It begins a new term, votes for itself and asks all others (thesis §3.4).",
-    "leader": "A majority voted for it, and each member votes once a term (thesis §3.4).",
+    "follower": "It saw a leader or a higher term (thesis §3.4), or lost its majority (thesis §6.2).",
+    "pre-candidate": "It has no leader, and checks that it could win before starting a term (thesis §9.6).",
+    "candidate": "It starts a new term, votes for itself and requests votes (thesis §3.4).",
+    "leader": "A majority voted for it, and each member votes once per term (thesis §3.4).",
 }

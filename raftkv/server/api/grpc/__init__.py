@@ -1,1 +1,1 @@
-"""gRPC over HTTP/2, on the same port as HTTP/1.1."""
+"""A small HTTP/2 and gRPC server that shares the client port with HTTP/1.1."""

@@ -1,6 +1,6 @@
-"""Calls that come over HTTP/2: the same services as behind the JSON gateway, with messages in protobuf.
+"""gRPC calls: the same services as the JSON gateway, with protobuf messages.
 
-What a client is told about a failure follows grpc-go 1.38, which etcd 3.5.1 is built with.
+Error codes and texts follow grpc-go 1.38, which etcd 3.5.1 is built with.
 """
 
 import asyncio
@@ -69,7 +69,7 @@ BACKOFF_SECONDS: Final = 0.1
 
 
 class GrpcCalls:
-    """The calls of one member. ``budgets`` bound unfinished messages."""
+    """A member's gRPC methods. ``budgets`` limit the memory used by incomplete messages."""
 
     def __init__(self, node: Node, routes: Routes, budgets: Budgets) -> None:
         self._node = node
@@ -94,9 +94,9 @@ class GrpcCalls:
         self._services = {path.split("/")[1] for path in self.methods}
 
     def begin(self, headers: Headers, name: str | None = None) -> Begin:
-        """Return what begins a call with these headers on a stream, any number of times.
+        """Return a reusable function that starts a call with these headers on a stream.
 
-        ``name``: whose certificate the client has shown.
+        ``name`` is the common name of the client's certificate.
         """
         route = self.methods.get(headers.get(":path", ""))
         if route is None:
@@ -126,12 +126,12 @@ class GrpcCalls:
             return Status(UNIMPLEMENTED_CODE, 501, f"unknown service {service}")
         return Status(UNIMPLEMENTED_CODE, 501, f"unknown method {name} for service {service}")
 
-    # ---------------------------------------------------------------- one response
+    # ---------------------------------------------------------------- unary calls
 
     async def _unary(
         self, route: Route, options: CallOptions, stream: Stream, data: bytes | RaftKvError
     ) -> None:
-        """Answer a call with one request, or with what is wrong with that."""
+        """Serve a unary call. ``data`` is the request, or the error that occurred while receiving it."""
         try:
             request = await self._decode(route, data, stream)
             is_short = self._decoding.was_short
@@ -163,11 +163,11 @@ class GrpcCalls:
             stream.end(replies.OK)
 
     async def _decode(self, route: AnyRoute, data: bytes | RaftKvError, stream: Stream) -> Any:
-        """Return the request in a message."""
+        """Decompress and decode a request, or raise ``data`` if it is an error."""
         if isinstance(data, RaftKvError):
             raise data
         try:
-            if isinstance(data, Packed):  # it may become a thousand times as long
+            if isinstance(data, Packed):  # it may expand a thousandfold, so it is always queued
                 await self._decoding.turn(len(data), stream.holding_back)
                 return protobuf.decode(route.request, unpacked(data, self._limit), self._max_parts)
             return await self._decoding.read(protobuf.decode, route.request, data, stream.holding_back)
@@ -175,12 +175,12 @@ class GrpcCalls:
             what = "error unmarshalling request:" if isinstance(route, Route) else UNMARSHAL
             raise CallFailed(f"grpc: {what} {error}", INTERNAL_CODE) from None
 
-    # ---------------------------------------------------------------- many responses
+    # ---------------------------------------------------------------- streaming calls
 
     async def _stream(
         self, route: StreamRoute | DuplexRoute, options: CallOptions, stream: Stream, inbox: Inbox
     ) -> None:
-        """Answer a call with many responses; they begin while requests still come."""
+        """Serve a streaming call. Responses may start while requests are still arriving."""
         with self._routes.calls.begin(route.counts, options.headers, stream=True) as call:
             sender = Sender(stream, call, None if route.request is WatchRequest else self._patience)
             requests = self._requests(route, inbox, stream, call)
@@ -226,7 +226,7 @@ class GrpcCalls:
     async def _requests(
         self, route: AnyRoute, inbox: Inbox, stream: Stream, call: Call
     ) -> AsyncGenerator[Any, None]:
-        """Yield the requests as they come. Raises what is wrong with one."""
+        """Yield requests as they arrive. Raises RaftKvError for an invalid one."""
         while True:
             data = inbox.next()
             if data is None:
@@ -245,7 +245,7 @@ class GrpcCalls:
 
 
 async def _in_pieces(response: Any, scheduler: Scheduler) -> tuple[int, Iterator[bytes]]:
-    """Return the size of a long response, and what encodes it while it is sent."""
+    """Return the size of a large response, and an iterator that encodes it lazily."""
     sizes: dict[int, int] = {}
     steps = protobuf.size_in_steps(response, sizes)
     while True:
@@ -267,14 +267,14 @@ def _refusing(status: Status) -> Begin:
 
 
 def is_grpc(headers: Headers) -> bool:
-    """Whether a request over HTTP/2 is a gRPC call."""
+    """Return whether an HTTP/2 request is a gRPC call."""
     content_type = headers.get("content-type", "") if headers.get(":method") == "POST" else ""
     return content_type == CONTENT_TYPE or content_type.startswith((f"{CONTENT_TYPE}+", f"{CONTENT_TYPE};"))
 
 
 def _options_of(headers: Headers) -> CallOptions:
-    """Return what the headers say; the JSON gateway has other names for the same."""
+    """Parse the call options in gRPC metadata, by mapping it to the JSON gateway's header names."""
     options = options_of({name: headers[ours] for ours, name in METADATA.items() if ours in headers})
     if options.seconds is None and headers.get("grpc-timeout"):
-        return options._replace(seconds=0.0)  # over already; it means none in the gateway only
+        return options._replace(seconds=0.0)  # zero means expired in gRPC, but no timeout in the gateway
     return options

@@ -1,4 +1,4 @@
-"""The frames of HTTP/2 and what is written in them (RFC 9113 §4, §6, §7), and headers as they are sent."""
+"""Encoding and decoding of HTTP/2 frames (RFC 9113 §4, §6, §7), and encoding of header fields."""
 
 from enum import IntEnum
 from struct import Struct
@@ -7,7 +7,7 @@ from typing import Final
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 HEAD_BYTES: Final = 9
 CONNECTION: Final = 0
-"""The number of the stream that frames about the whole connection name."""
+"""The stream id of frames that apply to the whole connection."""
 
 DEFAULT_TABLE_SIZE: Final = 4096
 DEFAULT_WINDOW: Final = 65_535
@@ -21,7 +21,7 @@ _NUMBER: Final = Struct(">L")
 
 
 class FrameType(IntEnum):
-    """What a frame is about (§6)."""
+    """Frame types (§6)."""
 
     DATA = 0
     HEADERS = 1
@@ -36,7 +36,7 @@ class FrameType(IntEnum):
 
 
 class Flag:
-    """Flags of frames; ACK has the bit of END_STREAM. Plain numbers: an enum's take a microsecond to join."""
+    """Frame flags; ACK shares its bit with END_STREAM. Plain integers: combining enum flags takes 1 µs."""
 
     END_STREAM: Final = 0x1
     ACK: Final = 0x1
@@ -46,7 +46,7 @@ class Flag:
 
 
 class Setting(IntEnum):
-    """What a SETTINGS frame sets (§6.5.2)."""
+    """Parameters of a SETTINGS frame (§6.5.2)."""
 
     HEADER_TABLE_SIZE = 1
     ENABLE_PUSH = 2
@@ -57,7 +57,7 @@ class Setting(IntEnum):
 
 
 class ErrorCode(IntEnum):
-    """Why a stream or a connection ends (§7)."""
+    """Error codes of RST_STREAM and GOAWAY (§7)."""
 
     NO_ERROR = 0
     PROTOCOL_ERROR = 1
@@ -72,7 +72,7 @@ class ErrorCode(IntEnum):
 
 
 class Http2Error(Exception):
-    """A peer broke the rules, and its connection ends with a GOAWAY of this ``code`` and text."""
+    """A connection error. The connection is closed with a GOAWAY that carries ``code`` and the text."""
 
     def __init__(self, code: ErrorCode, text: str) -> None:
         super().__init__(text)
@@ -80,7 +80,7 @@ class Http2Error(Exception):
 
 
 def read_head(data: bytes, position: int) -> tuple[int, int, int, int]:
-    """Return length, type, flags and stream of the frame that begins at ``position``."""
+    """Return the length, type, flags and stream id of the frame at ``position``."""
     high, low, kind, flags, stream = _HEAD.unpack_from(data, position)
     return high << 16 | low, kind, flags, stream & MAX_WINDOW
 
@@ -91,12 +91,12 @@ def frame(kind: FrameType, flags: int, stream: int, payload: bytes = b"") -> byt
 
 
 def head(size: int, kind: int, flags: int, stream: int) -> bytes:
-    """Return the head of a frame with a payload of ``size`` bytes."""
+    """Return the frame header for a payload of ``size`` bytes."""
     return _HEAD.pack(size >> 16, size & 0xFFFF, kind, flags, stream)
 
 
 def header_block(stream: int, block: bytes) -> bytes:
-    """Return a HEADERS frame, with CONTINUATION frames for a long block; ``with_size_update`` still fits."""
+    """Return a HEADERS frame and any CONTINUATION frames, with one byte spare for ``with_size_update``."""
     size = SMALLEST_MAX_FRAME - 1
     if len(block) <= size:
         return frame(FrameType.HEADERS, Flag.END_HEADERS, stream, block)
@@ -121,58 +121,58 @@ def settings(values: dict[Setting, int]) -> bytes:
 
 
 def read_settings(payload: bytes) -> list[tuple[int, int]]:
-    """Return the settings of a frame, in their order. Raises Http2Error."""
+    """Return the (identifier, value) pairs of a SETTINGS payload, in order. Raises Http2Error."""
     if len(payload) % _SETTING.size:
-        raise Http2Error(ErrorCode.FRAME_SIZE_ERROR, f"settings of {len(payload)} bytes")
+        raise Http2Error(ErrorCode.FRAME_SIZE_ERROR, f"malformed SETTINGS of {len(payload)} bytes")
     return list(_SETTING.iter_unpack(payload))
 
 
 def window_update(stream: int, size: int) -> bytes:
-    """Return a frame that lets the peer send ``size`` more bytes."""
+    """Return a WINDOW_UPDATE frame that lets the peer send ``size`` more bytes."""
     return frame(FrameType.WINDOW_UPDATE, 0, stream, _NUMBER.pack(size))
 
 
 def reset(stream: int, code: ErrorCode) -> bytes:
-    """Return a frame that ends a stream."""
+    """Return a RST_STREAM frame."""
     return frame(FrameType.RST_STREAM, 0, stream, _NUMBER.pack(code))
 
 
 def go_away(last: int, code: ErrorCode, text: str = "") -> bytes:
-    """Return a frame that ends a connection; no stream after ``last`` was or will be looked at."""
+    """Return a GOAWAY frame. No stream after ``last`` was or will be processed."""
     return frame(FrameType.GOAWAY, 0, CONNECTION, _NUMBER.pack(last) + _NUMBER.pack(code) + text.encode())
 
 
 def read_number(payload: bytes, what: str) -> int:
-    """Return the number that is all of a payload. Raises Http2Error."""
+    """Decode a payload that consists of one 32-bit integer. Raises Http2Error."""
     if len(payload) != _NUMBER.size:
-        raise Http2Error(ErrorCode.FRAME_SIZE_ERROR, f"{what} of {len(payload)} bytes")
+        raise Http2Error(ErrorCode.FRAME_SIZE_ERROR, f"malformed {what} of {len(payload)} bytes")
     number: int = _NUMBER.unpack(payload)[0]
     return number
 
 
 def without_padding(payload: bytes, flags: int) -> bytes:
-    """Return what is in a DATA or HEADERS frame beside its padding (§6.1). Raises Http2Error."""
+    """Return the payload of a DATA or HEADERS frame without its padding (§6.1). Raises Http2Error."""
     if not flags & Flag.PADDED:
         return payload
     if not payload or payload[0] >= len(payload):
-        raise Http2Error(ErrorCode.PROTOCOL_ERROR, "more padding than payload")
+        raise Http2Error(ErrorCode.PROTOCOL_ERROR, "padding is longer than the payload")
     return payload[1 : len(payload) - payload[0]]
 
 
 def header(name: str, value: str) -> bytes:
-    """Return a header that the receiver does not remember (RFC 7541 §6.2.2).
+    """Encode a header field as a literal without indexing (RFC 7541 §6.2.2).
 
-    So what is sent never depends on what was sent before, and can be made once for all connections.
+    The encoding does not depend on earlier headers, so it can be computed once for all connections.
     """
     return b"\0" + _text(name) + _text(value)
 
 
 STATUS_OK: Final = b"\x88"
-""":status 200 (RFC 7541, appendix A)."""
+"""The indexed header field ``:status: 200`` (RFC 7541, appendix A)."""
 
 
 def _text(text: str) -> bytes:
-    """Return a text with its length before it, not compressed (RFC 7541 §5.1, §5.2)."""
+    """Encode a length-prefixed string literal without Huffman coding (RFC 7541 §5.1, §5.2)."""
     data = text.encode("utf-8", "replace")
     size = len(data)
     if size < 127:

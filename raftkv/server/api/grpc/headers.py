@@ -1,4 +1,4 @@
-"""The heads of requests over HTTP/2, decompressed (RFC 7541)."""
+"""HPACK decoding of request headers (RFC 7541), with a cache for repeated header blocks."""
 
 from collections.abc import Callable, Iterable
 from typing import Final
@@ -12,13 +12,13 @@ from raftkv.server.api.limits import ConnectionLimits
 
 KEPT_HEADS: Final = 64
 LONGEST_KEPT_HEAD: Final = 1024
-"""Compressed, as it came; a longer one is decompressed each time."""
+"""Compressed size of a cached header block; a larger one is decoded every time."""
 
 CALL_BYTES: Final = 1024
-"""For so much of what its head says a call counts once more: it keeps that, as a token, until it ends."""
+"""A call costs one more unit of stream quota for this many header bytes, since it keeps, say, its token."""
 
 SIZE_UPDATES: Final = tuple(bytes((first,)) for first in range(0x20, 0x40))
-"""With what a head begins that changes the size of the table (RFC 7541 §6.3)."""
+"""First bytes of a header block that starts with a dynamic table size update (RFC 7541 §6.3)."""
 
 
 class Headers(dict[str, str]):
@@ -30,24 +30,24 @@ class Headers(dict[str, str]):
 
 
 class WatchedTable(HeaderTable):
-    """The headers that a client told to be remembered (RFC 7541 §2.3.2).
+    """An HPACK dynamic table (RFC 7541 §2.3.2) that records whether it has changed.
 
-    Until they change, a head of the same bytes has the same meaning.
+    While the table is unchanged, identical header blocks decode to identical headers.
     """
 
     has_changed = False
 
     def add(self, name: bytes, value: bytes) -> None:
-        """Remember a header."""
+        """Add an entry to the table."""
         self.has_changed = True
         super().add(name, value)
 
 
 class RequestHeads:
-    """Reads the heads that come on one connection; ``calls`` returns what begins a call with such headers."""
+    """Decodes one connection's header blocks. ``calls`` maps headers to the function that starts a call."""
 
     def __init__(self, calls: Callable[[Headers], Begin], limits: ConnectionLimits) -> None:
-        self.cost = 1  # of a call with the head that was read last
+        self.cost = 1  # stream quota needed by the most recently read header block
         self._calls = calls
         self._limits = limits
         self._decoder = Decoder(max_header_list_size=limits.head_bytes)
@@ -55,7 +55,10 @@ class RequestHeads:
         self._known: dict[bytes, Begin] = {}
 
     def read(self, block: bytes) -> Begin:
-        """Decompress a head. One that came before and left nothing to remember is looked up."""
+        """Return the function that starts a block's call.
+
+        Blocks that leave the table unchanged are cached.
+        """
         begin = self._known.get(block)
         if begin is not None:
             self.cost = 1
@@ -71,7 +74,7 @@ class RequestHeads:
         begin = self._calls(headers)
         if self._table.has_changed or block[:1] in SIZE_UPDATES:
             self._table.has_changed = False
-            self._known.clear()  # they may refer to what was in the table
+            self._known.clear()  # cached blocks may refer to old table entries
         elif len(self._known) < KEPT_HEADS and len(block) <= LONGEST_KEPT_HEAD:
             self._known[block] = begin
         return begin

@@ -33,7 +33,7 @@ from raftkv.server.api.status import Status
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 BudgetOf = Callable[[str, str], BodyBudget]
-"""Returns the budget for the unread body of a request, given its method and raw path."""
+"""Returns the budget for a request's unread body, given its method and raw path."""
 
 Slot = Callable[[], AbstractAsyncContextManager[None]]
 
@@ -43,7 +43,7 @@ MAX_FIELDS: Final = 128
 """Headers of one request, as over HTTP/1.1; with more the stream is reset."""
 
 MAX_PAGES: Final = 16
-"""Requests outside ``/v3/`` that one connection has in progress; more wait.
+"""Concurrent requests outside ``/v3/`` on one connection; more wait.
 
 They need no token, and each ``/metrics`` costs CPU time and holds its text until the client reads it.
 """
@@ -51,11 +51,11 @@ They need no token, and each ``/metrics`` costs CPU time and holds its text unti
 LINGER_SECONDS: Final = 1.0
 """How long the rest of a request is discarded after an early response, before the stream is reset.
 
-curl 7.88 loses a response that the reset follows at once.
+curl 7.88 loses a response if the reset follows it immediately.
 """
 
 UNREAD_BYTES: Final = 1 << 20
-"""Size of ``one_budget``; a body that does not fit is discarded."""
+"""Size of the budget from ``small_budget``; a body that does not fit is discarded."""
 
 PSEUDO_HEADERS: Final = frozenset({":method", ":scheme", ":authority", ":path"})
 CONNECTION_HEADERS: Final = frozenset(
@@ -100,7 +100,7 @@ class Http2Requests:
 
     @asynccontextmanager
     async def _page_slot(self) -> AsyncIterator[None]:
-        """Hold one of ``MAX_PAGES`` slots. Only one page starts in each turn of the event loop."""
+        """Hold one of the ``MAX_ENDPOINT_REQUESTS`` slots. One request starts per loop iteration."""
         async with self._pages:
             async with self._starting:
                 await asyncio.sleep(0)
@@ -112,7 +112,7 @@ def _is_well_formed(headers: Headers) -> bool:
     if len(headers.fields) > MAX_FIELDS:
         return False
     names = [name for name, _ in headers.fields]
-    pseudo = len(PSEUDO_HEADERS.intersection(names))  # each comes once, and before all other headers
+    pseudo = len(PSEUDO_HEADERS.intersection(names))  # each occurs once, before all other headers
     return bool(
         all(_NAME.fullmatch(name) and name not in CONNECTION_HEADERS for name in names[pseudo:])
         and not any(_CONTROL.search(value) for _, value in headers.fields)
@@ -151,7 +151,7 @@ def _message_of(headers: Headers) -> RawRequestMessage:
 
 
 class Body:
-    """The body of a request, with the methods of aiohttp's ``StreamReader`` that ``raftkv.server.api.http.body`` uses.
+    """A request body with the methods of aiohttp's ``StreamReader`` that the ``body`` module uses.
 
     The client's window opens only as the handler reads. Unread bytes count against ``budget``.
     """
@@ -185,7 +185,7 @@ class Body:
         self._counted = 0
 
     def is_eof(self) -> bool:
-        """Whether the client has sent the whole body."""
+        """Return whether the client has sent the whole body."""
         return self._stream.is_ended
 
     def exception(self) -> BaseException | None:
@@ -249,13 +249,13 @@ class ResponseWriter(AbstractStreamWriter):
 
     async def _send(self, data: bytes, seconds: float | None) -> None:
         self._check_intact()
-        self._is_intact = False  # stays so if this is cancelled: nothing may follow half a message
+        self._is_intact = False  # stays False if cancelled: nothing may follow half a message
         await self._stream.send((data,), seconds)
         self._is_intact = True
 
     def _check_intact(self) -> None:
         if not self._is_intact:
-            raise ConnectionResetError("the response was cut off")
+            raise ConnectionResetError("the response was interrupted")
 
     async def drain(self) -> None:
         """Do nothing: ``write`` buffers nothing."""
@@ -360,7 +360,7 @@ class Exchange:
             self._writer.reset(ErrorCode.CANCEL)
 
     async def _handle(self, handler: Handler, request: web.BaseRequest) -> web.StreamResponse | None:
-        """Return the handler's response; after a bug in it a 500, or None if it is too late for one."""
+        """Return the handler's response. After an internal error return a 500, or None if it is too late."""
         try:
             return await handler(request)
         except (ClientGone, ConnectionError):

@@ -1,4 +1,4 @@
-"""How often a client may ask whether this side is there, and when it is asked itself (grpc-go's rules)."""
+"""gRPC keepalive, following grpc-go: how often a client may ping, and when the server pings it."""
 
 from collections.abc import Callable
 from typing import Final
@@ -6,13 +6,13 @@ from typing import Final
 from raftkv.server.api.limits import PING_TIMES, PingTimes
 
 LEAST_IDLE_SECONDS: Final = 7200.0
-"""Between two pings while there is no call."""
+"""Minimum interval between a client's pings while it has no calls; an earlier ping is a strike."""
 
 MAX_STRIKES: Final = 2
 
 
 class PingRules:
-    """The pings of one connection, in both directions; ``now`` is a clock in seconds."""
+    """Keepalive state of one connection, in both directions. ``now`` is a clock in seconds."""
 
     def __init__(self, now: Callable[[], float], times: PingTimes = PING_TIMES) -> None:
         self._now = now
@@ -24,11 +24,11 @@ class PingRules:
         self._asked: float | None = None
 
     def sent(self) -> None:
-        """Take note that something was sent: a ping after it is fair."""
+        """Record that the server sent data, which makes the client's next ping acceptable."""
         self._is_forgiven = True
 
     def are_too_many(self, calls: int) -> bool:
-        """Count a client's ping; return whether it sent too many too soon. ``calls`` are going on."""
+        """Count a client's ping, and return whether it pings too often. ``calls`` is its open streams."""
         now = self._now()
         since, self._last = now - self._last, now
         self._heard = now
@@ -39,21 +39,21 @@ class PingRules:
         return self._strikes > MAX_STRIKES
 
     def heard(self) -> None:
-        """Take note that the client said something."""
+        """Record that data arrived from the client."""
         self._heard = self._now()
 
     def answered(self) -> None:
-        """Take note that the client answered a ping."""
+        """Record that the client acknowledged a ping."""
         self._asked = None
         self.heard()
 
     def is_due(self) -> bool:
-        """Whether the client is to be asked now whether it is there; it counts as asked then."""
+        """Return whether the server should ping now. If so, the ping is recorded as sent."""
         if self._asked is not None or self._now() - self._heard < self._times.idle:
             return False
         self._asked = self._now()
         return True
 
     def is_dead(self) -> bool:
-        """Whether the client was asked, and did not answer in time."""
+        """Return whether the client failed to acknowledge a ping in time."""
         return self._asked is not None and self._now() - self._asked > self._times.answer

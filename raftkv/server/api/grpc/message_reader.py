@@ -1,4 +1,4 @@
-"""The messages of one stream: each has a flag and its length before it (gRPC over HTTP/2, "Requests")."""
+"""Splitting of a stream's data into length-prefixed gRPC messages ("gRPC over HTTP2", Requests)."""
 
 import asyncio
 import zlib
@@ -12,31 +12,31 @@ from raftkv.server.api.status import EXHAUSTED_CODE, INTERNAL_CODE, CallFailed
 
 PREFIX_BYTES: Final = 5
 QUEUED_BYTES: Final = 64 * 1024
-"""Messages that wait to be taken; with more of them the client has to wait."""
+"""Bytes of unread messages. Beyond this the stream's window stays closed, so the client has to wait."""
 
 MESSAGE_COST: Final = 64
-"""What a message takes in memory beside its bytes: empty ones must not be free."""
+"""Memory charged per message in addition to its length, so that empty messages count too."""
 
 IDENTITY, GZIP = "identity", "gzip"
 ENCODINGS: Final = ("", IDENTITY, GZIP)
-"""What a client may compress requests with, as in etcd; answers are not compressed, and it takes them."""
+"""Request encodings accepted, as in etcd. Responses are never compressed, which every client accepts."""
 
 WITH_HEAD: Final = 16 + zlib.MAX_WBITS
-"""Tells zlib that it is gzip's format."""
+"""The ``wbits`` value that selects zlib's gzip format."""
 
 
 def prefix(size: int) -> bytes:
-    """Return what stands before a message of ``size`` bytes."""
+    """Return the prefix of an uncompressed message of ``size`` bytes."""
     return b"\0" + size.to_bytes(4)
 
 
 def is_whole(data: bytes) -> bool:
-    """Whether this is one message, not compressed, and nothing else."""
+    """Return whether ``data`` is exactly one uncompressed message."""
     return data[0] == 0 and int.from_bytes(data[1:PREFIX_BYTES]) == len(data) - PREFIX_BYTES
 
 
 def unpacked(data: bytes, limit: int) -> bytes:
-    """Return what was compressed. Raises CallFailed for more than ``limit`` bytes, and for nonsense."""
+    """Decompress a gzip message. Raises CallFailed if it is corrupt or expands beyond ``limit`` bytes."""
     unpacking = zlib.decompressobj(WITH_HEAD)
     try:
         found = unpacking.decompress(data, limit + 1)
@@ -51,11 +51,11 @@ def unpacked(data: bytes, limit: int) -> bytes:
 
 
 class Packed(bytes):
-    """A message that is still compressed: it may become a thousand times as long for whoever decodes it."""
+    """A message that is still compressed, and may expand a thousandfold when it is decoded."""
 
 
 class Inbox:
-    """The messages that have come and were not taken yet; at most ``limit`` bytes each."""
+    """Reassembles and queues the messages of one stream. Each has at most ``limit`` bytes."""
 
     def __init__(self, stream: Stream, *, limit: int, budget: BodyBudget, encoding: str) -> None:
         self._stream = stream
@@ -71,7 +71,7 @@ class Inbox:
         self._waiting: asyncio.Future[None] | None = None
 
     def data_received(self, data: bytes) -> None:
-        """Take bytes of messages."""
+        """Add the payload of a DATA frame."""
         if self._error is not None:
             return
         self._owed += len(data)
@@ -91,7 +91,7 @@ class Inbox:
         self._wake()
 
     def _take(self, data: bytes | bytearray) -> int:
-        """Queue the messages that are complete, and return where the rest begins."""
+        """Queue the complete messages in ``data``, and return the offset of the remainder."""
         position = 0
         while len(data) - position >= PREFIX_BYTES:
             start = position + PREFIX_BYTES
@@ -112,7 +112,7 @@ class Inbox:
         return Packed(message)
 
     def _hold(self, size: int) -> None:
-        """Count what is held in the budget of all connections."""
+        """Charge ``size`` buffered bytes to the shared budget, replacing the previous charge."""
         size = self._budget.counted(size)
         if size == self._held:
             return
@@ -122,17 +122,17 @@ class Inbox:
         self._held = size
 
     def _watch_time(self) -> None:
-        """Let a message that was begun be complete in time: it takes of what all connections have."""
+        """Run a timer while a message is incomplete, since it occupies the shared budget."""
         if not self._partial:
             self._stop_timer()
         elif self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(self._budget.seconds, self._end_late)
 
     def _end_late(self) -> None:
-        """End a call whose client takes too long for a message."""
+        """Fail the call because the client took too long to finish a message."""
         self._give_up(MessageTooSlow())
         self._hold(self._queued)
-        self._stream.receiver.ended()  # who waits for a whole request, and not for ``next``, looks again
+        self._stream.receiver.ended()  # a unary call is not in ``wait``, so it needs this to see the error
 
     def _stop_timer(self) -> None:
         if self._timer is not None:
@@ -140,7 +140,7 @@ class Inbox:
             self._timer = None
 
     def _give_up(self, error: RaftKvError) -> None:
-        """Take nothing more; who asks for the next message is told why."""
+        """Stop accepting data. ``next`` raises ``error`` once the queued messages have been read."""
         self._error = error
         self._partial.clear()
         self._stop_timer()
@@ -152,14 +152,14 @@ class Inbox:
             self._owed = 0
 
     def ended(self) -> None:
-        """Take note that no more comes."""
+        """Record that the client has ended the stream."""
         self._is_over = True
         if self._partial and self._error is None:
             self._give_up(CallFailed("unexpected EOF", INTERNAL_CODE))
         self._wake()
 
     def release(self) -> None:
-        """Drop what is held: nobody takes it any more."""
+        """Discard all buffered data, and return its share of the budget."""
         self._budget.held -= self._held
         self._held = 0
         self._queue.clear()
@@ -167,12 +167,12 @@ class Inbox:
         self._stop_timer()
 
     def close(self) -> None:
-        """Drop what is held, and all that still comes."""
+        """Discard all buffered data, and any that arrives later."""
         self._give_up(self._error or CallFailed("the stream has ended"))
         self.release()
 
     def next(self) -> bytes | None:
-        """Return the next message if it is there. Raises what is wrong with the one after the last."""
+        """Return the next message, or None. Once the queue is empty, raise any error that ended the input."""
         if self._queue:
             message = self._queue.popleft()
             self._queued -= len(message) + MESSAGE_COST
@@ -185,11 +185,11 @@ class Inbox:
 
     @property
     def is_over(self) -> bool:
-        """Whether nothing more can come."""
+        """Whether the client has ended the stream."""
         return self._is_over
 
     async def wait(self) -> None:
-        """Return when something has come, or the end."""
+        """Wait for more data, an error or the end of the stream."""
         self._waiting = asyncio.get_running_loop().create_future()
         await self._waiting
 

@@ -1,4 +1,4 @@
-"""Who takes what comes on a stream: a call of one request, one of many, or nobody."""
+"""The ``Receiver`` implementations for gRPC streams: unary calls, streaming calls and rejected streams."""
 
 import asyncio
 import logging
@@ -20,7 +20,7 @@ Answer = Callable[[], Coroutine[Any, Any, None]]
 
 
 class Nobody:
-    """Takes what comes on a stream that was refused."""
+    """Receiver that discards everything on a rejected stream."""
 
     def data_received(self, data: bytes) -> None:
         """See ``Receiver``."""
@@ -36,7 +36,7 @@ class Nobody:
 
 
 class UnaryCall:
-    """A call with one request: ``answer`` gets it when it is there, or what is wrong with it."""
+    """Receiver for a unary call. It passes the request, or the error in receiving it, to ``answer``."""
 
     __slots__ = ("_answer", "_inbox", "_make_inbox", "_stream", "_task")
 
@@ -55,9 +55,9 @@ class UnaryCall:
     def data_received(self, data: bytes) -> None:
         """See ``Receiver``."""
         if self._task is not None:
-            return  # what follows the request is nobody's
+            return  # anything after the request is ignored
         if self._inbox is None:
-            if is_whole(data):  # as most are
+            if is_whole(data):  # the common case, which needs no MessageReader
                 self._begin(data[PREFIX_BYTES:])
                 return
             self._inbox = self._make_inbox(self._stream)
@@ -100,7 +100,7 @@ class UnaryCall:
 
 
 class StreamCall:
-    """A call that goes on while requests come: ``answer`` takes them out of the inbox."""
+    """Receiver for a streaming call. ``answer`` starts immediately and takes requests from the reader."""
 
     def __init__(
         self,
@@ -140,11 +140,11 @@ def _start(answer: Answer, stream: Stream) -> "asyncio.Task[None]":
 
 
 async def _guarded(answer: Answer, stream: Stream) -> None:
-    """Let a call end also when its client takes no bytes, or by an own bug."""
+    """Run a call, and reset its stream if the client stops reading or an internal error occurs."""
     try:
-        await answer()  # made here: a call that is taken back at once never comes so far
+        await answer()  # created here, so a call cancelled before it starts leaves no coroutine unawaited
     except ClientGone:
         stream.reset(ErrorCode.CANCEL)
-    except Exception:  # noqa: BLE001 - as aiohttp's server: it is told, and others go on
+    except Exception:  # noqa: BLE001 - as aiohttp's server: log it and serve the other calls
         _log.exception("Error handling a gRPC call")
         stream.reset(ErrorCode.INTERNAL_ERROR)

@@ -1,4 +1,4 @@
-"""Sending the responses of a call that has many."""
+"""Batched sending of a streaming call's responses."""
 
 import asyncio
 from collections.abc import Iterable
@@ -11,11 +11,11 @@ from raftkv.server.api.grpc.stream import Stream
 from raftkv.server.api.status import Status
 
 SENT_AT_ONCE: Final = 16 * 1024
-"""Messages leave together when they have so many bytes."""
+"""Small messages are batched until they reach this many bytes."""
 
 
 class Sender:
-    """Sends responses; the headers leave with the first. ``patience`` is that of ``Stream.send``."""
+    """Sends a call's responses, and the headers with the first. See ``Stream.send`` for ``write_seconds``."""
 
     def __init__(self, stream: Stream, call: Call, patience: float | None) -> None:
         self._stream = stream
@@ -23,7 +23,7 @@ class Sender:
         self._patience = patience
 
     async def send(self, messages: Iterable[list[bytes] | None]) -> None:
-        """Send messages, short ones together; None among them lets others run."""
+        """Send messages, batching small ones. A None among them yields to the event loop."""
         waiting: list[bytes] = []
         size = 0
         for pieces in messages:
@@ -39,7 +39,7 @@ class Sender:
                 waiting, size = [], 0
         if waiting:
             await self._flush(waiting)
-        # a client that reads fast never makes this wait: let others run all the same
+        # sending never blocks for a fast reader, so yield to the event loop explicitly
         await asyncio.sleep(0)
 
     async def _flush(self, pieces: list[bytes]) -> None:
@@ -50,6 +50,6 @@ class Sender:
         await self._stream.send(pieces, patience=self._patience)
 
     def end(self, status: Status | None) -> None:
-        """End the stream, in good order or with what the call failed with."""
+        """End the stream with ``status``, or with OK if it is None."""
         trailers = replies.OK if status is None else replies.trailers(status)
         self._stream.end(trailers if self._stream.has_begun else replies.HEAD + trailers)

@@ -1,4 +1,4 @@
-"""A stream of an HTTP/2 connection: what comes on it has a ``Receiver``, and answers go back on it."""
+"""One HTTP/2 stream: its flow control, its response frames, and the ``Receiver`` of its data."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
@@ -12,30 +12,30 @@ from raftkv.server.api.status import Status
 from raftkv.server.runtime.scheduler import give_way
 
 STREAM_WINDOW: Final = 256 * 1024
-"""Bytes that a client may send on a stream before this member has taken any."""
+"""Receive window of a stream, in bytes. A client that exceeds it loses its connection."""
 
 SENT_AT_ONCE: Final = 64 * 1024
-"""Bytes of an answer that leave before others run, however large the client's windows are."""
+"""Bytes sent before yielding to the event loop, however large the client's windows are."""
 
 
 class Receiver(Protocol):
-    """What takes the bytes of one stream."""
+    """Consumer of one stream's incoming data."""
 
     def data_received(self, data: bytes) -> None:
-        """Take bytes. Who has done so says ``Stream.taken``, and then more may come."""
+        """Accept data. Call ``Stream.consumed`` once it is processed, which reopens the window."""
 
     def ended(self) -> None:
-        """Take note that the client has sent all it wants to."""
+        """Handle the end of the client's data."""
 
     def lost(self) -> None:
-        """End: the client has given the call up, or is gone."""
+        """Cancel the call, because the client reset the stream or disconnected."""
 
     def interrupt(self, status: Status) -> None:
-        """End the stream at once, with ``status`` if its protocol has one: the connection is closing."""
+        """End the stream now, with ``status`` if its protocol has one, because the connection is closing."""
 
 
 class Carrier(Protocol):
-    """What streams need of the connection that carries them all."""
+    """The part of ``Http2Connection`` that a stream uses."""
 
     transport: asyncio.Transport
     window: int
@@ -44,23 +44,23 @@ class Carrier(Protocol):
     is_paused: bool
 
     def has_room(self, size: int) -> bool:
-        """Whether a frame with ``size`` bytes of data can be sent now, as far as all streams go."""
+        """Return whether the connection allows a DATA frame of ``size`` bytes now."""
 
     def send(self, data: bytes) -> None:
         """Send frames."""
 
     def end(self, stream: "Stream", data: bytes, *, is_reset: bool = False) -> None:
-        """Send the last frames of a stream."""
+        """Send a stream's last frames, and close the stream."""
 
     def hold_back(self, calls: int) -> None:
-        """Read nothing while ``calls`` more wait for their turn; below zero, so many have had it."""
+        """Add ``calls``, which may be negative, to the queued calls. Reading pauses while there are any."""
 
     def refuse(self, limit: str) -> None:
-        """Count that a call ended at a limit."""
+        """Count a rejection by the named limit."""
 
 
 class Stream:
-    """One stream of a connection: the way back to the client."""
+    """One stream of a connection, through which a call sends its response."""
 
     __slots__ = (
         "_connection",
@@ -77,33 +77,33 @@ class Stream:
 
     def __init__(self, connection: Carrier, number: int, cost: int) -> None:
         self.id = number
-        self.cost = cost  # for how many calls it counts
-        self.allowance = STREAM_WINDOW  # bytes that may come
-        self.is_ended = False  # the client sends nothing more
-        self.has_begun = False  # headers were sent
+        self.cost = cost  # units of the stream quota
+        self.allowance = STREAM_WINDOW  # bytes that the client may still send
+        self.is_ended = False  # the client has sent END_STREAM
+        self.has_begun = False  # the response headers have been sent
         self.receiver: Receiver
         self._connection = connection
         self._owed = 0
-        self._widened = 0  # what the client has let come beyond the first window, less what was sent
+        self._widened = 0  # sum of the client's window updates, minus the bytes sent
         self._room: asyncio.Future[None] | None = None
 
     @property
     def transport(self) -> asyncio.Transport:
-        """What the connection runs over."""
+        """The connection's transport."""
         return self._connection.transport
 
     @property
     def window(self) -> int:
-        """Bytes that may be sent; below zero after the client made the first window smaller (§6.9.2)."""
+        """The send window in bytes. It can be negative after the client lowers the initial size (§6.9.2)."""
         return self._connection.first_window + self._widened
 
     def widen(self, size: int) -> None:
-        """Let ``size`` more bytes be sent."""
+        """Add ``size`` bytes to the send window."""
         self._widened += size
         self.wake()
 
     def taken(self, size: int) -> None:
-        """Let as many bytes come as were taken."""
+        """Return ``size`` processed bytes to the receive window. Window updates are batched."""
         self._owed += size
         if self._owed >= STREAM_WINDOW // 2 and not self.is_ended:
             self.allowance += self._owed
@@ -112,7 +112,7 @@ class Stream:
 
     @contextmanager
     def holding_back(self) -> Iterator[None]:
-        """Read nothing more from the client, on no stream, until the end of the block."""
+        """Pause reading from the whole connection for the duration of the block."""
         self._connection.hold_back(1)
         try:
             yield
@@ -120,12 +120,12 @@ class Stream:
             self._connection.hold_back(-1)
 
     def answer(self, head: bytes, data: bytes, trailers: bytes) -> bool:
-        """Send a whole answer at once, and end the stream; False if the client has no room for it now."""
+        """Send a complete response and end the stream, or return False if flow control does not allow it."""
         size = len(data)
         connection = self._connection
         if size > self.window or not connection.has_room(size):
             return False
-        connection.window -= size  # that of the stream ends with it
+        connection.window -= size  # the stream's own window no longer matters
         connection.end(
             self,
             frames.head(len(head), FrameType.HEADERS, Flag.END_HEADERS, self.id)
@@ -138,7 +138,7 @@ class Stream:
         return True
 
     def begin(self, head: bytes) -> None:
-        """Send the headers of an answer that comes in parts."""
+        """Send the response headers."""
         self.has_begun = True
         self._connection.send(frames.header_block(self.id, head))
 
@@ -148,9 +148,9 @@ class Stream:
         patience: float | None = None,
         turn: Callable[[], Awaitable[None]] = give_way,
     ) -> None:
-        """Send bytes as the client takes them, and wait for a ``turn`` now and then.
+        """Send data as flow control allows, awaiting ``turn()`` after every ``YIELD_AFTER_BYTES``.
 
-        Raises ClientGone when it takes none for ``patience`` seconds.
+        Raises ClientGone if the client reads nothing for ``write_seconds``.
         """
         connection = self._connection
         sent = 0
@@ -169,10 +169,10 @@ class Stream:
                 sent += room
                 if sent >= SENT_AT_ONCE:
                     sent = 0
-                    await turn()  # what was sent leaves, and may pause the connection
+                    await turn()  # flushes the frames, which may pause the connection
 
     def end(self, trailers: bytes) -> None:
-        """End the stream with its last headers."""
+        """End the stream with trailers."""
         flags = Flag.END_HEADERS | Flag.END_STREAM
         self._connection.end(self, frames.frame(FrameType.HEADERS, flags, self.id, trailers))
 
@@ -189,11 +189,11 @@ class Stream:
         self._connection.end(self, b"")
 
     def reset(self, code: ErrorCode) -> None:
-        """End the stream without an answer."""
+        """End the stream with RST_STREAM."""
         self._connection.end(self, frames.reset(self.id, code), is_reset=True)
 
     def wake(self) -> None:
-        """Go on sending if this stream has room."""
+        """Wake a blocked ``send`` if the stream's window is open."""
         if self._room is not None and not self._room.done() and self.window > 0:
             self._room.set_result(None)
 
@@ -208,4 +208,4 @@ class Stream:
 
 
 Begin = Callable[[Stream], Receiver]
-"""Begins a call on a stream, and says who takes what comes there."""
+"""Starts a call on a stream, and returns the receiver of the stream's data."""

@@ -1,4 +1,4 @@
-"""Replies of watch streams in protobuf: what many watchers are told is encoded once, large ones in steps."""
+"""Protobuf encoding of watch responses. Shared events are encoded once, and large batches in steps."""
 
 from collections.abc import Callable, Generator
 
@@ -9,14 +9,14 @@ from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
 from raftkv.server.state.mvcc.store import Store
 
 EVENTS_TAG = protobuf.varint(11 << 3 | protobuf.LENGTH)
-"""Events are the last field of a WatchResponse: they can be put behind the rest."""
+"""Tag of ``WatchResponse.events``. It is the last field, so encoded events can be appended to the rest."""
 
 Messages = Generator[list[bytes] | None, None, None]
-"""Yields messages, each in pieces, and None to let others run."""
+"""Yields each message as a list of pieces, or None where the sender should yield to the event loop."""
 
 
 class WatchMessages:
-    """Encodes replies; a piece of one that is cut stays below ``limit`` bytes."""
+    """Encoder for watch responses. Each fragment of a split response stays below ``limit`` bytes."""
 
     def __init__(self, store: Callable[[], Store], limit: int) -> None:
         self._store = store
@@ -43,7 +43,7 @@ class WatchMessages:
                 yield [protobuf.encode(reply.response), *pieces]
 
     def _fragments(self, reply: WatchReply) -> Messages:
-        """Yield as many messages as are needed, all but the last saying that more follow."""
+        """Split a response into fragments, all but the last with the ``fragment`` flag set."""
         sizes = FragmentSizes(reply.response, self._limit)
         events: list[bytes] = []
         for part in event_parts(reply.events(self._store)):

@@ -1,4 +1,4 @@
-"""Reading a request's body: bounded in bytes and in time."""
+"""Reading and decoding request bodies, within limits on size, memory and time."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable
@@ -17,14 +17,17 @@ M = TypeVar("M")
 HoldingBack = Callable[[], AbstractContextManager[None]]
 
 FREE_BYTES = 4096
-"""What each stream may hold whatever others do: room for a usual request. Streams are bounded in number."""
+"""Bytes that each stream may buffer outside the shared budget, enough for a typical request.
+
+The total stays bounded because the number of streams is limited.
+"""
 
 
 class BodyBudget:
-    """How much of unfinished bodies is held in memory now, on all connections together.
+    """Memory budget for partly received request bodies, shared by all connections.
 
-    ``free`` bytes of each are not counted. One that is not complete after ``seconds`` ends its request.
-    ``error`` is raised for more than the ``limit``.
+    The first ``free`` bytes of each body are not counted. A request fails if its body is incomplete after
+    ``seconds``. Exceeding ``limit`` bytes raises ``error``.
     """
 
     def __init__(
@@ -41,28 +44,28 @@ class BodyBudget:
         self._error = error
 
     def counted(self, size: int) -> int:
-        """Return what counts of ``size`` bytes that are held of one body."""
+        """Return how many of a body's ``size`` buffered bytes count against the budget."""
         return max(0, size - self._free)
 
     def take(self, size: int) -> None:
-        """Take note of ``size`` more bytes; raises TooManyRequests when that is too much."""
+        """Reserve ``size`` more bytes. Raises TooManyRequests if that would exceed the limit."""
         if self.held + size > self.limit:
-            raise self._error(f"{self.held} bytes of unfinished requests are held")
+            raise self._error(f"{self.held} bytes of incomplete requests are already buffered")
         self.held += size
 
 
 SHORT_BYTES = 64 * 1024
 SHORT_PARTS = 100
-"""A request with no more than these is decoded at once: it takes a tenth of a millisecond or two."""
+"""A request within both limits is decoded immediately, in 0.1 to 0.2 ms. A larger one is queued."""
 
 WAITING_COST = 4096
-"""What a call takes in memory, beside its request, while it waits."""
+"""Memory that a queued call uses in addition to its request."""
 
 
 class Decoding:
-    """Decodes requests: short ones at once, of all others one after the other, each in a turn.
+    """Request decoder that handles small requests immediately and queues large ones, one per time slice.
 
-    While one waits, its client is in the block of ``holding_back``, so that it can't send more and more.
+    While a request is queued, ``reading_paused`` stops reading from its client, which bounds the queue.
     """
 
     def __init__(self, scheduler: Scheduler, budget: BodyBudget, max_parts: int) -> None:
@@ -70,7 +73,7 @@ class Decoding:
         self._budget = budget
         self._max_parts = max_parts
         self.was_short = False
-        """Whether the request that was read last, just now, was decoded at once."""
+        """Whether the last request was decoded immediately. Valid only until the caller's next ``await``."""
 
     async def read(
         self,
@@ -79,12 +82,12 @@ class Decoding:
         data: bytes,
         holding_back: HoldingBack = nullcontext,
     ) -> M:
-        """Return what ``decode`` makes of a request. Raises what it raises, and TooManyRequests."""
+        """Decode ``data`` with ``decode``. Raises that function's errors and TooManyRequests."""
         if len(data) <= SHORT_BYTES:
             try:
                 message = decode(cls, data, SHORT_PARTS)
             except TooManyOps:
-                pass  # few bytes, but much work
+                pass  # few bytes, but too many fields to decode immediately
             else:
                 self.was_short = True
                 return message
@@ -92,7 +95,7 @@ class Decoding:
         return decode(cls, data, self._max_parts)
 
     async def turn(self, size: int, holding_back: HoldingBack) -> None:
-        """Wait for a turn with a request of ``size`` bytes. Raises TooManyRequests when too much waits."""
+        """Queue a request of ``size`` bytes for a time slice. Raises TooManyRequests if the queue is full."""
         size += WAITING_COST
         self._budget.take(size)
         try:
@@ -104,9 +107,10 @@ class Decoding:
 
 
 class Budgets(NamedTuple):
-    """What is kept for requests that have not come whole or that nobody took yet.
+    """Memory budgets for requests that are incomplete or have not been read yet.
 
-    A stream may hold requests for as long as its client likes, so it takes nothing of what calls have.
+    Streams have their own budget: a client can keep a stream's requests buffered indefinitely, and that must
+    not starve unary calls.
     """
 
     calls: BodyBudget
@@ -118,9 +122,9 @@ class BodyTooSlow(Exception):
 
 
 class Unfinished:
-    """What is held of a value that is not complete: bounded, counted in the budget, and to end in time.
+    """Size limit, budget accounting and deadline for the partly received message of a stream.
 
-    ``deadline`` is when it must be complete, by the loop's clock; None while nothing is held.
+    ``deadline`` is the event loop time by which the message must be complete, or None if nothing is buffered.
     """
 
     def __init__(self, limit: int, message_limit: int, budget: BodyBudget) -> None:
@@ -131,7 +135,7 @@ class Unfinished:
         self._held = 0
 
     def note(self, size: int) -> None:
-        """Take note that ``size`` bytes are held now. Raises MessageTooLarge, TooManyRequests."""
+        """Record that ``size`` bytes are now buffered. Raises MessageTooLarge or TooManyRequests."""
         if size > self._limit:
             raise MessageTooLarge(size, self._message_limit)
         self.release()
@@ -144,21 +148,21 @@ class Unfinished:
             self.deadline = asyncio.get_running_loop().time() + self._budget.seconds
 
     def completed(self) -> None:
-        """Take note that a value is complete: what is held is of the next one."""
+        """Clear the deadline: a message is complete, and any buffered bytes belong to the next one."""
         self.deadline = None
 
     def release(self) -> None:
-        """Give back what was taken of the budget."""
+        """Return the reserved bytes to the budget."""
         self._budget.held -= self._held
         self._held = 0
 
 
 async def read_body(request: web.BaseRequest, limit: int, message_limit: int, budget: BodyBudget) -> bytes:
-    """Return the whole body, at most ``limit`` bytes.
+    """Read and return a whole body of at most ``limit`` bytes.
 
-    Raises MessageTooLarge (against ``message_limit``, the size of a decoded message) as soon as more is
-    announced or has come, InvalidRequest for a malformed chunk, TooManyRequests when all unfinished bodies
-    together exceed the ``budget``, BodyTooSlow after its seconds.
+    Raises MessageTooLarge as soon as more is announced or received; the error reports ``message_limit``, the
+    limit on a decoded message. Raises InvalidRequest for a malformed chunk, TooManyRequests if ``budget`` is
+    exhausted, and BodyTooSlow after the budget's timeout.
     """
     content = request.content
     if (request.content_length or 0) > limit:
@@ -177,12 +181,12 @@ async def read_body(request: web.BaseRequest, limit: int, message_limit: int, bu
 
 
 async def _let_go_on(request: web.BaseRequest) -> None:
-    """Tell a client that asks for it that it may send the body."""
+    """Send ``100 Continue`` if the client is waiting for it."""
     if request.headers.get("Expect", "").lower() != "100-continue":
         return
     if isinstance(request.writer, StreamWriter):
         await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-        # what counts as written output would stop an error reply later
+        # aiohttp refuses to send an error response once any output has been counted
         request.writer.output_size = 0
     else:
         await request.writer.write_headers("HTTP/2.0 100 Continue", CIMultiDict())
@@ -191,11 +195,11 @@ async def _let_go_on(request: web.BaseRequest) -> None:
 async def body_values(
     request: web.BaseRequest, limit: int, message_limit: int, budget: BodyBudget
 ) -> AsyncGenerator[bytes, None]:
-    """Yield the JSON values of a body as they come, for as long as the client keeps it open.
+    """Yield the JSON values of a body as they arrive, until the client ends the body.
 
-    Each is at most ``limit`` bytes. What is left at the end of the body is the last one. Raises
-    MessageTooLarge, InvalidRequest (a malformed chunk, or a value of too many parts), BodyTooSlow (a value
-    that was begun is not complete after the seconds of the ``budget``), TooManyRequests.
+    Each value has at most ``limit`` bytes. Bytes left over at the end are yielded as the last value. Raises
+    MessageTooLarge, InvalidRequest (a malformed chunk, or a value with too many parts), BodyTooSlow (a value
+    is still incomplete after the budget's timeout) or TooManyRequests.
     """
     if not request.content.is_eof():
         await _let_go_on(request)

@@ -1,8 +1,9 @@
-"""Who may ask: the names under which a member is called, and the sites whose pages may call it.
+"""CORS and ``Host`` checks, which protect a member from web pages open in a user's browser.
 
-A browser sends requests for every page that it shows. ``--cors`` names the sites (origins) whose pages may
-ask, and read the answers; ``--host-whitelist`` keeps others from calling a member through a name of their own
-that they let point to it (CVE-2018-5702). By default both are this cluster's own, where etcd lets all ask.
+Any page can make the browser send requests to a member. ``--cors`` lists the origins whose pages may send
+requests and read the responses. ``--host-whitelist`` prevents DNS rebinding, in which an attacker points a
+domain name of their own at the member (CVE-2018-5702). Both default to this cluster's own URLs, whereas etcd
+allows everything.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -21,7 +22,7 @@ LOCALHOST = "localhost"
 PORTS = {"http": 80, "https": 443}
 
 may_look: ContextVar[Callable[[], bool]] = ContextVar("may_look", default=lambda: True)
-"""Whether who looks at a page still may, for pages that go on: users change meanwhile."""
+"""Rechecks the current request's credentials. Streaming endpoints call it because permissions can change."""
 
 _REFUSAL = """
 raftkv received your request, but the Host header was unrecognized.
@@ -34,11 +35,11 @@ To fix this, choose one of the following options:
 This requirement has been added to help prevent "DNS Rebinding" attacks (CVE-2018-5702).
 """
 
-_FOREIGN = "pages of {origin} may not ask this member; its flag --cors names the sites that may"
+_FOREIGN = "origin {origin} is not allowed to call this member; add it to the member's --cors flag"
 
 
 class Access:
-    """The two lists of one member. ``client_urls`` returns those of all members, as they are now."""
+    """A member's allowed hosts and origins. ``client_urls`` returns the current URLs of all members."""
 
     def __init__(
         self, hosts: Sequence[str], origins: Sequence[str], client_urls: Callable[[], Iterable[str]] = tuple
@@ -50,7 +51,7 @@ class Access:
         self._any_origin = EVERYTHING in origins
 
     def refusal(self, request: RequestHead) -> web.StreamResponse | None:
-        """Return the answer to a request that may not be made, None for a good one."""
+        """Return the error response for a forbidden host or origin, or None if the request is allowed."""
         origin = request.headers.get("Origin", "")
         if (OWN not in self._hosts or origin) and (refusal := self.name_refusal(request)) is not None:
             return refusal
@@ -59,10 +60,10 @@ class Access:
         return replies.without_origin(replies.text_error(403, _FOREIGN.format(origin=ascii(origin))))
 
     def name_refusal(self, request: RequestHead) -> web.StreamResponse | None:
-        """Return the answer to a request under a name that is not known, None for a good one.
+        """Return the error response for a request with an unknown ``Host``, or None if it is allowed.
 
-        Programs call members by any name. It matters only where a browser might ask; that sends no ``Origin``
-        with what a page reads from the site that it believes to be its own.
+        Programs may address a member by any name, so this check is needed only where a browser may be the
+        client. A browser sends no ``Origin`` when a page reads from what it considers the same origin.
         """
         if self._any_host or (host := host_of(request)) in self._hosts:
             return None
@@ -71,24 +72,24 @@ class Access:
         return replies.without_origin(replies.text_error(421, _REFUSAL.format(host=host)))
 
     def origin_of(self, request: RequestHead) -> str | None:
-        """Return the origin that every answer to ``request`` is to name, None for none."""
+        """Return the value of ``Access-Control-Allow-Origin`` for ``request``, or None to omit the header."""
         origin: str = request.headers.get("Origin", "")
         if self._any_origin or (not origin and OWN in self._origins):
-            return replies.ALL_ORIGINS  # as etcd; without an origin no page of another site asks
+            return replies.ALL_ORIGINS  # as in etcd; a cross-origin request always has an Origin
         return origin or None
 
     def _own_names(self) -> set[str]:
         return {LOCALHOST} | {urlsplit(url).hostname or "" for url in self._client_urls()}
 
     def _is_own(self, origin: str, request: RequestHead) -> bool:
-        """Whether this is a page of this member, or of another one."""
+        """Return whether ``origin`` is this member or another member of the cluster."""
         if origin.partition("://")[2] == request.headers.get("Host", ""):
             return True
         return OWN in self._origins and _site(origin) in map(_site, self._client_urls())
 
 
 def _site(url: str) -> tuple[str, int] | None:
-    """Return host and port; all names of this machine for itself are one."""
+    """Return a URL's host and port, with every loopback address mapped to ``localhost``."""
     try:
         parts = urlsplit(url)
         host, port = parts.hostname or "", parts.port or PORTS[parts.scheme]
@@ -98,7 +99,7 @@ def _site(url: str) -> tuple[str, int] | None:
 
 
 def _is_address(host: str) -> bool:
-    """Whether this is no name, so that nobody can let it point to somewhere else."""
+    """Return whether ``host`` is an IP address, which DNS rebinding cannot redirect."""
     try:
         ip_address(host)
     except ValueError:
@@ -107,9 +108,9 @@ def _is_address(host: str) -> bool:
 
 
 def host_of(request: RequestHead) -> str:
-    """Return the name that a request was sent to, without a port: that of an absolute URL comes first.
+    """Return a request's host without the port. An absolute URL takes precedence over the ``Host`` header.
 
-    Nothing, which is nobody's name, for a URL that is none.
+    A malformed URL gives the empty string, which matches no allowed host.
     """
     raw = request.raw_path
     try:

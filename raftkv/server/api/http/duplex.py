@@ -1,7 +1,8 @@
-"""Calls with many requests and many responses: both go on at the same time, over HTTP/1.1 or a WebSocket.
+"""Bidirectional streaming calls (watch, lease keep-alive) over HTTP or a WebSocket.
 
-Over HTTP the requests are the JSON values of the body, and the responses begin while it still comes. Over
-a WebSocket each message holds requests and each response is a message, as etcd's own proxy does it.
+Over HTTP, the requests are the JSON values in the body, and responses start while the body is still arriving.
+Over a WebSocket, each incoming message holds requests and each response is one message, as with etcd's
+WebSocket proxy.
 """
 
 import asyncio
@@ -26,39 +27,39 @@ from raftkv.server.auth.principal import Caller, acting_as
 from raftkv.server.node.node import Node
 
 BEARER = "Bearer"
-"""The sub-protocol that a WebSocket client names to send its token as the next one."""
+"""WebSocket subprotocol that marks the next subprotocol in the list as an auth token."""
 
-# it warns of clients that name other sub-protocols: no event of this member's
+# aiohttp warns when a client offers other subprotocols, which does not belong in the member's log
 logging.getLogger("aiohttp.websocket").setLevel(logging.ERROR)
 
 CLOSE_SECONDS = 1.0
-"""How long a WebSocket client may take to say good-bye as well."""
+"""Time that a WebSocket client gets to complete the closing handshake."""
 
 
 Encode = Callable[[Any], Iterable[bytes]]
-"""Gives the text of a response in pieces: lines, each of them one ``{"result":...}``.
+"""Encodes a response as pieces of text that form lines, each line a ``{"result":...}``.
 
-An empty piece is a moment to let others run, and none holds the end of one line and the beginning of another.
+An empty piece tells the sender to yield to the event loop. No piece spans two lines.
 """
 
 
 def is_upgrade(request: web.BaseRequest) -> bool:
-    """Whether a client asks for a WebSocket."""
+    """Return whether the client requests a WebSocket upgrade."""
     return request.headers.get("Upgrade", "").lower() == "websocket"
 
 
 def _bearer(request: web.BaseRequest) -> str:
-    """Return the token of a WebSocket client that can set no headers: ``Bearer`` and it as sub-protocols."""
+    """Return the token sent as the subprotocols ``Bearer, TOKEN`` by a client that cannot set headers."""
     name, _, token = request.headers.get("Sec-WebSocket-Protocol", "").partition(",")
     return token.strip() if name.strip() == BEARER else ""
 
 
 class Undecodable(Exception):
-    """The first request of a stream is nonsense; the text says why."""
+    """The first request of a stream could not be decoded."""
 
 
 class DuplexCalls:
-    """Answers such calls. Requests take at most ``limit`` bytes each."""
+    """Handler for bidirectional calls. Each request has at most ``limit`` bytes."""
 
     def __init__(
         self,
@@ -73,7 +74,7 @@ class DuplexCalls:
         options_of: Callable[[web.BaseRequest], CallOptions],
         caller_of: Callable[[CallOptions], Awaitable[tuple[Caller, CallOptions]]],
     ) -> None:
-        """Of ``encoders``, by the class of request, are those for responses that are no messages."""
+        """Use ``encoders``, keyed by request class, for responses that are not schema messages."""
         self._node = node
         self._calls = calls
         self._budget = budget
@@ -85,7 +86,7 @@ class DuplexCalls:
         self._caller_of = caller_of
 
     async def answer(self, request: web.BaseRequest, route: DuplexRoute) -> web.StreamResponse:
-        """Answer one call. Raises RaftKvError, TimeoutError and BodyTooSlow if it failed before it began."""
+        """Serve one call. Raises RaftKvError, TimeoutError or BodyTooSlow if it fails before it starts."""
         upgrade = is_upgrade(request)
         if request.method != ("GET" if upgrade else "POST"):
             return replies.not_allowed()
@@ -104,7 +105,7 @@ class DuplexCalls:
     async def _serve_body(
         self, request: web.BaseRequest, route: DuplexRoute, limit: streams.Limit, call: Call
     ) -> web.StreamResponse:
-        """Take the requests of a body, and answer them while it still comes."""
+        """Serve the requests in an HTTP body while the body is still arriving."""
         values = body_values(request, self._limit, self._message_limit, self._budget)
         try:
             async with aclosing(values):
@@ -118,7 +119,7 @@ class DuplexCalls:
     async def _responses(
         self, route: DuplexRoute, values: AsyncGenerator[bytes, None], call: Call
     ) -> AsyncGenerator[Any, None]:
-        """Yield the responses to the requests in ``values``; raises Undecodable for the first of these."""
+        """Yield the responses to the requests in ``values``. Raises Undecodable if the first is malformed."""
         try:
             value = await anext(values, None)
             first = None if value is None else self._decode(route, value, call)
@@ -132,7 +133,7 @@ class DuplexCalls:
     async def _requests(
         self, route: DuplexRoute, first: Any, values: AsyncGenerator[bytes, None], call: Call
     ) -> AsyncGenerator[Any, None]:
-        """Yield the requests; one that can't be decoded is the end of them, and the responses go on."""
+        """Yield the decoded requests. A malformed one ends the requests, but responses continue."""
         if first is None:
             return
         yield first
@@ -155,7 +156,7 @@ class DuplexCalls:
     async def _serve_socket(
         self, request: web.BaseRequest, route: DuplexRoute, limit: streams.Limit, call: Call
     ) -> web.StreamResponse:
-        """Let a WebSocket client send requests and take responses, one a message."""
+        """Serve the call over a WebSocket, one response per message."""
         socket = web.WebSocketResponse(
             timeout=CLOSE_SECONDS,
             protocols=(BEARER,),
@@ -184,7 +185,7 @@ class DuplexCalls:
     async def _talk(
         self, socket: web.WebSocketResponse, route: DuplexRoute, limit: streams.Limit, call: Call
     ) -> bytes | None:
-        """Send responses until the call ends; return the text of what it failed with. Raises ClientGone."""
+        """Send responses until the call ends, and return its error body, if any. Raises ClientGone."""
         encode = self._encode(route)
         try:
             async with limit as end:
@@ -201,11 +202,14 @@ class DuplexCalls:
     async def _messages(
         self, socket: web.WebSocketResponse, end: Callable[[Exception], None]
     ) -> AsyncGenerator[bytes, None]:
-        """Yield the JSON values of a client's messages; when it has gone, or is too slow, the call ends."""
+        """Yield the JSON values in the client's messages.
+
+        End the call if the client leaves or is too slow.
+        """
         values, unfinished = JsonValues(), Unfinished(self._limit, self._message_limit, self._budget)
         try:
             while (data := await _next_message(socket, unfinished.deadline)) is not None:
-                # etcd's proxy ends each message with a newline, so a number is complete with its message
+                # etcd's proxy appends a newline to each message, so a number ends with its message
                 values.feed(data + b"\n")
                 while (value := values.next()) is not None:
                     yield value
@@ -220,11 +224,11 @@ class DuplexCalls:
 
 
 async def _next_message(socket: web.WebSocketResponse, deadline: float | None) -> bytes | None:
-    """Return what a client sends next, None if it has gone. Raises BodyTooSlow at the ``deadline``."""
+    """Return the next message, or None if the client has left. Raises BodyTooSlow at ``deadline``."""
     try:
         async with asyncio.timeout_at(deadline):
             while True:
-                # messages that came together are there at once: let others run between them
+                # receive() does not suspend for buffered messages, so yield between them
                 await asyncio.sleep(0)
                 message = await socket.receive()
                 match message.type:
@@ -242,7 +246,7 @@ async def _next_message(socket: web.WebSocketResponse, deadline: float | None) -
 
 
 async def _send_messages(socket: web.WebSocketResponse, pieces: Iterable[bytes], call: Call) -> None:
-    """Send text that comes in pieces, each line as one message."""
+    """Join the pieces into lines, and send each line as one message."""
     line: list[bytes] = []
     for piece in pieces:
         line.append(piece)
@@ -252,5 +256,5 @@ async def _send_messages(socket: web.WebSocketResponse, pieces: Iterable[bytes],
             line.clear()
         elif not piece:
             await asyncio.sleep(0)
-    # a client that reads fast never makes the write wait: let others run all the same
+    # the write never blocks for a fast reader, so yield to the event loop explicitly
     await asyncio.sleep(0)

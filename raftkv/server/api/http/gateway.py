@@ -1,6 +1,6 @@
-"""etcd's JSON gateway: one POST with a request message in JSON, answered by one or many messages.
+"""etcd's JSON gateway: a POST with a JSON request, answered by one JSON response or a stream of them.
 
-Behaviour follows grpc-gateway v1.16 as etcd 3.5.1 runs it.
+Behaviour follows grpc-gateway v1.16, as etcd 3.5.1 runs it.
 """
 
 import re
@@ -42,14 +42,15 @@ ONE_REQUEST = re.compile(rb"[ \t\r\n]*\{[^][{}]{0,200}\}[ \t\r\n]*")
 """The body of a stream that is surely one short request: no other bracket, not even in a string."""
 
 PARTS_PER_OPERATION = 16
-"""Members and elements that one operation of a txn may have in JSON."""
+"""JSON members and array elements allowed per txn operation; a body with more fails with TooManyOps."""
 
 
 @dataclass(slots=True)
 class Answer:
-    """What a call is answered with; ``more`` follows ``body`` where a response is too long for one piece.
+    """The HTTP status and body that answer a call.
 
-    Each piece of that is made in a ``turn``. ``is_line``: ``body`` is all there is to a stream.
+    A large response continues in ``more``, and the sender awaits ``turn()`` between its chunks. ``is_line``
+    means that ``body`` is the only line of a streamed response.
     """
 
     status: int
@@ -71,7 +72,7 @@ class KnownCall(NamedTuple):
 
 
 class JsonGateway:
-    """The calls under ``/v3/``. ``budgets`` bound unfinished bodies."""
+    """Handler for the calls under ``/v3/``. ``budgets`` limit the memory used by incomplete bodies."""
 
     def __init__(self, node: Node, routes: Routes, budgets: Budgets) -> None:
         self.routes = routes.by_path
@@ -80,7 +81,7 @@ class JsonGateway:
         self._routes = routes
         self._bodies = budgets.calls
         self._message_limit = node.config.max_request_bytes + MESSAGE_OVERHEAD_BYTES
-        # base64 makes four bytes of three; the rest is room for names, escapes and white space
+        # base64 adds a third; the rest allows for field names, escapes and white space
         self._body_limit = 2 * self._message_limit
         max_parts = max(MAX_PARTS, PARTS_PER_OPERATION * node.config.max_txn_ops)
         self._decoding = Decoding(node.scheduler, budgets.calls, max_parts)
@@ -98,7 +99,7 @@ class JsonGateway:
         )
 
     async def handle(self, request: web.BaseRequest, route: AnyRoute) -> web.StreamResponse:
-        """Answer one call."""
+        """Serve one call."""
         if isinstance(route, StreamRoute) and is_upgrade(request):
             route = DuplexRoute(route.request, self._answer_first(route), counts=route.counts)
         if request.method != "POST" and not isinstance(route, DuplexRoute):
@@ -122,9 +123,10 @@ class JsonGateway:
             return await self._stream(request, route, message, options, call)
 
     def options_of(self, request: web.BaseRequest) -> CallOptions:
-        """Return what a client says about a call, and who it is by its certificate. Raises InvalidRequest.
+        """Return a request's call options, with the certificate's common name. Raises InvalidRequest.
 
-        A browser shows its user's certificate for whatever a page asks, so by that a page is nobody.
+        A browser presents its user's certificate for any page's requests, so the certificate does not
+        authenticate a request that has an ``Origin``.
         """
         options = options_of(request.headers)
         if not self._node.config.client_cert_auth or "Origin" in request.headers:
@@ -153,7 +155,7 @@ class JsonGateway:
         return KnownCall(partial(self._answer_once, route, options), origin, ONE_REQUEST)
 
     def _answer_first(self, route: StreamRoute) -> Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]:
-        """Return a call of one request as one of a stream of them, of which the first is answered."""
+        """Adapt a server-streaming route to a WebSocket: serve the first request and ignore the rest."""
 
         async def answer(messages: AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
             async for message in messages:
@@ -179,7 +181,7 @@ class JsonGateway:
         return await _reply(request, await self._answer(route, options, body))
 
     async def _answer(self, route: Route, options: CallOptions, body: bytes) -> Answer:
-        """Answer a call whose whole body is here."""
+        """Decode a complete body, call the route's service method, and encode the response."""
         try:
             message: Any = await self._decoding.read(json_codec.decode, route.request, body)
             is_short = self._decoding.was_short
@@ -237,7 +239,7 @@ def _failed(status: Status) -> Answer:
 
 
 def _encode(response: Any, call: Call, scheduler: Scheduler, *, is_short: bool) -> Answer:
-    """Return the answer to a request; where both are short, this was a small call."""
+    """Encode a response, in chunks if it is large. Report small calls to the scheduler as foreground work."""
     if pairs_in(response) <= SMALL_RANGE:
         if is_short:
             scheduler.record_small_request(response)

@@ -1,8 +1,8 @@
-"""Taking a stream of bytes apart into JSON values, one after another with or without space between.
+"""Splits a byte stream into JSON values, which may or may not be separated by white space.
 
-Only brackets and strings are looked at, and each byte once, however the stream is cut; whether a value is
-proper JSON is for its decoder to say. Only the short beginning of one that has not come whole is checked, so
-that a client who waits for an answer hears of its mistake.
+The scanner tracks only brackets and strings, and reads each byte once however the stream is chunked.
+Validation is left to the decoder, with one exception: the start of an incomplete value is checked for syntax
+errors, so that a client waiting for a response learns of its mistake.
 """
 
 import re
@@ -11,14 +11,17 @@ from raftkv.errors import InvalidRequest
 from raftkv.schema.json_syntax import END_OF_STREAM, stream_error
 
 MAX_BRACKETS = 20_000
-"""Brackets and strings in one value; no request of a stream has that many."""
+"""Brackets and strings in one value; more raise InvalidRequest. No streamed request needs that many."""
 
 CHECKED_BYTES = 4096
-"""So much of an unfinished value is looked at for errors, all looks at its pieces together (a look takes up
-to 4 microseconds a byte); those of a longer one, or one that comes byte by byte, show at its end."""
+"""Total bytes of one incomplete value that are checked for syntax errors, over all attempts.
+
+Checking takes up to 4 µs per byte. Errors in a longer value, or in one that arrives byte by byte, are
+reported when the value ends.
+"""
 
 LONGEST_WORD = 1024
-"""A number or word outside of a string that is longer is cut here: it is none."""
+"""A longer number or bare word cannot be valid, so it is returned without waiting for its end."""
 
 _SPACE = re.compile(rb"[ \t\r\n]*")
 _NEXT = re.compile(rb'[{}\[\]"]')
@@ -27,7 +30,7 @@ _BARE = re.compile(rb'[^ \t\r\n{}\[\]"]+')
 
 
 class JsonValues:
-    """Feed it pieces, ask for values until there is none, and at the end for the rest."""
+    """Incremental splitter: call ``feed``, then ``next`` until it returns None, and ``rest`` at the end."""
 
     def __init__(self) -> None:
         self._data = bytearray()
@@ -42,15 +45,15 @@ class JsonValues:
 
     @property
     def held(self) -> int:
-        """Bytes held of values that were not asked for, or are not complete."""
+        """The number of buffered bytes that have not been returned yet."""
         return len(self._data)
 
     def feed(self, piece: bytes) -> None:
-        """Take in the next bytes."""
+        """Append bytes to the buffer."""
         self._data += piece
 
     def next(self) -> bytes | None:
-        """Return the next complete value, None if there is none yet. Raises InvalidRequest."""
+        """Return the next complete value, or None if more data is needed. Raises InvalidRequest."""
         if self._place == 0:
             space = _SPACE.match(self._data)
             assert space is not None
@@ -66,7 +69,7 @@ class JsonValues:
         return self._unless_broken()
 
     def _unless_broken(self) -> bytes | None:
-        """Return what there is of an unfinished value if it can't become a proper one, and is short."""
+        """Return the buffered start of a value if it is short and already has a syntax error, else None."""
         self._checked += len(self._data)
         if not self._data or self._checked > CHECKED_BYTES:
             return None
@@ -76,13 +79,13 @@ class JsonValues:
         return self._cut()
 
     def rest(self) -> bytes:
-        """Return what is left when nothing more will come: an unfinished value, or a number, or nothing."""
+        """Return what remains at the end of the stream: an incomplete value, a number, or nothing."""
         return bytes(self._data).strip()
 
     def _step(self) -> bool:
-        """Go to the next bracket or string; return False if it has not come yet."""
+        """Advance past the next bracket or opening quote. Return False if more data is needed."""
         if self._depth == 0 and (bare := _BARE.match(self._data, self._place)):
-            # a number or a word ends with what follows it
+            # a number or bare word ends only when another character follows
             if bare.end() == len(self._data) and len(bare[0]) < LONGEST_WORD:
                 return False
             self._place = bare.end()
@@ -93,7 +96,7 @@ class JsonValues:
             return False
         self._tokens += 1
         if self._tokens > MAX_BRACKETS:
-            raise InvalidRequest("a value with too many parts")
+            raise InvalidRequest("JSON value has too many parts")
         self._place = found.end()
         match found[0]:
             case b"{" | b"[":
@@ -105,7 +108,7 @@ class JsonValues:
         return True
 
     def _end_string(self) -> bool:
-        """Go on in a string; return False if its end has not come yet."""
+        """Advance to the end of the current string. Return False if more data is needed."""
         inside = _IN_STRING.match(self._data, self._place)
         assert inside is not None
         self._place = inside.end()

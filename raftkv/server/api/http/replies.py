@@ -1,4 +1,4 @@
-"""HTTP replies with etcd's headers."""
+"""Constructors for HTTP responses with etcd's headers."""
 
 from contextvars import ContextVar
 from functools import lru_cache
@@ -15,7 +15,7 @@ from raftkv.server.api.status import Status
 ALL_ORIGINS: Final = "*"
 
 origin_allowed: ContextVar[str | None] = ContextVar("origin_allowed", default=ALL_ORIGINS)
-"""The origin whose pages may read the answer to the request being handled; None: nobody's."""
+"""``Access-Control-Allow-Origin`` for the current request, or None to omit the CORS headers."""
 
 _CORS = {
     "Access-Control-Allow-Headers": "accept, content-type, authorization",
@@ -24,7 +24,7 @@ _CORS = {
 }
 _COMMON = {
     **_CORS,
-    # aiohttp would name itself and its version
+    # otherwise aiohttp would send its own name and version
     "Server": "raftkv",
 }
 _EMPTY = CIMultiDict(_COMMON)
@@ -42,17 +42,17 @@ _HTML_ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&#3
 
 
 def message(body: bytes) -> web.Response:
-    """Answer a call with its response message."""
+    """Return the response to a successful unary call."""
     return web.Response(body=body, headers=_GRPC_JSON)
 
 
 def message_stream() -> web.StreamResponse:
-    """Answer a call with response messages that are written bit by bit (chunked, as etcd does it)."""
+    """Return a chunked response for a call's messages, as etcd sends them."""
     return fit_to_origin(web.StreamResponse(headers=_GRPC_JSON))
 
 
 def fit_to_origin(response: web.StreamResponse) -> web.StreamResponse:
-    """Return the response, which names only the origin whose pages may read it, if it is for any."""
+    """Set the response's CORS origin for the current request, unless it has no CORS headers."""
     origin = origin_allowed.get()
     if origin is None:
         return without_origin(response)
@@ -62,32 +62,32 @@ def fit_to_origin(response: web.StreamResponse) -> web.StreamResponse:
 
 
 def without_origin(response: web.StreamResponse) -> web.StreamResponse:
-    """Return the response, which no page of another origin may read."""
+    """Remove the response's CORS headers, so that pages of other origins cannot read it."""
     for name in _CORS:
         response.headers.pop(name, None)
     return response
 
 
 def no_messages() -> web.StreamResponse:
-    """Answer a call for a stream that ended without any message, which has no header of gRPC's then."""
+    """Return the response for a stream that ended without any message, which has no gRPC header."""
     return web.StreamResponse(headers=_JSON)
 
 
 def error(status: Status) -> web.Response:
-    """Answer a call that failed."""
+    """Return the response to a call that failed with ``status``."""
     return failed(status.http, error_body(status))
 
 
 def failed(http: int, body: bytes) -> web.Response:
-    """Answer a call that failed with the status ``http`` and a body from ``error_body``."""
+    """Return the response to a failed call, with HTTP status ``http`` and a body from ``error_body``."""
     return web.Response(status=http, body=body, headers=_JSON)
 
 
 @lru_cache
 def raw_head(status: int, origin: str | None, *, is_last: bool) -> bytes:
-    """Return the head of ``message`` or of ``failed`` as it is sent, up to its length and date.
+    """Serialize the status line and headers of ``message`` or ``failed``, except for length and date.
 
-    ``origin`` as in ``origin_allowed``; ``is_last``: the connection is closed then.
+    ``origin`` is as in ``origin_allowed``. ``is_last`` adds ``Connection: close``.
     """
     headers = CIMultiDict(_GRPC_JSON if status == 200 else _JSON)
     if origin is None:
@@ -102,39 +102,39 @@ def raw_head(status: int, origin: str | None, *, is_last: bool) -> bytes:
 
 
 def error_body(status: Status) -> bytes:
-    """Return what a call that failed is answered with."""
+    """Return the JSON body for a failed unary call."""
     text = quote(status.text)
     return b'{"error":%s,"code":%d,"message":%s}' % (text, status.code, text)
 
 
 def raw_message(head: bytes, body: bytes) -> bytes:
-    """Return a whole reply as it is sent, from a ``raw_head``."""
+    """Serialize a complete response from a ``raw_head`` and a body."""
     date = rfc822_formatted_time().encode()
     return b"%sContent-Length: %d\r\nDate: %s\r\n\r\n%s" % (head, len(body), date, body)
 
 
 def raw_stream(head: bytes) -> bytes:
-    """Return the whole head, from a ``raw_head``, of a reply that follows in chunks."""
+    """Complete a ``raw_head`` for a chunked response."""
     return b"%sTransfer-Encoding: chunked\r\nDate: %s\r\n\r\n" % (head, rfc822_formatted_time().encode())
 
 
 def raw_line(head: bytes, line: bytes) -> bytes:
-    """Return a whole reply as it is sent, from a ``raw_head``, of a stream that is one line."""
+    """Serialize a complete chunked response whose only chunk is ``line``."""
     return b"%s%x\r\n%s\r\n0\r\n\r\n" % (raw_stream(head), len(line), line)
 
 
 def json(body: bytes, status: int = 200) -> web.Response:
-    """Answer with JSON that is no response message."""
+    """Return a JSON response without the gateway's gRPC header."""
     return web.Response(status=status, body=body, headers=_JSON)
 
 
 def text(body: bytes) -> web.Response:
-    """Answer with plain text."""
+    """Return a plain text response."""
     return web.Response(body=body, headers=_TEXT)
 
 
 def page(html: bytes, policy: str) -> web.Response:
-    """Answer with a page that no other site may read or frame, under a content security policy."""
+    """Return an HTML page under a content security policy. Other sites can neither read nor frame it."""
     response = web.Response(body=html, headers=_HTML)
     without_origin(response)
     response.headers.update(
@@ -150,12 +150,12 @@ def page(html: bytes, policy: str) -> web.Response:
 
 
 def event_stream() -> web.StreamResponse:
-    """Answer with server-sent events (HTML Living Standard, 9.2)."""
+    """Return a response for server-sent events (HTML Living Standard, 9.2)."""
     return fit_to_origin(web.StreamResponse(headers=_EVENTS))
 
 
 def download(size: int, name: str) -> web.StreamResponse:
-    """Answer with a file of ``size`` bytes, to be kept under ``name``."""
+    """Return a response for a file of ``size`` bytes, to be saved as ``name``."""
     headers = {
         "Content-Type": "application/octet-stream",
         "Content-Length": str(size),
@@ -165,20 +165,20 @@ def download(size: int, name: str) -> web.StreamResponse:
 
 
 def empty() -> web.Response:
-    """Answer with nothing but the CORS headers."""
+    """Return an empty response with the CORS headers."""
     return web.Response(headers=_EMPTY)
 
 
 def text_error(status: int, line: str, **headers: str) -> web.Response:
-    """Refuse with one line of plain text, as Go's ``http.Error`` does."""
-    body = f"{line}\n".encode("utf-8", "replace")  # it may repeat what is no text
+    """Return an error with one line of plain text, like Go's ``http.Error``."""
+    body = f"{line}\n".encode("utf-8", "replace")  # it may quote input that is not valid UTF-8
     response = web.Response(status=status, body=body, headers=_TEXT_ERROR)
     response.headers.update(headers)
     return response
 
 
 def bare_error(status: int, phrase: str) -> web.Response:
-    """Refuse what is no proper HTTP with its status as the body, and close the connection."""
+    """Return a protocol-level error that has its status as the body and closes the connection."""
     response = web.Response(
         status=status,
         body=f"{status} {phrase}".encode(),
@@ -189,12 +189,12 @@ def bare_error(status: int, phrase: str) -> web.Response:
 
 
 def not_allowed(**headers: str) -> web.Response:
-    """Refuse a method."""
+    """Return 405 Method Not Allowed."""
     return text_error(405, HTTPStatus.METHOD_NOT_ALLOWED.phrase, **headers)
 
 
 def moved(method: str, location: str) -> web.Response:
-    """Send the client to the clean form of its path; only GET and HEAD are told so in HTML."""
+    """Return a redirect to a cleaned path. As in Go, only GET and HEAD get an HTML body."""
     shown = method in ("GET", "HEAD")
     link = location.translate(_HTML_ESCAPES)
     response = web.Response(

@@ -1,4 +1,4 @@
-"""Calls answered by many messages: one line of JSON each, as etcd's gateway streams them."""
+"""Streamed responses: one line of JSON per message, as etcd's gateway sends them."""
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
@@ -22,19 +22,19 @@ from raftkv.server.api.status import CANCELED, Status
 from raftkv.server.node.node import Node
 
 LONGEST_CHUNK = 4 << 20
-"""A line is one chunk, for there are clients that take each chunk for a message; a longer line is cut."""
+"""Each line is one HTTP chunk, because some clients treat chunks as messages. A longer line is split."""
 
 
 Limit: TypeAlias = AbstractAsyncContextManager[Callable[[Exception], None]]
-"""See ``limited``."""
+"""The context manager that ``stream_scope`` returns."""
 
 
 SENT_AT_ONCE = 64 * 1024
-"""Lines are sent when they have this many bytes together."""
+"""Short lines are batched until they reach this many bytes."""
 
 
 class ClientGone(Exception):
-    """The client closed the connection, or takes no bytes."""
+    """The client closed the connection or stopped reading."""
 
 
 def _limits_of(request: web.BaseRequest) -> ConnectionLimits:
@@ -46,16 +46,16 @@ def _limits_of(request: web.BaseRequest) -> ConnectionLimits:
 async def write_chunk(
     request: web.BaseRequest, write: Callable[[bytes], Awaitable[object]], chunk: bytes
 ) -> None:
-    """Send a piece of the reply to a request as ``write_in_time`` does it."""
+    """Call ``write_in_time`` with the limits of the request's connection."""
     await write_in_time(_limits_of(request), write, chunk)
 
 
 async def write_in_time(
     limits: ConnectionLimits, write: Callable[[bytes], Awaitable[object]], chunk: bytes
 ) -> None:
-    """Send a piece of a reply, and let others run.
+    """Write part of a response, then yield to the event loop.
 
-    Raises ClientGone, at the latest when the client has taken nothing for as long as ``limits`` let it.
+    Raises ClientGone if the connection is lost or the write takes longer than ``limits.write_seconds``.
     """
     try:
         async with asyncio.timeout(limits.write_seconds):
@@ -65,21 +65,21 @@ async def write_in_time(
         raise ClientGone from None
     except ConnectionError:
         raise ClientGone from None
-    # a client that reads fast never makes the write wait: let others run all the same
+    # the write never blocks for a fast reader, so yield to the event loop explicitly
     await asyncio.sleep(0)
 
 
 def drop(request: web.BaseRequest) -> None:
-    """End the connection (over HTTP/2, the stream) at once: a reply that was begun can't be taken back."""
+    """Abort the connection (over HTTP/2, the stream), the only way to fail a partly sent response."""
     if request.transport is not None:
         request.transport.abort()
 
 
 def drop_later(request: web.BaseRequest, transport: asyncio.Transport | None) -> None:
-    """Give a client some time to take what it was sent before its connection was closed, then drop it.
+    """Abort a closing connection if the client has not read the buffered output within the write timeout.
 
-    When a call ends while a write waits for its client, aiohttp takes the next write for cancelled, and
-    closes the connection once all is sent, which may be never.
+    If a call ends while a write is blocked, aiohttp treats the next write as cancelled and closes the
+    connection once everything is sent, which may be never.
     """
     limits = _limits_of(request)
 
@@ -93,7 +93,7 @@ def drop_later(request: web.BaseRequest, transport: asyncio.Transport | None) ->
 
 
 def one_line(response: Any) -> Iterable[bytes]:
-    """Return a response as etcd's gateway streams it."""
+    """Encode a response as one ``{"result":...}`` line."""
     return (b'{"result":%s}\n' % json_codec.encode(response),)
 
 
@@ -101,10 +101,10 @@ def one_line(response: Any) -> Iterable[bytes]:
 async def limited(
     node: Node, seconds: float | None, transport: asyncio.BaseTransport | None, *, needs_leader: bool
 ) -> AsyncIterator[Callable[[Exception], None]]:
-    """Let the body go on until it must end; what is given can be called to end it with an error.
+    """Register an open stream, and interrupt the block when the stream must end.
 
-    ``transport`` is that of the client. Raises that error, NoLeader, NodeStopped, TooManyStreams, and
-    TimeoutError after ``seconds``.
+    Yields a function that ends the stream with a given error. Raises that error, NoLeader, NodeStopped,
+    TooManyStreams, or TimeoutError after ``seconds``. ``transport`` identifies the client.
     """
     ended: list[Exception] = []
     try:
@@ -137,18 +137,18 @@ async def answer_stream(
     *,
     patient: bool = False,
 ) -> web.StreamResponse:
-    """Send each response as it comes, for as long as ``limit`` lets it go on, and count it.
+    """Send and count each response as it is produced, until the stream or its ``scope`` ends.
 
-    The status is sent with the first response, so an error before it has its own status, and a later one
-    comes as the last line. When the client goes away ``responses`` is closed. ``encode`` is as in
-    ``duplex.Encode``. A client that takes no bytes is dropped, unless the call is ``patient``.
+    The HTTP status goes out with the first response. An earlier error therefore sets the status, and a later
+    one becomes the last line. ``responses`` is closed when the client disconnects. See ``duplex.Encode`` for
+    ``encode``. A client that stops reading is dropped, unless ``no_write_timeout`` is set.
     """
     reply = replies.message_stream()
     write = reply.write if patient else partial(write_chunk, request, reply.write)
 
     async def send(response: Any) -> None:
         writer = await reply.prepare(request)
-        assert writer is not None, "a reply without a body"
+        assert writer is not None, "the response has no body writer"
         await _Chunks(write, writer, call).send(encode(response))
 
     try:
@@ -169,7 +169,7 @@ async def answer_stream(
 async def _send_all(
     responses: AsyncGenerator[Any, None], send: Callable[[Any], Awaitable[None]], limit: Limit
 ) -> RaftKvError | TimeoutError | None:
-    """Send all responses; return with what the call failed, None if it did not."""
+    """Send all responses, and return the error that ended the call, if any."""
     try:
         async with limit:
             async for response in responses:
@@ -180,7 +180,7 @@ async def _send_all(
 
 
 class _Chunks:
-    """Sends text that comes in pieces, each line as one chunk; short lines go out together."""
+    """Joins pieces of text into lines, and sends each line as one chunk. Short lines share a write."""
 
     def __init__(
         self, write: Callable[[bytes], Awaitable[None]], writer: AbstractStreamWriter, call: Call
@@ -204,9 +204,9 @@ class _Chunks:
                     size = 0
             elif not piece:
                 await asyncio.sleep(0)
-        assert not line, "a response does not end with its line"
+        assert not line, "a response must end with a newline"
         await self._flush()
-        # a client that reads fast never makes the write wait: let others run all the same
+        # the write never blocks for a fast reader, so yield to the event loop explicitly
         await asyncio.sleep(0)
 
     def _add(self, chunk: bytes) -> None:
@@ -214,13 +214,13 @@ class _Chunks:
         self._waiting.append(chunk)
 
     async def _flush(self) -> None:
-        """Send what waits with one write to the socket, which costs more than all else."""
+        """Send the pending chunks in one socket write, since the write is the dominant cost."""
         chunks, self._waiting = self._waiting, []
         if len(chunks) < 2 or not isinstance(self._writer, StreamWriter) or not self._writer.chunked:
             for chunk in chunks:
                 await self._write(chunk)
             return
-        self._writer.chunked = False  # they are framed here
+        self._writer.chunked = False  # the chunks are framed here
         try:
             await self._write(b"".join([b"%x\r\n%s\r\n" % (len(chunk), chunk) for chunk in chunks]))
         finally:
@@ -228,12 +228,12 @@ class _Chunks:
 
 
 def refused(status: Status) -> web.Response:
-    """Answer a call for a stream that failed before its first response."""
+    """Return the response for a streaming call that failed before its first message."""
     return replies.json(error_body(status), status.http)
 
 
 def error_body(status: Status) -> bytes:
-    """Return what a stream that failed ends with."""
+    """Return the JSON error that ends a failed stream."""
     return b'{"error":{"grpc_code":%d,"http_code":%d,"message":%s,"http_status":%s}}' % (
         status.code,
         status.http,

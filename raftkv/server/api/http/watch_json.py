@@ -1,4 +1,4 @@
-"""Replies of watch streams as JSON: what many watchers are told is written once, what is large in pieces."""
+"""JSON encoding of watch responses. Shared events are encoded once, and large batches in pieces."""
 
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
@@ -10,27 +10,27 @@ from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.watch.watchers import EventBatch
 
 KEPT_BYTES = 16 * 1024
-"""The text of a reply of at most so many bytes is kept for the next watcher who is told the same."""
+"""Encoded events up to this size are cached for other watchers that receive the same ones."""
 
 PIECE_EVENTS = 200
-"""Events written before others run: a millisecond."""
+"""Events encoded before yielding to the event loop: about 1 ms."""
 
 PIECE_BYTES = 256 * 1024
-"""A piece with so many bytes of keys and values ends, be the events ever so few. Pairs before count too."""
+"""A batch also ends at this many bytes of keys and values, including previous values."""
 
 _NEXT: Final = b""
-"""A piece that lets others run."""
+"""An empty piece, which makes the sender yield to the event loop."""
 
 
 class WatchText:
-    """Writes replies; a piece of one that is cut stays below ``limit`` bytes in protobuf."""
+    """Encoder for watch responses. Each fragment of a split response stays below ``limit`` protobuf bytes."""
 
     def __init__(self, store: Callable[[], Store], limit: int) -> None:
         self._store = store
         self._limit = limit
 
     def lines(self, replies: list[WatchReply]) -> Iterable[bytes]:
-        """Yield the text of ``replies``, as ``duplex.Encode`` does."""
+        """Yield the text of ``replies`` in pieces; see ``duplex.Encode``."""
         for reply in replies:
             if reply.changes is None:
                 yield b'{"result":%s}\n' % json_codec.encode(reply.response)
@@ -55,7 +55,7 @@ class WatchText:
         yield b"]}}\n"
 
     def _fragments(self, reply: WatchReply) -> Iterator[bytes]:
-        """Yield as many lines as are needed, all but the last saying that more follow."""
+        """Split a response into fragments, all but the last with the ``fragment`` flag set."""
         sizes = FragmentSizes(reply.response, self._limit)
         texts: list[bytes] = []
         for part in event_parts(reply.events(self._store)):
@@ -69,7 +69,7 @@ class WatchText:
 
 
 def event_parts(events: Iterator[Event]) -> Iterator[list[Event]]:
-    """Yield the events in parts that are encoded before others run."""
+    """Group events into batches that are small enough to encode without yielding to the event loop."""
     part: list[Event] = []
     size = 0
     for event in events:
@@ -87,7 +87,7 @@ def _encode(events: list[Event]) -> bytes:
 
 
 def _head(response: WatchResponse) -> bytes:
-    """Return the beginning of a line: all but the events, which are the last field."""
+    """Return the start of a line: everything but the events, which are the last field."""
     return b'{"result":%s' % json_codec.encode(response)[:-1]
 
 

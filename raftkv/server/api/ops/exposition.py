@@ -1,6 +1,6 @@
-"""Metrics as text, in the format that Prometheus reads (version 0.0.4).
+"""The Prometheus text exposition format, version 0.0.4.
 
-Written here and not by Prometheus' library for Python: docs/decisions/024.
+docs/decisions/024 explains why Prometheus' Python library is not used.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,7 +16,7 @@ _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
 
 class Metric(NamedTuple):
-    """A metric, with its lines: name and labels to value."""
+    """A metric family. ``lines`` holds its samples, already formatted."""
 
     name: str
     kind: str
@@ -78,11 +78,11 @@ def _number(value: float) -> str:
 
 
 def render(metrics: Iterable[Metric]) -> bytes:
-    """Return the text of all metrics that have a value, by name."""
+    """Return the exposition text of all metrics that have samples, sorted by name."""
     lines: list[str] = []
     for metric in sorted(metrics):
         if metric.lines:
             lines += (f"# HELP {metric.name} {metric.help}", f"# TYPE {metric.name} {metric.kind}")
             lines += metric.lines
-    # bytes of a header that are no text can't be written; one client must not take the page from all
+    # a label may come from a header that is not valid UTF-8; one client must not break every scrape
     return "\n".join([*lines, ""]).encode("utf-8", "replace")

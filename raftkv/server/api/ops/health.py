@@ -1,12 +1,15 @@
-"""``/health`` as etcd 3.5.1 answers it (and ``serializable`` as 3.5.3), ``/livez`` and ``/readyz`` as 3.5.19.
+"""Health endpoints: ``/health``, ``/livez`` and ``/readyz``.
 
-``/health`` is about serving clients: alarms count, and that a linearizable read passes. ``/livez`` asks only
-whether this process answers, so that nobody ends a member because others are down; ``/readyz`` whether it
-should be sent requests.
+``/health`` follows etcd 3.5.1 (and 3.5.3 for ``serializable``). It reports whether the member can serve
+clients: no alarm is raised and a linearizable read succeeds.
 
-Unlike in etcd, ``/health`` and ``/readyz`` also fail while this member cannot write its log, because its disk
-is full or has stalled. That counts as the alarm NOSPACE, so ``?exclude=NOSPACE`` leaves it out, together
-with the linearizable read, for which such a member cannot catch up.
+``/livez`` and ``/readyz`` follow etcd 3.5.19. ``/livez`` checks only that the process responds, so that a
+supervisor does not kill a member because its peers are down. ``/readyz`` reports whether the member should
+receive requests.
+
+Unlike in etcd, ``/health`` and ``/readyz`` also fail while the member cannot write its WAL because the disk
+is full or stalled. This counts as the NOSPACE alarm. ``?exclude=NOSPACE`` skips it, together with the
+linearizable read, for which such a member cannot catch up.
 """
 
 from collections import Counter
@@ -23,12 +26,12 @@ from raftkv.server.api.status import status_of
 from raftkv.server.node.node import Node
 
 Query = Mapping[str, Sequence[str]]
-"""The parameters of a request: name to values; one without a value has an empty one."""
+"""Query parameters, as lists of values by name. A parameter without a value has the empty string."""
 
 Page = Callable[[web.BaseRequest, Query], Awaitable[web.StreamResponse]]
 
 Check = Callable[[], Awaitable[str]]
-"""Returns what is wrong, "" for nothing."""
+"""A health check. It returns the reason for a failure, or the empty string on success."""
 
 LIVEZ = ("serializable_read",)
 READYZ = ("data_corruption", "serializable_read", "linearizable_read", "non_learner", "writable")
@@ -37,10 +40,10 @@ NOSPACE = AlarmType.NOSPACE.name
 
 
 class HealthPages:
-    """Whether this member is well, and how often it was asked.
+    """The health endpoints, and counters of their results.
 
-    ``answers`` counts answers of ``/health`` by whether it was well; ``checks`` the single checks by
-    ("livez" or "readyz", name, whether it was passed); ``last`` has the newest result of each.
+    ``results`` counts responses of ``/health`` by whether the member was healthy. ``checks`` counts single
+    checks by ("livez" or "readyz", name, passed), and ``last`` holds the latest result of each.
     """
 
     def __init__(self, node: Node) -> None:
@@ -62,10 +65,10 @@ class HealthPages:
                 self.routes[f"/{kind}/{name}"] = self._page(kind, (name,), fixed=True)
 
     async def health(self, request: web.BaseRequest, query: Query) -> web.Response:
-        """Tell whether this member can serve a linearizable read now and no alarm is raised.
+        """Report whether this member can serve a linearizable read and no alarm is raised.
 
-        ``?exclude=NOSPACE`` (repeatable) leaves an alarm out; ``?serializable=true`` asks neither for a
-        leader nor for a linearizable read.
+        ``?exclude=NOSPACE`` (repeatable) ignores an alarm. ``?serializable=true`` requires neither a leader
+        nor a linearizable read.
         """
         serializable = query.get("serializable", ("",))[0] == "true"
         reason = await self._what_is_wrong(query.get("exclude", ()), serializable=serializable)
@@ -91,7 +94,7 @@ class HealthPages:
     # ---------------------------------------------------------------- livez, readyz
 
     def _page(self, kind: str, names: Sequence[str], *, fixed: bool = False) -> Page:
-        """Return the page of some checks; of a ``fixed`` one nothing can be excluded."""
+        """Return an endpoint that runs the named checks. A ``fixed`` one ignores ``?exclude``."""
 
         async def page(request: web.BaseRequest, query: Query) -> web.Response:
             excluded = () if fixed else await self._excluded_checks(query)

@@ -1,6 +1,6 @@
-"""``/metrics``: etcd's names, types, labels and buckets, for everything that this member has a value for.
+"""``/metrics``: every etcd metric that raftkv has a value for, with etcd's types, labels and buckets.
 
-What stands for what where raftkv is built otherwise, and what is missing: docs/metrics.md.
+docs/metrics.md lists the metrics whose meaning differs from etcd's, and those that are missing.
 """
 
 import math
@@ -33,11 +33,11 @@ from raftkv.server.runtime.metrics import LATENCY_BUCKETS_SECONDS, Histogram, Tr
 from raftkv.server.service.maintenance import CLUSTER_VERSION, EMPTY_BYTES, ETCD_VERSION
 
 EXTENSIVE = "extensive"
-"""The value of ``--metrics`` with which the times of calls are shown too."""
+"""The value of ``--metrics`` that adds histograms of call durations."""
 
 
 class MetricsPage:
-    """Everything that one member counts."""
+    """The ``/metrics`` endpoint of one member."""
 
     def __init__(self, node: Node, calls: Calls, health: HealthPages, traffic: Traffic) -> None:
         self._node = node
@@ -46,7 +46,7 @@ class MetricsPage:
         self._traffic = traffic
 
     async def __call__(self, request: web.BaseRequest, query: Query) -> web.Response:
-        """Answer with all metrics; whatever the method, as etcd."""
+        """Return all metrics. As in etcd, any HTTP method is accepted."""
         with self._node.latency.timed("metrics"):
             body = render(self._all())
         response = replies.text(body)
@@ -68,134 +68,174 @@ class MetricsPage:
 
 
 def server_metrics(node: Node) -> Iterator[Metric]:
-    """Yield what concerns this member's part in Raft."""
+    """Yield the metrics of this member's role in Raft."""
     status, metrics = node.status(), node.metrics
     slow_reads, failed_reads = node.reads_slow_and_failed
     name = "etcd_server_"
-    yield gauge(f"{name}id", "1, with this member's id.", 1, server_id=f"{node.member_id:x}")
-    yield gauge(f"{name}version", "1, with the version spoken.", 1, server_version=ETCD_VERSION)
+    yield gauge(f"{name}id", "Always 1; the label is this member's id.", 1, server_id=f"{node.member_id:x}")
+    yield gauge(
+        f"{name}version", "Always 1; the label is the etcd API version.", 1, server_version=ETCD_VERSION
+    )
     version = CLUSTER_VERSION.rpartition(".")[0]
-    yield gauge("etcd_cluster_version", "1, with the cluster's version.", 1, cluster_version=version)
-    yield gauge(f"{name}has_leader", "Whether a leader is known.", int(status.leader != NO_NODE))
-    yield gauge(f"{name}is_leader", "Whether this member leads.", int(status.role is Role.LEADER))
-    yield gauge(f"{name}is_learner", "Whether this member is a learner.", int(node.is_learner))
-    yield counter(f"{name}leader_changes_seen_total", "Leaders that came.", metrics.leader_changes)
+    yield gauge(
+        "etcd_cluster_version", "Always 1; the label is the cluster version.", 1, cluster_version=version
+    )
+    yield gauge(
+        f"{name}has_leader", "1 if this member knows a leader, else 0.", int(status.leader != NO_NODE)
+    )
+    yield gauge(
+        f"{name}is_leader", "1 if this member is the leader, else 0.", int(status.role is Role.LEADER)
+    )
+    yield gauge(f"{name}is_learner", "1 if this member is a learner, else 0.", int(node.is_learner))
+    yield counter(
+        f"{name}leader_changes_seen_total", "Leader changes seen by this member.", metrics.leader_changes
+    )
     yield gauge(f"{name}proposals_committed_total", "The commit index.", status.commit_index)
     yield gauge(f"{name}proposals_applied_total", "The applied index.", node.applied_index)
-    yield gauge(f"{name}proposals_pending", "Proposals of clients under way.", node.waiting)
+    yield gauge(f"{name}proposals_pending", "Client proposals in flight.", node.waiting)
     yield counter(f"{name}proposals_failed_total", "Proposals that timed out.", metrics.failed_proposals)
-    late = "Heartbeats of this leader that were late by an interval."
+    late = "Heartbeats that this leader sent at least one interval late."
     yield counter(f"{name}heartbeat_send_failures_total", late, metrics.late_heartbeats)
-    yield counter(f"{name}slow_apply_total", "Slices of entries above 100 ms.", metrics.slow_applies)
-    yield counter(f"{name}slow_read_indexes_total", "Rounds for reads that had to be repeated.", slow_reads)
-    yield counter(f"{name}read_indexes_failed_total", "Reads that timed out.", failed_reads)
-    yield counter(f"{name}learner_promote_successes", "Learners promoted.", metrics.promoted_learners)
-    yield gauge(f"{name}quota_backend_bytes", "The quota in force; negative: none.", node.config.quota_bytes)
+    yield counter(
+        f"{name}slow_apply_total", "Batches of entries that took over 100 ms to apply.", metrics.slow_applies
+    )
+    yield counter(f"{name}slow_read_indexes_total", "ReadIndex rounds that had to be retried.", slow_reads)
+    yield counter(f"{name}read_indexes_failed_total", "Linearizable reads that timed out.", failed_reads)
+    yield counter(
+        f"{name}learner_promote_successes", "Successful learner promotions.", metrics.promoted_learners
+    )
+    yield gauge(
+        f"{name}quota_backend_bytes", "Storage quota in bytes; negative if disabled.", node.config.quota_bytes
+    )
     dropped = metrics.dropped_log_lines()
     yield counter("raftkv_log_lines_dropped_total", "Log lines that could not be written.", dropped)
 
 
 def storage_metrics(node: Node) -> Iterator[Metric]:
-    """Yield what concerns the log, snapshots, and how long steps take."""
+    """Yield the metrics of the WAL, backups and event loop latency."""
     metrics, wal, latency = node.metrics, node.wal.counters, node.latency
     disk = "etcd_disk_"
-    yield histogram(f"{disk}wal_fsync_duration_seconds", "Writes to the log with their sync.", metrics.saves)
-    yield gauge(f"{disk}wal_write_bytes_total", "Bytes written to the log.", wal.bytes)
-    applied = "Batches of entries that took effect in the data."
+    yield histogram(
+        f"{disk}wal_fsync_duration_seconds", "Duration of WAL writes, including fsync.", metrics.saves
+    )
+    yield gauge(f"{disk}wal_write_bytes_total", "Bytes written to the WAL.", wal.bytes)
+    applied = "Time taken to apply a batch of entries."
     yield histogram(f"{disk}backend_commit_duration_seconds", applied, metrics.applies)
-    yield histogram(f"{disk}backend_snapshot_duration_seconds", "Backups sent.", metrics.backups)
-    yield histogram(f"{disk}backend_defrag_duration_seconds", "Defragmentations.", metrics.defragmentations)
-    yield gauge(f"{disk}defrag_inflight", "Whether one is under way.", int(metrics.defragmenting > 0))
+    yield histogram(
+        f"{disk}backend_snapshot_duration_seconds", "Time taken to send a backup.", metrics.backups
+    )
+    yield histogram(
+        f"{disk}backend_defrag_duration_seconds", "Duration of defragmentations.", metrics.defragmentations
+    )
+    yield gauge(
+        f"{disk}defrag_inflight",
+        "1 while a defragmentation is running, else 0.",
+        int(metrics.defragmenting > 0),
+    )
     held = Histogram(LATENCY_BUCKETS_SECONDS)
     held.buckets, held.sum = list(latency.histogram), latency.total
-    yield histogram("raftkv_step_duration_seconds", "How long steps held the event loop.", held)
+    yield histogram("raftkv_step_duration_seconds", "Duration of each step that blocks the event loop.", held)
 
 
 def store_metrics(node: Node) -> Iterator[Metric]:
-    """Yield what concerns the data."""
+    """Yield the metrics of the MVCC store."""
     store, metrics = node.machine.store, node.metrics
     counts = store.counts
     name, debugging = "etcd_mvcc_", "etcd_debugging_mvcc_"
     in_use = EMPTY_BYTES + store.size_in_use_bytes
-    yield gauge(f"{name}db_total_size_in_bytes", "Size of the data.", EMPTY_BYTES + store.size_bytes)
-    yield gauge(f"{name}db_total_size_in_use_in_bytes", "The part of it in use.", in_use)
-    yield gauge(f"{name}db_open_read_transactions", "Reads under way.", store.readers)
-    yield counter(f"{name}put_total", "Puts.", counts.puts)
-    yield counter(f"{name}delete_total", "Deletes.", counts.deletes)
-    yield counter(f"{name}range_total", "Ranges.", counts.ranges)
-    yield counter(f"{debugging}range_total", "Ranges.", counts.ranges)
-    yield counter(f"{name}txn_total", "Txns of several operations.", counts.txns)
-    yield histogram(f"{name}hash_duration_seconds", "Hashes of everything.", metrics.hashes)
-    yield histogram(f"{name}hash_rev_duration_seconds", "Hashes up to a revision.", metrics.revision_hashes)
-    yield gauge(f"{debugging}total_put_size_in_bytes", "Keys and values put.", counts.put_bytes)
-    yield gauge(f"{debugging}keys_total", "Keys that exist.", store.live_keys)
-    yield gauge(f"{debugging}current_revision", "The revision.", store.revision)
-    yield gauge(f"{debugging}compact_revision", "The compact revision.", store.compact_revision)
-    yield counter(f"{debugging}db_compaction_keys_total", "Versions removed.", counts.compacted)
+    yield gauge(
+        f"{name}db_total_size_in_bytes", "Size of the store in bytes.", EMPTY_BYTES + store.size_bytes
+    )
+    yield gauge(f"{name}db_total_size_in_use_in_bytes", "Bytes of the store that are in use.", in_use)
+    yield gauge(f"{name}db_open_read_transactions", "Reads in progress.", store.readers)
+    yield counter(f"{name}put_total", "Put operations.", counts.puts)
+    yield counter(f"{name}delete_total", "Delete operations.", counts.deletes)
+    yield counter(f"{name}range_total", "Range operations.", counts.ranges)
+    yield counter(f"{debugging}range_total", "Range operations.", counts.ranges)
+    yield counter(f"{name}txn_total", "Transactions with several operations.", counts.txns)
+    yield histogram(f"{name}hash_duration_seconds", "Duration of Hash calls.", metrics.hashes)
+    yield histogram(f"{name}hash_rev_duration_seconds", "Duration of HashKV calls.", metrics.revision_hashes)
+    yield gauge(
+        f"{debugging}total_put_size_in_bytes", "Bytes of keys and values written by puts.", counts.put_bytes
+    )
+    yield gauge(f"{debugging}keys_total", "Keys in the store.", store.live_keys)
+    yield gauge(f"{debugging}current_revision", "Current revision of the store.", store.revision)
+    yield gauge(f"{debugging}compact_revision", "Revision of the last compaction.", store.compact_revision)
+    yield counter(
+        f"{debugging}db_compaction_keys_total", "Key versions removed by compaction.", counts.compacted
+    )
 
 
 def lease_and_watch_metrics(node: Node) -> Iterator[Metric]:
-    """Yield what concerns leases and watches."""
+    """Yield the metrics of leases and watches."""
     leases, metrics, debugging = node.machine.leases, node.metrics, "etcd_debugging_"
     streams = list(metrics.watch_streams)
     yield counter(f"{debugging}lease_granted_total", "Leases granted.", leases.grants)
     lengths = Histogram(exponential(1, 2, len(leases.lengths) - 1))
     lengths.buckets, lengths.sum = leases.lengths, leases.granted_seconds
-    yield histogram(f"{debugging}lease_ttl_total", "For how many seconds leases were granted.", lengths)
-    yield counter(f"{debugging}lease_revoked_total", "Leases revoked, or over.", leases.revocations)
-    yield counter(f"{debugging}server_lease_expired_total", "Leases over.", leases.expiries)
+    yield histogram(f"{debugging}lease_ttl_total", "TTLs of granted leases, in seconds.", lengths)
+    yield counter(f"{debugging}lease_revoked_total", "Leases revoked or expired.", leases.revocations)
+    yield counter(f"{debugging}server_lease_expired_total", "Leases expired.", leases.expiries)
     yield counter(
-        f"{debugging}lease_renewed_total", "Keep-alives that a leader took.", metrics.renewed_leases
+        f"{debugging}lease_renewed_total", "Lease renewals handled as leader.", metrics.renewed_leases
     )
-    yield gauge(f"{debugging}mvcc_watch_stream_total", "Streams of watches.", len(streams))
+    yield gauge(f"{debugging}mvcc_watch_stream_total", "Open watch streams.", len(streams))
     watching = sum(stream.watching for stream in streams)
-    yield gauge(f"{debugging}mvcc_watcher_total", "Watches.", watching)
+    yield gauge(f"{debugging}mvcc_watcher_total", "Active watchers.", watching)
     behind = sum(stream.behind for stream in streams)
-    yield gauge(f"{debugging}mvcc_slow_watcher_total", "Watches that read the past.", behind)
+    yield gauge(
+        f"{debugging}mvcc_slow_watcher_total",
+        "Unsynced watchers, which are catching up from history.",
+        behind,
+    )
     queued = sum(stream.queued for stream in streams)
-    yield gauge(f"{debugging}mvcc_pending_events_total", "Replies that wait to be sent.", queued)
-    yield counter(f"{debugging}mvcc_events_total", "Events sent.", metrics.events)
+    yield gauge(f"{debugging}mvcc_pending_events_total", "Watch responses waiting to be sent.", queued)
+    yield counter(f"{debugging}mvcc_events_total", "Watch events sent.", metrics.events)
 
 
 def limit_metrics(node: Node) -> Iterator[Metric]:
-    """Yield how often clients wanted more than each limit allows, and what there is of streams."""
+    """Yield the rejections by each limit, and the number of open streams."""
     refused = [({"limit": name}, count) for name, count in sorted(node.metrics.refused.items())]
-    yield counters("raftkv_refused_total", "What ended since it was more than a limit allows.", refused)
-    yield gauge("raftkv_open_streams", "Streams that clients hold open.", len(node.streams))
+    yield counters(
+        "raftkv_refused_total", "Requests, streams and connections rejected by each limit.", refused
+    )
+    yield gauge("raftkv_open_streams", "Open client streams.", len(node.streams))
 
 
 def auth_metrics(node: Node) -> Iterator[Metric]:
-    """Yield what concerns users."""
+    """Yield the metrics of the auth store."""
     revision = node.machine.auth.revision
-    yield gauge("etcd_debugging_auth_revision", "The revision of users, roles and rights.", revision)
+    yield gauge("etcd_debugging_auth_revision", "Revision of the auth store.", revision)
 
 
 def alarm_metrics(node: Node) -> Iterator[Metric]:
-    """Yield which alarms are raised, for whom; of this member also those that are not: rules need a value."""
+    """Yield the raised alarms, and a 0 for each clear alarm of this member: alerting rules need a sample."""
     raised = {(alarm.memberID, AlarmType(alarm.alarm)): 1 for alarm in node.machine.alarms.raised()}
     own = {(node.member_id, alarm): 0 for alarm in AlarmType if alarm is not AlarmType.NONE}
     lines = [
         ({"server_id": f"{member:x}", "alarm_type": alarm.name}, value)
         for (member, alarm), value in sorted((own | raised).items())
     ]
-    yield gauges("etcd_debugging_server_alarms", "Whether an alarm is raised for a member.", lines)
+    yield gauges("etcd_debugging_server_alarms", "1 if the alarm is raised for the member, else 0.", lines)
 
 
 def health_metrics(health: HealthPages) -> Iterator[Metric]:
-    """Yield how often this member was asked for its health."""
-    yield counter("etcd_server_health_success", "Answers of /health: well.", health.answers[True])
-    yield counter("etcd_server_health_failures", "Answers of /health: unwell.", health.answers[False])
+    """Yield the results of health checks."""
+    yield counter("etcd_server_health_success", "Successful /health checks.", health.answers[True])
+    yield counter("etcd_server_health_failures", "Failed /health checks.", health.answers[False])
     last = [({"type": kind, "name": name}, int(well)) for (kind, name), well in health.last.items()]
-    yield gauges("etcd_server_healthcheck", "The last result of a check.", last)
+    yield gauges(
+        "etcd_server_healthcheck", "Latest result of each health check: 1 if it passed, else 0.", last
+    )
     all_ = [
         ({"type": kind, "name": name, "status": "success" if well else "error"}, count)
         for (kind, name, well), count in health.checks.items()
     ]
-    yield counters("etcd_server_healthchecks_total", "Checks made.", all_)
+    yield counters("etcd_server_healthchecks_total", "Health checks run, by result.", all_)
 
 
 def peer_metrics(member: int, traffic: Traffic) -> Iterator[Metric]:
-    """Yield what went to and came from each of the others."""
+    """Yield the traffic to and from each peer."""
     name = "etcd_network_"
     peers = sorted(traffic.peers.items())
     to = [({"To": f"{peer:x}"}, counts) for peer, counts in peers]
@@ -204,48 +244,48 @@ def peer_metrics(member: int, traffic: Traffic) -> Iterator[Metric]:
     yield counters(f"{name}peer_sent_bytes_total", "Bytes sent to a peer.", sent)
     received = [({"From": labels["To"]}, counts.received_bytes) for labels, counts in to]
     yield counters(f"{name}peer_received_bytes_total", "Bytes received from a peer.", received)
-    # also where there was none: a rate misses the failure with which a counter begins
+    # export zeros too: rate() misses the increment that creates a counter
     dropped = [(labels, counts.dropped) for labels, counts in to]
     yield counters(f"{name}peer_sent_failures_total", "Messages that could not be sent.", dropped)
     times = [(labels, counts.round_trips) for labels, counts in to]
-    yield histograms(f"{name}peer_round_trip_time_seconds", "From a question to its answer.", times)
+    yield histograms(f"{name}peer_round_trip_time_seconds", "Round-trip time to a peer.", times)
     active = [(labels, int(counts.connected)) for labels, counts in both]
-    yield gauges(f"{name}active_peers", "Whether a stream to a peer is up.", active)
+    yield gauges(f"{name}active_peers", "1 if the stream to the peer is connected, else 0.", active)
     lost = [(labels, counts.disconnects) for labels, counts in both]
-    yield counters(f"{name}disconnected_peers_total", "Streams that broke.", lost)
+    yield counters(f"{name}disconnected_peers_total", "Disconnections from a peer.", lost)
 
 
 def call_metrics(calls: Calls, *, extensive: bool) -> Iterator[Metric]:
-    """Yield the calls of clients: every method, and every code of each, also those that never were."""
+    """Yield the call counters for every method and status code, including those that are zero."""
     methods = [
         ({"grpc_type": kind, "grpc_service": service, "grpc_method": name}, calls.methods[service, name])
         for (service, name), kind in sorted(METHODS.items())
     ]
     name = "grpc_server_"
-    yield counters(f"{name}started_total", "Calls begun.", [(of, found.started) for of, found in methods])
+    yield counters(f"{name}started_total", "Calls started.", [(of, found.started) for of, found in methods])
     received = [(of, found.received) for of, found in methods]
-    yield counters(f"{name}msg_received_total", "Requests that came in.", received)
+    yield counters(f"{name}msg_received_total", "Request messages received.", received)
     sent = [(of, found.sent) for of, found in methods]
-    yield counters(f"{name}msg_sent_total", "Responses that went out.", sent)
+    yield counters(f"{name}msg_sent_total", "Response messages sent.", sent)
     handled = [
         ({"grpc_code": code, **of}, count)
         for of, found in methods
         for code, count in zip(CODES, found.handled, strict=True)
     ]
-    yield counters(f"{name}handled_total", "Calls that ended, by code.", handled)
+    yield counters(f"{name}handled_total", "Calls completed, by status code.", handled)
     if extensive:
         seconds = [(of, found.seconds) for of, found in methods]
-        yield histograms(f"{name}handling_seconds", "How long calls took.", seconds)
+        yield histograms(f"{name}handling_seconds", "Duration of calls.", seconds)
     versions = [
         ({"type": kind, "client_api_version": version}, count)
         for (kind, version), count in sorted(calls.versions.items())
     ]
-    yield counters("etcd_server_client_requests_total", "Calls by the client's version.", versions)
+    yield counters("etcd_server_client_requests_total", "Calls by client API version.", versions)
     network = "etcd_network_client_grpc_"
     received_bytes = sum(found.received_bytes for _, found in methods)
-    yield counter(f"{network}received_bytes_total", "Bytes of requests.", received_bytes)
+    yield counter(f"{network}received_bytes_total", "Bytes received in client requests.", received_bytes)
     sent_bytes = sum(found.sent_bytes for _, found in methods)
-    yield counter(f"{network}sent_bytes_total", "Bytes of responses.", sent_bytes)
+    yield counter(f"{network}sent_bytes_total", "Bytes sent in client responses.", sent_bytes)
 
 
 # ---------------------------------------------------------------- the process
@@ -254,26 +294,26 @@ _PROC = Path("/proc/self")
 
 
 def process_metrics() -> Iterator[Metric]:
-    """Yield what the system says of this process: all of it on Linux, elsewhere what every system tells."""
+    """Yield the standard process metrics. Those that need ``/proc`` are available on Linux only."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    yield counter("process_cpu_seconds_total", "User and system time.", time.process_time())
-    yield gauge("process_max_fds", "Files that may be open.", _limit(soft))
-    yield gauge("os_fd_limit", "Files that may be open.", _limit(soft))
+    yield counter("process_cpu_seconds_total", "User and system CPU time in seconds.", time.process_time())
+    yield gauge("process_max_fds", "Limit on open file descriptors.", _limit(soft))
+    yield gauge("os_fd_limit", "Limit on open file descriptors.", _limit(soft))
     memory, _ = resource.getrlimit(resource.RLIMIT_AS)
-    yield gauge("process_virtual_memory_max_bytes", "Memory that may be used.", _limit(memory))
+    yield gauge("process_virtual_memory_max_bytes", "Limit on virtual memory in bytes.", _limit(memory))
     if not (_PROC / "stat").exists():
         return
     open_files = sum(1 for _ in (_PROC / "fd").iterdir())
-    yield gauge("process_open_fds", "Files that are open.", open_files)
-    yield gauge("os_fd_used", "Files that are open.", open_files)
-    # the name of the program, in brackets, may hold anything
+    yield gauge("process_open_fds", "Open file descriptors.", open_files)
+    yield gauge("os_fd_used", "Open file descriptors.", open_files)
+    # the command name, in parentheses, may contain spaces and parentheses
     fields = (_PROC / "stat").read_text().rpartition(")")[2].split()
     if boot_time := _boot_time():
-        began = boot_time + int(fields[19]) / os.sysconf("SC_CLK_TCK")
-        yield gauge("process_start_time_seconds", "When it began, in seconds since 1970.", began)
-    yield gauge("process_virtual_memory_bytes", "Memory addressed.", int(fields[20]))
+        started = boot_time + int(fields[19]) / os.sysconf("SC_CLK_TCK")
+        yield gauge("process_start_time_seconds", "Start time of the process, as Unix time.", started)
+    yield gauge("process_virtual_memory_bytes", "Virtual memory in bytes.", int(fields[20]))
     resident = int(fields[21]) * resource.getpagesize()
-    yield gauge("process_resident_memory_bytes", "Memory used.", resident)
+    yield gauge("process_resident_memory_bytes", "Resident memory in bytes.", resident)
 
 
 def _limit(value: int) -> float:
@@ -283,6 +323,6 @@ def _limit(value: int) -> float:
 def _boot_time() -> int:
     try:
         lines = Path("/proc/stat").read_text().splitlines()
-    except OSError:  # hidden, as by systemd's ProcSubset=pid
+    except OSError:  # hidden by systemd's ProcSubset=pid, for example
         return 0
     return next((int(line.split()[1]) for line in lines if line.startswith("btime ")), 0)
