@@ -37,6 +37,9 @@ MOVED = {
 """Old module path -> current module path."""
 
 RENAMED = {
+    "raftkv.server.api:ClientPort": "raftkv.server.api.listener:ClientListener",
+    "raftkv.server.api:Gateway": "raftkv.server.api.gateway:Router",
+    "raftkv.server.api:build_both": "raftkv.server.api:build_listeners",
     # These two honour the lab's options in ``Config``, such as ``chaos`` and ``core``.
     "raftkv.server:build": "raftkv.lab.member:build",
     "raftkv.server:run": "raftkv.lab.member:run",

@@ -27,7 +27,7 @@ from raftkv.client.rules import CONNECT_SECONDS, Call, is_passing
 from raftkv.errors import RaftKvError
 from raftkv.schema import json_codec
 from raftkv.schema.kv import RangeRequest, RangeResponse
-from raftkv.tls.trust import Tls, not_let_in
+from raftkv.tls.trust import Tls, handshake_failure
 
 M = TypeVar("M")
 Read = Callable[[Endpoint, int, bytes, type[M]], M]
@@ -317,10 +317,10 @@ def _as_outcome(endpoint: Endpoint) -> Iterator[None]:
     try:
         yield
     except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
-        refused = not_let_in(error) if endpoint.scheme == "https" else ""
+        refused = handshake_failure(error) if endpoint.scheme == "https" else ""
         raise Unreachable(f"{endpoint.url}: {refused or _reason(error)}") from error
     except (aiohttp.ClientError, OSError, TimeoutError) as error:
-        if endpoint.scheme == "https" and (reason := not_let_in(error)):
+        if endpoint.scheme == "https" and (reason := handshake_failure(error)):
             raise Unreachable(f"{endpoint.url}: {reason}") from error
         raise NoAnswer(f"{endpoint.url}: no answer ({_reason(error)})") from error
 

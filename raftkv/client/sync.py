@@ -25,7 +25,7 @@ from raftkv.client.endpoint import Endpoint, Endpoints
 from raftkv.client.outcome import NoAnswer, Refused, Unreachable, WrongAnswer
 from raftkv.client.rules import Call
 from raftkv.errors import RaftKvError
-from raftkv.tls.trust import Tls, not_let_in
+from raftkv.tls.trust import Tls, handshake_failure
 
 T = TypeVar("T")
 _JSON = {"Content-Type": "application/json"}
@@ -298,7 +298,7 @@ class SyncClient:
             try:
                 connection.connect()
             except OSError as error:
-                reason = not_let_in(error) if endpoint.scheme == "https" else ""
+                reason = handshake_failure(error) if endpoint.scheme == "https" else ""
                 raise Unreachable(f"{endpoint.url}: {reason or error.strerror or error}") from error
             connected = connection.sock
             _limit(connected, self._patience if patience is None else patience)
@@ -327,7 +327,7 @@ def _read(endpoint: Endpoint, read: Callable[[], T]) -> T:
     try:
         return read()
     except (OSError, http.client.HTTPException) as error:
-        if endpoint.scheme == "https" and (refused := not_let_in(error)):
+        if endpoint.scheme == "https" and (refused := handshake_failure(error)):
             raise Unreachable(f"{endpoint.url}: {refused}") from error
         reason = str(error) or type(error).__name__
         raise NoAnswer(f"{endpoint.url}: no answer ({reason})") from error

@@ -18,7 +18,7 @@ from raftkv.lab.replay.file import RecordFile
 from raftkv.lab.replay.recorder import RecordedCore
 from raftkv.raft import Consensus, Entry, HardState
 from raftkv.server import main
-from raftkv.server.api.ops.health import Page
+from raftkv.server.api.ops.health import EndpointHandler
 from raftkv.server.config import Config, is_local_url
 from raftkv.server.hooks import Hooks, Names
 from raftkv.server.logs.events import EventLog
@@ -97,7 +97,7 @@ class FaultHooks(CoreHooks):
         """Wrap the transport so that it can drop and delay messages."""
         return self._faults.over_transport(transport, member_id)
 
-    def routes(self, node: Node, names: Names, emit: Emit) -> Mapping[str, Page]:
+    def routes(self, node: Node, names: Names, emit: Emit) -> Mapping[str, EndpointHandler]:
         """Return the fault-injection endpoints, and log a warning that they are enabled."""
         emit(FaultsAllowed(self._token.source))
         self._faults.introduced(names, emit)

@@ -12,7 +12,7 @@ class IllegalBase64(ValueError):
         super().__init__(f"illegal base64 data at input byte {offset}")
 
 
-def decode(text: str) -> bytes:
+def decode_base64(text: str) -> bytes:
     """Decode base64 as Go does: standard alphabet, required padding, newlines ignored.
 
     Raises IllegalBase64.
@@ -28,22 +28,22 @@ def _decode_without_line_ends(text: str) -> bytes:
     try:
         return a2b_base64(data, strict_mode=True)
     except ValueError:
-        raise IllegalBase64(_fault_offset(data)) from None
+        raise IllegalBase64(_error_offset(data)) from None
 
 
-def _fault_offset(data: bytes) -> int:
+def _error_offset(data: bytes) -> int:
     """Return the offset that Go reports: the invalid character, or the start of an incomplete quantum."""
     match = _WHOLE_QUANTA.match(data)
     start = match.end() if match else 0
     for position in range(start, min(start + 4, len(data))):
         if data[position] == ord("="):
-            return _padding_fault(data, start, position)
+            return _padding_error_offset(data, start, position)
         if data[position] not in _ALPHABET:
             return position
     return start
 
 
-def _padding_fault(data: bytes, start: int, position: int) -> int:
+def _padding_error_offset(data: bytes, start: int, position: int) -> int:
     if position - start < 2:
         return position
     if position - start == 3:

@@ -8,21 +8,21 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 
-def make_function(name: str, argument: str, lines: Iterable[str], known: dict[str, Any]) -> Any:
-    """Return a function of one argument with these lines as its body, which may use the names in ``known``.
+def make_function(name: str, argument: str, lines: Iterable[str], namespace: dict[str, Any]) -> Any:
+    """Return a function of one argument with these lines as its body, which may use the names in ``namespace``.
 
     The text comes from declarations in this package only, never from a message.
     """
     text = "".join([f"def {name}({argument}):\n", *(f"    {line}\n" for line in lines)])
-    exec(compile(text, f"<{name}>", "exec"), known)  # noqa: S102
-    return known[name]
+    exec(compile(text, f"<{name}>", "exec"), namespace)  # noqa: S102
+    return namespace[name]
 
 
-def link(known: dict[str, Any], name: str, make: Callable[[Any], Any], cls: type | None) -> None:
+def link(namespace: dict[str, Any], name: str, make: Callable[[Any], Any], cls: type | None) -> None:
     """Let ``name`` be the function ``make(cls)``, made at its first call: a class may hold itself."""
 
     def first_call(argument: Any) -> Any:
-        known[name] = make(cls)
-        return known[name](argument)
+        namespace[name] = make(cls)
+        return namespace[name](argument)
 
-    known[name] = first_call
+    namespace[name] = first_call

@@ -25,7 +25,7 @@ Decoder = Callable[[dict[str, Any], int], Any]
 MAX_NESTING = 100
 MAX_PARTS = 20_000
 _MARKS = b",", b"{", b"["
-_SEARCHED = 100
+_MAX_FINDS = 100
 _SHORT_BYTES = 2048
 OBJECT = "map[string]json.RawMessage"
 LIST = "[]json.RawMessage"
@@ -40,7 +40,7 @@ RANGES = {
     Kind.ENUM: (-(1 << 31), (1 << 31) - 1),
 }
 _QUOTED_INTEGER = re.compile(r"[ \t\r\n]*+-?(?:0|[1-9][0-9]{0,19})[ \t\r\n]*+")
-_LONGEST_INTEGER = 20
+_MAX_INTEGER_CHARS = 20
 
 
 class _Literal(str):
@@ -54,7 +54,7 @@ class _NotJson(ValueError):
 
 
 def _parse_int(text: str) -> int | _Literal:
-    return int(text) if len(text) <= _LONGEST_INTEGER else _Literal(text)
+    return int(text) if len(text) <= _MAX_INTEGER_CHARS else _Literal(text)
 
 
 def _parse_constant(text: str) -> NoReturn:
@@ -82,20 +82,20 @@ def decode(cls: type[M], body: bytes, max_parts: int = MAX_PARTS) -> M:
     return message
 
 
-def _has_more_parts(body: bytes, most: int) -> bool:
+def _has_more_parts(body: bytes, limit: int) -> bool:
     """Return whether ``body`` has more than ``limit`` commas and opening brackets.
 
     ``find`` is tried first because it skips long values thirty times faster than ``count``.
     """
     if len(body) <= _SHORT_BYTES:
-        return len(body) - len(body.translate(None, b",{[")) > most
-    found, place = 0, -1
+        return len(body) - len(body.translate(None, b",{[")) > limit
+    found, index = 0, -1
     for mark in _MARKS:
-        while (place := body.find(mark, place + 1)) >= 0:
+        while (index := body.find(mark, index + 1)) >= 0:
             found += 1
-            if found > _SEARCHED:
-                return sum(map(body.count, _MARKS)) > most
-    return found > most
+            if found > _MAX_FINDS:
+                return sum(map(body.count, _MARKS)) > limit
+    return found > limit
 
 
 def _parse(body: bytes) -> Any:
@@ -194,7 +194,7 @@ def _value_converter(owner: type, spec: FieldSpec) -> Convert:
 def _to_bytes(value: Any, depth: int) -> bytes:
     if type(value) is str:
         try:
-            return base64.decode(value)
+            return base64.decode_base64(value)
         except base64.IllegalBase64 as error:
             raise InvalidRequest(str(error)) from None
     if type(value) is list:

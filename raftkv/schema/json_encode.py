@@ -53,22 +53,22 @@ def quote(text: str) -> bytes:
 @cache
 def encoder_of(cls: type) -> Write:
     """Generate the encoder for a message class."""
-    known: dict[str, Any] = {"base64": b2a_base64}
+    namespace: dict[str, Any] = {"base64": b2a_base64}
     lines = ["parts = []"]
-    for place, spec in enumerate(fields_of(cls)):
-        known[f"write{place}"] = _writer(spec)
+    for index, spec in enumerate(fields_of(cls)):
+        namespace[f"write{index}"] = _writer(spec)
         if spec.kind is Kind.MESSAGE:
-            link(known, f"encode{place}", encoder_of, spec.of)
-        form, value = _IN_PLACE.get((spec.kind, spec.repeated), ("%s", "write{}(value)"))
+            link(namespace, f"encode{index}", encoder_of, spec.of)
+        form, value = _INLINED.get((spec.kind, spec.repeated), ("%s", "write{}(value)"))
         # a sub-message is truthy even if all its fields are zero
         lines.append(f"if value := message.{spec.name}:")
-        lines.append(f"    parts.append(b'\"{spec.name}\":{form}' % {value.format(place)})")
+        lines.append(f"    parts.append(b'\"{spec.name}\":{form}' % {value.format(index)})")
     lines.append("return b'{%s}' % b','.join(parts)")
-    encode_fields: Write = make_function(f"encode_{cls.__name__}", "message", lines, known)
+    encode_fields: Write = make_function(f"encode_{cls.__name__}", "message", lines, namespace)
     return encode_fields
 
 
-_IN_PLACE = {
+_INLINED = {
     (Kind.BYTES, False): ('"%s"', "base64(value, newline=False)"),
     (Kind.INT64, False): ('"%d"', "value"),
     (Kind.UINT64, False): ('"%d"', "value"),

@@ -27,7 +27,7 @@ def reference(name: str) -> Schema:
     return {"$ref": f"#/components/schemas/{name}"}
 
 
-def about(cls: type) -> str:
+def description_of(cls: type) -> str:
     """Return a class's docstring as Markdown."""
     return cleandoc(cls.__doc__ or "").replace("``", "`")
 
@@ -48,7 +48,7 @@ def schemas_of(classes: Iterable[type]) -> dict[str, Schema]:
 def _schema_of(cls: type) -> Schema:
     specs = fields_of(cls)
     properties = {spec.name: _field(spec) for spec in specs}
-    schema: Schema = {"type": "object", "description": about(cls), "properties": properties}
+    schema: Schema = {"type": "object", "description": description_of(cls), "properties": properties}
     if len({spec.oneof for spec in specs}) == 1 and specs[0].oneof:
         schema["maxProperties"] = 1  # the whole message is a single oneof
     return schema

@@ -48,7 +48,7 @@ _STEPS = {
 }
 
 
-class _Fault(Exception):
+class _ScanError(Exception):
     """A syntax error at ``position``. ``phrase`` is Go's description of the context."""
 
     def __init__(self, position: int, phrase: str, *, inside: bool = True) -> None:
@@ -73,7 +73,7 @@ def _error(data: bytes, *, whole: bool) -> str | None:
     text = data.decode("latin-1")
     try:
         _scan(text, whole=whole)
-    except _Fault as fault:
+    except _ScanError as fault:
         if fault.position < len(text):
             return f"invalid character {_quote(text[fault.position])} {fault.phrase.rstrip()}"
         if not whole:
@@ -90,7 +90,7 @@ def _scan(text: str, *, whole: bool) -> None:
         if state is _State.AFTER_ALL and (not whole or position == len(text)):
             return
         if position == len(text):
-            raise _Fault(position, state.value, inside=False)
+            raise _ScanError(position, state.value, inside=False)
         char = text[position]
         if (state, char) in _CLOSES:
             stack.pop()
@@ -102,8 +102,8 @@ def _scan(text: str, *, whole: bool) -> None:
         elif state in (_State.KEY, _State.FIRST_KEY) and char == '"':
             state, position = _State.COLON, _string(text, position)
         else:
-            raise _Fault(position, state.value)
-    raise _Fault(position, "in a value with too many parts")
+            raise _ScanError(position, state.value)
+    raise _ScanError(position, "in a value with too many parts")
 
 
 def _after(stack: list[str]) -> _State:
@@ -121,33 +121,33 @@ def _value(text: str, position: int, stack: list[str], state: _State) -> tuple[_
         return _after(stack), _literal(text, position, _LITERALS[char])
     if char == "-" or char in "0123456789":
         return _after(stack), _number(text, position)
-    raise _Fault(position, state.value)
+    raise _ScanError(position, state.value)
 
 
 def _string(text: str, position: int) -> int:
     end = _end(_STRING, text, position)
     if end == len(text):
-        raise _Fault(end, "", inside=False)
+        raise _ScanError(end, "", inside=False)
     if text[end] == '"':
         return end + 1
     if text[end] != "\\":
-        raise _Fault(end, "in string literal")
+        raise _ScanError(end, "in string literal")
     if text[end + 1 : end + 2] != "u":
-        raise _Fault(end + 1, "in string escape code")
-    raise _Fault(_end(_HEX, text, end + 2), "in \\u hexadecimal character escape")
+        raise _ScanError(end + 1, "in string escape code")
+    raise _ScanError(_end(_HEX, text, end + 2), "in \\u hexadecimal character escape")
 
 
 def _literal(text: str, position: int, word: str) -> int:
     for offset, expected in enumerate(word):
         if text[position + offset : position + offset + 1] != expected:
-            raise _Fault(position + offset, f"in literal {word} (expecting '{expected}')")
+            raise _ScanError(position + offset, f"in literal {word} (expecting '{expected}')")
     return position + len(word)
 
 
 def _number(text: str, position: int) -> int:
     match = _INTEGER.match(text, position)
     if match is None:
-        raise _Fault(position + 1, "in numeric literal")
+        raise _ScanError(position + 1, "in numeric literal")
     end = match.end()
     if text[end : end + 1] == ".":
         end = _digits(text, end + 1, "after decimal point in numeric literal")
@@ -160,7 +160,7 @@ def _number(text: str, position: int) -> int:
 def _digits(text: str, position: int, phrase: str) -> int:
     match = _DIGITS.match(text, position)
     if match is None:
-        raise _Fault(position, phrase)
+        raise _ScanError(position, phrase)
     return match.end()
 
 

@@ -43,18 +43,18 @@ def unpack(cls: type[M], values: Sequence[Any]) -> M:
 @cache
 def packer_of(cls: type) -> Packer:
     """Generate the packing function for a message class."""
-    known: dict[str, Any] = {}
+    namespace: dict[str, Any] = {}
     values: list[str] = []
     lines = ["return []"]
-    for place, spec in enumerate(fields_of(cls)):
+    for index, spec in enumerate(fields_of(cls)):
         value = field = f"message.{spec.name}"
         if spec.kind is Kind.MESSAGE:
-            link(known, f"pack{place}", packer_of, spec.of)
+            link(namespace, f"pack{index}", packer_of, spec.of)
             # a sub-message is truthy even if all its fields are zero
-            value = f"[*map(pack{place}, {field})]" if spec.repeated else f"{field} and pack{place}({field})"
+            value = f"[*map(pack{index}, {field})]" if spec.repeated else f"{field} and pack{index}({field})"
         values.append(value)
         lines.insert(0, f"if {field}: return [{', '.join(values)}]")
-    pack_fields: Packer = make_function(f"pack_{cls.__name__}", "message", lines, known)
+    pack_fields: Packer = make_function(f"pack_{cls.__name__}", "message", lines, namespace)
     return pack_fields
 
 
@@ -62,24 +62,24 @@ def packer_of(cls: type) -> Packer:
 def unpacker_of(cls: type[M]) -> Callable[[Sequence[Any]], M]:
     """Generate the unpacking function for a message class."""
     specs = fields_of(cls)
-    known: dict[str, Any] = {"cls": cls, "refuse": partial(_refuse, cls), "unpack_list": _unpack_list}
-    known["absent"] = tuple(map(_absent, specs))
-    names = [f"v{place}" for place in range(len(specs))]
+    namespace: dict[str, Any] = {"cls": cls, "refuse": partial(_reject, cls), "unpack_list": _unpack_list}
+    namespace["absent"] = tuple(map(_absent, specs))
+    names = [f"v{index}" for index in range(len(specs))]
     lines = [f"if type(values) not in (list, tuple) or len(values) > {len(specs)}:", "    refuse(values)"]
     if specs:
         lines.append(f"{', '.join(names)}, = (*values, *absent[len(values):])")
-    for place, (name, spec) in enumerate(zip(names, specs, strict=True)):
-        known |= {f"type{place}": SCALAR_TYPE.get(spec.kind), f"spec{place}": spec}
+    for index, (name, spec) in enumerate(zip(names, specs, strict=True)):
+        namespace |= {f"type{index}": SCALAR_TYPE.get(spec.kind), f"spec{index}": spec}
         if spec.repeated:
-            lines.append(f"{name} = unpack_list(spec{place}, {name})")
+            lines.append(f"{name} = unpack_list(spec{index}, {name})")
         elif spec.kind is Kind.MESSAGE:
-            link(known, f"unpack{place}", unpacker_of, spec.of)
-            lines += [f"if {name} is not None:", f"    {name} = unpack{place}({name})"]
+            link(namespace, f"unpack{index}", unpacker_of, spec.of)
+            lines += [f"if {name} is not None:", f"    {name} = unpack{index}({name})"]
         else:
-            lines += [f"if type({name}) is not type{place}:", f"    refuse(values, spec{place})"]
+            lines += [f"if type({name}) is not type{index}:", f"    refuse(values, spec{index})"]
     lines.append(f"return cls({', '.join(names)})")
     unpack_fields: Callable[[Sequence[Any]], M] = make_function(
-        f"unpack_{cls.__name__}", "values", lines, known
+        f"unpack_{cls.__name__}", "values", lines, namespace
     )
     return unpack_fields
 
@@ -98,6 +98,6 @@ def _unpack_list(spec: FieldSpec, value: Any) -> list[Any]:
     return list(value)
 
 
-def _refuse(cls: type, values: Any, spec: FieldSpec | None = None) -> NoReturn:
+def _reject(cls: type, values: Any, spec: FieldSpec | None = None) -> NoReturn:
     wrong = "" if spec is None else f", {spec.name} is not of type {spec.kind.value}"
     raise ValueError(f"not the fields of a {cls.__name__}{wrong}: {values!r:.80}")

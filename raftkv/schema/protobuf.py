@@ -73,15 +73,15 @@ def _long_varint(number: int) -> bytes:
 @cache
 def encoder_of(cls: type) -> Encode:
     """Generate the encoder for a message class."""
-    known: dict[str, Any] = {"varint": varint, "encoder_of": encoder_of}
+    namespace: dict[str, Any] = {"varint": varint, "encoder_of": encoder_of}
     lines = ["parts = []"]
-    for place, spec in enumerate(fields_of(cls)):
-        known[f"tag{place}"] = _tag_of(spec)
-        known[f"of{place}"] = spec.of
+    for index, spec in enumerate(fields_of(cls)):
+        namespace[f"tag{index}"] = _tag_of(spec)
+        namespace[f"of{index}"] = spec.of
         lines += [f"value = message.{spec.name}", "if value:"]
-        lines += [f"    {line}" for line in _written(spec, place)]
+        lines += [f"    {line}" for line in _encode_lines(spec, index)]
     encode_fields: Encode = make_function(
-        f"encode_{cls.__name__}", "message", [*lines, "return b''.join(parts)"], known
+        f"encode_{cls.__name__}", "message", [*lines, "return b''.join(parts)"], namespace
     )
     return encode_fields
 
@@ -91,23 +91,23 @@ def _tag_of(spec: FieldSpec) -> bytes:
     return varint(spec.number << 3 | (LENGTH if has_length else VARINT))
 
 
-def _written(spec: FieldSpec, place: int) -> Iterator[str]:
+def _encode_lines(spec: FieldSpec, index: int) -> Iterator[str]:
     """Yield the source lines that append a non-zero field to ``parts``."""
     content = {Kind.BYTES: "%s", Kind.STRING: "%s.encode('utf-8', 'replace')"}
     if spec.kind in (*content, Kind.MESSAGE):
-        text = content.get(spec.kind, f"encoder_of(of{place})(%s)")
+        text = content.get(spec.kind, f"encoder_of(of{index})(%s)")
         if spec.repeated:
             yield "for item in value:"
             yield f"    data = {text % 'item'}"
-            yield f"    parts += (tag{place}, varint(len(data)), data)"
+            yield f"    parts += (tag{index}, varint(len(data)), data)"
         else:
             yield f"data = {text % 'value'}"
-            yield f"parts += (tag{place}, varint(len(data)), data)"
+            yield f"parts += (tag{index}, varint(len(data)), data)"
     elif spec.repeated:
         yield "data = b''.join(map(varint, value))"
-        yield f"parts += (tag{place}, varint(len(data)), data)"
+        yield f"parts += (tag{index}, varint(len(data)), data)"
     else:
-        yield f"parts += (tag{place}, varint(value))"
+        yield f"parts += (tag{index}, varint(value))"
 
 
 def size_in_steps(message: Any, sizes: dict[int, int]) -> Generator[None, None, int]:
@@ -138,7 +138,7 @@ def size_in_steps(message: Any, sizes: dict[int, int]) -> Generator[None, None, 
     return total
 
 
-def pieces_of(message: Any, sizes: dict[int, int]) -> Iterator[bytes]:
+def encode_pieces(message: Any, sizes: dict[int, int]) -> Iterator[bytes]:
     """Encode a message lazily in pieces, so that a slow reader does not cost a second copy in memory.
 
     ``sizes`` comes from ``size_in_steps``. This consumes the message: its lists of sub-messages are emptied
@@ -226,7 +226,7 @@ def _decode_into(message: Any, data: bytes, position: int, end: int, bounds: _Bo
             position = read(message, data, position, end, bounds)
         else:
             _check_unknown(message.__class__, tag)
-            position = _pass_over(tag & 7, data, position, end, bounds)
+            position = _skip_field(tag & 7, data, position, end, bounds)
 
 
 def _read_varint(data: bytes, position: int, end: int) -> tuple[int, int]:
@@ -385,12 +385,12 @@ def _check_unknown(cls: type, tag: int) -> None:
         raise InvalidRequest(f"proto: {cls.__name__}: wiretype end group for non-group")
     if not 0 < number < 1 << 31:
         raise InvalidRequest(f"proto: {cls.__name__}: illegal tag {_signed(number, 32)} (wire type {tag})")
-    known = _numbers_of(cls).get(number)
-    if known is not None:
-        raise InvalidRequest(f"proto: wrong wireType = {wire_type} for field {go_name(known)}")
+    namespace = _numbers_of(cls).get(number)
+    if namespace is not None:
+        raise InvalidRequest(f"proto: wrong wireType = {wire_type} for field {go_name(namespace)}")
 
 
-def _pass_over(wire_type: int, data: bytes, position: int, end: int, bounds: _Bounds) -> int:
+def _skip_field(wire_type: int, data: bytes, position: int, end: int, bounds: _Bounds) -> int:
     """Skip an unknown field, which may be a group of fields, and return the position after it."""
     depth = 0
     while True:

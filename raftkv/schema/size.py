@@ -30,17 +30,17 @@ def varint_size(number: int) -> int:
 @cache
 def sizer_of(cls: type) -> Size:
     """Generate the size function for a message class."""
-    known: dict[str, Any] = {"varint_size": varint_size}
+    namespace: dict[str, Any] = {"varint_size": varint_size}
     lines = ["total = 0"]
-    for place, spec in enumerate(fields_of(cls)):
+    for index, spec in enumerate(fields_of(cls)):
         if spec.kind is Kind.MESSAGE:
-            link(known, f"size{place}", sizer_of, spec.of)
-        lines += [f"value = message.{spec.name}", "if value:", *_added(spec, f"size{place}(%s)")]
-    size: Size = make_function(f"size_of_{cls.__name__}", "message", [*lines, "return total"], known)
+            link(namespace, f"size{index}", sizer_of, spec.of)
+        lines += [f"value = message.{spec.name}", "if value:", *_size_lines(spec, f"size{index}(%s)")]
+    size: Size = make_function(f"size_of_{cls.__name__}", "message", [*lines, "return total"], namespace)
     return size
 
 
-def _added(spec: FieldSpec, nested: str) -> Iterator[str]:
+def _size_lines(spec: FieldSpec, nested: str) -> Iterator[str]:
     """Yield the source lines that add a non-zero field's size. ``nested`` computes a sub-message's size."""
     tag = varint_size(spec.number << 3)
     if spec.kind in (Kind.BYTES, Kind.STRING, Kind.MESSAGE):

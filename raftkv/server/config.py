@@ -17,7 +17,7 @@ from raftkv.server.auth.jwt import parse_token_options
 from raftkv.server.compaction_policy import policy_of
 from raftkv.server.state.dedup import WINDOW
 from raftkv.text.durations import parse_duration, whole_duration
-from raftkv.tls.config import Side
+from raftkv.tls.config import TlsConfig
 from raftkv.tls.contexts import Allowed, Files
 from raftkv.tls.suites import check as check_suites
 
@@ -349,9 +349,9 @@ class Config:
             raise ConfigError("--chaos needs --enable-raftkv-api: its verbs are under /raftkv/v1/")
 
     @property
-    def client_side(self) -> Side:
+    def client_side(self) -> TlsConfig:
         """What is said of TLS with clients."""
-        return Side(
+        return TlsConfig(
             "",
             Files(self.cert_file, self.key_file, self.trusted_ca_file, self.client_crl_file),
             self.client_cert_auth,
@@ -361,7 +361,7 @@ class Config:
         )
 
     @property
-    def peer_side(self) -> Side:
+    def peer_side(self) -> TlsConfig:
         """What is said of TLS with the other members."""
         files = Files(
             self.peer_cert_file,
@@ -370,7 +370,7 @@ class Config:
             self.peer_crl_file,
             ("--peer-cert-file", "--peer-key-file", "--peer-trusted-ca-file", "--peer-crl-file"),
         )
-        return Side(
+        return TlsConfig(
             "peer-",
             files,
             self.peer_client_cert_auth,

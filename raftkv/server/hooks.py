@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from raftkv.raft import Consensus, make_core
-from raftkv.server.api.ops.health import Page
+from raftkv.server.api.ops.health import EndpointHandler
 from raftkv.server.config import Config
 from raftkv.server.node.node import Node
 from raftkv.server.node.transport import Transport
@@ -46,7 +46,7 @@ class Hooks:
         """Return the peer transport that the node uses."""
         return transport
 
-    def routes(self, node: Node, names: Names, emit: Emit) -> Mapping[str, Page]:
+    def routes(self, node: Node, names: Names, emit: Emit) -> Mapping[str, EndpointHandler]:
         """Return additional endpoints for the client port."""
         return {}
 

@@ -23,7 +23,7 @@ from urllib.parse import urlsplit
 from raftkv.errors import ConfigError, MemberRemoved, RaftKvError
 from raftkv.raft import Consensus
 from raftkv.server import api
-from raftkv.server.api.debug.message_tap import ShownTransport
+from raftkv.server.api.debug.message_tap import MessageTap
 from raftkv.server.auth.jwt import JwtTokens, parse_token_options
 from raftkv.server.config import Config, is_local_url
 from raftkv.server.datadir.bootstrap import bootstrap_members
@@ -42,9 +42,9 @@ from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.snapshots import SnapshotDirectory
 from raftkv.server.storage.wal import Recovered
-from raftkv.tls.config import Both, Side
+from raftkv.tls.config import TlsConfig, TlsContexts
 from raftkv.tls.contexts import Context
-from raftkv.tls.reload import Renewed
+from raftkv.tls.reload import ReloadingContext
 from raftkv.trace import Emit, FlagMismatch, LooseEnd, OpenToAll, Started, Stopped
 
 __all__ = ["EventLog", "Server", "build", "run"]
@@ -78,8 +78,8 @@ class Server:
         """Peer URLs that replace the recorded ones before clients are served; empty to keep those."""
         self.node: Node
         self.transport: PeerTransport
-        self.clients: api.ClientPort
-        self.watched: api.ClientPort
+        self.clients: api.ClientListener
+        self.watched: api.ClientListener
 
     def stop(self) -> None:
         """Let ``run`` end in good order."""
@@ -143,12 +143,12 @@ class Server:
     def _warn(self) -> None:
         """Say so when anybody on the network may read and write everything, as a client or as a member."""
         open_urls = [url for url in self.config.listen_client_urls if not is_local_url(url)]
-        asks = self.node.machine.auth.enabled or self.config.client_side.asks_all
+        asks = self.node.machine.auth.enabled or self.config.client_side.requires_certificate
         is_guarded = asks and all(url.startswith("https:") for url in open_urls)
         if open_urls and not is_guarded:
             self.log.emit(OpenToAll(",".join(open_urls)))
         peer_urls = [url for url in self.config.listen_peer_urls if not is_local_url(url)]
-        if peer_urls and not self.config.peer_side.asks_all:
+        if peer_urls and not self.config.peer_side.requires_certificate:
             self.log.emit(OpenToAll(",".join(peer_urls), "members"))
 
     def _started(self) -> Started:
@@ -199,7 +199,7 @@ async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) 
         server.transport = build_transport(server, metadata, events.emit, tls.peers)
         resources.push_async_callback(server.transport.close)
         identity = Identity(metadata.member_id, metadata.cluster_id, recovered.boot, time.time_ns() // 1000)
-        shown = ShownTransport(hooks.transport(server.transport, metadata.member_id))
+        shown = MessageTap(hooks.transport(server.transport, metadata.member_id))
         server.node = Node(
             config,
             identity,
@@ -214,7 +214,7 @@ async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) 
         choose_tokens(server.node, hooks.time)
         pages = hooks.routes(server.node, lambda: names_of(server.node, named), events.emit)
         live = api.LiveFrames(server.node, events, shown, time.perf_counter, hooks.time)
-        server.clients, server.watched = api.build_both(
+        server.clients, server.watched = api.build_listeners(
             server.node, hooks.time, events, server.transport.traffic, pages, live=live
         )
         try:
@@ -234,7 +234,7 @@ def choose_tokens(node: Node, now: Callable[[], float]) -> None:
 
 
 def build_transport(
-    server: Server, metadata: Metadata, emit: Emit, tls: Callable[[], Both] | None
+    server: Server, metadata: Metadata, emit: Emit, tls: Callable[[], TlsContexts] | None
 ) -> PeerTransport:
     """Make the way to the other members; it asks the node of ``server`` once that is there."""
     return PeerTransport(
@@ -255,7 +255,7 @@ class Certificates(NamedTuple):
     """What is needed for https, as the files are now: with clients and with members; None: not spoken."""
 
     clients: Callable[[], Context] | None
-    peers: Callable[[], Both] | None
+    peers: Callable[[], TlsContexts] | None
 
 
 def read_certificates(config: Config, emit: Emit) -> Certificates:
@@ -263,12 +263,12 @@ def read_certificates(config: Config, emit: Emit) -> Certificates:
     clients = with_own(config.client_side, config, "client", config.listen_client_urls)
     peers = with_own(config.peer_side, config, "peer", config.listen_peer_urls)
     return Certificates(
-        Renewed(clients.server, clients.files.paths(), emit) if clients.serves else None,
-        Renewed(peers.both, peers.files.paths(), emit) if peers.files.paths() else None,
+        ReloadingContext(clients.server, clients.files.paths(), emit) if clients.serves else None,
+        ReloadingContext(peers.both, peers.files.paths(), emit) if peers.files.paths() else None,
     )
 
 
-def with_own(side: Side, config: Config, name: str, urls: Sequence[str]) -> Side:
+def with_own(side: TlsConfig, config: Config, name: str, urls: Sequence[str]) -> TlsConfig:
     """Give a port a certificate that this member makes for itself, if flags want that (``--auto-tls``)."""
     if not side.auto:
         return side

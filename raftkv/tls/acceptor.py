@@ -14,13 +14,13 @@ from typing import Final, Generic, TypeVar, cast
 
 HANDSHAKE_SECONDS: Final = 10.0
 
-FEW: Final = 16
+MIN_PENDING_TO_EVICT: Final = 16
 """With at most this many handshakes pending, none is evicted: they are not why the listener is full."""
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 
-async def accept_no_more(servers: Sequence[asyncio.Server]) -> None:
+async def stop_accepting(servers: Sequence[asyncio.Server]) -> None:
     """Close ``servers``, and wait until every accepted connection has reached its protocol.
 
     An asyncio server that is closed in the loop iteration in which it accepts a connection leaks that socket.
@@ -40,7 +40,7 @@ async def _let_protocols_begin() -> None:
     await asyncio.sleep(0)  # calls connection_made
 
 
-class Handshakes(Generic[P]):
+class TlsAcceptor(Generic[P]):
     """Protocol factory for ``create_server`` that runs the TLS handshake and then hands over to a protocol.
 
     ``begin`` returns the protocol for a new connection, or None if there are too many. ``failed`` is called,
@@ -62,8 +62,8 @@ class Handshakes(Generic[P]):
         self._failed = failed
         self._seconds = seconds
         self._tasks: set[asyncio.Task[None]] = set()
-        self._under_way: dict[asyncio.Task[None], P] = {}  # oldest first, without evicted ones
-        self._is_over = False
+        self._pending: dict[asyncio.Task[None], P] = {}  # oldest first, without evicted ones
+        self._is_closed = False
 
     def __call__(self) -> asyncio.Protocol:
         """Return the protocol for one new connection."""
@@ -71,54 +71,54 @@ class Handshakes(Generic[P]):
 
     async def end(self) -> None:
         """Cancel all pending handshakes, and wait until their connections are closed."""
-        self._is_over = True  # connections that are already accepted may still arrive
+        self._is_closed = True  # connections that are already accepted may still arrive
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         await asyncio.sleep(0)  # a transport closes its socket in the next loop iteration
 
-    def _accept(self, file: int) -> None:
+    def _accept(self, fd: int) -> None:
         """Start TLS on a duplicate of the socket ``fd``. The caller closes the original."""
-        if self._is_over:
+        if self._is_closed:
             return
         try:
-            client = socket(fileno=os.dup(file))
+            client = socket(fileno=os.dup(fd))
         except OSError:
             return  # out of file descriptors
-        protocol = self._begin() or self._begin_instead()
+        protocol = self._begin() or self._evict_oldest()
         if protocol is None:
             client.close()
         else:
-            task = asyncio.create_task(self._shake_hands(protocol, client))
+            task = asyncio.create_task(self._handshake(protocol, client))
             self._tasks.add(task)
-            self._under_way[task] = protocol
+            self._pending[task] = protocol
             task.add_done_callback(self._done)
 
-    def _begin_instead(self) -> P | None:
+    def _evict_oldest(self) -> P | None:
         """Evict the oldest handshake to admit a new connection, unless only a few are pending."""
-        if len(self._under_way) <= FEW:
+        if len(self._pending) <= MIN_PENDING_TO_EVICT:
             return None
-        oldest = next(iter(self._under_way))
+        oldest = next(iter(self._pending))
         oldest.cancel()
-        self._failed(self._under_way.pop(oldest))
+        self._failed(self._pending.pop(oldest))
         return self._begin()
 
     def _done(self, task: "asyncio.Task[None]") -> None:
         self._tasks.discard(task)
-        self._under_way.pop(task, None)
+        self._pending.pop(task, None)
 
-    async def _shake_hands(self, protocol: P, client: socket) -> None:
-        is_safe = False
+    async def _handshake(self, protocol: P, client: socket) -> None:
+        succeeded = False
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
                 lambda: protocol, client, ssl=self._context(), ssl_handshake_timeout=self._seconds
             )
-            is_safe = True
+            succeeded = True
         except OSError:  # includes SSL errors: not TLS, no common version, timeout or disconnect
             pass
         finally:
-            if not is_safe:
+            if not succeeded:
                 self._failed(protocol)
 
 

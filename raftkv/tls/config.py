@@ -8,14 +8,14 @@ from raftkv.tls import suites
 from raftkv.tls.contexts import Allowed, Context, Files, client_context, server_context
 
 
-class Both(NamedTuple):
+class TlsContexts(NamedTuple):
     """The contexts for incoming connections (None without https) and for outgoing connections."""
 
     server: Context | None
     client: Context
 
 
-class Side(NamedTuple):
+class TlsConfig(NamedTuple):
     """The TLS flags of one listener. ``prefix`` is empty for the client flags and "peer-" for the peer flags.
 
     ``client_cert_auth`` requires a certificate from the other end. With ``auto`` the member generates a
@@ -25,7 +25,7 @@ class Side(NamedTuple):
 
     prefix: str
     files: Files
-    asks: bool
+    client_cert_auth: bool
     allowed: Allowed
     auto: bool
     suites: Sequence[str] = ()
@@ -36,9 +36,9 @@ class Side(NamedTuple):
         return bool(self.files.certificate) or self.auto
 
     @property
-    def asks_all(self) -> bool:
+    def requires_certificate(self) -> bool:
         """Whether every client must present a certificate."""
-        return self.asks or bool(self.files.certificate and self.files.authorities)
+        return self.client_cert_auth or bool(self.files.certificate and self.files.authorities)
 
     def check(self, urls: Sequence[str]) -> None:
         """Raise ConfigError for flags that appear to restrict access to ``urls`` but would not."""
@@ -51,10 +51,10 @@ class Side(NamedTuple):
             raise ConfigError(f"{names} and {hosts} cannot be used together")
         limits = {names: self.allowed.names, hosts: self.allowed.hosts, revoked: self.files.revoked}
         allows = next((flag for flag, given in limits.items() if given), "")
-        wants = allows or (f"--{self.prefix}client-cert-auth" if self.asks else "")
+        wants = allows or (f"--{self.prefix}client-cert-auth" if self.client_cert_auth else "")
         if wants and not self.files.certificate:
             raise ConfigError(f"{wants} needs {certificate} and {key}")
-        if allows and not self.asks_all:
+        if allows and not self.requires_certificate:
             raise ConfigError(
                 f"{allows} needs {authorities}: without it, clients need not present a certificate"
             )
@@ -69,13 +69,13 @@ class Side(NamedTuple):
 
     def server(self) -> Context:
         """Return the listener's context. Raises ConfigError."""
-        context = server_context(self.files, self.allowed, asks=self.asks)
+        context = server_context(self.files, self.allowed, client_cert_auth=self.client_cert_auth)
         suites.choose(context, self.suites)
         return context
 
-    def both(self) -> Both:
+    def both(self) -> TlsContexts:
         """Return the server and client contexts, since peers connect both ways. Raises ConfigError."""
         server = self.server() if self.serves else None
         client = client_context(self.files, self.allowed, trusts_all=self.auto)
         suites.choose(client, self.suites)
-        return Both(server, client)
+        return TlsContexts(server, client)

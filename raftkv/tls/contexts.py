@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.tls.x509 import Certificate, common_name, good_until, is_for
+from raftkv.tls.x509 import Certificate, common_name, matches_host, not_after
 
 PROTOCOLS: Final = ("h2", "http/1.1")
 """Protocols offered by ALPN (RFC 7301). The listener detects the actual one from the first bytes."""
@@ -50,17 +50,17 @@ class Allowed(NamedTuple):
     names: Sequence[str] = ()
     hosts: Sequence[str] = ()
 
-    def refusal(self, certificate: Certificate) -> str:
+    def rejection(self, certificate: Certificate) -> str:
         """Return the reason why ``certificate`` is not allowed, or the empty string."""
         name = common_name(certificate)
         if self.names and name not in self.names:
             return f"the certificate's common name {name!r} is not allowed"
-        if self.hosts and not any(is_for(certificate, host) for host in self.hosts):
+        if self.hosts and not any(matches_host(certificate, host) for host in self.hosts):
             return f"the certificate of {name!r} matches no allowed host name"
         return ""
 
 
-EVERYBODY: Final = Allowed()
+ALLOW_ALL: Final = Allowed()
 
 
 _NOISE: Final = re.compile(r"^\[.*?\] | \(_ssl\.c:\d+\)$")
@@ -89,19 +89,19 @@ class _Handshake(ssl.SSLObject):
         except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
             raise
         except ssl.SSLError as error:
-            context.tell(_NOISE.sub("", error.strerror or str(error)))
+            context.on_failure(_NOISE.sub("", error.strerror or str(error)))
             if getattr(error, "reason", "") == "HTTP_REQUEST":  # respond as Go's server does
                 self.outgoing.write(PLAIN_HTTP)
             if not (self.server_side and self.outgoing.pending):
                 raise
             self._failure = error
             raise ssl.SSLWantReadError(ssl.SSL_ERROR_WANT_READ, "sending the alert to the client") from None
-        if refusal := context.allowed.refusal(self.getpeercert() or {}):
-            context.tell(refusal)
-            raise ssl.SSLCertVerificationError(1, refusal)
+        if rejection := context.allowed.rejection(self.getpeercert() or {}):
+            context.on_failure(rejection)
+            raise ssl.SSLCertVerificationError(1, rejection)
 
 
-def _nobody(reason: str) -> None:
+def _ignore_failure(reason: str) -> None:
     """Ignore a handshake failure."""
 
 
@@ -109,8 +109,8 @@ class Context(ssl.SSLContext):
     """An SSL context with an allowlist of peers, and a callback that receives the reason for each failure."""
 
     sslobject_class = _Handshake
-    allowed = EVERYBODY
-    tell: Callable[[str], None] = staticmethod(_nobody)
+    allowed = ALLOW_ALL
+    on_failure: Callable[[str], None] = staticmethod(_ignore_failure)
 
     def __repr__(self) -> str:
         """Return "True", since aiohttp includes this in its error messages."""
@@ -124,14 +124,14 @@ class Context(ssl.SSLContext):
         return made
 
 
-def server_context(files: Files, allowed: Allowed = EVERYBODY, *, asks: bool = False) -> Context:
+def server_context(files: Files, allowed: Allowed = ALLOW_ALL, *, client_cert_auth: bool = False) -> Context:
     """Return the context for a listener. Raises ConfigError.
 
     Clients must present a certificate if ``client_cert_auth`` is set or, as in etcd, if ``files`` names a CA.
     """
     context = _context(ssl.PROTOCOL_TLS_SERVER, files)
     context.set_alpn_protocols(PROTOCOLS)
-    if asks or files.authorities:
+    if client_cert_auth or files.authorities:
         context.verify_mode = ssl.CERT_REQUIRED
         context.num_tickets = 0  # no session resumption: every connection's certificate is verified
         context.options |= ssl.OP_NO_TICKET  # the same for TLS 1.2
@@ -140,7 +140,7 @@ def server_context(files: Files, allowed: Allowed = EVERYBODY, *, asks: bool = F
     return context
 
 
-def client_context(files: Files, allowed: Allowed = EVERYBODY, *, trusts_all: bool = False) -> Context:
+def client_context(files: Files, allowed: Allowed = ALLOW_ALL, *, trusts_all: bool = False) -> Context:
     """Return the context for outgoing connections. ``trusts_all`` skips verification. Raises ConfigError."""
     context = _context(ssl.PROTOCOL_TLS_CLIENT, files)
     context.hostname_checks_common_name = False
@@ -217,11 +217,11 @@ def _no_password() -> str:
     raise ValueError("the key is protected by a password; use an unencrypted key")
 
 
-def expiry(path: str, now: datetime) -> str:
+def expiry_warning(path: str, now: datetime) -> str:
     """Return a message if the certificate or revocation list has expired, else the empty string."""
     try:
         text = Path(path).read_text("ascii", "replace")
-        end = good_until(text)
+        end = not_after(text)
     except (OSError, ValueError, IndexError):
         return ""  # unreadable files are reported when they are loaded
     if now < end:

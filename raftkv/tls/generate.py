@@ -131,18 +131,18 @@ def _host(text: str) -> x509.GeneralName:
 # ---------------------------------------------------------------- files
 
 
-def paths_of(folder: Path, name: str) -> tuple[Path, Path]:
+def paths_of(directory: Path, name: str) -> tuple[Path, Path]:
     """Return the paths of a certificate and its key."""
-    return folder / f"{name}.pem", folder / f"{name}-key.pem"
+    return directory / f"{name}.pem", directory / f"{name}-key.pem"
 
 
-def save(folder: Path, name: str, made: Signed) -> str:
+def save(directory: Path, name: str, made: Signed) -> str:
     """Write a certificate and its key, which only the owner can read. Return the certificate's path.
 
     Each file is replaced atomically, the key first. A member that reads a mismatched pair in between reloads
     it when the certificate changes.
     """
-    certificate, key = paths_of(folder, name)
+    certificate, key = paths_of(directory, name)
     encoded = made.key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
@@ -151,12 +151,12 @@ def save(folder: Path, name: str, made: Signed) -> str:
     return str(certificate)
 
 
-def load(folder: Path, name: str) -> Signed | None:
+def load(directory: Path, name: str) -> Signed | None:
     """Load the files that ``save`` wrote, or return None if they are missing.
 
     Raises ConfigError if invalid.
     """
-    certificate, key = paths_of(folder, name)
+    certificate, key = paths_of(directory, name)
     if not (certificate.exists() and key.exists()):
         return None
     try:
@@ -179,18 +179,18 @@ def _write(path: Path, data: bytes, mode: int) -> None:
     draft.replace(path)
 
 
-def self_signed(folder: Path, hosts: Sequence[str], years: int) -> tuple[str, str]:
+def self_signed(directory: Path, hosts: Sequence[str], years: int) -> tuple[str, str]:
     """Return the paths of a member's self-signed certificate and key, generating them if necessary.
 
     An existing certificate is replaced if it has expired or does not cover ``hosts``. Raises ConfigError or
     OSError.
     """
-    for part in (*reversed(folder.parents), folder):  # parents=True would not apply the mode to parents
+    for part in (*reversed(directory.parents), directory):  # parents=True would not apply the mode to parents
         part.mkdir(mode=0o700, exist_ok=True)
-    found = load(folder, "cert")
+    found = load(directory, "cert")
     is_good = found is not None and found.certificate.not_valid_after_utc > utc_now()
     if found is None or not is_good or not {*hosts} <= {*found.hosts}:
         end = utc_now() + timedelta(days=365 * years)
-        save(folder, "cert", signed("raftkv", hosts, [SERVER, CLIENT], None, end=end))
-    certificate, key = paths_of(folder, "cert")
+        save(directory, "cert", signed("raftkv", hosts, [SERVER, CLIENT], None, end=end))
+    certificate, key = paths_of(directory, "cert")
     return str(certificate), str(key)

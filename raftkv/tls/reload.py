@@ -5,14 +5,14 @@ from pathlib import Path
 from typing import Generic, TypeVar
 
 from raftkv.errors import ConfigError
-from raftkv.tls.contexts import expiry, utc_now
+from raftkv.tls.contexts import expiry_warning, utc_now
 from raftkv.trace import CertificateRefused, CertificatesRead, Emit
 
 Stamp = tuple[int, int, int]
 T = TypeVar("T")
 
 
-class Renewed(Generic[T]):
+class ReloadingContext(Generic[T]):
     """A callable that returns SSL contexts built from files, and rebuilds them when a file changes.
 
     It is called for every handshake, which is when etcd reads its files; the check costs a few microseconds.
@@ -24,25 +24,25 @@ class Renewed(Generic[T]):
         self._make = make
         self._paths = paths
         self._emit = emit
-        self._stamps = self._look()
-        self._made = make()
+        self._stamps = self._stat_files()
+        self._value = make()
         self._warn()
 
     def __call__(self) -> T:
         """Return the contexts for the current files."""
-        stamps = self._look()
+        stamps = self._stat_files()
         if stamps != self._stamps:
             self._stamps = stamps  # before reading, so that a concurrent change is noticed next time
             try:
-                self._made = self._make()
+                self._value = self._make()
             except ConfigError as error:
                 self._emit(CertificateRefused(f"{error}; the previous certificate remains in use"))
             else:
                 self._emit(CertificatesRead(", ".join(self._paths)))
                 self._warn()
-        return self._made
+        return self._value
 
-    def _look(self) -> list[Stamp]:
+    def _stat_files(self) -> list[Stamp]:
         return [_stamp(path) for path in self._paths]
 
     def _warn(self) -> None:
@@ -51,7 +51,7 @@ class Renewed(Generic[T]):
         They do not prevent startup, since a renewed file takes effect immediately.
         """
         for path in self._paths:
-            if problem := expiry(path, utc_now()):
+            if problem := expiry_warning(path, utc_now()):
                 self._emit(CertificateRefused(problem))
 
 

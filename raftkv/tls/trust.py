@@ -6,10 +6,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-_NOT_LET_IN: Final = re.compile("ALERT.*(CERTIFICATE|CA|ACCESS_DENIED|HANDSHAKE_FAILURE|PROTOCOL_VERSION)")
+_HANDSHAKE_ALERTS: Final = re.compile(
+    "ALERT.*(CERTIFICATE|CA|ACCESS_DENIED|HANDSHAKE_FAILURE|PROTOCOL_VERSION)"
+)
 """Alerts that mean the server accepted no data, even if they arrive after the first request was sent."""
 
-_WORDS: Final = {
+_EXPLANATIONS: Final = {
     "TLSV13_ALERT_CERTIFICATE_REQUIRED": "it requires a client certificate: use --cert and --key",
     "TLSV1_ALERT_UNKNOWN_CA": "it does not trust the CA that signed the client certificate",
     "SSLV3_ALERT_CERTIFICATE_EXPIRED": "the client certificate has expired",
@@ -34,17 +36,17 @@ class Tls(NamedTuple):
     def context(self) -> "SSLContext":
         """Return the SSL context for these options. Raises ConfigError, which names the file."""
         from raftkv.errors import ConfigError
-        from raftkv.tls.contexts import Files, client_context, expiry, utc_now
+        from raftkv.tls.contexts import Files, client_context, expiry_warning, utc_now
 
         files = Files(self.cert, self.key, self.cacert, flags=("--cert", "--key", "--cacert", ""))
         context = client_context(files, trusts_all=self.trusts_all)
         context.set_alpn_protocols(["http/1.1"])
-        if self.cert and (problem := expiry(self.cert, utc_now())):
+        if self.cert and (problem := expiry_warning(self.cert, utc_now())):
             raise ConfigError(f"--cert {problem}")
         return context
 
 
-def not_let_in(error: BaseException | None) -> str:
+def handshake_failure(error: BaseException | None) -> str:
     """Return why the TLS handshake with a member failed, or the empty string for any other error.
 
     After a failed handshake, the member has certainly not processed the request. Only the chain of
@@ -61,4 +63,4 @@ def not_let_in(error: BaseException | None) -> str:
         text = getattr(error, "verify_message", "") or str(error)
         return f"its certificate is not trusted: {text}"
     reason = getattr(error, "reason", "") or ""
-    return _WORDS.get(reason, reason if _NOT_LET_IN.search(reason) else "")
+    return _EXPLANATIONS.get(reason, reason if _HANDSHAKE_ALERTS.search(reason) else "")

@@ -24,17 +24,17 @@ def common_name(certificate: Certificate) -> str:
     return names[-1] if names else ""
 
 
-def is_for(certificate: Certificate, host: str) -> bool:
+def matches_host(certificate: Certificate, host: str) -> bool:
     """Return whether a certificate is valid for a host name or IP address. The common name is ignored."""
     for kind, value in certificate.get("subjectAltName", ()):
-        if kind == "DNS" and _fits(value.lower().rstrip("."), host.lower().rstrip(".")):
+        if kind == "DNS" and _matches_name(value.lower().rstrip("."), host.lower().rstrip(".")):
             return True
         if kind == "IP Address" and _same_address(value, host):
             return True
     return False
 
 
-def _fits(pattern: str, host: str) -> bool:
+def _matches_name(pattern: str, host: str) -> bool:
     """Match a host name against a pattern in which a leading ``*.`` is one label (RFC 9525 §6.3)."""
     if not pattern.startswith("*."):
         return pattern == host
@@ -49,7 +49,7 @@ def _same_address(one: str, other: str) -> bool:
         return False
 
 
-def good_until(pem: str) -> datetime:
+def not_after(pem: str) -> datetime:
     """Return the expiry time of the first certificate or revocation list in ``pem``.
 
     The ``ssl`` module exposes this only for the peer's certificate, so the DER is read here. The result is

@@ -23,7 +23,7 @@ from raftkv.schema.kv import PutRequest, RangeRequest, RequestOp, SortTarget, Tx
 from raftkv.schema.watch import WatchCancelRequest, WatchCreateRequest, WatchRequest
 from raftkv.server.api.grpc.frames import (
     CONNECTION,
-    HEAD_BYTES,
+    FRAME_HEADER_BYTES,
     MAX_WINDOW,
     PREFACE,
     Flag,
@@ -31,7 +31,7 @@ from raftkv.server.api.grpc.frames import (
     Setting,
     frame,
     header,
-    read_head,
+    read_frame_header,
     settings,
     window_update,
 )
@@ -317,7 +317,9 @@ class Watching:
     async def _read(self) -> None:
         with suppress(OSError, asyncio.IncompleteReadError):
             while True:
-                length, kind, _, stream = read_head(await self._reader.readexactly(HEAD_BYTES), 0)
+                length, kind, _, stream = read_frame_header(
+                    await self._reader.readexactly(FRAME_HEADER_BYTES), 0
+                )
                 payload = await self._reader.readexactly(length)
                 if kind == FrameType.WINDOW_UPDATE and stream == 1:
                     self._window += int.from_bytes(payload)

@@ -13,7 +13,7 @@ import grpc
 
 from raftkv.schema import json_codec, protobuf
 from raftkv.server.api.call_metrics import PATHS
-from raftkv.server.api.http.json_stream import JsonValues
+from raftkv.server.api.http.json_stream import JsonSplitter
 from tests.differential.steps import Call
 from tests.differential.systems import SECONDS, Stream, System
 from tests.schema.declared import message_classes
@@ -58,7 +58,7 @@ class OverGrpc(System):
     def open(self, call: Call) -> "GrpcStream":
         """Begin a call with many requests and responses."""
         request, response, method = _how(call.path)
-        values = JsonValues()
+        values = JsonSplitter()
         values.feed(_bytes(call.body) + b"\n")
         requests = [json_codec.decode(request, value) for value in iter(values.next, None)]
         return GrpcStream(self._channel.stream_stream(method), map(protobuf.encode, requests), response)

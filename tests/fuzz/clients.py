@@ -20,10 +20,10 @@ from raftkv.server.api.grpc import frames
 from raftkv.server.api.grpc.calls import GrpcCalls
 from raftkv.server.api.grpc.connection import CONNECTION_WINDOW, Http2Connection
 from raftkv.server.api.grpc.frames import PREFACE, Flag, FrameType, Setting
-from raftkv.server.api.grpc.message_reader import WITH_HEAD, prefix
+from raftkv.server.api.grpc.message_reader import GZIP_WBITS, prefix
 from raftkv.server.api.http.body import BodyBudget, Budgets
-from raftkv.server.api.http.fast_path import KnownHeads, ParsedHead
-from raftkv.server.api.http.json_stream import JsonValues
+from raftkv.server.api.http.fast_path import HeaderCache, ParsedHead
+from raftkv.server.api.http.json_stream import JsonSplitter
 from raftkv.server.api.routes import Routes
 from raftkv.server.auth.tokens import SimpleTokens
 from raftkv.server.state.machine import Machine
@@ -81,7 +81,7 @@ def names_in_json() -> tuple[bytes, ...]:
 
 def check_values(data: bytes) -> None:
     """Take a stream of JSON values apart: nothing but space gets lost, wherever it is cut."""
-    values, found = JsonValues(), []
+    values, found = JsonSplitter(), []
     for piece in in_two(data):
         values.feed(piece)
         with suppress(InvalidRequest):
@@ -204,7 +204,7 @@ def check_connection(data: bytes, cut: int) -> None:
 
 def http2_examples() -> Iterator[bytes]:
     encoder, paths_of = Encoder(), sorted(path for path in grpc_paths())
-    zipped = compressobj(wbits=WITH_HEAD)
+    zipped = compressobj(wbits=GZIP_WBITS)
     packed = protobuf.encode(PutRequest(b"key", b"value" * 9))
     gzip = zipped.compress(packed) + zipped.flush()
     for number, path in enumerate(paths_of):
@@ -261,7 +261,7 @@ def check_head(data: bytes) -> None:
         check_options(head)
         return str(head.raw_path)
 
-    heads = KnownHeads(b"POST /v3/", call_of)
+    heads = HeaderCache(b"POST /v3/", call_of)
     found = heads.find(data)
     assert found == heads.find(data)
     if found is not None:

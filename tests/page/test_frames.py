@@ -128,14 +128,14 @@ async def test_nothing_is_watched_while_nobody_looks(tmp_path: Path) -> None:
 async def test_a_viewer_who_is_too_slow_may_begin_anew(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(live_page, "MOST_WAITING", 1)
+    monkeypatch.setattr(live_page, "MAX_QUEUED_FRAMES", 1)
     async with running(plain(tmp_path)) as [member], looking(member) as look:
         with pytest.raises(EOFError):
             await look.next()
 
 
 async def test_too_many_viewers_are_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(live_page, "MOST_VIEWERS", 0)
+    monkeypatch.setattr(live_page, "MAX_VIEWERS", 0)
     async with running(plain(tmp_path)) as [member]:
         assert "429" in (await call(port_of(member), "/raftkv/v1/live", method="GET")).status
 

@@ -391,7 +391,7 @@ JSON_COMMANDS = (
 def released_requests(api):
     """Return the requests that probe every route. Only the released code is asked for this list."""
     from raftkv.server.api.call_metrics import PATHS
-    from raftkv.server.api.grpc.calls import HEALTH, RECIPES
+    from raftkv.server.api.grpc.calls import CONCURRENCY_PATHS, HEALTH
 
     paths = api.get("/openapi.json")["paths"]
     client = [f"{method.upper()} {path}" for path in paths for method in paths[path] if "{" not in path]
@@ -399,7 +399,7 @@ def released_requests(api):
     checks = ["/livez/serializable_read"]
     checks += [f"/readyz/{name}" for name in ("serializable_read", "linearizable_read", "data_corruption")]
     client += [*CHAOS_ROUTES, *(f"GET {path}" for path in ("/", "/openapi.json", *checks))]
-    methods = [*PATHS.values(), *RECIPES.values(), (HEALTH, "Check"), (HEALTH, "Watch")]
+    methods = [*PATHS.values(), *CONCURRENCY_PATHS.values(), (HEALTH, "Check"), (HEALTH, "Watch")]
     return [
         *(f"client {route}" for route in client),
         *(f"peer {route}" for route in PEER_ROUTES),

@@ -81,7 +81,7 @@ def test_in_pieces_the_same_is_written(message: Any) -> None:
     data = protobuf.encode(message)
     sizes: dict[int, int] = {}
     assert measured(message, sizes)[1] == len(data)
-    assert b"".join(protobuf.pieces_of(message, sizes)) == data
+    assert b"".join(protobuf.encode_pieces(message, sizes)) == data
 
 
 def measured(message: Any, sizes: dict[int, int]) -> tuple[int, int]:
@@ -99,7 +99,7 @@ def test_a_long_message_is_measured_in_steps_and_encoded_when_it_is_sent() -> No
     response = RangeResponse(ResponseHeader(revision=3), [KeyValue(b"%d" % i, 1, 2) for i in range(10_001)])
     sizes: dict[int, int] = {}
     assert measured(response, sizes)[0] == 6
-    pieces = protobuf.pieces_of(response, sizes)
+    pieces = protobuf.encode_pieces(response, sizes)
     assert protobuf.PIECE_BYTES <= len(next(pieces)) < 2 * protobuf.PIECE_BYTES, "each is a frame or two"
     assert len(response.kvs) > 8_000
     assert len(list(pieces)) < 10
@@ -195,7 +195,7 @@ def test_a_txn_of_many_short_answers_is_encoded_in_steps_too() -> None:
     response = TxnResponse(responses=[ResponseOp(response_txn=inner()) for _ in range(60)])
     expected, sizes = protobuf.encode(response), dict[int, int]()
     steps = len(list(protobuf.size_in_steps(response, sizes)))
-    pieces = list(protobuf.pieces_of(response, sizes))
+    pieces = list(protobuf.encode_pieces(response, sizes))
     assert b"".join(pieces) == expected
     assert steps >= 7200 // protobuf.STEP_MESSAGES
     assert len(pieces) > 1

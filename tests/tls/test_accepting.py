@@ -8,7 +8,7 @@ from contextlib import suppress
 import pytest
 
 from raftkv.server.main import loop_factory
-from raftkv.tls.acceptor import accept_no_more
+from raftkv.tls.acceptor import stop_accepting
 
 
 class Taken(asyncio.Protocol):
@@ -47,7 +47,7 @@ def test_who_connects_as_a_server_closes_is_known_or_refused(turns: int, factory
             loop.call_soon(connect, 4)
             for _ in range(turns):
                 await asyncio.sleep(0)
-            await accept_no_more([server])
+            await stop_accepting([server])
             at_once = list(known)
             for _ in range(10):
                 await asyncio.sleep(0)

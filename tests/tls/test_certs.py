@@ -9,7 +9,7 @@ import pytest
 
 from raftkv.cli.main import main
 from raftkv.tls.contexts import Files, client_context, server_context
-from raftkv.tls.x509 import common_name, is_for
+from raftkv.tls.x509 import common_name, matches_host
 
 
 def mode(path: Path) -> int:
@@ -47,7 +47,7 @@ def test_one_command_makes_all_that_members_and_clients_need(tmp_path: Path) -> 
     client = client_context(files(folder, "alice", "ca"))
     for host in ("localhost", "127.0.0.1", "::1", "n1.lab", "10.0.0.1"):
         seen, shown = shake_hands(server, client, host)
-        assert is_for(seen, host)  # type: ignore[arg-type]
+        assert matches_host(seen, host)  # type: ignore[arg-type]
         assert common_name(shown) == "alice"  # type: ignore[arg-type]
     peers = files(folder, "peer", "peer-ca")
     shake_hands(server_context(peers), client_context(peers), "n1.lab")

@@ -9,8 +9,8 @@ import pytest
 from raftkv.errors import ConfigError
 from raftkv.server.config import Config
 from raftkv.tls import generate, suites
-from raftkv.tls.contexts import Files, client_context, expiry, server_context
-from raftkv.tls.x509 import common_name, good_until, is_for
+from raftkv.tls.contexts import Files, client_context, expiry_warning, server_context
+from raftkv.tls.x509 import common_name, matches_host, not_after
 from tests.authority import Authority
 
 
@@ -84,8 +84,8 @@ def test_a_revocation_list_of_no_use_is_told(tmp_path: Path) -> None:
 def test_it_is_known_when_a_revocation_list_ends(tmp_path: Path) -> None:
     now = datetime.now(UTC)
     path = Authority(tmp_path).revoke(days=2)
-    assert expiry(path, now) == ""
-    assert "this revocation list ended on" in expiry(path, now + timedelta(days=3))
+    assert expiry_warning(path, now) == ""
+    assert "this revocation list ended on" in expiry_warning(path, now + timedelta(days=3))
 
 
 def test_openssl_speaks_whatever_can_be_chosen() -> None:
@@ -99,8 +99,8 @@ def test_openssl_speaks_whatever_can_be_chosen() -> None:
 def test_it_is_known_when_a_certificate_ends(tmp_path: Path, days: int) -> None:
     now = datetime.now(UTC)
     path = Authority(tmp_path).issue("it", days=days).certificate
-    assert abs(good_until(Path(path).read_text()) - now - timedelta(days=days)) < timedelta(minutes=5)
-    assert ("this certificate ended on" in expiry(path, now)) == (days < 0)
+    assert abs(not_after(Path(path).read_text()) - now - timedelta(days=days)) < timedelta(minutes=5)
+    assert ("this certificate ended on" in expiry_warning(path, now)) == (days < 0)
 
 
 def test_whose_a_certificate_is() -> None:
@@ -110,7 +110,7 @@ def test_whose_a_certificate_is() -> None:
     }
     assert common_name(told) == "two"
     assert [host for host in ("x.example.com", "example.com", "y.x.example.com", "::1", "A.B.", "127.0.0.1")
-            if is_for(told, host)] == ["x.example.com", "::1", "A.B."]  # fmt: skip
+            if matches_host(told, host)] == ["x.example.com", "::1", "A.B."]  # fmt: skip
     assert common_name({}) == ""
 
 

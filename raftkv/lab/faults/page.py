@@ -10,11 +10,11 @@ from raftkv.lab.faults.control import Faults
 from raftkv.lab.faults.spec import decode
 from raftkv.lab.faults.token import Token
 from raftkv.server.api.debug.endpoints import PREFIX
-from raftkv.server.api.debug.own_json import page, refused
+from raftkv.server.api.debug.own_json import error_response, json_response
 from raftkv.server.api.http import replies
 from raftkv.server.api.http.body import BodyBudget, BodyTooSlow, read_body
 from raftkv.server.api.http.cors import host_of
-from raftkv.server.api.ops.health import Page, Query
+from raftkv.server.api.ops.health import EndpointHandler, Query
 from raftkv.server.config import is_loopback
 from raftkv.server.node.node import Node
 
@@ -31,7 +31,7 @@ class FaultPages:
         self._token = token
         self._node = node
         self._budget = BodyBudget(BUDGET_BYTES)
-        self.routes: dict[str, Page] = {
+        self.routes: dict[str, EndpointHandler] = {
             f"{PREFIX}chaos": self.chaos,
             f"{PREFIX}chaos/snapshot": self.snapshot,
         }
@@ -52,12 +52,12 @@ class FaultPages:
                 body = await read_body(request, MOST_BYTES, MOST_BYTES, self._budget)
                 self._faults.order(decode(body))
             except InvalidRequest as error:
-                return _hidden(refused(400, str(error)))
+                return _hidden(error_response(400, str(error)))
             except (MessageTooLarge, TooManyRequests) as error:
-                return _ended(refused(413, f"the body is too large: {error}"))
+                return _ended(error_response(413, f"the body is too large: {error}"))
             except BodyTooSlow:
-                return _ended(refused(408, "the body did not come in time"))
-        return _hidden(page(self._faults.look()))
+                return _ended(error_response(408, "the body did not come in time"))
+        return _hidden(json_response(self._faults.look()))
 
     async def snapshot(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
         """Take a snapshot now."""
@@ -66,12 +66,12 @@ class FaultPages:
         try:
             await self._node.snapshot_now()
         except (NoSpace, NodeStopped) as error:
-            return _hidden(refused(503, str(error)))
+            return _hidden(error_response(503, str(error)))
         found = self._node.snapshots()
         if not found:
-            return _hidden(refused(503, "nothing is applied yet that a snapshot could hold"))
+            return _hidden(error_response(503, "nothing is applied yet that a snapshot could hold"))
         index, term, _ = found[-1].snapshot
-        return _hidden(page({"index": index, "term": term, "bytes": found[-1].size}))
+        return _hidden(json_response({"index": index, "term": term, "bytes": found[-1].size}))
 
     def _is_of_a_member(self, origin: str) -> bool:
         """Whether a page is of a member of this cluster, on this machine: a live page asks them all."""
@@ -84,20 +84,20 @@ class FaultPages:
     def _refusal(self, request: web.BaseRequest, methods: str) -> web.Response | None:
         """Return why a request is not answered, None for a good one."""
         if (reason := _stranger(request)) is not None:
-            return _ended(refused(403, reason))
+            return _ended(error_response(403, reason))
         own = f"{request.scheme}://{request.headers.get('Host', '')}"
         origins = request.headers.getall("Origin", [])
         if not all(origin == own or self._is_of_a_member(origin) for origin in origins):
-            return _ended(refused(403, "fault verbs are not for pages of other sites"))
+            return _ended(error_response(403, "fault verbs are not for pages of other sites"))
         given = request.headers.getall("Authorization", [])
         if len(given) != 1 or not self._token.fits(given[0]):
-            answer = refused(
+            answer = error_response(
                 401, "send Authorization: Bearer TOKEN, with the token this member was started with"
             )
             answer.headers["WWW-Authenticate"] = "Bearer"
             return _ended(answer)
         if request.method not in methods.split(", "):
-            answer = refused(405, f"use {methods}")
+            answer = error_response(405, f"use {methods}")
             answer.headers["Allow"] = methods
             return _ended(answer)
         return None

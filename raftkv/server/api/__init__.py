@@ -9,58 +9,60 @@ gRPC put goes from ``listener`` through ``grpc.connection`` and ``grpc.calls`` t
 
 from collections.abc import Callable, Mapping
 
+from raftkv._moved import renamed
 from raftkv.server.api.debug.live_frames import LiveFrames
-from raftkv.server.api.gateway import Gateway
-from raftkv.server.api.http.fast_path import KnownHeads
-from raftkv.server.api.listener import ClientPort
-from raftkv.server.api.ops.health import Page
+from raftkv.server.api.gateway import Router
+from raftkv.server.api.http.fast_path import HeaderCache
+from raftkv.server.api.listener import ClientListener
+from raftkv.server.api.ops.health import EndpointHandler
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.metrics import Traffic
 
-__all__ = ["ClientPort", "Gateway", "LiveFrames", "build", "build_both"]
+__all__ = ["ClientListener", "LiveFrames", "Router", "build", "build_listeners"]
+__getattr__ = renamed(__name__)
 
 OFTEN_SENT = (b"POST /v3/kv/", b"POST /v3/lease/keepalive ")
 """How the heads begin that are worth a look."""
 
-WATCHERS = 64
+MAX_METRICS_CONNECTIONS = 64
 """Connections to ``--listen-metrics-urls``; more are dropped. Part of ``listener.RESERVED_FILES``."""
 
 
-def build(node: Node, clock: Callable[[], float], events: EventBus | None = None) -> ClientPort:
+def build(node: Node, clock: Callable[[], float], events: EventBus | None = None) -> ClientListener:
     """Return a node's client listener; call ``await listener.start(urls)``, and later ``stop()``.
 
     ``clock`` returns Unix time. ``events`` is the node's event bus; without it there is no trace endpoint.
     """
-    return _port_of(Gateway(node, clock, events))
+    return _client_listener(Router(node, clock, events))
 
 
-def build_both(
+def build_listeners(
     node: Node,
     clock: Callable[[], float],
     events: EventBus,
     traffic: Traffic,
-    more: Mapping[str, Page] | None = None,
+    more: Mapping[str, EndpointHandler] | None = None,
     *,
     live: LiveFrames | None = None,
-) -> tuple[ClientPort, ClientPort]:
+) -> tuple[ClientListener, ClientListener]:
     """Return a node's client listener and its metrics listener (``--listen-metrics-urls``).
 
     ``traffic`` holds the peer traffic counters. ``more`` adds endpoints to the client listener. Without
     ``live`` there is no live page.
     """
-    gateway = Gateway(node, clock, events, traffic, more, live=live)
-    few = gateway.limits._replace(connections=WATCHERS)
-    return _port_of(gateway), ClientPort(gateway.handle_watched, limits=few)
+    router = Router(node, clock, events, traffic, more, live=live)
+    metrics_limits = router.limits._replace(connections=MAX_METRICS_CONNECTIONS)
+    return _client_listener(router), ClientListener(router.handle_watched, limits=metrics_limits)
 
 
-def _port_of(gateway: Gateway) -> ClientPort:
-    heads = KnownHeads(OFTEN_SENT, gateway.find_call)
-    return ClientPort(
-        gateway.handle,
+def _client_listener(router: Router) -> ClientListener:
+    heads = HeaderCache(OFTEN_SENT, router.find_call)
+    return ClientListener(
+        router.handle,
         heads,
-        limits=gateway.limits,
-        calls=gateway.grpc.begin,
-        budget_of=gateway.budget_of,
-        on_stop=gateway.end_streams,
+        limits=router.limits,
+        calls=router.grpc.begin,
+        budget_of=router.budget_of,
+        on_stop=router.end_streams,
     )

@@ -9,7 +9,7 @@ from raftkv.errors import RaftKvError, TooManyBackups, TooManyRequests, TooManyS
 from raftkv.server.api.status import DEADLINE_EXCEEDED, Status, status_of, unavailable
 from raftkv.server.runtime.metrics import LIMIT_OF_ERROR, Histogram, Metrics
 
-CODES = (
+CODE_NAMES = (
     "OK",
     "Canceled",
     "Unknown",
@@ -32,16 +32,16 @@ CODES = (
 
 OK, CANCELED, UNKNOWN = 0, 1, 2
 
-SECONDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
+DURATION_BUCKETS_SECONDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 
 MAX_VERSIONS = 32
 """Distinct client versions that are counted separately; further ones count as "unknown"."""
 
-LONGEST_VERSION = 32
+MAX_VERSION_CHARS = 32
 """A longer version is truncated, since a client could otherwise fill a whole header with it."""
 
 VERSION_HEADER = "Grpc-Metadata-client-api-version"
-UNTOLD = "unknown"
+UNKNOWN_VERSION = "unknown"
 
 _UNARY = {
     "etcdserverpb.KV": "Compact DeleteRange Put Range Txn",
@@ -111,7 +111,7 @@ PATHS = {
 """The gRPC service and method for each path of the JSON gateway."""
 
 
-def refusal(error: RaftKvError | TimeoutError, metrics: Metrics) -> Status:
+def _count_error(error: RaftKvError | TimeoutError, metrics: Metrics) -> Status:
     """Return the status for ``error``, and count a rejection if the error reports a limit."""
     if isinstance(error, TimeoutError):
         return DEADLINE_EXCEEDED
@@ -120,7 +120,7 @@ def refusal(error: RaftKvError | TimeoutError, metrics: Metrics) -> Status:
     return status_of(error)
 
 
-def is_member_full(error: Exception) -> bool:
+def is_overloaded(error: Exception) -> bool:
     """Return whether a stream hit a limit and could resume at another member. A backup cannot resume."""
     return isinstance(error, TooManyStreams | TooManyRequests) and not isinstance(error, TooManyBackups)
 
@@ -136,8 +136,8 @@ class CallCounts:
         self.received_bytes = 0
         self.sent = 0
         self.sent_bytes = 0
-        self.handled = [0] * len(CODES)
-        self.seconds = Histogram(SECONDS)
+        self.handled = [0] * len(CODE_NAMES)
+        self.seconds = Histogram(DURATION_BUCKETS_SECONDS)
 
 
 class Call:
@@ -151,21 +151,21 @@ class Call:
         self._begin = metrics.now()
         self._code = OK
 
-    def receive(self, size: int) -> None:
+    def count_request(self, size: int) -> None:
         """Count a request of ``size`` bytes."""
         self._counts.received += 1
         self._counts.received_bytes += size
 
-    def answer(self, size: int) -> None:
+    def count_response(self, size: int) -> None:
         """Count a response of ``size`` bytes."""
         self._counts.sent += 1
         self._counts.sent_bytes += size
 
-    def answer_more(self, size: int) -> None:
+    def count_more_bytes(self, size: int) -> None:
         """Add ``size`` bytes to the last response."""
         self._counts.sent_bytes += size
 
-    def answer_line(self, text: bytes) -> None:
+    def count_line(self, text: bytes) -> None:
         """Count a piece of a line-delimited stream; a piece that ends in a newline completes a response."""
         self._counts.sent += text.endswith(b"\n")
         self._counts.sent_bytes += len(text)
@@ -175,17 +175,17 @@ class Call:
         self._code = status.code
         return status
 
-    def refuse(self, error: RaftKvError | TimeoutError) -> Status:
+    def reject(self, error: RaftKvError | TimeoutError) -> Status:
         """Record that the call failed with ``error``, and return the status for the client."""
-        return self.fail(refusal(error, self._metrics))
+        return self.fail(_count_error(error, self._metrics))
 
     def interrupt(self, error: RaftKvError | TimeoutError) -> Status:
         """Like ``reject``, for a stream: overload becomes Unavailable, so the client tries another member.
 
         etcd's Go clients resume a watch only after Unavailable or Internal (``isHaltErr``).
         """
-        status = refusal(error, self._metrics)
-        return self.fail(unavailable(status.text) if is_member_full(error) else status)
+        status = _count_error(error, self._metrics)
+        return self.fail(unavailable(status.text) if is_overloaded(error) else status)
 
     def __enter__(self) -> Self:
         return self
@@ -194,14 +194,14 @@ class Call:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         if isinstance(error, RaftKvError):
-            self.refuse(error)
+            self.reject(error)
         elif error is not None:
             self._code = CANCELED if isinstance(error, asyncio.CancelledError) else UNKNOWN
         self._counts.handled[self._code] += 1
         self._counts.seconds.observe(self._metrics.now() - self._begin)
 
 
-class Calls:
+class CallMetrics:
     """Counters for all methods. ``versions`` counts calls by call type and reported client version."""
 
     def __init__(self, metrics: Metrics) -> None:
@@ -215,18 +215,18 @@ class Calls:
         method = PATHS.get(path)
         return CallCounts() if method is None else self.methods[method]
 
-    def refuse(self, error: RaftKvError | TimeoutError) -> Status:
+    def reject(self, error: RaftKvError | TimeoutError) -> Status:
         """Return the status for an error that occurred before a call started."""
-        return refusal(error, self._metrics)
+        return _count_error(error, self._metrics)
 
     def begin(self, counts: CallCounts, headers: Mapping[str, str], *, stream: bool = False) -> Call:
         """Count the start of a call, and return the context manager that records its outcome."""
-        version = headers.get(VERSION_HEADER, UNTOLD)[:LONGEST_VERSION]
+        version = headers.get(VERSION_HEADER, UNKNOWN_VERSION)[:MAX_VERSION_CHARS]
         kind = "stream" if stream else "unary"
         try:
             self.versions[kind, version] += 1
         except KeyError:
-            key = kind, version if len(self.versions) < MAX_VERSIONS else UNTOLD
+            key = kind, version if len(self.versions) < MAX_VERSIONS else UNKNOWN_VERSION
             self.versions[key] = self.versions.get(key, 0) + 1
         counts.started += 1
         return Call(counts, self._metrics)

@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from raftkv.errors import InvalidRequest
 
-SHORTEST_SECONDS = 1e-5
+MIN_TIMEOUT_SECONDS = 1e-5
 """A shorter timeout counts as already expired."""
 
-PREFIX_BITS = 64
+IPV6_PREFIX_BITS = 64
 
 _SECONDS = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
 _TIMEOUT = re.compile(r"([+-]?[0-9]{1,18})([HMSmun])")
@@ -51,7 +51,7 @@ def address_of(transport: asyncio.BaseTransport | None) -> str:
         return str(found)
     if found.ipv4_mapped is not None:
         return str(found.ipv4_mapped)
-    return str(ip_network((found, PREFIX_BITS), strict=False))
+    return str(ip_network((found, IPV6_PREFIX_BITS), strict=False))
 
 
 def token_of(headers: Mapping[str, str]) -> str:
@@ -74,9 +74,9 @@ def timeout_of(headers: Mapping[str, str]) -> float | None:
     return int(match[1]) * _SECONDS[match[2]] or None
 
 
-def check_begins(seconds: float | None) -> None:
+def check_deadline(seconds: float | None) -> None:
     """Raise TimeoutError if the deadline has already passed, so that the call never starts."""
-    if seconds is not None and seconds < SHORTEST_SECONDS:
+    if seconds is not None and seconds < MIN_TIMEOUT_SECONDS:
         raise TimeoutError
 
 

@@ -13,27 +13,27 @@ from raftkv.errors import RaftKvError, RequestError, TooManyStreamBytes
 from raftkv.server.api import openapi, paths
 from raftkv.server.api.debug.endpoints import PREFIX
 from raftkv.server.api.debug.live_frames import LiveFrames
-from raftkv.server.api.debug.own_json import refused
+from raftkv.server.api.debug.own_json import error_response
 from raftkv.server.api.grpc.calls import GrpcCalls
 from raftkv.server.api.http import replies
 from raftkv.server.api.http.body import FREE_BYTES, BodyBudget, Budgets
-from raftkv.server.api.http.cors import Access, may_look
+from raftkv.server.api.http.cors import OriginPolicy, still_authorized
 from raftkv.server.api.http.fast_path import RequestHead
 from raftkv.server.api.http.gateway import JsonGateway, KnownCall
 from raftkv.server.api.limits import limits_of
-from raftkv.server.api.openapi import OpenApiPage
-from raftkv.server.api.ops.health import Page, Query
-from raftkv.server.api.ops.metrics import MetricsPage
+from raftkv.server.api.openapi import OpenApiEndpoint
+from raftkv.server.api.ops.health import EndpointHandler, Query
+from raftkv.server.api.ops.metrics import MetricsEndpoint
 from raftkv.server.api.routes import DuplexRoute, Routes
-from raftkv.server.api.web_pages import WebPages
+from raftkv.server.api.web_pages import InfoEndpoints
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.metrics import Traffic
 
-METRICS = "/metrics"
+METRICS_PATH = "/metrics"
 
 
-class Gateway:
+class Router:
     """Dispatches a node's HTTP requests. ``grpc`` serves its gRPC calls, and ``clock`` returns Unix time."""
 
     def __init__(
@@ -42,7 +42,7 @@ class Gateway:
         clock: Callable[[], float],
         events: EventBus | None = None,
         traffic: Traffic | None = None,
-        more: Mapping[str, Page] | None = None,
+        more: Mapping[str, EndpointHandler] | None = None,
         *,
         live: LiveFrames | None = None,
     ) -> None:
@@ -57,33 +57,35 @@ class Gateway:
             BodyBudget(config.max_unfinished_bytes, seconds=seconds),
             BodyBudget(config.max_stream_bytes, FREE_BYTES, seconds, TooManyStreamBytes),
         )
-        self._calls = JsonGateway(node, self._routes, budgets)
+        self._json = JsonGateway(node, self._routes, budgets)
         self.grpc = GrpcCalls(node, self._routes, budgets)
-        self._pages = WebPages(node, events, live)
-        self._pages.routes[openapi.PATH] = OpenApiPage(self._routes.by_path)
-        self._metrics = MetricsPage(node, self._routes.calls, self._pages.health, traffic or Traffic())
-        self._watched: dict[str, Page] = dict(self._pages.health.routes)
-        self._more: dict[str, Page] = {METRICS: self._metrics, **(more or {})}
+        self._endpoints = InfoEndpoints(node, events, live)
+        self._endpoints.routes[openapi.PATH] = OpenApiEndpoint(self._routes.by_path)
+        self._metrics = MetricsEndpoint(
+            node, self._routes.calls, self._endpoints.health, traffic or Traffic()
+        )
+        self._health_endpoints: dict[str, EndpointHandler] = dict(self._endpoints.health.routes)
+        self._more: dict[str, EndpointHandler] = {METRICS_PATH: self._metrics, **(more or {})}
         self.limits = limits_of(node.config, node.metrics, node.scheduler)
-        self._access = Access(node.config.host_whitelist, node.config.cors, self._client_urls)
+        self._origins = OriginPolicy(node.config.host_whitelist, node.config.cors, self._client_urls)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Handle one request to the client listener."""
-        if (refusal := self._access.refusal(request)) is not None:
-            return refusal
-        replies.origin_allowed.set(self._access.origin_of(request))
+        if (rejection := self._origins.rejection(request)) is not None:
+            return rejection
+        replies.origin_allowed.set(self._origins.allowed_origin(request))
         response = await self._route(request)
         return response if response.prepared else replies.fit_to_origin(response)
 
     def find_call(self, head: RequestHead) -> KnownCall | None:
         """Return the fast path's call for every POST with these headers, or None to use ``handle``."""
-        if self._access.refusal(head) is not None:
+        if self._origins.rejection(head) is not None:
             return None
-        return self._calls.known_call(head, self._access.origin_of(head))
+        return self._json.known_call(head, self._origins.allowed_origin(head))
 
     def budget_of(self, method: str, raw_path: str) -> BodyBudget:
         """Return the budget for a request's unread body. Only promptly read bodies use the calls' budget."""
-        route = self._calls.routes.get(paths.parse(raw_path).path)
+        route = self._json.routes.get(paths.parse(raw_path).path)
         is_call = method == "POST" and route is not None and not isinstance(route, DuplexRoute)
         return self._budgets.calls if is_call else self._budgets.streams
 
@@ -99,10 +101,10 @@ class Gateway:
             yield from member.client_urls
 
     async def _route(self, request: web.BaseRequest) -> web.StreamResponse:
-        route = self._calls.routes.get(request.raw_path)
+        route = self._json.routes.get(request.raw_path)
         if route is None or request.method == "OPTIONS":
             return await self._handle_other(request)
-        return await self._calls.handle(request, route)
+        return await self._json.handle(request, route)
 
     async def _handle_other(self, request: web.BaseRequest) -> web.StreamResponse:
         if request.method == "OPTIONS":
@@ -114,31 +116,33 @@ class Gateway:
         if cleaned != target.path:
             return replies.moved(request.method, paths.location(target._replace(path=cleaned)))
         if target.path.startswith("/v3/"):
-            route = self._calls.routes.get(target.path)
-            return await self._calls.handle(request, route) if route else replies.text_error(404, "Not Found")
-        if (page := self._more.get(target.path)) is not None:
-            return await page(request, _query_of(target))  # these endpoints check their own token, if any
+            route = self._json.routes.get(target.path)
+            return await self._json.handle(request, route) if route else replies.text_error(404, "Not Found")
+        if (endpoint := self._more.get(target.path)) is not None:
+            return await endpoint(request, _query_of(target))  # these endpoints check their own token, if any
         if target.path.startswith(PREFIX):
-            if (refusal := self._access.name_refusal(request) or await self._refusal(request)) is not None:
-                return refusal
-            may_look.set(lambda: self._is_for_root(request))
-        return await _show(request, target, self._pages.routes.get(target.path))
+            if (
+                rejection := self._origins.host_rejection(request) or await self._reject_unless_root(request)
+            ) is not None:
+                return rejection
+            still_authorized.set(lambda: self._is_root(request))
+        return await _serve_get(request, target, self._endpoints.routes.get(target.path))
 
-    async def _refusal(self, request: web.BaseRequest) -> web.Response | None:
+    async def _reject_unless_root(self, request: web.BaseRequest) -> web.Response | None:
         """Return an error response if auth is on and the caller is not root: these endpoints show data."""
         try:
-            await self._routes.hear_of_token(self._calls.options_of(request))
+            await self._routes.wait_for_token(self._json.options_of(request))
             self._check_root(request)
         except (RaftKvError, TimeoutError) as error:
-            status = self._routes.calls.refuse(error)
-            return refused(status.http, status.text)
+            status = self._routes.calls.reject(error)
+            return error_response(status.http, status.text)
         return None
 
     def _check_root(self, request: web.BaseRequest) -> None:
-        options = self._calls.options_of(request)
+        options = self._json.options_of(request)
         self._node.machine.auth.check_root(self._routes.principal_of(options.token, options.name))
 
-    def _is_for_root(self, request: web.BaseRequest) -> bool:
+    def _is_root(self, request: web.BaseRequest) -> bool:
         try:
             self._check_root(request)
         except RequestError:
@@ -148,17 +152,21 @@ class Gateway:
     async def handle_watched(self, request: web.BaseRequest) -> web.StreamResponse:
         """Handle a request to the metrics listener (``--listen-metrics-urls``): metrics and health only."""
         target = paths.parse(request.raw_path)
-        if target.path == METRICS:
+        if target.path == METRICS_PATH:
             return replies.without_origin(await self._metrics(request, {}))
-        return replies.without_origin(await _show(request, target, self._watched.get(target.path)))
+        return replies.without_origin(
+            await _serve_get(request, target, self._health_endpoints.get(target.path))
+        )
 
 
-async def _show(request: web.BaseRequest, target: paths.Target, page: Page | None) -> web.StreamResponse:
-    if page is None:
+async def _serve_get(
+    request: web.BaseRequest, target: paths.Target, endpoint: EndpointHandler | None
+) -> web.StreamResponse:
+    if endpoint is None:
         return replies.text_error(404, "404 page not found")
     if request.method != "GET":
         return replies.not_allowed(Allow="GET")
-    return await page(request, _query_of(target))
+    return await endpoint(request, _query_of(target))
 
 
 def _query_of(target: paths.Target) -> Query:

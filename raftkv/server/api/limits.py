@@ -9,19 +9,19 @@ from raftkv.server.runtime.scheduler import Scheduler
 from raftkv.text.durations import parse_duration
 
 
-class PingTimes(NamedTuple):
+class KeepaliveTimes(NamedTuple):
     """The ``--grpc-keepalive-*`` settings, in seconds.
 
     ``min_time`` is the minimum interval between a client's pings while it has calls. The server pings a
     client that has been silent for ``interval``, and waits ``timeout`` for the acknowledgement.
     """
 
-    least: float = 5.0
-    idle: float = 7200.0
-    answer: float = 20.0
+    min_time: float = 5.0
+    interval: float = 7200.0
+    timeout: float = 20.0
 
 
-PING_TIMES: Final = PingTimes()
+DEFAULT_KEEPALIVE: Final = KeepaliveTimes()
 
 
 class ConnectionLimits(NamedTuple):
@@ -38,11 +38,11 @@ class ConnectionLimits(NamedTuple):
 
     connections: int = 0
     streams: int = 10_000
-    head_bytes: int = 64 * 1024
-    pings: PingTimes = PING_TIMES
-    refuse: Callable[[str], object] = lambda _: None
+    header_bytes: int = 64 * 1024
+    keepalive: KeepaliveTimes = DEFAULT_KEEPALIVE
+    on_reject: Callable[[str], object] = lambda _: None
     scheduler: Scheduler | None = None
-    head_seconds: float = 20.0
+    header_seconds: float = 20.0
     write_seconds: float = 60.0
     calls: int = 30_000
 
@@ -57,7 +57,7 @@ def limits_of(config: Config, metrics: Metrics, scheduler: Scheduler) -> Connect
         config.max_connections,
         config.max_concurrent_streams,
         config.max_header_bytes,
-        PingTimes(*(parse_duration(time) or 0.0 for time in times)),
+        KeepaliveTimes(*(parse_duration(time) or 0.0 for time in times)),
         metrics.refuse,
         scheduler,
         config.max_header_seconds,

@@ -19,16 +19,16 @@ from aiohttp import web
 
 from raftkv.errors import ConfigError, NodeStopped
 from raftkv.server.api.grpc.calls import is_grpc
-from raftkv.server.api.grpc.connection import Http2Connection, Room
+from raftkv.server.api.grpc.connection import Http2Connection, StreamQuota
 from raftkv.server.api.grpc.frames import PREFACE
 from raftkv.server.api.grpc.headers import Headers
-from raftkv.server.api.grpc.http2 import BudgetOf, Handler, Http2Requests, one_budget
-from raftkv.server.api.grpc.stream import Begin
+from raftkv.server.api.grpc.http2 import BudgetOf, Handler, Http2Requests, small_budget
+from raftkv.server.api.grpc.stream import StartCall
 from raftkv.server.api.http.connection import HttpConnection
-from raftkv.server.api.http.fast_path import KnownHeads
+from raftkv.server.api.http.fast_path import HeaderCache
 from raftkv.server.api.limits import DEFAULT, ConnectionLimits
 from raftkv.server.api.status import status_of
-from raftkv.tls.acceptor import HANDSHAKE_SECONDS, Handshakes, accept_no_more
+from raftkv.tls.acceptor import HANDSHAKE_SECONDS, TlsAcceptor, stop_accepting
 from raftkv.tls.x509 import common_name
 
 SWEEP_SECONDS = 1.0
@@ -38,7 +38,7 @@ FLUSH_SECONDS = 0.1
 
 BACKLOG = 1024
 
-ACCEPTED_PER_TURN = 16
+ACCEPTS_PER_ITERATION = 16
 """Connections accepted per loop iteration.
 
 A uvloop server accepts only one, so each socket gets this many servers. Otherwise the last client of a burst
@@ -61,11 +61,11 @@ def connection_limit() -> int:
     return max(16, min(soft, 65_536) - RESERVED_FILES)
 
 
-class FirstBytes(asyncio.Protocol):
+class ProtocolDetector(asyncio.Protocol):
     """A new connection whose protocol is not known yet."""
 
-    def __init__(self, port: "ClientPort", now: float) -> None:
-        self._port = port
+    def __init__(self, port: "ClientListener", now: float) -> None:
+        self._listener = port
         self._data = b""
         self.opened = now
         self.transport: asyncio.Transport | None = None
@@ -74,36 +74,36 @@ class FirstBytes(asyncio.Protocol):
         """Register the connection, or abort it if there are too many."""
         # no isinstance: uvloop's transports do not derive from asyncio's
         self.transport = cast("asyncio.Transport", transport)
-        if not self._port.admit(self):
+        if not self._listener.admit(self):
             self.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Unregister the connection."""
-        self._port.forget(self)
+        self._listener.forget(self)
 
     def data_received(self, data: bytes) -> None:
         """Buffer data until it identifies the protocol, then hand the connection over."""
         self._data += data
         if len(self._data) < len(PREFACE) and PREFACE.startswith(self._data):
             return
-        self._port.forget(self)
+        self._listener.forget(self)
         assert self.transport is not None
         if self._data.startswith(PREFACE):
-            self._port.serve_http2(self.transport, self._data)
+            self._listener.serve_http2(self.transport, self._data)
         else:
-            self._port.serve_http(self.transport, self._data)
+            self._listener.serve_http(self.transport, self._data)
 
 
-class ClientPort:
+class ClientListener:
     """Listens on the client URLs, and passes each HTTP request to ``handler``."""
 
     def __init__(
         self,
         handler: Handler,
-        heads: KnownHeads | None = None,
+        heads: HeaderCache | None = None,
         *,
         limits: ConnectionLimits = DEFAULT,
-        calls: Callable[..., Begin] | None = None,
+        calls: Callable[..., StartCall] | None = None,
         budget_of: BudgetOf | None = None,
         on_stop: Callable[[], None] = lambda: None,
     ) -> None:
@@ -116,19 +116,19 @@ class ClientPort:
         self._handler = handler
         self._heads = heads
         self._limits = limits
-        most = connection_limit()  # more connections could leave no file descriptor for the WAL
-        self._max_connections = min(limits.connections or most, most)
-        self._handshake_seconds = min(limits.head_seconds, HANDSHAKE_SECONDS)
+        limit = connection_limit()  # more connections could leave no file descriptor for the WAL
+        self._max_connections = min(limits.connections or limit, limit)
+        self._handshake_seconds = min(limits.header_seconds, HANDSHAKE_SECONDS)
         self._servers: list[asyncio.Server] = []
-        self._undecided: dict[FirstBytes, None] = {}
+        self._undecided: dict[ProtocolDetector, None] = {}
         self._http: web.Server | None = None
         self._calls = calls
-        self._budget_of = budget_of or one_budget()
+        self._budget_of = budget_of or small_budget()
         self._on_stop = on_stop
         self._http2: dict[Http2Connection, None] = {}
-        self._room = Room(limits.calls)
+        self._quota = StreamQuota(limits.calls)
         self._sweeper: asyncio.Task[None] | None = None
-        self._handshakes: list[Handshakes[FirstBytes]] = []
+        self._acceptors: list[TlsAcceptor[ProtocolDetector]] = []
 
     def forget_heads(self) -> None:
         """Turn off the fast path for future connections."""
@@ -170,31 +170,31 @@ class ClientPort:
     async def _listen(self, url: str, tls: Callable[[], SSLContext] | None) -> None:
         loop = asyncio.get_running_loop()
         parts = urlsplit(url)
-        accept: Callable[[], asyncio.Protocol] = self._first_bytes
+        accept: Callable[[], asyncio.Protocol] = self._new_detector
         if parts.scheme == "https" and tls is not None:
-            accept = Handshakes(tls, self._admitted, self._unsafe, self._handshake_seconds)
-            self._handshakes.append(accept)
+            accept = TlsAcceptor(tls, self._admit_before_tls, self._handshake_failed, self._handshake_seconds)
+            self._acceptors.append(accept)
         port = HTTP_PORT if parts.port is None else parts.port
         server = await loop.create_server(accept, parts.hostname, port, backlog=BACKLOG)
         self._servers.append(server)
-        for one in server.sockets * (ACCEPTED_PER_TURN - 1):
+        for one in server.sockets * (ACCEPTS_PER_ITERATION - 1):
             same = socket(fileno=os.dup(one.fileno()))
             self._servers.append(await loop.create_server(accept, sock=same, backlog=BACKLOG))
 
     async def stop(self, seconds: float = STOP_SECONDS) -> None:
         """Stop accepting, give requests in flight up to ``seconds`` to finish, then close all connections."""
-        await accept_no_more(self._servers)
+        await stop_accepting(self._servers)
         if self._sweeper is not None:
             self._sweeper.cancel()
             with suppress(asyncio.CancelledError):
                 await self._sweeper
-        for handshakes in self._handshakes:
-            await handshakes.end()
+        for acceptor in self._acceptors:
+            await acceptor.end()
         for waiting in list(self._undecided):
             if waiting.transport is not None:
                 waiting.transport.abort()
         for connection in list(self._http2):
-            connection.leave()
+            connection.drain()
         self._on_stop()
         if self._http is not None:
             self._http.pre_shutdown()
@@ -221,30 +221,30 @@ class ClientPort:
 
     # ---------------------------------------------------------------- new connections
 
-    def admit(self, connection: FirstBytes) -> bool:
+    def admit(self, connection: ProtocolDetector) -> bool:
         """Register a new connection, or return False if there are too many."""
         if connection not in self._undecided and self.connections >= self._max_connections:
-            self._limits.refuse("max-connections")
+            self._limits.on_reject("max-connections")
             return False
         self._undecided[connection] = None
         return True
 
-    def forget(self, connection: FirstBytes) -> None:
+    def forget(self, connection: ProtocolDetector) -> None:
         """Unregister a connection that has closed or whose protocol is now known."""
         self._undecided.pop(connection, None)
 
-    def _first_bytes(self) -> FirstBytes:
-        return FirstBytes(self, asyncio.get_running_loop().time())
+    def _new_detector(self) -> ProtocolDetector:
+        return ProtocolDetector(self, asyncio.get_running_loop().time())
 
-    def _admitted(self) -> FirstBytes | None:
+    def _admit_before_tls(self) -> ProtocolDetector | None:
         """Register a connection before its TLS handshake and return it, or None if there are too many."""
-        connection = self._first_bytes()
+        connection = self._new_detector()
         return connection if self.admit(connection) else None
 
-    def _unsafe(self, connection: FirstBytes) -> None:
+    def _handshake_failed(self, connection: ProtocolDetector) -> None:
         """Unregister a connection whose TLS handshake failed or timed out."""
         if asyncio.get_running_loop().time() - connection.opened >= self._handshake_seconds:
-            self._limits.refuse("max-header-seconds")
+            self._limits.on_reject("max-header-seconds")
         self.forget(connection)
 
     def serve_http(self, transport: asyncio.Transport, data: bytes) -> None:
@@ -262,13 +262,13 @@ class ClientPort:
         name = common_name(certificate) if certificate else None
         requests = Http2Requests(self._handler, self._limits, self._budget_of)
 
-        def begin(headers: Headers) -> Begin:
+        def begin(headers: Headers) -> StartCall:
             if self._calls is not None and is_grpc(headers):
                 return self._calls(headers, name=name)
             return requests.begin(headers)
 
         connection = Http2Connection(
-            begin, lambda gone: self._http2.pop(gone, None), loop.time, self._limits, self._room
+            begin, lambda gone: self._http2.pop(gone, None), loop.time, self._limits, self._quota
         )
         self._http2[connection] = None
         transport.set_protocol(connection)
@@ -292,8 +292,8 @@ class ClientPort:
         while True:
             await asyncio.sleep(SWEEP_SECONDS)
             for undecided in list(self._undecided):
-                if now() - undecided.opened > self._limits.head_seconds and undecided.transport is not None:
-                    self._limits.refuse("max-header-seconds")
+                if now() - undecided.opened > self._limits.header_seconds and undecided.transport is not None:
+                    self._limits.on_reject("max-header-seconds")
                     undecided.transport.abort()
             assert self._http is not None
             for connection in self._http.connections:

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from aiohttp import web
 
 import raftkv
-from raftkv.schema.json_schema import Schema, about, reference, schemas_of
+from raftkv.schema.json_schema import Schema, description_of, reference, schemas_of
 from raftkv.server.api.debug.endpoints import PREFIX
 from raftkv.server.api.http import replies
 from raftkv.server.api.ops.health import Query
@@ -33,48 +33,52 @@ ended the stream. A stream may never end.
 """
 
 
-class Shown(NamedTuple):
+class GetEndpoint(NamedTuple):
     """Description of a GET endpoint: its summary, media type, query parameters and error statuses."""
 
-    what: str
+    summary: str
     media: str = JSON
     parameters: tuple[str, ...] = ()
     statuses: tuple[int, ...] = ()
 
 
-PAGES = {
-    PATH: Shown("This document."),
-    "/version": Shown("The etcd API version, the cluster version and raftkv's version."),
-    "/health": Shown(
+ENDPOINTS = {
+    PATH: GetEndpoint("This document."),
+    "/version": GetEndpoint("The etcd API version, the cluster version and raftkv's version."),
+    "/health": GetEndpoint(
         "Whether a linearizable read succeeds and no alarm is raised.",
         TEXT,
         ("exclude", "serializable"),
         (503,),
     ),
-    "/livez": Shown("Whether the process responds.", TEXT, ("exclude", "verbose"), (503,)),
-    "/readyz": Shown("Whether the member is ready for requests.", TEXT, ("exclude", "verbose"), (503,)),
-    "/livez/{check}": Shown("One of the checks that `verbose` lists.", TEXT, ("verbose",), (404, 503)),
-    "/readyz/{check}": Shown("One of the checks that `verbose` lists.", TEXT, ("verbose",), (404, 503)),
-    "/metrics": Shown("Prometheus metrics, with etcd's names.", TEXT),
-    "/debug/vars": Shown("The command line and the Raft status."),
-    "/": Shown("The live page.", HTML),
-    "/raftkv/v1/counters": Shown("The member's counters since it started."),
-    "/raftkv/v1/status": Shown("The member's Raft state and its view of its peers."),
-    "/raftkv/v1/log": Shown("Raft log entries that are in memory.", JSON, ("from", "to", "limit"), (400,)),
-    "/raftkv/v1/snapshots": Shown("The member's snapshots, oldest first."),
-    "/raftkv/v1/snapshot": Shown("Download a snapshot file.", BYTES, ("index",), (400, 404, 429)),
-    "/raftkv/v1/trace": Shown("The member's trace events, as they occur.", EVENTS),
-    "/raftkv/v1/live": Shown("The stream of updates for the live page.", EVENTS),
-    "/raftkv/v1/window": Shown("An empty page through which the live page reaches other members.", HTML),
+    "/livez": GetEndpoint("Whether the process responds.", TEXT, ("exclude", "verbose"), (503,)),
+    "/readyz": GetEndpoint("Whether the member is ready for requests.", TEXT, ("exclude", "verbose"), (503,)),
+    "/livez/{check}": GetEndpoint("One of the checks that `verbose` lists.", TEXT, ("verbose",), (404, 503)),
+    "/readyz/{check}": GetEndpoint("One of the checks that `verbose` lists.", TEXT, ("verbose",), (404, 503)),
+    "/metrics": GetEndpoint("Prometheus metrics, with etcd's names.", TEXT),
+    "/debug/vars": GetEndpoint("The command line and the Raft status."),
+    "/": GetEndpoint("The live page.", HTML),
+    "/raftkv/v1/counters": GetEndpoint("The member's counters since it started."),
+    "/raftkv/v1/status": GetEndpoint("The member's Raft state and its view of its peers."),
+    "/raftkv/v1/log": GetEndpoint(
+        "Raft log entries that are in memory.", JSON, ("from", "to", "limit"), (400,)
+    ),
+    "/raftkv/v1/snapshots": GetEndpoint("The member's snapshots, oldest first."),
+    "/raftkv/v1/snapshot": GetEndpoint("Download a snapshot file.", BYTES, ("index",), (400, 404, 429)),
+    "/raftkv/v1/trace": GetEndpoint("The member's trace events, as they occur.", EVENTS),
+    "/raftkv/v1/live": GetEndpoint("The stream of updates for the live page.", EVENTS),
+    "/raftkv/v1/window": GetEndpoint(
+        "An empty page through which the live page reaches other members.", HTML
+    ),
 }
 """The GET endpoints. ``--enable-raftkv-api=false`` turns off ``/`` and those under ``/raftkv/v1/``."""
 
 
-WITHOUT_ROOT = (400, 401, 403)
+AUTH_STATUSES = (400, 401, 403)
 """Statuses of the debug endpoints when auth is enabled and the caller is not root."""
 
 
-class OpenApiPage:
+class OpenApiEndpoint:
     """The ``/openapi.json`` endpoint. The document is built at the first request."""
 
     def __init__(self, routes: Mapping[str, AnyRoute]) -> None:
@@ -101,8 +105,8 @@ def document(routes: Mapping[str, AnyRoute]) -> dict[str, Any]:
         },
         "security": [{}, {"token": []}],
         "paths": {
-            **{path: {"post": _call(path, route)} for path, route in routes.items()},
-            **{path: {"get": _page(path, page)} for path, page in PAGES.items()},
+            **{path: {"post": _post_operation(path, route)} for path, route in routes.items()},
+            **{path: {"get": _get_operation(path, endpoint)} for path, endpoint in ENDPOINTS.items()},
         },
         "components": {
             "schemas": {
@@ -131,10 +135,10 @@ def document(routes: Mapping[str, AnyRoute]) -> dict[str, Any]:
     }
 
 
-def _object(what: str, **types: str) -> Schema:
+def _object(summary: str, **types: str) -> Schema:
     return {
         "type": "object",
-        "description": what,
+        "description": summary,
         "properties": {name: {"type": kind} for name, kind in types.items()},
     }
 
@@ -145,7 +149,7 @@ def response_of(request: type) -> type:
     return cls
 
 
-def _call(path: str, route: AnyRoute) -> Schema:
+def _post_operation(path: str, route: AnyRoute) -> Schema:
     response: Schema = reference(response_of(route.request).__name__)
     answer, failed = "The response.", "Failed"
     if not isinstance(route, Route):
@@ -157,7 +161,7 @@ def _call(path: str, route: AnyRoute) -> Schema:
     return {
         "operationId": _name(path),
         "tags": [path.split("/")[2]],
-        "summary": about(route.request).partition("\n")[0],
+        "summary": description_of(route.request).partition("\n")[0],
         "requestBody": body,
         "responses": {
             "200": {"description": answer, "content": {JSON: {"schema": response}}},
@@ -177,19 +181,19 @@ def _failures() -> dict[str, Schema]:
     }
 
 
-def _page(path: str, page: Shown) -> Schema:
-    schema = {"type": "object"} if page.media == JSON else {"type": "string"}
-    statuses = sorted({*page.statuses, *(WITHOUT_ROOT if path.startswith(PREFIX) else ())})
-    named = [{"name": name, "in": "query", "schema": {"type": "string"}} for name in page.parameters]
+def _get_operation(path: str, endpoint: GetEndpoint) -> Schema:
+    schema = {"type": "object"} if endpoint.media == JSON else {"type": "string"}
+    statuses = sorted({*endpoint.statuses, *(AUTH_STATUSES if path.startswith(PREFIX) else ())})
+    named = [{"name": name, "in": "query", "schema": {"type": "string"}} for name in endpoint.parameters]
     if "{check}" in path:
         named.append({"name": "check", "in": "path", "required": True, "schema": {"type": "string"}})  # type: ignore[dict-item]
     return {
         "operationId": _name(path),
         "tags": ["pages"],
-        "summary": page.what,
+        "summary": endpoint.summary,
         "parameters": named,
         "responses": {
-            "200": {"description": page.what, "content": {page.media: {"schema": schema}}},
+            "200": {"description": endpoint.summary, "content": {endpoint.media: {"schema": schema}}},
             **{
                 str(status): {"description": "The request was rejected, or a check failed."}
                 for status in statuses

@@ -10,7 +10,7 @@ Unary = Callable[[Any], Awaitable[Any]]
 Stream = Callable[[Any], AsyncGenerator[Any, None]]
 
 
-def failed(error: RaftKvError) -> CallFailed:
+def _as_unknown(error: RaftKvError) -> CallFailed:
     """Convert an error of a lock or election call to code 2 (Unknown), keeping its text.
 
     etcd runs these calls through a client inside the server, which loses the code. The wrappers below make an
@@ -19,7 +19,7 @@ def failed(error: RaftKvError) -> CallFailed:
     return CallFailed(status_of(error).text)
 
 
-def recipe(call: Unary) -> Unary:
+def _concurrency_call(call: Unary) -> Unary:
     """Wrap a lock or election method so that its errors have code Unknown."""
 
     async def answer(message: Any) -> Any:
@@ -28,12 +28,12 @@ def recipe(call: Unary) -> Unary:
         except NodeStopped:
             raise
         except RaftKvError as error:
-            raise failed(error) from error
+            raise _as_unknown(error) from error
 
     return answer
 
 
-def waiting_recipe(call: Unary, streams: OpenStreams) -> Unary:
+def _blocking_call(call: Unary, streams: OpenStreams) -> Unary:
     """Like ``_concurrency_call``, for a method that may block: it ends when the member starts to stop.
 
     The method removes its key from the queue before the client is answered, so a retry finds no stale key.
@@ -43,10 +43,10 @@ def waiting_recipe(call: Unary, streams: OpenStreams) -> Unary:
         async with streams.until_stopped():
             return await call(message)
 
-    return recipe(answer)
+    return _concurrency_call(answer)
 
 
-def recipe_stream(call: Stream) -> Stream:
+def _concurrency_stream(call: Stream) -> Stream:
     """Like ``_concurrency_call``, for a method with a stream of responses."""
 
     async def answer(message: Any) -> AsyncGenerator[Any, None]:
@@ -57,6 +57,6 @@ def recipe_stream(call: Stream) -> Stream:
         except NodeStopped:
             raise
         except RaftKvError as error:
-            raise failed(error) from error
+            raise _as_unknown(error) from error
 
     return answer

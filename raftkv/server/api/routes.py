@@ -50,9 +50,9 @@ from raftkv.schema.maintenance import (
     StatusRequest,
 )
 from raftkv.schema.watch import WatchRequest
-from raftkv.server.api.call_metrics import CallCounts, Calls
-from raftkv.server.api.call_options import CallOptions, check_begins
-from raftkv.server.api.recipes import failed, recipe, recipe_stream, waiting_recipe
+from raftkv.server.api.call_metrics import CallCounts, CallMetrics
+from raftkv.server.api.call_options import CallOptions, check_deadline
+from raftkv.server.api.recipes import _as_unknown, _blocking_call, _concurrency_call, _concurrency_stream
 from raftkv.server.auth.principal import Caller, acting_as, with_client_address
 from raftkv.server.node.node import Node
 from raftkv.server.service import (
@@ -69,7 +69,7 @@ from raftkv.server.service import (
 from raftkv.server.service.checks import NEEDS_NO_TOKEN, authorize, check_learner
 from raftkv.server.state.auth.store import ANONYMOUS, Principal
 
-OF_RECIPES = (
+CONCURRENCY_REQUESTS = (
     LockRequest,
     UnlockRequest,
     CampaignRequest,
@@ -78,7 +78,7 @@ OF_RECIPES = (
     ResignRequest,
 )
 
-SMALL_RANGE = 16
+SMALL_RESPONSE_ITEMS = 16
 """A response with at most this many items is encoded in one piece, and a larger one in time slices."""
 
 
@@ -121,10 +121,10 @@ class Routes:
 
     def __init__(self, node: Node, clock: Callable[[], float]) -> None:
         self._node = node
-        self.calls = Calls(node.metrics)
+        self.calls = CallMetrics(node.metrics)
         kv, lease = KvService(node), LeaseService(node)
         routes = self._plain(kv, lease, ClusterService(node, clock), MaintenanceService(node))
-        routes |= self._recipes(kv, lease) | self._auth(AuthService(node))
+        routes |= self._concurrency(kv, lease) | self._auth(AuthService(node))
         for name in ("revoke", "timetolive", "leases"):
             routes[f"/v3/kv/lease/{name}"] = routes[f"/v3/lease/{name}"]
         self.by_path = {path: route._replace(counts=self.calls.of(path)) for path, route in routes.items()}
@@ -161,17 +161,17 @@ class Routes:
             "/v3/watch": DuplexRoute(WatchRequest, WatchService(self._node).watch),
         }
 
-    def _recipes(self, kv: KvService, leases: LeaseService) -> dict[str, AnyRoute]:
+    def _concurrency(self, kv: KvService, leases: LeaseService) -> dict[str, AnyRoute]:
         events, streams = Events(self._node), self._node.streams
         lock, election = LockService(kv, leases, events), ElectionService(kv, leases, events)
         return {
-            "/v3/lock/lock": Route(LockRequest, waiting_recipe(lock.lock, streams)),
-            "/v3/lock/unlock": Route(UnlockRequest, recipe(lock.unlock)),
-            "/v3/election/campaign": Route(CampaignRequest, waiting_recipe(election.campaign, streams)),
-            "/v3/election/proclaim": Route(ProclaimRequest, recipe(election.proclaim)),
-            "/v3/election/leader": Route(LeaderRequest, recipe(election.leader)),
-            "/v3/election/observe": StreamRoute(LeaderRequest, recipe_stream(election.observe)),
-            "/v3/election/resign": Route(ResignRequest, recipe(election.resign)),
+            "/v3/lock/lock": Route(LockRequest, _blocking_call(lock.lock, streams)),
+            "/v3/lock/unlock": Route(UnlockRequest, _concurrency_call(lock.unlock)),
+            "/v3/election/campaign": Route(CampaignRequest, _blocking_call(election.campaign, streams)),
+            "/v3/election/proclaim": Route(ProclaimRequest, _concurrency_call(election.proclaim)),
+            "/v3/election/leader": Route(LeaderRequest, _concurrency_call(election.leader)),
+            "/v3/election/observe": StreamRoute(LeaderRequest, _concurrency_stream(election.observe)),
+            "/v3/election/resign": Route(ResignRequest, _concurrency_call(election.resign)),
         }
 
     def _auth(self, auth: AuthService) -> dict[str, AnyRoute]:
@@ -206,27 +206,27 @@ class Routes:
             return self._answer_user(route, message, options)
         if options.address:
             return self._answer_login(route, message, options)
-        return self.carry_out(route.call, message, options)
+        return self.invoke(route.call, message, options)
 
     async def _answer_user(self, route: Route, message: Any, options: CallOptions) -> Any:
         caller, options = await self._caller_for(message, options)
         with acting_as(caller):
-            return await self.carry_out(route.call, message, options)
+            return await self.invoke(route.call, message, options)
 
     async def _answer_login(self, route: Route, message: Any, options: CallOptions) -> Any:
         with with_client_address(options.address):
-            return await self.carry_out(route.call, message, options)
+            return await self.invoke(route.call, message, options)
 
     async def _caller_for(self, message: Any, options: CallOptions) -> tuple[Caller, CallOptions]:
         """Like ``caller_of``, but a lock or election call reports an invalid token with code Unknown."""
         try:
             return await self.caller_of(options)
         except InvalidAuthToken as error:
-            if isinstance(message, OF_RECIPES):
-                raise failed(error) from error
+            if isinstance(message, CONCURRENCY_REQUESTS):
+                raise _as_unknown(error) from error
             raise
 
-    def carry_out(
+    def invoke(
         self, call: Callable[[Any], Awaitable[Any]], message: Any, options: CallOptions
     ) -> Awaitable[Any]:
         """Check a request and pass it to ``call``, under its timeout. The caller is already authenticated."""
@@ -246,7 +246,7 @@ class Routes:
         The function checks the token again whenever the auth store has changed, which matters for long calls.
         Raises InvalidAuthToken and the errors of ``wait_for_token``.
         """
-        options = await self.hear_of_token(options)
+        options = await self.wait_for_token(options)
         token, name = options.token, options.name
         known = self.principal_of(token, name)
 
@@ -258,7 +258,7 @@ class Routes:
 
         return caller, options
 
-    async def hear_of_token(self, options: CallOptions) -> CallOptions:
+    async def wait_for_token(self, options: CallOptions) -> CallOptions:
         """Wait until this member has applied a token that another member has just issued, as etcd does.
 
         A client may log in at one member and send its next request to any other. Returns the options with the
@@ -289,12 +289,12 @@ class Routes:
 
 
 async def _within(seconds: float, call: Callable[[Any], Awaitable[Any]], message: Any) -> Any:
-    check_begins(seconds)
+    check_deadline(seconds)
     async with asyncio.timeout(seconds):
         return await call(message)
 
 
-def pairs_in(response: Any) -> int:
+def item_count(response: Any) -> int:
     """Return the number of key-value pairs, keys, leases or operations in a response."""
     match response:
         case PutResponse():
@@ -304,10 +304,10 @@ def pairs_in(response: Any) -> int:
         case DeleteRangeResponse():
             return len(response.prev_kvs)
         case TxnResponse():
-            return len(response.responses) + sum(map(pairs_in, response.responses))
+            return len(response.responses) + sum(map(item_count, response.responses))
         case ResponseOp():
             answer = response.response_range or response.response_delete_range or response.response_txn
-            return 0 if answer is None else pairs_in(answer)
+            return 0 if answer is None else item_count(answer)
         case LeaseTimeToLiveResponse():
             return len(response.keys)
         case LeaseLeasesResponse():

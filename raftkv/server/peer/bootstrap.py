@@ -18,8 +18,8 @@ from raftkv.server.config import Config
 from raftkv.server.peer.context import calling
 from raftkv.server.peer.handshake import printable
 from raftkv.server.state.cluster_version import FIRST_LEVEL, SUPPORTED_LEVEL
-from raftkv.tls.config import Both
-from raftkv.tls.trust import not_let_in
+from raftkv.tls.config import TlsContexts
+from raftkv.tls.trust import handshake_failure
 
 ASK_SECONDS: Final = 2.0
 ETCD_CLUSTER_HEADER: Final = "X-Etcd-Cluster-Id"
@@ -28,7 +28,7 @@ ETCD_CLUSTER_HEADER: Final = "X-Etcd-Cluster-Id"
 CLUSTER_LEVEL_HEADER: Final = "Raftkv-Cluster-Level"
 """What a member has to understand to be one, see ``raftkv.server.state.cluster_version``."""
 
-Tls = Callable[[], Both] | None
+Tls = Callable[[], TlsContexts] | None
 """What members need that are at https."""
 
 ADVICE: Final = (
@@ -151,7 +151,7 @@ async def _members(session: aiohttp.ClientSession, url: str) -> Answer:
     except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
         # who does not allow the name in a certificate just hangs up: TLS has no word for that
         hung_up = url.startswith("https:") and isinstance(error, aiohttp.ServerDisconnectedError)
-        no_tls = f"{url}: {printable(str(error), 200)}" if hung_up or not_let_in(error) else ""
+        no_tls = f"{url}: {printable(str(error), 200)}" if hung_up or handshake_failure(error) else ""
         return Answer(0, [], no_tls=no_tls)
     return Answer(cluster, members if isinstance(members, list) else [], level)
 

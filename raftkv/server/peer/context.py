@@ -9,7 +9,7 @@ from raftkv.server.node.transport import Handshake, Receiver, Standing
 from raftkv.server.peer.handshake import WRONG_STORAGE, Hello, Refused
 from raftkv.server.peer.outbox import DEFAULT_LIMIT_BYTES
 from raftkv.server.runtime.metrics import Traffic
-from raftkv.tls.config import Both
+from raftkv.tls.config import TlsContexts
 from raftkv.trace import Emit, PeerRefused
 
 MAX_CAUSES: Final = 64
@@ -38,7 +38,7 @@ def _nowhere() -> Sequence[str]:
     return ()
 
 
-def calling(tls: Callable[[], Both] | None) -> SSLContext | bool:
+def calling(tls: Callable[[], TlsContexts] | None) -> SSLContext | bool:
     """Return what aiohttp needs to call a peer at https; without ``tls`` none is trusted."""
     return True if tls is None else tls().client
 
@@ -54,7 +54,7 @@ class Local(NamedTuple):
     timing: Timing = DEFAULT_TIMING
     queue_bytes: int = DEFAULT_LIMIT_BYTES
     urls: Callable[[], Sequence[str]] = _nowhere
-    tls: Callable[[], Both] | None = None
+    tls: Callable[[], TlsContexts] | None = None
 
     @property
     def calling(self) -> SSLContext | bool:

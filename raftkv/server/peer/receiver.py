@@ -37,7 +37,7 @@ from raftkv.server.peer.questions import ASK_PATH, QuestionServer
 from raftkv.server.peer.snapshots import SNAPSHOT_PATH, SnapshotServer
 from raftkv.server.runtime.metrics import PeerTraffic
 from raftkv.server.state.membership import MemberInfo
-from raftkv.tls.acceptor import Handshakes, accept_no_more
+from raftkv.tls.acceptor import TlsAcceptor, stop_accepting
 
 MAX_STREAMS: Final = 64
 """Streams at a time, one for each member that sends; bounds what strangers can occupy."""
@@ -69,7 +69,7 @@ class PeerPort:
         self._heard: Callable[[Message], None] = lambda message: None
         self._left: Callable[[int], None] = lambda peer: None
         self._listener: Listener | None = None
-        self._handshakes: list[Handshakes[web.RequestHandler]] = []
+        self._handshakes: list[TlsAcceptor[web.RequestHandler]] = []
         self._servers: list[asyncio.Server] = []
 
     async def listen(self, urls: Sequence[str]) -> list[str]:
@@ -84,9 +84,9 @@ class PeerPort:
             bound.append(f"{parts.scheme}://{parts.hostname}:{server.sockets[0].getsockname()[1]}")
         return bound
 
-    def _with_tls(self, listener: Listener) -> Handshakes[web.RequestHandler]:
+    def _with_tls(self, listener: Listener) -> TlsAcceptor[web.RequestHandler]:
         """Return what accepts for ``listener`` where all begins with TLS."""
-        handshakes = Handshakes(
+        handshakes = TlsAcceptor(
             self._server_context, listener.begin, listener.forget, self._local.timing.connect
         )
         self._handshakes.append(handshakes)
@@ -95,7 +95,7 @@ class PeerPort:
     def _server_context(self) -> SSLContext:
         context = None if self._local.tls is None else self._local.tls().server
         assert context is not None, "https without a certificate is refused before"
-        context.tell = self._refuse_handshake
+        context.on_failure = self._refuse_handshake
         return context
 
     def _refuse_handshake(self, reason: str) -> None:
@@ -135,7 +135,7 @@ class PeerPort:
         self._receiver = None
         for task in self._streams.values():
             task.cancel()
-        await accept_no_more(self._servers)
+        await stop_accepting(self._servers)
         for handshakes in self._handshakes:
             await handshakes.end()
         if self._listener is not None:

@@ -22,7 +22,7 @@ from raftkv.server.peer.requests import PeerRequests
 from raftkv.server.peer.sender import Outgoing, Way
 from raftkv.server.peer.snapshots import Wanted, fetch
 from raftkv.server.runtime.metrics import Traffic
-from raftkv.tls.config import Both
+from raftkv.tls.config import TlsContexts
 from raftkv.trace import Emit
 
 
@@ -54,7 +54,7 @@ class PeerTransport:
         cluster_level: Callable[[], int],
         timing: Timing = DEFAULT_TIMING,
         queue_bytes: int = DEFAULT_LIMIT_BYTES,
-        tls: Callable[[], Both] | None = None,
+        tls: Callable[[], TlsContexts] | None = None,
     ) -> None:
         self.traffic = Traffic()
         self._local = Local(member_id, cluster_id, emit, rng, self.traffic, timing, queue_bytes, urls, tls)

@@ -7,7 +7,7 @@ from typing import Any
 import jwt
 
 from raftkv.server.api.call_metrics import PATHS
-from raftkv.server.api.grpc.calls import RECIPES
+from raftkv.server.api.grpc.calls import CONCURRENCY_PATHS
 from tests.differential.calls import (
     ALL,
     b64,
@@ -358,7 +358,7 @@ CLOSED: dict[str, tuple[str, ...]] = {
 
 def calls_of(who: str) -> Iterator[tuple[str, Call]]:
     """Yield each call of the API, asked by somebody, with its path."""
-    for number, path in enumerate({**PATHS, **RECIPES}):
+    for number, path in enumerate({**PATHS, **CONCURRENCY_PATHS}):
         short = path.removeprefix("/v3/")
         if short.startswith(NOT_ASKED) or (who == "root" and short in NOT_FOR_ROOT):
             continue

@@ -27,8 +27,8 @@ from raftkv.schema.kv import PutRequest
 from raftkv.schema.lease import LeaseGrantRequest
 from raftkv.server import api
 from raftkv.server.api.call_metrics import PATHS
-from raftkv.server.api.debug.endpoints import OwnPages
-from raftkv.server.api.grpc.calls import RECIPES
+from raftkv.server.api.debug.endpoints import DebugEndpoints
+from raftkv.server.api.grpc.calls import CONCURRENCY_PATHS
 from raftkv.server.api.ops.health import Query
 from raftkv.server.auth.jwt import JwtOptions, JwtTokens
 from raftkv.server.config import Config
@@ -47,7 +47,9 @@ SECRET: Final = b"what signs the tokens of this member, and of no other one"
 FAULTS: Final = "Bearer of-whoever-started-the-member"
 """What is shown for fault verbs."""
 
-GRPC_NAMES: Final = {path: f"/{service}/{name}" for path, (service, name) in {**PATHS, **RECIPES}.items()}
+GRPC_NAMES: Final = {
+    path: f"/{service}/{name}" for path, (service, name) in {**PATHS, **CONCURRENCY_PATHS}.items()
+}
 
 
 class Frames:
@@ -69,7 +71,7 @@ class Frames:
 class Member:
     """A member with users, of which one may write what begins with a."""
 
-    def __init__(self, node: FakeNode, gateway: api.Gateway, port: int, events: EventBus) -> None:
+    def __init__(self, node: FakeNode, gateway: api.Router, port: int, events: EventBus) -> None:
         self.node = node
         self.events = events
         self.port = port
@@ -102,13 +104,13 @@ class Member:
         return "x.1"
 
 
-def served(gateway: api.Gateway) -> set[str]:
+def served(gateway: api.Router) -> set[str]:
     """Return all that a gateway answers: calls and pages by path, and calls that are there over gRPC only."""
     pages = {*gateway._pages.routes, *gateway._more}
     return {*gateway._routes.by_path, *pages, *only_over_grpc(gateway)}
 
 
-def only_over_grpc(gateway: api.Gateway) -> dict[str, Any]:
+def only_over_grpc(gateway: api.Router) -> dict[str, Any]:
     """Return the calls that have no path in the JSON gateway by their names."""
     return {name: call for name, call in gateway.grpc.methods.items() if name not in GRPC_NAMES.values()}
 
@@ -125,12 +127,12 @@ def signed_tokens() -> JwtTokens:
         return JwtTokens(JwtOptions(METHOD, "", file.name, 60.0), lambda: NOW)
 
 
-def gateway_of(node: FakeNode, events: EventBus) -> api.Gateway:
+def gateway_of(node: FakeNode, events: EventBus) -> api.Router:
     """Return what a member serves that was started with ``--chaos``."""
     asked = SimpleNamespace(machine=node.machine, snapshot_now=node.snapshot_now, snapshots=list)
     token = Token(FAULTS.removeprefix("Bearer "), "the tests")
     faults = FaultPages(Faults(lambda: NOW, Random(0)), token, asked)  # type: ignore[arg-type]
-    gateway = api.Gateway(
+    gateway = api.Router(
         node,  # type: ignore[arg-type]
         lambda: NOW,
         events,
@@ -138,7 +140,7 @@ def gateway_of(node: FakeNode, events: EventBus) -> api.Gateway:
         faults.routes,
         live=Frames(),  # type: ignore[arg-type]
     )
-    gateway._pages.routes |= dict.fromkeys(OwnPages(node).routes, shown)  # type: ignore[arg-type]
+    gateway._pages.routes |= dict.fromkeys(DebugEndpoints(node).routes, shown)  # type: ignore[arg-type]
     return gateway
 
 
@@ -164,7 +166,7 @@ async def member(tokens: str = SIMPLE) -> AsyncIterator[Member]:
         node.tokens = signed_tokens()  # type: ignore[assignment]
     events = EventBus(discard, lambda: datetime.now(UTC))
     gateway = gateway_of(node, events)
-    clients = api.ClientPort(gateway.handle, calls=gateway.grpc.begin)
+    clients = api.ClientListener(gateway.handle, calls=gateway.grpc.begin)
     await clients.start(["http://127.0.0.1:0"])
     here = Member(node, gateway, clients.addresses[0][1], events)
     await here.tell(*users())

@@ -239,7 +239,7 @@ async def test_the_pages_of_faults_look_at_their_own_token_only(port: int, node:
         return web.Response(text=request.headers["Authorization"])
 
     more = {"/raftkv/v1/chaos": page}
-    clients, _ = api.build_both(node, lambda: 1e9, EventBus(discard, lambda: 0.0), Traffic(), more)  # type: ignore[arg-type]
+    clients, _ = api.build_listeners(node, lambda: 1e9, EventBus(discard, lambda: 0.0), Traffic(), more)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
     other = clients.addresses[0][1]
     reply = await call(other, "/raftkv/v1/chaos", method="GET", headers="Authorization: Bearer chaos\r\n")

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from raftkv.schema.auth import AuthRoleGrantPermissionRequest, Permission, PermissionType
-from raftkv.server.api import Gateway
-from raftkv.server.api.gateway import METRICS
+from raftkv.server.api import Router
+from raftkv.server.api.gateway import METRICS_PATH
 from raftkv.server.api.routes import Route
 from tests.docs.security import MATRIX, PAGE, parts_of
 from tests.lab.faults.running import configs, running
@@ -107,9 +107,9 @@ async def test_all_that_a_member_serves_is_in_the_table(tmp_path: Path) -> None:
     async with running(configs(tmp_path)) as [started]:
         handle = started.server.clients._handler
         gateway = getattr(handle, "__self__", None)
-        assert isinstance(gateway, Gateway)
+        assert isinstance(gateway, Router)
         assert served(gateway) == set(PATHS)
-        watched = {METRICS, *gateway._watched}
+        watched = {METRICS_PATH, *gateway._watched}
     assert {needs_of(path) for path in watched} == {OPEN}, "--listen-metrics-urls asks for no token"
 
 

@@ -31,7 +31,7 @@ async def test_a_body_is_the_join_of_its_pieces_and_gives_its_share_back() -> No
 
 async def test_bodies_that_are_too_much_together_are_refused() -> None:
     budget = BodyBudget(100)
-    budget.take(95)
+    budget.reserve(95)
     with pytest.raises(TooManyRequests):
         await _read_pieces(stream(b"abcdef"), 10, 10, budget)
     assert budget.held == 95

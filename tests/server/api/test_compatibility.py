@@ -62,7 +62,7 @@ async def test_every_route_of_the_table_is_there_or_not_as_it_says(gateway: Json
 
 
 async def test_over_grpc_there_are_the_same_and_the_health_service(node: FakeNode) -> None:
-    methods = api.Gateway(node, lambda: 1e9).grpc.methods  # type: ignore[arg-type]
+    methods = api.Router(node, lambda: 1e9).grpc.methods  # type: ignore[arg-type]
     there = {f"/{row.method}" for row in ROUTES if row.state != "not there"}
     assert there == {method for method in methods if "health" not in method}
 

@@ -16,7 +16,7 @@ from raftkv.schema.lease import LeaseGrantRequest
 from raftkv.server import api
 from raftkv.server.api.grpc import frames
 from raftkv.server.api.grpc.frames import ErrorCode, Flag, FrameType, Setting
-from raftkv.server.api.grpc.http2 import MAX_FIELDS, MAX_PAGES
+from raftkv.server.api.grpc.http2 import MAX_ENDPOINT_REQUESTS, MAX_FIELDS
 from raftkv.server.config import Config
 from tests.server.api import http
 from tests.server.api.grpc.raw import HEADERS, framed
@@ -38,12 +38,12 @@ async def serving(clients):
 
 @pytest.fixture
 async def gateway(node):
-    return api.Gateway(node, lambda: 1e9)
+    return api.Router(node, lambda: 1e9)
 
 
 @pytest.fixture
 async def port(gateway):
-    async with serving(api._port_of(gateway)) as port:
+    async with serving(api._client_listener(gateway)) as port:
         yield port
 
 
@@ -95,7 +95,7 @@ async def test_the_host_check_applies_to_the_authority(client):
 
 
 async def test_the_metrics_listener_serves_metrics_and_health_only(gateway):
-    async with serving(api.ClientPort(gateway.handle_watched)) as port, connected(port) as client:
+    async with serving(api.ClientListener(gateway.handle_watched)) as port, connected(port) as client:
         assert b"etcd_server_has_leader 1" in (await client.call("/metrics", method="GET")).body
         assert (await client.call("/readyz", method="GET")).body == b"ok\n"
         assert (await client.call("/v3/kv/range", KEY)).status == "404"
@@ -235,11 +235,11 @@ async def test_a_connection_has_few_pages_in_progress():
             await release.wait()
         return web.Response()
 
-    async with serving(api.ClientPort(handle)) as port, connected(port) as client:
-        streams = [client.open("/metrics", "GET", end=True) for _ in range(3 * MAX_PAGES)]
-        await until(lambda: len(started) >= MAX_PAGES)
+    async with serving(api.ClientListener(handle)) as port, connected(port) as client:
+        streams = [client.open("/metrics", "GET", end=True) for _ in range(3 * MAX_ENDPOINT_REQUESTS)]
+        await until(lambda: len(started) >= MAX_ENDPOINT_REQUESTS)
         await client.call("/v3/kv/put")
-        assert started.count("/metrics") == MAX_PAGES
+        assert started.count("/metrics") == MAX_ENDPOINT_REQUESTS
         release.set()
         assert {(await client.reply(stream)).status for stream in streams} == {"200"}
 
@@ -252,7 +252,7 @@ async def test_pages_start_in_separate_turns_of_the_event_loop():
         asyncio.get_running_loop().call_soon(order.append, "other work")
         return web.Response()
 
-    async with serving(api.ClientPort(handle)) as port, connected(port) as client:
+    async with serving(api.ClientListener(handle)) as port, connected(port) as client:
         for stream in [client.open("/metrics", "GET", end=True) for _ in range(5)]:
             await client.reply(stream)
     assert order == ["page", "other work"] * 5
@@ -304,7 +304,7 @@ async def test_a_bug_in_a_handler_is_logged_and_fails_one_request(caplog):
             await web.StreamResponse().prepare(request)
         raise KeyError
 
-    async with serving(api.ClientPort(handle)) as port, connected(port) as client:
+    async with serving(api.ClientListener(handle)) as port, connected(port) as client:
         assert await client.reset_code(client.open("/late", end=True)) == ErrorCode.INTERNAL_ERROR
         assert (await client.call("/early")).status == "500"
     assert [record.exc_info[0] for record in caplog.records] == [KeyError, KeyError]
@@ -317,7 +317,7 @@ async def header_blocks(reader, count):
     """Return the next header blocks; a SETTINGS acknowledgement between them appears as None."""
     found = []
     while sum(block is not None for block in found) < count:
-        size, kind, flags, _ = frames.read_head(await reader.readexactly(9), 0)
+        size, kind, flags, _ = frames.read_frame_header(await reader.readexactly(9), 0)
         payload = await reader.readexactly(size)
         if kind == FrameType.HEADERS:
             found.append(payload)

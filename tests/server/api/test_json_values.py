@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from raftkv.errors import InvalidRequest
 from raftkv.schema.json_syntax import stream_error
 from raftkv.server.api.http import json_stream as json_values
-from raftkv.server.api.http.json_stream import CHECKED_BYTES, MAX_BRACKETS, JsonValues
+from raftkv.server.api.http.json_stream import CHECKED_BYTES, MAX_BRACKETS, JsonSplitter
 
 VALUES = st.recursive(
     st.none() | st.booleans() | st.integers() | st.text(),
@@ -20,7 +20,7 @@ VALUES = st.recursive(
 
 
 def values_of(*pieces: bytes) -> list[bytes]:
-    values, found = JsonValues(), []
+    values, found = JsonSplitter(), []
     for piece in pieces:
         values.feed(piece)
         while (value := values.next()) is not None:
@@ -53,7 +53,7 @@ def test_values_need_no_space_between(size: int) -> None:
 
 
 def test_what_is_no_json_comes_out_at_once() -> None:
-    values = JsonValues()
+    values = JsonSplitter()
     values.feed(b"}{")
     assert values.next() == b"}"
     assert values.next() is None
@@ -65,7 +65,7 @@ def test_what_is_no_json_comes_out_at_once() -> None:
 
 
 def test_what_is_held_is_known_and_so_deep_a_value_is_refused() -> None:
-    values = JsonValues()
+    values = JsonSplitter()
     values.feed(b'{"a":')
     assert (values.next(), values.held) == (None, 5)
     values.feed(b"[" * MAX_BRACKETS)
@@ -86,7 +86,7 @@ def test_looking_for_errors_costs_little_however_a_value_is_cut(
         return stream_error(data)
 
     monkeypatch.setattr(json_values, "stream_error", look)
-    values = JsonValues()
+    values = JsonSplitter()
     for _ in range(2000):
         values.feed(piece)
         assert values.next() is None
@@ -95,7 +95,7 @@ def test_looking_for_errors_costs_little_however_a_value_is_cut(
 
 def test_each_byte_is_looked_at_once() -> None:
     """A value that comes in a thousand pieces of strings and brackets must not cost a million looks."""
-    values, looks = JsonValues(), 0
+    values, looks = JsonSplitter(), 0
 
     class Counted(bytearray):
         def __getitem__(self, place: object) -> object:  # type: ignore[override]

@@ -8,8 +8,8 @@ import pytest
 from raftkv.server import api
 from raftkv.server.api.http import fast_path as known_heads
 from raftkv.server.api.http.connection import HttpConnection
-from raftkv.server.api.http.fast_path import LONGEST_BODY, LONGEST_HEAD, KnownHeads, RequestHead
-from raftkv.server.api.listener import ClientPort
+from raftkv.server.api.http.fast_path import MAX_BODY_BYTES, MAX_HEAD_BYTES, HeaderCache, RequestHead
+from raftkv.server.api.listener import ClientListener
 from raftkv.server.config import Config
 from tests.server.api.http import encode, parse
 from tests.server.service.fake_node import FakeNode
@@ -20,7 +20,7 @@ MANY = 400
 
 
 @pytest.fixture
-async def clients(node: FakeNode) -> AsyncIterator[ClientPort]:
+async def clients(node: FakeNode) -> AsyncIterator[ClientListener]:
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
     yield clients
@@ -35,7 +35,7 @@ class Client:
         self.writer = writer
 
     @classmethod
-    async def connect(cls, clients: ClientPort) -> "Client":
+    async def connect(cls, clients: ClientListener) -> "Client":
         return cls(*await asyncio.open_connection("127.0.0.1", clients.addresses[0][1]))
 
     async def answer(self) -> tuple[str, bytes]:
@@ -47,7 +47,7 @@ class Client:
 
 
 @pytest.fixture
-async def client(clients: ClientPort) -> AsyncIterator[Client]:
+async def client(clients: ClientListener) -> AsyncIterator[Client]:
     client = await Client.connect(clients)
     async with asyncio.timeout(20):
         yield client
@@ -58,12 +58,12 @@ async def client(clients: ClientPort) -> AsyncIterator[Client]:
 # ---------------------------------------------------------------- which heads are known
 
 
-def heads(found: list[str]) -> KnownHeads:
+def heads(found: list[str]) -> HeaderCache:
     def find_call(head: RequestHead) -> str | None:
         found.append(head.raw_path)
         return head.raw_path if head.raw_path == "/v3/kv/put" else None
 
-    return KnownHeads(b"POST /v3/kv/", find_call)
+    return HeaderCache(b"POST /v3/kv/", find_call)
 
 
 async def test_a_head_is_looked_at_once_whatever_the_length_of_its_body() -> None:
@@ -95,10 +95,10 @@ async def test_what_the_body_says_about_its_length_does_not_count() -> None:
         PUT.replace(b"Host: localhost", b"Host: localhost\r\nTransfer-Encoding: chunked"),
         PUT.replace(b"Host: localhost", b"Host: localhost\r\nExpect: 100-continue"),
         PUT.replace(b"Host: localhost", b"Host: localhost\r\nConnection: upgrade\r\nUpgrade: websocket"),
-        PUT.replace(b"Host: localhost", b"X: " + b"y" * LONGEST_HEAD),
+        PUT.replace(b"Host: localhost", b"X: " + b"y" * MAX_HEAD_BYTES),
         PUT.replace(b"put", b"range"),
         PUT.replace(b"put", b"put?x"),
-        encode("/v3/kv/put", b"x" * (LONGEST_BODY + 1)),
+        encode("/v3/kv/put", b"x" * (MAX_BODY_BYTES + 1)),
         encode("/v3/kv/put", b"{}").replace(b"Length: 2", b"Length: -2"),
         encode("/v3/kv/put", b"{}").replace(b"Length: 2", b"Length: 2, 2"),
         encode("/v3/kv/put", b"{}").replace(b"\r\n", b"\n"),
@@ -109,7 +109,7 @@ async def test_everything_unusual_is_left_to_the_server(data: bytes) -> None:
 
 
 async def test_strangers_can_not_fill_the_memory_with_heads(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(known_heads, "MOST_HEADS", 3)
+    monkeypatch.setattr(known_heads, "MAX_CACHED_HEADS", 3)
     looked_at: list[str] = []
     known = heads(looked_at)
     for number in (1, 2, 3, 4, 4, 3, 2, 1):
@@ -223,7 +223,7 @@ async def test_a_keepalive_that_needs_a_leader_ends_when_there_is_none(
 
 
 async def test_a_client_that_hangs_up_ends_its_call(
-    clients: ClientPort, client: Client, node: FakeNode
+    clients: ClientListener, client: Client, node: FakeNode
 ) -> None:
     node.hold.clear()
     client.writer.write(PUT)
@@ -268,7 +268,7 @@ async def test_an_own_bug_is_answered_and_closes_the_connection(
     assert "an own bug" in caplog.text
 
 
-async def test_a_client_that_sends_far_ahead_is_held_up(clients: ClientPort, client: Client) -> None:
+async def test_a_client_that_sends_far_ahead_is_held_up(clients: ClientListener, client: Client) -> None:
     """Answers are small and requests many: what was not answered yet must not pile up here."""
     sent = 0
     request = encode("/v3/kv/range", b'{"key":"YQ=="}')

@@ -13,7 +13,7 @@ from raftkv.raft import NO_NODE
 from raftkv.schema.kv import PutRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server import api
-from raftkv.server.api.call_metrics import CODES, METHODS, PATHS
+from raftkv.server.api.call_metrics import CODE_NAMES, METHODS, PATHS
 from raftkv.server.api.ops.exposition import counters, gauge, histogram, render
 from raftkv.server.config import Config
 from raftkv.server.runtime.event_bus import EventBus
@@ -77,7 +77,7 @@ class Scrape:
 async def scraped(node: FakeNode, traffic: Traffic) -> AsyncIterator[tuple[int, int]]:
     """Serve a node; yield the ports of clients and of who watches."""
     events = EventBus(discard, lambda: pytest.fail("no event is told"))
-    both = api.build_both(node, lambda: 1e9, events, traffic)  # type: ignore[arg-type]
+    both = api.build_listeners(node, lambda: 1e9, events, traffic)  # type: ignore[arg-type]
     for port in both:
         await port.start(["http://127.0.0.1:0"])
     try:
@@ -111,7 +111,7 @@ async def test_every_method_and_code_is_there_before_any_call(port: int) -> None
         of = {"grpc_service": service, "grpc_method": name, "grpc_type": kind}
         for metric in ("started_total", "msg_received_total", "msg_sent_total"):
             assert page(f"grpc_server_{metric}", **of) == 0
-        assert [page("grpc_server_handled_total", grpc_code=code, **of) for code in CODES] == [0] * 17
+        assert [page("grpc_server_handled_total", grpc_code=code, **of) for code in CODE_NAMES] == [0] * 17
     assert "grpc_server_handling_seconds" not in page.types
 
 
@@ -120,7 +120,7 @@ def test_every_call_has_a_method() -> None:
 
 
 async def test_the_routes_that_etcd_counts_are_counted(node: FakeNode) -> None:
-    routes = api.Gateway(node, lambda: 1e9)._calls.routes  # type: ignore[arg-type]
+    routes = api.Router(node, lambda: 1e9)._calls.routes  # type: ignore[arg-type]
     assert {path for path in routes if not path.startswith(("/v3/lock/", "/v3/election/"))} <= set(PATHS)
 
 

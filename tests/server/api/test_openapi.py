@@ -9,7 +9,7 @@ import pytest
 from raftkv.errors import RaftKvError
 from raftkv.schema.kv import KeyValue, PutResponse, RangeResponse, RequestOp, ResponseHeader
 from raftkv.server import api
-from raftkv.server.api.openapi import PAGES, document, response_of
+from raftkv.server.api.openapi import ENDPOINTS, document, response_of
 from raftkv.server.api.routes import DuplexRoute, Route, Routes
 from raftkv.server.runtime.event_bus import EventBus
 from tests.server.api.http import call
@@ -34,10 +34,10 @@ async def test_the_document_is_valid_and_has_every_call(routes: Routes, port: in
 
 
 async def test_every_page_is_in_the_document(node: FakeNode) -> None:
-    gateway = api.Gateway(node, lambda: 1e9, EventBus(print, lambda: 0.0), live=object())  # type: ignore[arg-type]
+    gateway = api.Router(node, lambda: 1e9, EventBus(print, lambda: 0.0), live=object())  # type: ignore[arg-type]
     there = {*gateway._pages.routes, *gateway._more}
     checks = {path for path in there if path.startswith(("/livez/", "/readyz/"))}
-    assert there - checks | {"/livez/{check}", "/readyz/{check}"} == PAGES.keys()
+    assert there - checks | {"/livez/{check}", "/readyz/{check}"} == ENDPOINTS.keys()
 
 
 async def test_responses_are_what_the_services_return(routes: Routes) -> None:

@@ -366,7 +366,7 @@ async def test_events_are_told_as_they_happen(tmp_path: Path) -> None:
 async def test_a_client_that_does_not_read_loses_the_oldest_and_is_told(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(trace_page, "CAPACITY", 3)
+    monkeypatch.setattr(trace_page, "MAX_QUEUED_EVENTS", 3)
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         events = EventBus(discard, lambda: NOW)
         async with serving(cluster.node(1), events) as port:
@@ -382,7 +382,7 @@ async def test_a_client_that_does_not_read_loses_the_oldest_and_is_told(
 async def test_silence_is_broken_now_and_then_and_the_number_of_clients_is_bounded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(trace_page, "QUIET_SECONDS", 0.01)
+    monkeypatch.setattr(trace_page, "KEEPALIVE_SECONDS", 0.01)
     monkeypatch.setattr(trace_page, "MAX_CLIENTS", 1)
     async with LoopbackCluster(tmp_path, size=1) as cluster, serving(cluster.node(1)) as port:
         client = await Reader.open(port)

@@ -11,10 +11,10 @@ from aiohttp import web
 from raftkv.errors import ConfigError
 from raftkv.server import api
 from raftkv.server.api import listener as port_module
-from raftkv.server.api.grpc.frames import PREFACE, FrameType, read_head
+from raftkv.server.api.grpc.frames import PREFACE, FrameType, read_frame_header
 from raftkv.server.api.http import connection
 from raftkv.server.api.limits import ConnectionLimits
-from raftkv.server.api.listener import ClientPort, HttpConnection
+from raftkv.server.api.listener import ClientListener, HttpConnection
 from raftkv.server.config import Config
 from raftkv.server.main import loop_factory
 from raftkv.server.runtime.event_bus import EventBus
@@ -48,14 +48,14 @@ async def close(writer: asyncio.StreamWriter) -> None:
 async def test_http2_is_recognized_wherever_its_preface_is_split(
     node: FakeNode, cut: int, behind: bytes
 ) -> None:
-    watched = ClientPort(api.Gateway(node, lambda: 1e9).handle_watched)  # type: ignore[arg-type]
+    watched = ClientListener(api.Router(node, lambda: 1e9).handle_watched)  # type: ignore[arg-type]
     await watched.start(["http://127.0.0.1:0"])
     reader, writer = await asyncio.open_connection("127.0.0.1", watched.addresses[0][1])
     for piece in (PREFACE[:cut], PREFACE[cut:] + behind):
         writer.write(piece)
         await asyncio.sleep(0)
     async with asyncio.timeout(5):
-        assert read_head(await reader.readexactly(9), 0)[1] == FrameType.SETTINGS
+        assert read_frame_header(await reader.readexactly(9), 0)[1] == FrameType.SETTINGS
     await close(writer)
     await watched.stop()
 
@@ -111,8 +111,8 @@ async def test_more_connections_than_allowed_are_closed_at_once(
 ) -> None:
     """A flag above what files there are let clients take those of the log, which ended the member."""
     monkeypatch.setattr(port_module, "connection_limit", lambda: files)
-    handle = api.Gateway(node, lambda: 1e9).handle  # type: ignore[arg-type]
-    clients = ClientPort(handle, limits=ConnectionLimits(allowed))
+    handle = api.Router(node, lambda: 1e9).handle  # type: ignore[arg-type]
+    clients = ClientListener(handle, limits=ConnectionLimits(allowed))
     await clients.start(["http://127.0.0.1:0"])
     port = clients.addresses[0][1]
     held = [await asyncio.open_connection("127.0.0.1", port) for _ in range(2)]
@@ -129,9 +129,9 @@ async def test_more_connections_than_allowed_are_closed_at_once(
 
 async def test_who_watches_can_t_take_all_files(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its port had as many connections for itself as that of clients; both together left none for the log."""
-    monkeypatch.setattr(api, "WATCHERS", 1)
+    monkeypatch.setattr(api, "MAX_METRICS_CONNECTIONS", 1)
     events = EventBus(discard, lambda: 0.0)
-    _, watched = api.build_both(node, lambda: 1e9, events, Traffic())  # type: ignore[arg-type]
+    _, watched = api.build_listeners(node, lambda: 1e9, events, Traffic())  # type: ignore[arg-type]
     await watched.start(["http://127.0.0.1:0"])
     port = watched.addresses[0][1]
     _, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -273,7 +273,7 @@ async def test_a_bug_in_a_handler_is_logged_and_answered_without_details(
     async def broken(request: web.BaseRequest) -> web.StreamResponse:
         raise AssertionError("a secret of ours")
 
-    clients = ClientPort(broken)
+    clients = ClientListener(broken)
     await clients.start(["http://127.0.0.1:0"])
     reply = await exchange(clients.addresses[0][1], PUT)
     await clients.stop()

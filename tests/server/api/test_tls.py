@@ -24,9 +24,9 @@ from raftkv.server import api
 from raftkv.server.api.limits import ConnectionLimits
 from raftkv.server.config import Config
 from raftkv.server.state.auth.store import MEMBER
-from raftkv.tls.config import Side
+from raftkv.tls.config import TlsConfig
 from raftkv.tls.contexts import Allowed, Context, Files, server_context
-from raftkv.tls.reload import Renewed
+from raftkv.tls.reload import ReloadingContext
 from raftkv.trace import CertificateRefused, CertificatesRead, Event
 from tests.authority import Authority
 from tests.server.api import http2
@@ -98,7 +98,7 @@ async def test_grpc_is_served_on_the_same_port(port: int, authority: Authority) 
 
 
 async def test_who_never_shakes_hands_counts_as_a_connection(files: Files) -> None:
-    clients = api.ClientPort(nobody, limits=ConnectionLimits(2))
+    clients = api.ClientListener(nobody, limits=ConnectionLimits(2))
     await clients.start(["https://127.0.0.1:0"], tls=lambda: server_context(files))
     opened = [await asyncio.open_connection(*clients.addresses[0]) for _ in range(3)]
     async with asyncio.timeout(10):
@@ -113,7 +113,9 @@ async def test_who_never_shakes_hands_counts_as_a_connection(files: Files) -> No
 
 async def test_who_does_not_shake_hands_in_time_is_counted(files: Files) -> None:
     refused: list[str] = []
-    clients = api.ClientPort(nobody, limits=ConnectionLimits(head_seconds=0.01, refuse=refused.append))
+    clients = api.ClientListener(
+        nobody, limits=ConnectionLimits(header_seconds=0.01, on_reject=refused.append)
+    )
     await clients.start(["https://127.0.0.1:0"], tls=lambda: server_context(files))
     reader, writer = await asyncio.open_connection(*clients.addresses[0])
     async with asyncio.timeout(10):
@@ -199,7 +201,9 @@ async def test_a_client_refuses_a_member_that_is_another_one(
 async def test_a_renewed_certificate_serves_without_a_restart(node: FakeNode, tmp_path: Path) -> None:
     authority, told = Authority(tmp_path), list[Event]()
     files = authority.issue("server", "127.0.0.1", days=-1)
-    renewed = Renewed(lambda: server_context(files._replace(authorities="")), files.paths(), told.append)
+    renewed = ReloadingContext(
+        lambda: server_context(files._replace(authorities="")), files.paths(), told.append
+    )
     assert [type(event) for event in told] == [CertificateRefused], "it is over, and the member starts"
     async with serving(node, renewed) as port:
         with pytest.raises(ssl.SSLCertVerificationError, match="expired"):
@@ -217,7 +221,7 @@ async def test_a_revoked_certificate_is_refused_without_a_restart_and_others_go_
     authority, told = Authority(tmp_path), list[Event]()
     alice, bob = (authority.calling(authority.issue(name)) for name in ("alice", "bob"))
     files = authority.issue("server", "127.0.0.1")._replace(revoked=authority.revoke())
-    renewed = Renewed(lambda: server_context(files), files.paths(), told.append)
+    renewed = ReloadingContext(lambda: server_context(files), files.paths(), told.append)
     async with serving(node, renewed) as port:
         assert await put(port, alice) == await put(port, bob) == b"HTTP/1.1 200 OK"
         authority.revoke(Files(str(tmp_path / "alice.pem")))
@@ -240,7 +244,7 @@ async def test_a_revoked_certificate_is_refused_without_a_restart_and_others_go_
 async def test_only_the_given_ciphers_are_spoken(
     authority: Authority, files: Files, suites: list[str], client: str, chosen: str | None
 ) -> None:
-    side = Side("", files._replace(authorities=""), False, Allowed(), auto=False, suites=suites)
+    side = TlsConfig("", files._replace(authorities=""), False, Allowed(), auto=False, suites=suites)
     calling = authority.calling()
     calling.set_ciphers(client)
     async with serving(FakeNode(), side.server) as port:
@@ -270,7 +274,7 @@ def with_users(node: FakeNode) -> None:
         node.machine.auth.change(change)
 
 
-async def asks(port: int, context: Context | ssl.SSLContext, key: bytes, **metadata: str) -> str:
+async def client_cert_auth(port: int, context: Context | ssl.SSLContext, key: bytes, **metadata: str) -> str:
     """Read a key over gRPC; return "" or what was wrong."""
     async with connected(port, ssl=context) as channel:
         try:
@@ -283,18 +287,20 @@ async def asks(port: int, context: Context | ssl.SSLContext, key: bytes, **metad
 async def test_a_certificate_tells_who_asks(authority: Authority, files: Files) -> None:
     node = FakeNode(Config(cert_file="c", key_file="k", client_cert_auth=True, **AT_HTTPS))
     with_users(node)
-    context = server_context(files, asks=True)
+    context = server_context(files, client_cert_auth=True)
 
     def shown(name: str) -> ssl.SSLContext:
         return authority.calling(authority.issue(name), "h2")
 
     async with serving(node, lambda: context) as port:
-        assert await asks(port, shown("alice"), b"a") == ""
-        assert await asks(port, shown("alice"), b"b") == "etcdserver: permission denied"
-        assert await asks(port, shown("root"), b"b") == ""
-        assert await asks(port, shown("nobody"), b"a") == "etcdserver: permission denied"
-        assert await asks(port, shown("root"), b"a", token="x") == "etcdserver: invalid auth token"
-        assert await asks(port, shown(MEMBER.user[1:]), b"a") == "etcdserver: permission denied"
+        assert await client_cert_auth(port, shown("alice"), b"a") == ""
+        assert await client_cert_auth(port, shown("alice"), b"b") == "etcdserver: permission denied"
+        assert await client_cert_auth(port, shown("root"), b"b") == ""
+        assert await client_cert_auth(port, shown("nobody"), b"a") == "etcdserver: permission denied"
+        assert (
+            await client_cert_auth(port, shown("root"), b"a", token="x") == "etcdserver: invalid auth token"
+        )
+        assert await client_cert_auth(port, shown(MEMBER.user[1:]), b"a") == "etcdserver: permission denied"
         assert await put(port, shown("alice")) == b"HTTP/1.1 200 OK"
         assert await put(port, shown("nobody")) == b"HTTP/1.1 403 Forbidden"
         page = PUT.replace(b"Host: localhost", b"Host: localhost\r\nOrigin: http://localhost")
@@ -312,7 +318,7 @@ async def test_a_certificate_says_nothing_where_only_the_authority_counts(
     with_users(node)
     async with serving(node, lambda: server_context(files)) as port:
         shown = authority.calling(authority.issue("root"), "h2")
-        assert await asks(port, shown, b"a") == "etcdserver: user name is empty"
+        assert await client_cert_auth(port, shown, b"a") == "etcdserver: user name is empty"
 
 
 AT_HTTPS = {"listen_client_urls": ("https://127.0.0.1:2379",)}

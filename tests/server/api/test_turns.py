@@ -13,7 +13,13 @@ from raftkv.errors import TooManyRequests
 from raftkv.schema import protobuf
 from raftkv.schema.kv import PutRequest, RequestOp, TxnRequest
 from raftkv.server import api
-from raftkv.server.api.http.body import SHORT_BYTES, SHORT_PARTS, WAITING_COST, BodyBudget, Decoding
+from raftkv.server.api.http.body import (
+    INLINE_DECODE_BYTES,
+    INLINE_DECODE_PARTS,
+    QUEUED_CALL_BYTES,
+    BodyBudget,
+    RequestDecoder,
+)
 from raftkv.server.runtime.scheduler import Scheduler
 from tests.server.api.grpc import raw
 from tests.server.api.http import call
@@ -92,7 +98,7 @@ async def test_a_page_of_keys_waits_for_nobody_and_is_no_small_call(held: Held, 
 
 
 async def test_what_is_large_by_its_values_only_waits_for_nobody(held: Held, port: int) -> None:
-    body = json.dumps({"key": "YQ==", "value": "QUJD" * (SHORT_BYTES // 4 - 100)}).encode()
+    body = json.dumps({"key": "YQ==", "value": "QUJD" * (INLINE_DECODE_BYTES // 4 - 100)}).encode()
     assert (await call(port, "/v3/kv/put", body)).status == "HTTP/1.1 200 OK"
     async with raw.connected(port) as connection:
         await connection.begin()
@@ -101,7 +107,9 @@ async def test_what_is_large_by_its_values_only_waits_for_nobody(held: Held, por
     assert not held.waiting
 
 
-@pytest.mark.parametrize("body", [b"[" * (SHORT_PARTS + 1), b'{"key": "' + b"A" * SHORT_BYTES], ids=len)
+@pytest.mark.parametrize(
+    "body", [b"[" * (INLINE_DECODE_PARTS + 1), b'{"key": "' + b"A" * INLINE_DECODE_BYTES], ids=len
+)
 async def test_what_takes_long_to_refuse_waits_too(held: Held, port: int, body: bytes) -> None:
     task = asyncio.create_task(call(port, "/v3/kv/put", body))
     await held.asked(1)
@@ -153,12 +161,12 @@ async def test_of_a_large_body_only_so_much_is_read_in_a_turn(held: Held, port: 
 
 
 async def test_what_waits_is_counted_with_unfinished_requests() -> None:
-    held, budget = Held(), BodyBudget(3 * WAITING_COST)
-    decoding = Decoding(held, budget, 1000)
-    first = asyncio.create_task(decoding.turn(WAITING_COST, nullcontext))
+    held, budget = Held(), BodyBudget(3 * QUEUED_CALL_BYTES)
+    decoding = RequestDecoder(held, budget, 1000)
+    first = asyncio.create_task(decoding.turn(QUEUED_CALL_BYTES, nullcontext))
     await held.asked(1)
     with pytest.raises(TooManyRequests):
-        await decoding.turn(WAITING_COST, nullcontext)
+        await decoding.turn(QUEUED_CALL_BYTES, nullcontext)
     held.give()
     await first
     assert budget.held == 0

@@ -14,7 +14,7 @@ from raftkv.raft import NO_NODE
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest
 from raftkv.server import api
-from raftkv.server.api.http.watch_json import PIECE_BYTES, PIECE_EVENTS, WatchText
+from raftkv.server.api.http.watch_json import PIECE_BYTES, PIECE_EVENTS, WatchJson
 from raftkv.server.config import Config
 from raftkv.server.service import WatchService
 from tests.server.api.http import CORS, call, encode
@@ -320,7 +320,7 @@ async def test_large_values_are_not_written_all_at_once(kind: str, node: FakeNod
     for number in range(60):
         await write(node, b"%d" % number, bytes(size))
     service = WatchService(node)  # type: ignore[arg-type]
-    text = WatchText(lambda: node.machine.store, 2 << 20)
+    text = WatchJson(lambda: node.machine.store, 2 << 20)
     create: Any = WatchCreateRequest(b"\0", b"\0", prev_kv=True, fragment=kind == "fragment")
 
     async def requests() -> AsyncIterator[WatchRequest]:
@@ -465,7 +465,7 @@ async def test_a_flood_of_messages_lets_others_run(kind: int, node: FakeNode) ->
             turns += 1
             await asyncio.sleep(0)
 
-    gateway = api.Gateway(node, lambda: 1e9)  # type: ignore[arg-type]
+    gateway = api.Router(node, lambda: 1e9)  # type: ignore[arg-type]
     running = asyncio.create_task(others())
     ended: list[Exception] = []
     messages = gateway._calls._duplex._messages(Flooded(), ended.append)  # type: ignore[arg-type]
@@ -487,9 +487,9 @@ async def test_what_is_unfinished_over_websockets_is_bounded_too(port: int, node
 
 
 async def test_all_that_is_unfinished_over_websockets_is_counted(node: FakeNode) -> None:
-    gateway = api.Gateway(node, lambda: 1e9)  # type: ignore[arg-type]
+    gateway = api.Router(node, lambda: 1e9)  # type: ignore[arg-type]
     gateway._calls._duplex._budget.limit = 1000  # beside what each stream may hold anyway
-    clients = api.ClientPort(gateway.handle)
+    clients = api.ClientListener(gateway.handle)
     await clients.start(["http://127.0.0.1:0"])
     port = clients.addresses[0][1]
     first, second = [await Socket.open(port, WATCH) for _ in range(2)]

@@ -12,7 +12,7 @@ import pytest
 from raftkv.errors import ConfigError, PeerUnavailable
 from raftkv.server.peer.bootstrap import started_before
 from raftkv.server.peer.listener import MAX_CONNECTIONS
-from raftkv.tls.config import Both, Side
+from raftkv.tls.config import TlsConfig, TlsContexts
 from raftkv.tls.contexts import Allowed, Files
 from raftkv.trace import PeerDown, PeerRefused
 from tests.authority import Authority
@@ -27,11 +27,11 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
     return Authority(tmp_path_factory.mktemp("tls"))
 
 
-def side(files: Files, *names: str) -> Side:
-    return Side("peer-", files, asks=True, allowed=Allowed(names), auto=False)
+def side(files: Files, *names: str) -> TlsConfig:
+    return TlsConfig("peer-", files, client_cert_auth=True, allowed=Allowed(names), auto=False)
 
 
-def with_(files: Files, *names: str) -> Callable[[], Both]:
+def with_(files: Files, *names: str) -> Callable[[], TlsContexts]:
     both = side(files, *names).both()
     return lambda: both
 

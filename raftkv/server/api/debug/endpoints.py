@@ -5,9 +5,16 @@ from typing import Any
 
 from aiohttp import web
 
-from raftkv.server.api.debug.own_json import configuration_json, entry_json, ids, member_json, page, refused
+from raftkv.server.api.debug.own_json import (
+    configuration_json,
+    entry_json,
+    error_response,
+    ids,
+    json_response,
+    member_json,
+)
 from raftkv.server.api.http import replies, streams
-from raftkv.server.api.ops.health import Page, Query
+from raftkv.server.api.ops.health import EndpointHandler, Query
 from raftkv.server.node.node import Node
 from raftkv.server.storage.snapshot_format import SnapshotRef
 
@@ -18,7 +25,7 @@ MAX_ENTRIES = 1000
 MAX_ENTRY_BYTES = 256 * 1024
 """Bytes of entry data per response; the rest is left for the next request. One entry is always included."""
 
-ENTRIES_AT_ONCE = 50
+ENTRIES_PER_ITERATION = 50
 """Entries decoded before yielding to the event loop: 1 to 2 ms, unless they are large."""
 
 READ_BYTES = 256 * 1024
@@ -27,13 +34,13 @@ MAX_DOWNLOADS = 4
 """Concurrent snapshot downloads; more get status 429."""
 
 
-class OwnPages:
+class DebugEndpoints:
     """The debug endpoints of one member."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
         self._downloads = 0
-        self.routes: dict[str, Page] = {
+        self.routes: dict[str, EndpointHandler] = {
             f"{PREFIX}counters": self.counters,
             f"{PREFIX}status": self.status,
             f"{PREFIX}log": self.log,
@@ -43,12 +50,12 @@ class OwnPages:
 
     async def counters(self, request: web.BaseRequest, query: Query) -> web.Response:
         """Return the member's counters since it started: WAL batches, fsyncs, indexes, step durations."""
-        return page(self._node.counters())
+        return json_response(self._node.counters())
 
     async def status(self, request: web.BaseRequest, query: Query) -> web.Response:
         """Return the member's Raft state and its view of its peers."""
         status, store = self._node.status(), self._node.machine.store
-        return page(
+        return json_response(
             {
                 "member_id": f"{status.node_id:x}",
                 "cluster_id": f"{self._node.cluster_id:x}",
@@ -63,7 +70,7 @@ class OwnPages:
                     "vote": f"{status.durable_vote:x}",
                     "index": status.durable_index,
                 },
-                **self._places(),
+                **self._indexes(),
                 "configuration": {
                     "index": status.configuration_index,
                     **configuration_json(status.configuration),
@@ -86,7 +93,7 @@ class OwnPages:
         others = (member.id for member in self._node.members() if member.id != self._node.member_id)
         return ids(member for member in others if self._node.connected_for(member) is not None)
 
-    def _places(self) -> dict[str, int]:
+    def _indexes(self) -> dict[str, int]:
         """Return the log's bounds, and its snapshot, applied, commit and durable indexes."""
         status = self._node.status()
         return {
@@ -107,35 +114,37 @@ class OwnPages:
         try:
             low, high, limit = (_number(query, name) for name in ("from", "to", "limit"))
         except ValueError as error:
-            return refused(400, str(error))
-        places = self._places()
+            return error_response(400, str(error))
+        indexes = self._indexes()
         limit = min(limit or DEFAULT_ENTRIES, MAX_ENTRIES)
-        high = min(high or places["last_index"], places["last_index"])
-        low = max(low or high - limit + 1, places["first_index"])
+        high = min(high or indexes["last_index"], indexes["last_index"])
+        low = max(low or high - limit + 1, indexes["first_index"])
         entries = self._node.status().log.slice(low, min(high, low + limit - 1), MAX_ENTRY_BYTES)
         shown = []
         for number, entry in enumerate(entries, 1):
-            shown.append({**entry_json(entry), **_reached(entry.index, places)})
-            if number % ENTRIES_AT_ONCE == 0:
+            shown.append({**entry_json(entry), **_entry_progress(entry.index, indexes)})
+            if number % ENTRIES_PER_ITERATION == 0:
                 await asyncio.sleep(0)
         following = entries[-1].index + 1 if entries else 0
-        return page({**places, "entries": shown, "next": following if following <= high else 0})
+        return json_response({**indexes, "entries": shown, "next": following if following <= high else 0})
 
     async def snapshots(self, request: web.BaseRequest, query: Query) -> web.Response:
         """List the snapshots that are registered in the WAL, oldest first."""
-        return page({"snapshots": [_snapshot_json(ref) for ref in self._node.snapshots()]})
+        return json_response({"snapshots": [_snapshot_json(ref) for ref in self._node.snapshots()]})
 
     async def snapshot(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
         """Send the file of the snapshot at ``?index=``, by default the newest one."""
         try:
             index = _number(query, "index")
         except ValueError as error:
-            return refused(400, str(error))
+            return error_response(400, str(error))
         found = [ref for ref in self._node.snapshots() if index in (0, ref.snapshot.index)]
         if not found:
-            return refused(404, "this member has no such snapshot")
+            return error_response(404, "this member has no such snapshot")
         if self._downloads >= MAX_DOWNLOADS:
-            return refused(429, f"too many snapshot downloads: at most {MAX_DOWNLOADS} can run at a time")
+            return error_response(
+                429, f"too many snapshot downloads: at most {MAX_DOWNLOADS} can run at a time"
+            )
         self._downloads += 1
         try:
             return await self._send(request, found[-1])
@@ -170,12 +179,12 @@ def _number(query: Query, name: str) -> int:
     return int(text)
 
 
-def _reached(index: int, places: dict[str, int]) -> dict[str, bool]:
+def _entry_progress(index: int, indexes: dict[str, int]) -> dict[str, bool]:
     """Return whether an entry is durable, committed and applied on this member."""
     return {
-        "durable": index <= places["durable_index"],
-        "committed": index <= places["commit_index"],
-        "applied": index <= places["applied_index"],
+        "durable": index <= indexes["durable_index"],
+        "committed": index <= indexes["commit_index"],
+        "applied": index <= indexes["applied_index"],
     }
 
 

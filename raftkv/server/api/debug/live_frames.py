@@ -27,7 +27,7 @@ from typing import Any
 
 import raftkv
 from raftkv.raft import Message
-from raftkv.server.api.debug.message_tap import ShownTransport
+from raftkv.server.api.debug.message_tap import MessageTap
 from raftkv.server.api.debug.wording import (
     entry_row,
     event_rule,
@@ -41,19 +41,19 @@ from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus, TimedEvent
 from raftkv.trace import FaultSet, describe
 
-MOST_EVENTS = 200
-MOST_MESSAGES = 20
+MAX_EVENTS = 200
+MAX_MESSAGES = 20
 """Routine messages per frame; more are skipped, since a busy leader sends thousands a second.
 
 Election messages have their own, higher limit.
 """
 
-MOST_ELECTION_MESSAGES = 200
-MOST_ENTRIES = 20
+MAX_ELECTION_MESSAGES = 200
+MAX_ENTRIES = 20
 FIRST_ENTRIES = 60
 """Entries in the first frame."""
 
-QUIET_SECONDS = 1.0
+KEEPALIVE_SECONDS = 1.0
 """After this long without changes an empty frame is sent, to show that the member is alive."""
 
 
@@ -67,30 +67,30 @@ class LiveFrames:
         self,
         node: Node,
         events: EventBus,
-        transport: ShownTransport,
+        transport: MessageTap,
         now: Callable[[], float],
         wall: Callable[[], float],
     ) -> None:
         self._node = node
         self._events = events
-        self._transport = transport
+        self._tap = transport
         self._now = now
         self._wall = wall
-        self._begun = now()
+        self._started_at = now()
         self._stack = ExitStack()
         self._messages: list[tuple[float, Message]] = []
         self._elections = self._skipped = 0
-        self._told: dict[str, Any] = {}
+        self._about: dict[str, Any] = {}
         self._state: dict[str, Any] = {}
         self._newest = (0, 0)
-        self._told_at = 0.0
+        self._sent_at = 0.0
 
     def start(self) -> None:
         """Subscribe to the member's messages and events."""
-        self._listener = self._stack.enter_context(self._events.subscribe(MOST_EVENTS, lambda: None))
-        self._stack.enter_context(self._transport.shown_to(self._see))
-        self._told, self._state = self.about(), self._state_now()
-        self._newest, self._told_at = self._end_of_log(), self._now()
+        self._listener = self._stack.enter_context(self._events.subscribe(MAX_EVENTS, lambda: None))
+        self._stack.enter_context(self._tap.observed_by(self._record))
+        self._about, self._state = self.about(), self._state_now()
+        self._newest, self._sent_at = self._end_of_log(), self._now()
 
     def stop(self) -> None:
         """Unsubscribe."""
@@ -108,19 +108,19 @@ class LiveFrames:
         now = self._now()
         about, state = self.about(), self._state_now()
         found = {
-            "about": _different(about, self._told),
-            "set": _different(state, self._state),
+            "about": _changed(about, self._about),
+            "set": _changed(state, self._state),
             "entries": self._new_entries(),
             "events": self._new_events(now),
             "messages": self._new_messages(),
             "skipped": self._skipped,
         }
-        self._told, self._state, self._elections, self._skipped = about, state, 0, 0
-        news = {name: value for name, value in found.items() if value}
-        if not news and now - self._told_at < QUIET_SECONDS:
+        self._about, self._state, self._elections, self._skipped = about, state, 0, 0
+        changes = {name: value for name, value in found.items() if value}
+        if not changes and now - self._sent_at < KEEPALIVE_SECONDS:
             return None
-        self._told_at = now
-        return {"t": round(now, 6), **news}
+        self._sent_at = now
+        return {"t": round(now, 6), **changes}
 
     # ---------------------------------------------------------------- state
 
@@ -134,7 +134,7 @@ class LiveFrames:
             "cluster": f"{node.cluster_id:x}",
             "chaos": node.config.chaos,
             "core": Path(node.config.core).name,  # the file name only: the directory is private
-            "begun": round(self._begun, 3),
+            "begun": round(self._started_at, 3),
             "members": [
                 {"name": one.name, "urls": one.client_urls, "learner": one.is_learner}
                 for one in members
@@ -171,7 +171,7 @@ class LiveFrames:
             return []
         self._newest = end
         is_longer = self._node.status().log.term(index) == term
-        return self._entries(max(index + 1 if is_longer else 1, end[0] - MOST_ENTRIES + 1))
+        return self._entries(max(index + 1 if is_longer else 1, end[0] - MAX_ENTRIES + 1))
 
     def _entries(self, low: int) -> list[list[Any]]:
         log = self._node.status().log
@@ -194,28 +194,28 @@ class LiveFrames:
 
     # ---------------------------------------------------------------- messages
 
-    def _see(self, message: Message) -> None:
+    def _record(self, message: Message) -> None:
         """Record a message for the next frame, or count it as skipped if the frame is full."""
         if message_weight(message) > 1:
             self._elections += 1
-            has_room = self._elections <= MOST_ELECTION_MESSAGES
+            fits = self._elections <= MAX_ELECTION_MESSAGES
         else:
-            has_room = len(self._messages) - self._elections < MOST_MESSAGES
-        if has_room:
+            fits = len(self._messages) - self._elections < MAX_MESSAGES
+        if fits:
             self._messages.append((self._now(), message))
         else:
             self._skipped += 1
 
     def _new_messages(self) -> list[list[Any]]:
         seen, self._messages = self._messages, []
-        return [self._shown(at, message) for at, message in seen]
+        return [self._message_row(at, message) for at, message in seen]
 
-    def _shown(self, at: float, message: Message) -> list[Any]:
-        leaves = message.source == self._node.member_id
-        other = self._name(message.target if leaves else message.source)
+    def _message_row(self, at: float, message: Message) -> list[Any]:
+        is_sent = message.source == self._node.member_id
+        other = self._name(message.target if is_sent else message.source)
         kind, weight = type(message).__name__, message_weight(message)
-        return [round(at, 6), leaves, other, kind, message_text(message), weight]
+        return [round(at, 6), is_sent, other, kind, message_text(message), weight]
 
 
-def _different(new: dict[str, Any], old: dict[str, Any]) -> dict[str, Any]:
+def _changed(new: dict[str, Any], old: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in new.items() if old.get(name) != value}

@@ -5,20 +5,20 @@ from typing import Any
 from aiohttp import web
 
 from raftkv.server.api.debug.live_frames import LiveFrames
-from raftkv.server.api.debug.own_json import refused
+from raftkv.server.api.debug.own_json import error_response
 from raftkv.server.api.http import replies, streams
-from raftkv.server.api.http.cors import may_look
+from raftkv.server.api.http.cors import still_authorized
 from raftkv.server.api.ops.health import Query
 
 FRAME_SECONDS = 0.1
 
-MOST_VIEWERS = 64
+MAX_VIEWERS = 64
 
-MOST_WAITING = 50
+MAX_QUEUED_FRAMES = 50
 """Frames queued for a slow viewer. When the queue is full its stream ends, and it may reconnect."""
 
 
-class LivePage:
+class LiveEndpoint:
     """The ``/raftkv/v1/live`` endpoint, which sends a member's frames to every viewer."""
 
     def __init__(self, frames: LiveFrames) -> None:
@@ -28,52 +28,52 @@ class LivePage:
 
     async def __call__(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
         """Send frames until the client disconnects, falls behind or loses its permission."""
-        if len(self._viewers) >= MOST_VIEWERS:
-            return refused(429, f"too many viewers: at most {MOST_VIEWERS} can follow this member")
-        reply, is_allowed = replies.event_stream(), may_look.get()
-        waiting: asyncio.Queue[bytes] = asyncio.Queue(MOST_WAITING)
-        self._join(waiting)
+        if len(self._viewers) >= MAX_VIEWERS:
+            return error_response(429, f"too many viewers: at most {MAX_VIEWERS} can follow this member")
+        reply, is_allowed = replies.event_stream(), still_authorized.get()
+        queue: asyncio.Queue[bytes] = asyncio.Queue(MAX_QUEUED_FRAMES)
+        self._join(queue)
         try:
             await reply.prepare(request)
-            while not waiting.full():
-                frame = await waiting.get()
+            while not queue.full():
+                frame = await queue.get()
                 if not is_allowed():
                     break
                 await streams.write_chunk(request, reply.write, frame)
         except streams.ClientGone:
             streams.drop(request)
         finally:
-            self._leave(waiting)
+            self._leave(queue)
         return reply
 
-    def _join(self, waiting: asyncio.Queue[bytes]) -> None:
+    def _join(self, queue: asyncio.Queue[bytes]) -> None:
         if not self._viewers:
             self._frames.start()
-            self._wait()
-        waiting.put_nowait(_event(self._frames.whole()))
-        self._viewers.append(waiting)
+            self._schedule()
+        queue.put_nowait(_event(self._frames.whole()))
+        self._viewers.append(queue)
 
-    def _leave(self, waiting: asyncio.Queue[bytes]) -> None:
-        self._viewers.remove(waiting)
+    def _leave(self, queue: asyncio.Queue[bytes]) -> None:
+        self._viewers.remove(queue)
         if not self._viewers and self._timer is not None:
             self._timer.cancel()
             self._timer = None
             self._frames.stop()
 
-    def _wait(self) -> None:
+    def _schedule(self) -> None:
         """Schedule the next frame at a multiple of ``FRAME_SECONDS``, in step with other local members."""
         loop = asyncio.get_running_loop()
-        self._timer = loop.call_at((loop.time() // FRAME_SECONDS + 1) * FRAME_SECONDS, self._look)
+        self._timer = loop.call_at((loop.time() // FRAME_SECONDS + 1) * FRAME_SECONDS, self._broadcast)
 
-    def _look(self) -> None:
-        self._wait()
+    def _broadcast(self) -> None:
+        self._schedule()
         frame = self._frames.next()
         if frame is None:
             return
         event = _event(frame)
-        for waiting in self._viewers:
-            if not waiting.full():
-                waiting.put_nowait(event)
+        for queue in self._viewers:
+            if not queue.full():
+                queue.put_nowait(event)
 
 
 def _event(frame: dict[str, Any]) -> bytes:

@@ -10,36 +10,36 @@ from contextlib import contextmanager
 from raftkv.raft.messages import Message
 from raftkv.server.node.transport import Connection, Receiver, SnapshotChunk, Transport
 
-Look = Callable[[Message], None]
+MessageObserver = Callable[[Message], None]
 """Called with each message. Its ``source`` shows whether it was sent or received."""
 
 
-class ShownTransport:
+class MessageTap:
     """A ``Transport`` that passes each message to its observers and then to the wrapped transport."""
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
-        self._looking: tuple[Look, ...] = ()
+        self._observers: tuple[MessageObserver, ...] = ()
 
     @contextmanager
-    def shown_to(self, look: Look) -> Iterator[None]:
+    def observed_by(self, observer: MessageObserver) -> Iterator[None]:
         """Call ``observer`` with every message for the duration of the block."""
-        self._looking = (*self._looking, look)
+        self._observers = (*self._observers, observer)
         try:
             yield
         finally:
-            self._looking = tuple(one for one in self._looking if one is not look)
+            self._observers = tuple(one for one in self._observers if one is not observer)
 
-    def show(self, message: Message) -> None:
+    def notify(self, message: Message) -> None:
         """Pass a message to all observers."""
-        for look in self._looking:
-            look(message)
+        for observer in self._observers:
+            observer(message)
 
     # ---------------------------------------------------------------- Transport
 
     def start(self, receiver: Receiver) -> None:
         """See ``Transport``."""
-        self._transport.start(_ShownReceiver(receiver, self))
+        self._transport.start(_TappedReceiver(receiver, self))
 
     def set_peers(self, peers: Mapping[int, Sequence[str]]) -> None:
         """See ``Transport``."""
@@ -47,9 +47,9 @@ class ShownTransport:
 
     def send(self, messages: Sequence[Message]) -> None:
         """See ``Transport``."""
-        if self._looking:
+        if self._observers:
             for message in messages:
-                self.show(message)
+                self.notify(message)
         self._transport.send(messages)
 
     async def fetch_snapshot(self, peer: int, index: int, term: int, offset: int) -> SnapshotChunk:
@@ -69,10 +69,10 @@ class ShownTransport:
         await self._transport.close()
 
 
-class _ShownReceiver:
+class _TappedReceiver:
     """A ``Receiver`` that shows each incoming message to the observers before the node gets it."""
 
-    def __init__(self, receiver: Receiver, transport: ShownTransport) -> None:
+    def __init__(self, receiver: Receiver, transport: MessageTap) -> None:
         self._receiver = receiver
         self._transport = transport
         self.handshake = receiver.handshake
@@ -83,5 +83,5 @@ class _ShownReceiver:
         self.answer = receiver.answer
 
     def receive(self, message: Message) -> None:
-        self._transport.show(message)
+        self._transport.notify(message)
         self._receiver.receive(message)

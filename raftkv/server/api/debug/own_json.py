@@ -20,23 +20,23 @@ from raftkv.server.api.http import replies
 from raftkv.server.state.commands import decode_command
 from raftkv.server.state.membership import MemberChange, MemberInfo, decode_context
 
-SHOWN_BYTES = 256
+MAX_SHOWN_BYTES = 256
 """A longer key or value is truncated."""
 
-SECRET = frozenset({"password", "hashedPassword", "secret"})
+SECRET_FIELDS = frozenset({"password", "hashedPassword", "secret"})
 """Request fields whose values are never shown."""
 
 _NO_SPEC = (0, None, False, None, "")
 
 
-def page(value: Any, status: int = 200) -> web.Response:
+def json_response(value: Any, status: int = 200) -> web.Response:
     """Return a JSON response."""
     return replies.json(json.dumps(value).encode(), status)
 
 
-def refused(status: int, reason: str) -> web.Response:
+def error_response(status: int, reason: str) -> web.Response:
     """Return a JSON error response."""
-    return page({"error": reason}, status)
+    return json_response({"error": reason}, status)
 
 
 def ids(members: Iterable[int]) -> list[str]:
@@ -54,13 +54,13 @@ def bytes_json(data: bytes) -> str | dict[str, Any]:
 
     Otherwise return its first bytes as ``text`` or ``base64``, and its full ``size``.
     """
-    part = data[:SHOWN_BYTES]
+    part = data[:MAX_SHOWN_BYTES]
     try:
         text = part.decode()
         printable = text.isprintable()
     except UnicodeDecodeError:
         text, printable = "", False
-    if printable and len(data) <= SHOWN_BYTES:
+    if printable and len(data) <= MAX_SHOWN_BYTES:
         return text
     shown = {"text": text} if printable else {"base64": b64encode(part).decode()}
     return {**shown, "size": len(data)}
@@ -73,7 +73,7 @@ def message_json(message: Any) -> dict[str, Any]:
         value = getattr(message, field.name)
         if value not in (0, "", b"", None, []):
             _, kind, _, of, _ = field.metadata.get("spec", _NO_SPEC)
-            hidden = field.name in SECRET
+            hidden = field.name in SECRET_FIELDS
             shown[field.name] = "(hidden)" if hidden else _field_json(value, kind, of)
     return shown
 

@@ -6,27 +6,27 @@ from typing import Any
 
 from aiohttp import web
 
-from raftkv.server.api.debug.own_json import refused
+from raftkv.server.api.debug.own_json import error_response
 from raftkv.server.api.http import replies, streams
-from raftkv.server.api.http.cors import may_look
+from raftkv.server.api.http.cors import still_authorized
 from raftkv.server.api.ops.health import Query
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus, Subscription, TimedEvent
 from raftkv.trace import describe
 
-CAPACITY = 1000
+MAX_QUEUED_EVENTS = 1000
 """Events queued for a slow client; beyond this the oldest are dropped."""
 
 MAX_CLIENTS = 16
 
-QUIET_SECONDS = 10.0
+KEEPALIVE_SECONDS = 10.0
 """After this long without an event a comment is sent, which detects a disconnected client."""
 
-IDS = frozenset({"candidate", "cluster_id", "leader", "member_id", "peer", "source"})
+ID_FIELDS = frozenset({"candidate", "cluster_id", "leader", "member_id", "peer", "source"})
 """Event fields that hold ids, which are sent as hexadecimal strings."""
 
 
-class TracePage:
+class TraceEndpoint:
     """The trace endpoint of one member."""
 
     def __init__(self, node: Node, events: EventBus) -> None:
@@ -39,17 +39,19 @@ class TracePage:
         A slow client loses the oldest queued events, and receives a ``Lost`` event with their number.
         """
         if self._events.count >= MAX_CLIENTS:
-            return refused(429, f"too many trace clients: at most {MAX_CLIENTS} can follow this member")
+            return error_response(
+                429, f"too many trace clients: at most {MAX_CLIENTS} can follow this member"
+            )
         woken = asyncio.Event()
-        with self._events.subscribe(CAPACITY, woken.set) as listener:
+        with self._events.subscribe(MAX_QUEUED_EVENTS, woken.set) as listener:
             reply = replies.event_stream()
             await reply.prepare(request)
             try:
                 await streams.write_chunk(
                     request, reply.write, b": events of %s\n\n" % self._node.config.name.encode()
                 )
-                while (told := await self._next(listener, woken)) and may_look.get()():
-                    await streams.write_chunk(request, reply.write, told)
+                while (data := await self._next(listener, woken)) and still_authorized.get()():
+                    await streams.write_chunk(request, reply.write, data)
             except streams.ClientGone:
                 streams.drop(request)
             return reply
@@ -57,20 +59,22 @@ class TracePage:
     async def _next(self, listener: Subscription, woken: asyncio.Event) -> bytes:
         """Return the next encoded events, or a keepalive comment after ``KEEPALIVE_SECONDS``."""
         try:
-            async with asyncio.timeout(QUIET_SECONDS):
+            async with asyncio.timeout(KEEPALIVE_SECONDS):
                 await woken.wait()
         except TimeoutError:
             return b":\n\n"
         woken.clear()
         lost, heard = listener.take()
-        told = [_event("Lost", {"lost": lost})] if lost else []
+        data = [_event("Lost", {"lost": lost})] if lost else []
         names = {member.id: member.name for member in self._node.machine.membership.members()}
-        return b"".join([*told, *(_event(*_json_of(one, names)) for one in heard)])
+        return b"".join([*data, *(_event(*_json_of(one, names)) for one in heard)])
 
 
 def _json_of(heard: TimedEvent, names: dict[int, str]) -> tuple[str, dict[str, Any]]:
     """Return an event's type, and its fields together with a timestamp and a readable description."""
-    fields = {name: f"{value:x}" if name in IDS else value for name, value in heard.event._asdict().items()}
+    fields = {
+        name: f"{value:x}" if name in ID_FIELDS else value for name, value in heard.event._asdict().items()
+    }
     text = describe(heard.event, lambda member: names.get(member) or f"{member:x}")
     kind = type(heard.event).__name__
     at = heard.at.isoformat(timespec="milliseconds").replace("+00:00", "Z")

@@ -41,13 +41,13 @@ from raftkv.trace import (
 
 NameOf = Callable[[int], str]
 
-MOST_CHARACTERS = 80
+MAX_TEXT_CHARS = 80
 """A longer text is truncated and ends in "..."."""
 
-MOST_COMMANDS = 4
+MAX_COMMANDS = 4
 """Commands shown for one message; the rest are only counted."""
 
-MOST_ENTRY_BYTES = 16 * 1024
+MAX_DECODED_BYTES = 16 * 1024
 """A larger entry is shown by its size, without being decoded."""
 
 KINDS: Mapping[int, str] = {
@@ -57,9 +57,9 @@ KINDS: Mapping[int, str] = {
 }
 
 
-def shortened(text: str, most: int = MOST_CHARACTERS) -> str:
+def shortened(text: str, max_chars: int = MAX_TEXT_CHARS) -> str:
     """Return ``text``, truncated to ``max_chars`` characters."""
-    return text if len(text) <= most else text[: most - 3] + "..."
+    return text if len(text) <= max_chars else text[: max_chars - 3] + "..."
 
 
 def state_of(status: Status, name: NameOf) -> dict[str, Any]:
@@ -119,9 +119,9 @@ def _confirmation(message: Message) -> str:
         case HeartbeatReply():
             return f", round {message.round}"
         case ForwardProposals():
-            told = "; ".join(_command(one) for one in message.commands[:MOST_COMMANDS])
-            more = len(message.commands) - MOST_COMMANDS
-            return f", {shortened(told)}" + (f" and {more} more" if more > 0 else "")
+            commands = "; ".join(_command(one) for one in message.commands[:MAX_COMMANDS])
+            more = len(message.commands) - MAX_COMMANDS
+            return f", {shortened(commands)}" + (f" and {more} more" if more > 0 else "")
         case ReadIndex():
             return f", {len(message.contexts)} reads"
         case ReadIndexReply():
@@ -149,7 +149,7 @@ def _range(entries: tuple[Entry, ...]) -> str:
 def entry_row(entry: Entry, name: NameOf) -> list[Any]:
     """Return an entry as a row of a viewer document: index, term, kind and text."""
     size = len(entry.data)
-    text = entry_text(entry, name) if size <= MOST_ENTRY_BYTES else f"{size} bytes"
+    text = entry_text(entry, name) if size <= MAX_DECODED_BYTES else f"{size} bytes"
     return [entry.index, entry.term, KINDS.get(entry.kind, str(entry.kind)), text]
 
 
@@ -163,7 +163,7 @@ def entry_text(entry: Entry, name: NameOf) -> str:
 def _configuration(data: bytes, name: NameOf) -> str:
     voters, learners, removed = decode_configuration(data)[0]
     parts = [("voters", voters), ("learners", learners), ("removed", removed)]
-    return ", ".join(f"{what} {' '.join(map(name, who))}" for what, who in parts if who)
+    return ", ".join(f"{what} {' '.join(map(name, members))}" for what, members in parts if members)
 
 
 def _command(data: bytes) -> str:
@@ -199,7 +199,7 @@ def _request(request: Any) -> str:
 
 def _text(data: bytes) -> str:
     # a character has at most four bytes, so this keeps everything that can be shown
-    return data[: 4 * MOST_CHARACTERS].decode("utf-8", "backslashreplace")
+    return data[: 4 * MAX_TEXT_CHARS].decode("utf-8", "backslashreplace")
 
 
 # ---------------------------------------------------------------- events

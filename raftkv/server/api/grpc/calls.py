@@ -15,19 +15,27 @@ from raftkv.schema import protobuf
 from raftkv.schema.auth import AuthenticateRequest
 from raftkv.schema.health import HealthCheckRequest
 from raftkv.schema.watch import WatchRequest
-from raftkv.server.api.call_metrics import PATHS, VERSION_HEADER, Call, is_member_full
-from raftkv.server.api.call_options import CallOptions, address_of, check_begins, options_of
+from raftkv.server.api.call_metrics import PATHS, VERSION_HEADER, Call, is_overloaded
+from raftkv.server.api.call_options import CallOptions, address_of, check_deadline, options_of
 from raftkv.server.api.grpc import replies
 from raftkv.server.api.grpc.headers import Headers
-from raftkv.server.api.grpc.message_reader import ENCODINGS, Inbox, Packed, prefix, unpacked
-from raftkv.server.api.grpc.receivers import Nobody, StreamCall, UnaryCall
+from raftkv.server.api.grpc.message_reader import ENCODINGS, Compressed, MessageReader, decompress, prefix
+from raftkv.server.api.grpc.receivers import DiscardReceiver, StreamCall, UnaryCall
 from raftkv.server.api.grpc.sender import Sender
-from raftkv.server.api.grpc.stream import Begin, Receiver, Stream
+from raftkv.server.api.grpc.stream import Receiver, StartCall, Stream
 from raftkv.server.api.grpc.watch_messages import WatchMessages
 from raftkv.server.api.http import streams
-from raftkv.server.api.http.body import Budgets, Decoding
+from raftkv.server.api.http.body import Budgets, RequestDecoder
 from raftkv.server.api.http.gateway import PARTS_PER_OPERATION
-from raftkv.server.api.routes import SMALL_RANGE, AnyRoute, DuplexRoute, Route, Routes, StreamRoute, pairs_in
+from raftkv.server.api.routes import (
+    SMALL_RESPONSE_ITEMS,
+    AnyRoute,
+    DuplexRoute,
+    Route,
+    Routes,
+    StreamRoute,
+    item_count,
+)
 from raftkv.server.api.status import (
     EXHAUSTED_CODE,
     INTERNAL_CODE,
@@ -42,7 +50,7 @@ from raftkv.server.runtime.scheduler import Scheduler
 from raftkv.server.service import health
 from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES, NEEDS_NO_TOKEN
 
-RECIPES: Final = {
+CONCURRENCY_PATHS: Final = {
     "/v3/lock/lock": ("v3lockpb.Lock", "Lock"),
     "/v3/lock/unlock": ("v3lockpb.Lock", "Unlock"),
     "/v3/election/campaign": ("v3electionpb.Election", "Campaign"),
@@ -76,11 +84,11 @@ class GrpcCalls:
         self._routes = routes
         self._budgets = budgets
         self._limit = node.config.max_request_bytes + MESSAGE_OVERHEAD_BYTES
-        self._patience = node.config.max_write_seconds
+        self._write_seconds = node.config.max_write_seconds
         self._max_parts = max(protobuf.MAX_PARTS, PARTS_PER_OPERATION * node.config.max_txn_ops)
-        self._decoding = Decoding(node.scheduler, budgets.calls, self._max_parts)
+        self._decoder = RequestDecoder(node.scheduler, budgets.calls, self._max_parts)
         self._watch = WatchMessages(lambda: node.machine.store, self._limit)
-        paths = {**PATHS, **RECIPES}
+        paths = {**PATHS, **CONCURRENCY_PATHS}
         self.methods: dict[str, AnyRoute] = {
             f"/{service}/{name}": routes.by_path[path]
             for path, (service, name) in paths.items()
@@ -93,29 +101,29 @@ class GrpcCalls:
         )
         self._services = {path.split("/")[1] for path in self.methods}
 
-    def begin(self, headers: Headers, name: str | None = None) -> Begin:
+    def begin(self, headers: Headers, name: str | None = None) -> StartCall:
         """Return a reusable function that starts a call with these headers on a stream.
 
         ``name`` is the common name of the client's certificate.
         """
         route = self.methods.get(headers.get(":path", ""))
         if route is None:
-            return _refusing(self._unknown(headers.get(":path", "")))
+            return _rejecting(self._unknown(headers.get(":path", "")))
         encoding = headers.get("grpc-encoding", "")
         if encoding not in ENCODINGS:
             text = f'grpc: Decompressor is not installed for grpc-encoding "{encoding}"'
-            return _refusing(Status(UNIMPLEMENTED_CODE, 501, text))
+            return _rejecting(Status(UNIMPLEMENTED_CODE, 501, text))
         try:
             options = _options_of(headers)
         except InvalidRequest as error:
-            return _refusing(Status(INTERNAL_CODE, 500, f"malformed grpc-timeout: {error}"))
+            return _rejecting(Status(INTERNAL_CODE, 500, f"malformed grpc-timeout: {error}"))
         if self._node.config.client_cert_auth:
             options = options._replace(name=name)
-        inbox = partial(Inbox, limit=self._limit, encoding=encoding)
+        reader = partial(MessageReader, limit=self._limit, encoding=encoding)
         if isinstance(route, Route):
-            held = partial(inbox, budget=self._budgets.calls)
+            held = partial(reader, budget=self._budgets.calls)
             return partial(UnaryCall, held, partial(self._unary, route, options))
-        held = partial(inbox, budget=self._budgets.streams)
+        held = partial(reader, budget=self._budgets.streams)
         return partial(StreamCall, held, partial(self._stream, route, options))
 
     def _unknown(self, path: str) -> Status:
@@ -134,32 +142,32 @@ class GrpcCalls:
         """Serve a unary call. ``data`` is the request, or the error that occurred while receiving it."""
         try:
             request = await self._decode(route, data, stream)
-            is_short = self._decoding.was_short
+            is_small = self._decoder.was_inline
         except RaftKvError as error:
-            stream.end(replies.refusal(self._routes.calls.refuse(error)))
+            stream.end(replies.trailers_only(self._routes.calls.reject(error)))
             return
         with self._routes.calls.begin(route.counts, options.headers) as call:
-            call.receive(len(data))  # type: ignore[arg-type]  # it was decoded
+            call.count_request(len(data))  # type: ignore[arg-type]  # it was decoded
             if route.request is AuthenticateRequest:
                 options = options._replace(address=address_of(stream.transport))
             try:
                 response = await self._routes.answer(route, request, options)
             except (RaftKvError, TimeoutError) as error:
-                stream.end(replies.refusal(call.refuse(error)))
+                stream.end(replies.trailers_only(call.reject(error)))
                 return
-            if pairs_in(response) <= SMALL_RANGE:
-                if is_short:
+            if item_count(response) <= SMALL_RESPONSE_ITEMS:
+                if is_small:
                     self._node.scheduler.record_small_request(response)
                 message = protobuf.encode(response)
-                call.answer(len(message))
-                if stream.answer(replies.HEAD, prefix(len(message)) + message, replies.OK):
+                call.count_response(len(message))
+                if stream.answer(replies.HEADERS, prefix(len(message)) + message, replies.OK):
                     return
                 size, pieces = len(message), iter((message,))
             else:
                 size, pieces = await _in_pieces(response, self._node.scheduler)
-                call.answer(size)
-            stream.begin(replies.HEAD)
-            await stream.send(chain((prefix(size),), pieces), self._patience, self._node.scheduler.next)
+                call.count_response(size)
+            stream.begin(replies.HEADERS)
+            await stream.send(chain((prefix(size),), pieces), self._write_seconds, self._node.scheduler.next)
             stream.end(replies.OK)
 
     async def _decode(self, route: AnyRoute, data: bytes | RaftKvError, stream: Stream) -> Any:
@@ -167,10 +175,10 @@ class GrpcCalls:
         if isinstance(data, RaftKvError):
             raise data
         try:
-            if isinstance(data, Packed):  # it may expand a thousandfold, so it is always queued
-                await self._decoding.turn(len(data), stream.holding_back)
-                return protobuf.decode(route.request, unpacked(data, self._limit), self._max_parts)
-            return await self._decoding.read(protobuf.decode, route.request, data, stream.holding_back)
+            if isinstance(data, Compressed):  # it may expand a thousandfold, so it is always queued
+                await self._decoder.wait_turn(len(data), stream.reading_paused)
+                return protobuf.decode(route.request, decompress(data, self._limit), self._max_parts)
+            return await self._decoder.read(protobuf.decode, route.request, data, stream.reading_paused)
         except InvalidRequest as error:
             what = "error unmarshalling request:" if isinstance(route, Route) else UNMARSHAL
             raise CallFailed(f"grpc: {what} {error}", INTERNAL_CODE) from None
@@ -178,28 +186,28 @@ class GrpcCalls:
     # ---------------------------------------------------------------- streaming calls
 
     async def _stream(
-        self, route: StreamRoute | DuplexRoute, options: CallOptions, stream: Stream, inbox: Inbox
+        self, route: StreamRoute | DuplexRoute, options: CallOptions, stream: Stream, reader: MessageReader
     ) -> None:
         """Serve a streaming call. Responses may start while requests are still arriving."""
         with self._routes.calls.begin(route.counts, options.headers, stream=True) as call:
-            sender = Sender(stream, call, None if route.request is WatchRequest else self._patience)
-            requests = self._requests(route, inbox, stream, call)
+            sender = Sender(stream, call, None if route.request is WatchRequest else self._write_seconds)
+            requests = self._requests(route, reader, stream, call)
             try:
-                check_begins(options.seconds)
+                check_deadline(options.seconds)
                 caller, options = await self._routes.caller_of(
                     options._replace(token="") if route.request in NEEDS_NO_TOKEN else options
                 )
-                limit = streams.limited(
+                scope = streams.stream_scope(
                     self._node, options.seconds, stream.transport, needs_leader=options.needs_leader
                 )
                 responses = self._responses(route, requests)
                 with acting_as(caller):
-                    async with aclosing(requests), limit, aclosing(responses):
+                    async with aclosing(requests), scope, aclosing(responses):
                         async for response in responses:
                             await sender.send(self._messages(response))
             except (RaftKvError, TimeoutError) as error:
-                if is_member_full(error):
-                    inbox.close()
+                if is_overloaded(error):
+                    reader.close()
                     await asyncio.sleep(BACKOFF_SECONDS)
                 sender.end(call.interrupt(error))
             except streams.ClientGone:
@@ -224,18 +232,18 @@ class GrpcCalls:
                 yield response
 
     async def _requests(
-        self, route: AnyRoute, inbox: Inbox, stream: Stream, call: Call
+        self, route: AnyRoute, reader: MessageReader, stream: Stream, call: Call
     ) -> AsyncGenerator[Any, None]:
         """Yield requests as they arrive. Raises RaftKvError for an invalid one."""
         while True:
-            data = inbox.next()
+            data = reader.next()
             if data is None:
-                if inbox.is_over:
+                if reader.is_over:
                     return
-                await inbox.wait()
+                await reader.wait()
                 continue
             request = await self._decode(route, data, stream)
-            call.receive(len(data))
+            call.count_request(len(data))
             yield request
 
     def _messages(self, response: Any) -> Iterable[list[bytes] | None]:
@@ -252,18 +260,18 @@ async def _in_pieces(response: Any, scheduler: Scheduler) -> tuple[int, Iterator
         try:
             next(steps)
         except StopIteration as end:
-            return end.value, protobuf.pieces_of(response, sizes)
+            return end.value, protobuf.encode_pieces(response, sizes)
         await scheduler.next()
 
 
-def _refusing(status: Status) -> Begin:
-    headers = replies.refusal(status)
+def _rejecting(status: Status) -> StartCall:
+    headers = replies.trailers_only(status)
 
-    def refuse(stream: Stream) -> Receiver:
+    def reject(stream: Stream) -> Receiver:
         stream.end(headers)
-        return Nobody()
+        return DiscardReceiver()
 
-    return refuse
+    return reject
 
 
 def is_grpc(headers: Headers) -> bool:

@@ -5,17 +5,17 @@ from struct import Struct
 from typing import Final
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-HEAD_BYTES: Final = 9
+FRAME_HEADER_BYTES: Final = 9
 CONNECTION: Final = 0
 """The stream id of frames that apply to the whole connection."""
 
 DEFAULT_TABLE_SIZE: Final = 4096
 DEFAULT_WINDOW: Final = 65_535
 MAX_WINDOW: Final = (1 << 31) - 1
-SMALLEST_MAX_FRAME: Final = 16_384
-LARGEST_MAX_FRAME: Final = (1 << 24) - 1
+DEFAULT_MAX_FRAME_BYTES: Final = 16_384
+MAX_FRAME_BYTES: Final = (1 << 24) - 1
 
-_HEAD: Final = Struct(">BHBBL")
+_FRAME_HEADER: Final = Struct(">BHBBL")
 _SETTING: Final = Struct(">HL")
 _NUMBER: Final = Struct(">L")
 
@@ -79,25 +79,25 @@ class Http2Error(Exception):
         self.code = code
 
 
-def read_head(data: bytes, position: int) -> tuple[int, int, int, int]:
+def read_frame_header(data: bytes, position: int) -> tuple[int, int, int, int]:
     """Return the length, type, flags and stream id of the frame at ``position``."""
-    high, low, kind, flags, stream = _HEAD.unpack_from(data, position)
+    high, low, kind, flags, stream = _FRAME_HEADER.unpack_from(data, position)
     return high << 16 | low, kind, flags, stream & MAX_WINDOW
 
 
 def frame(kind: FrameType, flags: int, stream: int, payload: bytes = b"") -> bytes:
     """Return a frame."""
-    return head(len(payload), kind, flags, stream) + payload
+    return frame_header(len(payload), kind, flags, stream) + payload
 
 
-def head(size: int, kind: int, flags: int, stream: int) -> bytes:
+def frame_header(size: int, kind: int, flags: int, stream: int) -> bytes:
     """Return the frame header for a payload of ``size`` bytes."""
-    return _HEAD.pack(size >> 16, size & 0xFFFF, kind, flags, stream)
+    return _FRAME_HEADER.pack(size >> 16, size & 0xFFFF, kind, flags, stream)
 
 
 def header_block(stream: int, block: bytes) -> bytes:
     """Return a HEADERS frame and any CONTINUATION frames, with one byte spare for ``with_size_update``."""
-    size = SMALLEST_MAX_FRAME - 1
+    size = DEFAULT_MAX_FRAME_BYTES - 1
     if len(block) <= size:
         return frame(FrameType.HEADERS, Flag.END_HEADERS, stream, block)
     first, *middle, last = (block[start : start + size] for start in range(0, len(block), size))
@@ -110,8 +110,8 @@ def header_block(stream: int, block: bytes) -> bytes:
 
 def with_size_update(data: bytes) -> bytes:
     """Make the HEADERS frame at the start of ``data`` set the dynamic table's size to 0 (RFC 7541 §6.3)."""
-    length, kind, flags, stream = read_head(data, 0)
-    return head(length + 1, kind, flags, stream) + b"\x20" + data[HEAD_BYTES:]
+    length, kind, flags, stream = read_frame_header(data, 0)
+    return frame_header(length + 1, kind, flags, stream) + b"\x20" + data[FRAME_HEADER_BYTES:]
 
 
 def settings(values: dict[Setting, int]) -> bytes:

@@ -7,14 +7,14 @@ from hpack import Decoder, HPACKError, OversizedHeaderListError
 from hpack.table import HeaderTable
 
 from raftkv.server.api.grpc.frames import ErrorCode, Http2Error
-from raftkv.server.api.grpc.stream import Begin
+from raftkv.server.api.grpc.stream import StartCall
 from raftkv.server.api.limits import ConnectionLimits
 
-KEPT_HEADS: Final = 64
-LONGEST_KEPT_HEAD: Final = 1024
+MAX_CACHED_BLOCKS: Final = 64
+MAX_CACHED_BLOCK_BYTES: Final = 1024
 """Compressed size of a cached header block; a larger one is decoded every time."""
 
-CALL_BYTES: Final = 1024
+HEADER_BYTES_PER_CALL: Final = 1024
 """A call costs one more unit of stream quota for this many header bytes, since it keeps, say, its token."""
 
 SIZE_UPDATES: Final = tuple(bytes((first,)) for first in range(0x20, 0x40))
@@ -29,7 +29,7 @@ class Headers(dict[str, str]):
         super().__init__(self.fields)
 
 
-class WatchedTable(HeaderTable):
+class TrackedTable(HeaderTable):
     """An HPACK dynamic table (RFC 7541 §2.3.2) that records whether it has changed.
 
     While the table is unchanged, identical header blocks decode to identical headers.
@@ -43,23 +43,23 @@ class WatchedTable(HeaderTable):
         super().add(name, value)
 
 
-class RequestHeads:
+class HeaderDecoder:
     """Decodes one connection's header blocks. ``calls`` maps headers to the function that starts a call."""
 
-    def __init__(self, calls: Callable[[Headers], Begin], limits: ConnectionLimits) -> None:
+    def __init__(self, calls: Callable[[Headers], StartCall], limits: ConnectionLimits) -> None:
         self.cost = 1  # stream quota needed by the most recently read header block
         self._calls = calls
         self._limits = limits
-        self._decoder = Decoder(max_header_list_size=limits.head_bytes)
-        self._table = self._decoder.header_table = WatchedTable()
-        self._known: dict[bytes, Begin] = {}
+        self._decoder = Decoder(max_header_list_size=limits.header_bytes)
+        self._table = self._decoder.header_table = TrackedTable()
+        self._cache: dict[bytes, StartCall] = {}
 
-    def read(self, block: bytes) -> Begin:
+    def read(self, block: bytes) -> StartCall:
         """Return the function that starts a block's call.
 
         Blocks that leave the table unchanged are cached.
         """
-        begin = self._known.get(block)
+        begin = self._cache.get(block)
         if begin is not None:
             self.cost = 1
             return begin
@@ -67,16 +67,16 @@ class RequestHeads:
             fields = self._decoder.decode(block, raw=True)
         except HPACKError as error:
             if isinstance(error, OversizedHeaderListError):
-                self._limits.refuse("max-header-bytes")
+                self._limits.on_reject("max-header-bytes")
             raise Http2Error(ErrorCode.COMPRESSION_ERROR, f"headers: {error}") from None
         headers = Headers((_text(name), _text(value)) for name, value in fields)
-        self.cost = 1 + sum(len(name) + len(value) for name, value in fields) // CALL_BYTES
+        self.cost = 1 + sum(len(name) + len(value) for name, value in fields) // HEADER_BYTES_PER_CALL
         begin = self._calls(headers)
         if self._table.has_changed or block[:1] in SIZE_UPDATES:
             self._table.has_changed = False
-            self._known.clear()  # cached blocks may refer to old table entries
-        elif len(self._known) < KEPT_HEADS and len(block) <= LONGEST_KEPT_HEAD:
-            self._known[block] = begin
+            self._cache.clear()  # cached blocks may refer to old table entries
+        elif len(self._cache) < MAX_CACHED_BLOCKS and len(block) <= MAX_CACHED_BLOCK_BYTES:
+            self._cache[block] = begin
         return begin
 
 

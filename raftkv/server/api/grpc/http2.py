@@ -22,8 +22,8 @@ from raftkv.errors import TooManyRequests
 from raftkv.server.api.grpc import frames
 from raftkv.server.api.grpc.frames import ErrorCode
 from raftkv.server.api.grpc.headers import Headers
-from raftkv.server.api.grpc.receivers import Nobody
-from raftkv.server.api.grpc.stream import Begin, Receiver, Stream
+from raftkv.server.api.grpc.receivers import DiscardReceiver
+from raftkv.server.api.grpc.stream import Receiver, StartCall, Stream
 from raftkv.server.api.http import replies
 from raftkv.server.api.http.body import FREE_BYTES, BodyBudget
 from raftkv.server.api.http.streams import ClientGone
@@ -42,7 +42,7 @@ HTTP_2: Final = HttpVersion(2, 0)
 MAX_FIELDS: Final = 128
 """Headers of one request, as over HTTP/1.1; with more the stream is reset."""
 
-MAX_PAGES: Final = 16
+MAX_ENDPOINT_REQUESTS: Final = 16
 """Concurrent requests outside ``/v3/`` on one connection; more wait.
 
 They need no token, and each ``/metrics`` costs CPU time and holds its text until the client reads it.
@@ -72,7 +72,7 @@ _CONTROL: Final = re.compile(r"[\0-\x08\n-\x1f\x7f]")
 _log = logging.getLogger("raftkv.api")
 
 
-def one_budget() -> BudgetOf:
+def small_budget() -> BudgetOf:
     """Return a single small budget for all requests, for a listener whose handler reads no bodies."""
     budget = BodyBudget(UNREAD_BYTES)
     return lambda method, path: budget
@@ -85,23 +85,23 @@ class Http2Requests:
         self._handler = handler
         self._limits = limits
         self._budget_of = budget_of
-        self._pages = asyncio.Semaphore(MAX_PAGES)
+        self._endpoint_slots = asyncio.Semaphore(MAX_ENDPOINT_REQUESTS)
         self._starting = asyncio.Lock()
 
-    def begin(self, headers: Headers) -> Begin:
+    def begin(self, headers: Headers) -> StartCall:
         """Return a function that starts a request with these headers on a stream, any number of times."""
         if not _is_well_formed(headers):
             return _reset_malformed
         message = _message_of(headers)
-        is_page = not message.path.startswith(("/v3/", "/v3beta/"))
+        is_endpoint = not message.path.startswith(("/v3/", "/v3beta/"))
         budget = self._budget_of(message.method, message.path)
-        slot = self._page_slot if is_page else nullcontext
+        slot = self._endpoint_slot if is_endpoint else nullcontext
         return partial(Exchange, self._handler, self._limits, message, budget, slot=slot)
 
     @asynccontextmanager
-    async def _page_slot(self) -> AsyncIterator[None]:
+    async def _endpoint_slot(self) -> AsyncIterator[None]:
         """Hold one of the ``MAX_ENDPOINT_REQUESTS`` slots. One request starts per loop iteration."""
-        async with self._pages:
+        async with self._endpoint_slots:
             async with self._starting:
                 await asyncio.sleep(0)
             yield
@@ -128,7 +128,7 @@ def _is_well_formed(headers: Headers) -> bool:
 
 def _reset_malformed(stream: Stream) -> Receiver:
     stream.reset(ErrorCode.PROTOCOL_ERROR)
-    return Nobody()
+    return DiscardReceiver()
 
 
 def _message_of(headers: Headers) -> RawRequestMessage:
@@ -171,7 +171,7 @@ class Body:
             more = max(0, len(self._unread) - FREE_BYTES) - self._counted
             try:
                 if more:
-                    self._budget.take(more)
+                    self._budget.reserve(more)
                     self._counted += more
             except TooManyRequests as error:
                 self._error = error
@@ -198,7 +198,7 @@ class Body:
             raise self._error
         data = bytes(self._unread)
         self.release()
-        self._stream.taken(len(data))
+        self._stream.consumed(len(data))
         return data
 
     async def readany(self) -> bytes:
@@ -367,4 +367,4 @@ class Exchange:
             raise
         except Exception:  # noqa: BLE001 - as aiohttp's server: log it and serve the other requests
             _log.exception("Error handling request")
-            return None if self._stream.has_begun else replies.bare_error(500, "Internal Server Error")
+            return None if self._stream.headers_sent else replies.bare_error(500, "Internal Server Error")

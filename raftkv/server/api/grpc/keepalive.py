@@ -3,25 +3,25 @@
 from collections.abc import Callable
 from typing import Final
 
-from raftkv.server.api.limits import PING_TIMES, PingTimes
+from raftkv.server.api.limits import DEFAULT_KEEPALIVE, KeepaliveTimes
 
-LEAST_IDLE_SECONDS: Final = 7200.0
+MIN_IDLE_PING_SECONDS: Final = 7200.0
 """Minimum interval between a client's pings while it has no calls; an earlier ping is a strike."""
 
 MAX_STRIKES: Final = 2
 
 
-class PingRules:
+class Keepalive:
     """Keepalive state of one connection, in both directions. ``now`` is a clock in seconds."""
 
-    def __init__(self, now: Callable[[], float], times: PingTimes = PING_TIMES) -> None:
+    def __init__(self, now: Callable[[], float], times: KeepaliveTimes = DEFAULT_KEEPALIVE) -> None:
         self._now = now
         self._times = times
-        self._last = -LEAST_IDLE_SECONDS
+        self._last = -MIN_IDLE_PING_SECONDS
         self._strikes = 0
         self._is_forgiven = False
-        self._heard = now()
-        self._asked: float | None = None
+        self._last_received = now()
+        self._ping_sent_at: float | None = None
 
     def sent(self) -> None:
         """Record that the server sent data, which makes the client's next ping acceptable."""
@@ -31,29 +31,29 @@ class PingRules:
         """Count a client's ping, and return whether it pings too often. ``calls`` is its open streams."""
         now = self._now()
         since, self._last = now - self._last, now
-        self._heard = now
+        self._last_received = now
         if self._is_forgiven:
             self._is_forgiven, self._strikes = False, 0
-        elif since < (self._times.least if calls else LEAST_IDLE_SECONDS):
+        elif since < (self._times.min_time if calls else MIN_IDLE_PING_SECONDS):
             self._strikes += 1
         return self._strikes > MAX_STRIKES
 
-    def heard(self) -> None:
+    def received(self) -> None:
         """Record that data arrived from the client."""
-        self._heard = self._now()
+        self._last_received = self._now()
 
-    def answered(self) -> None:
+    def acknowledged(self) -> None:
         """Record that the client acknowledged a ping."""
-        self._asked = None
-        self.heard()
+        self._ping_sent_at = None
+        self.received()
 
     def is_due(self) -> bool:
         """Return whether the server should ping now. If so, the ping is recorded as sent."""
-        if self._asked is not None or self._now() - self._heard < self._times.idle:
+        if self._ping_sent_at is not None or self._now() - self._last_received < self._times.interval:
             return False
-        self._asked = self._now()
+        self._ping_sent_at = self._now()
         return True
 
     def is_dead(self) -> bool:
         """Return whether the client failed to acknowledge a ping in time."""
-        return self._asked is not None and self._now() - self._asked > self._times.answer
+        return self._ping_sent_at is not None and self._now() - self._ping_sent_at > self._times.timeout

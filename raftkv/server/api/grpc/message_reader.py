@@ -11,17 +11,17 @@ from raftkv.server.api.http.body import BodyBudget
 from raftkv.server.api.status import EXHAUSTED_CODE, INTERNAL_CODE, CallFailed
 
 PREFIX_BYTES: Final = 5
-QUEUED_BYTES: Final = 64 * 1024
+MAX_QUEUED_BYTES: Final = 64 * 1024
 """Bytes of unread messages. Beyond this the stream's window stays closed, so the client has to wait."""
 
-MESSAGE_COST: Final = 64
+MESSAGE_OVERHEAD_BYTES: Final = 64
 """Memory charged per message in addition to its length, so that empty messages count too."""
 
 IDENTITY, GZIP = "identity", "gzip"
 ENCODINGS: Final = ("", IDENTITY, GZIP)
 """Request encodings accepted, as in etcd. Responses are never compressed, which every client accepts."""
 
-WITH_HEAD: Final = 16 + zlib.MAX_WBITS
+GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
 """The ``wbits`` value that selects zlib's gzip format."""
 
 
@@ -30,19 +30,19 @@ def prefix(size: int) -> bytes:
     return b"\0" + size.to_bytes(4)
 
 
-def is_whole(data: bytes) -> bool:
+def is_single_message(data: bytes) -> bool:
     """Return whether ``data`` is exactly one uncompressed message."""
     return data[0] == 0 and int.from_bytes(data[1:PREFIX_BYTES]) == len(data) - PREFIX_BYTES
 
 
-def unpacked(data: bytes, limit: int) -> bytes:
+def decompress(data: bytes, limit: int) -> bytes:
     """Decompress a gzip message. Raises CallFailed if it is corrupt or expands beyond ``limit`` bytes."""
-    unpacking = zlib.decompressobj(WITH_HEAD)
+    decompressor = zlib.decompressobj(GZIP_WBITS)
     try:
-        found = unpacking.decompress(data, limit + 1)
+        found = decompressor.decompress(data, limit + 1)
     except zlib.error as error:
         raise CallFailed(f"grpc: failed to decompress the received message {error}", INTERNAL_CODE) from None
-    if not unpacking.eof and len(found) <= limit:
+    if not decompressor.eof and len(found) <= limit:
         raise CallFailed("grpc: failed to decompress the received message unexpected EOF", INTERNAL_CODE)
     if len(found) > limit:
         text = f"grpc: received message after decompression larger than max ({len(found)} vs. {limit})"
@@ -50,11 +50,11 @@ def unpacked(data: bytes, limit: int) -> bytes:
     return found
 
 
-class Packed(bytes):
+class Compressed(bytes):
     """A message that is still compressed, and may expand a thousandfold when it is decoded."""
 
 
-class Inbox:
+class MessageReader:
     """Reassembles and queues the messages of one stream. Each has at most ``limit`` bytes."""
 
     def __init__(self, stream: Stream, *, limit: int, budget: BodyBudget, encoding: str) -> None:
@@ -64,7 +64,7 @@ class Inbox:
         self._encoding = encoding
         self._partial = bytearray()
         self._queue: deque[bytes] = deque()
-        self._queued = self._owed = self._held = 0
+        self._queued = self._unacknowledged = self._held = 0
         self._timer: asyncio.TimerHandle | None = None
         self._is_over = False
         self._error: RaftKvError | None = None
@@ -74,23 +74,23 @@ class Inbox:
         """Add the payload of a DATA frame."""
         if self._error is not None:
             return
-        self._owed += len(data)
+        self._unacknowledged += len(data)
         try:
             if self._partial:
                 self._partial += data
-                del self._partial[: self._take(self._partial)]
-            elif taken := self._take(data):
+                del self._partial[: self._split(self._partial)]
+            elif taken := self._split(data):
                 self._partial += data[taken:]
             else:
                 self._partial += data
-            self._hold(len(self._partial) + self._queued)
-            self._watch_time()
+            self._charge(len(self._partial) + self._queued)
+            self._update_timer()
         except RaftKvError as error:
-            self._give_up(error)
-        self._let_more_come()
+            self._fail(error)
+        self._open_window()
         self._wake()
 
-    def _take(self, data: bytes | bytearray) -> int:
+    def _split(self, data: bytes | bytearray) -> int:
         """Queue the complete messages in ``data``, and return the offset of the remainder."""
         position = 0
         while len(data) - position >= PREFIX_BYTES:
@@ -100,38 +100,38 @@ class Inbox:
                 raise MessageTooLarge(size, self._limit)
             if start + size > len(data):
                 break
-            message, is_packed = bytes(data[start : start + size]), data[position]
-            self._queue.append(self._packed(message) if is_packed else message)
-            self._queued += len(self._queue[-1]) + MESSAGE_COST
+            message, is_compressed = bytes(data[start : start + size]), data[position]
+            self._queue.append(self._compressed(message) if is_compressed else message)
+            self._queued += len(self._queue[-1]) + MESSAGE_OVERHEAD_BYTES
             position = start + size
         return position
 
-    def _packed(self, message: bytes) -> Packed:
+    def _compressed(self, message: bytes) -> Compressed:
         if self._encoding != GZIP:
             raise CallFailed("grpc: compressed flag set with identity or empty encoding", INTERNAL_CODE)
-        return Packed(message)
+        return Compressed(message)
 
-    def _hold(self, size: int) -> None:
+    def _charge(self, size: int) -> None:
         """Charge ``size`` buffered bytes to the shared budget, replacing the previous charge."""
         size = self._budget.counted(size)
         if size == self._held:
             return
         self._budget.held -= self._held
         self._held = 0
-        self._budget.take(size)
+        self._budget.reserve(size)
         self._held = size
 
-    def _watch_time(self) -> None:
+    def _update_timer(self) -> None:
         """Run a timer while a message is incomplete, since it occupies the shared budget."""
         if not self._partial:
             self._stop_timer()
         elif self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(self._budget.seconds, self._end_late)
+            self._timer = asyncio.get_running_loop().call_later(self._budget.seconds, self._on_timeout)
 
-    def _end_late(self) -> None:
+    def _on_timeout(self) -> None:
         """Fail the call because the client took too long to finish a message."""
-        self._give_up(MessageTooSlow())
-        self._hold(self._queued)
+        self._fail(MessageTooSlow())
+        self._charge(self._queued)
         self._stream.receiver.ended()  # a unary call is not in ``wait``, so it needs this to see the error
 
     def _stop_timer(self) -> None:
@@ -139,23 +139,23 @@ class Inbox:
             self._timer.cancel()
             self._timer = None
 
-    def _give_up(self, error: RaftKvError) -> None:
+    def _fail(self, error: RaftKvError) -> None:
         """Stop accepting data. ``next`` raises ``error`` once the queued messages have been read."""
         self._error = error
         self._partial.clear()
         self._stop_timer()
         self._wake()
 
-    def _let_more_come(self) -> None:
-        if self._queued < QUEUED_BYTES and self._owed:
-            self._stream.taken(self._owed)
-            self._owed = 0
+    def _open_window(self) -> None:
+        if self._queued < MAX_QUEUED_BYTES and self._unacknowledged:
+            self._stream.consumed(self._unacknowledged)
+            self._unacknowledged = 0
 
     def ended(self) -> None:
         """Record that the client has ended the stream."""
         self._is_over = True
         if self._partial and self._error is None:
-            self._give_up(CallFailed("unexpected EOF", INTERNAL_CODE))
+            self._fail(CallFailed("unexpected EOF", INTERNAL_CODE))
         self._wake()
 
     def release(self) -> None:
@@ -168,16 +168,16 @@ class Inbox:
 
     def close(self) -> None:
         """Discard all buffered data, and any that arrives later."""
-        self._give_up(self._error or CallFailed("the stream has ended"))
+        self._fail(self._error or CallFailed("the stream has ended"))
         self.release()
 
     def next(self) -> bytes | None:
         """Return the next message, or None. Once the queue is empty, raise any error that ended the input."""
         if self._queue:
             message = self._queue.popleft()
-            self._queued -= len(message) + MESSAGE_COST
-            self._hold(len(self._partial) + self._queued)
-            self._let_more_come()
+            self._queued -= len(message) + MESSAGE_OVERHEAD_BYTES
+            self._charge(len(self._partial) + self._queued)
+            self._open_window()
             return message
         if self._error is not None:
             raise self._error

@@ -9,7 +9,7 @@ from typing import Any
 from raftkv.errors import RaftKvError
 from raftkv.server.api.grpc import replies
 from raftkv.server.api.grpc.frames import ErrorCode
-from raftkv.server.api.grpc.message_reader import PREFIX_BYTES, Inbox, is_whole
+from raftkv.server.api.grpc.message_reader import PREFIX_BYTES, MessageReader, is_single_message
 from raftkv.server.api.grpc.stream import Stream
 from raftkv.server.api.http.streams import ClientGone
 from raftkv.server.api.status import CallFailed, Status
@@ -19,7 +19,7 @@ _log = logging.getLogger("raftkv.api")
 Answer = Callable[[], Coroutine[Any, Any, None]]
 
 
-class Nobody:
+class DiscardReceiver:
     """Receiver that discards everything on a rejected stream."""
 
     def data_received(self, data: bytes) -> None:
@@ -38,44 +38,44 @@ class Nobody:
 class UnaryCall:
     """Receiver for a unary call. It passes the request, or the error in receiving it, to ``answer``."""
 
-    __slots__ = ("_answer", "_inbox", "_make_inbox", "_stream", "_task")
+    __slots__ = ("_answer", "_make_reader", "_reader", "_stream", "_task")
 
     def __init__(
         self,
-        inbox: Callable[[Stream], Inbox],
+        reader: Callable[[Stream], MessageReader],
         answer: Callable[[Stream, bytes | RaftKvError], Coroutine[Any, Any, None]],
         stream: Stream,
     ) -> None:
         self._stream = stream
         self._answer = answer
-        self._make_inbox = inbox
-        self._inbox: Inbox | None = None
+        self._make_reader = reader
+        self._reader: MessageReader | None = None
         self._task: asyncio.Task[None] | None = None
 
     def data_received(self, data: bytes) -> None:
         """See ``Receiver``."""
         if self._task is not None:
             return  # anything after the request is ignored
-        if self._inbox is None:
-            if is_whole(data):  # the common case, which needs no MessageReader
+        if self._reader is None:
+            if is_single_message(data):  # the common case, which needs no MessageReader
                 self._begin(data[PREFIX_BYTES:])
                 return
-            self._inbox = self._make_inbox(self._stream)
-        self._inbox.data_received(data)
-        self._take(self._inbox)
+            self._reader = self._make_reader(self._stream)
+        self._reader.data_received(data)
+        self._take(self._reader)
 
     def ended(self) -> None:
         """See ``Receiver``."""
         if self._task is None:
-            if self._inbox is not None:
-                self._take(self._inbox)
+            if self._reader is not None:
+                self._take(self._reader)
             if self._task is None:
                 self._begin(CallFailed("unexpected EOF"))
 
     def lost(self) -> None:
         """See ``Receiver``."""
-        if self._inbox is not None:
-            self._inbox.release()
+        if self._reader is not None:
+            self._reader.release()
         if self._task is not None:
             self._task.cancel()
 
@@ -84,18 +84,18 @@ class UnaryCall:
         self.lost()
         _fail(self._stream, status)
 
-    def _take(self, inbox: Inbox) -> None:
+    def _take(self, reader: MessageReader) -> None:
         request: bytes | RaftKvError | None
         try:
-            request = inbox.next()
+            request = reader.next()
         except RaftKvError as error:
             request = error
         if request is not None:
             self._begin(request)
 
     def _begin(self, request: bytes | RaftKvError) -> None:
-        if self._inbox is not None:
-            self._inbox.release()
+        if self._reader is not None:
+            self._reader.release()
         self._task = _start(partial(self._answer, self._stream, request), self._stream)
 
 
@@ -104,22 +104,22 @@ class StreamCall:
 
     def __init__(
         self,
-        inbox: Callable[[Stream], Inbox],
-        answer: Callable[[Stream, Inbox], Coroutine[Any, Any, None]],
+        reader: Callable[[Stream], MessageReader],
+        answer: Callable[[Stream, MessageReader], Coroutine[Any, Any, None]],
         stream: Stream,
     ) -> None:
         self._stream = stream
-        self._inbox = inbox(stream)
-        self._task = _start(partial(answer, stream, self._inbox), stream)
-        self._task.add_done_callback(lambda _: self._inbox.release())
+        self._reader = reader(stream)
+        self._task = _start(partial(answer, stream, self._reader), stream)
+        self._task.add_done_callback(lambda _: self._reader.release())
 
     def data_received(self, data: bytes) -> None:
         """See ``Receiver``."""
-        self._inbox.data_received(data)
+        self._reader.data_received(data)
 
     def ended(self) -> None:
         """See ``Receiver``."""
-        self._inbox.ended()
+        self._reader.ended()
 
     def lost(self) -> None:
         """See ``Receiver``."""
@@ -132,7 +132,7 @@ class StreamCall:
 
 
 def _fail(stream: Stream, status: Status) -> None:
-    stream.end(replies.trailers(status) if stream.has_begun else replies.refusal(status))
+    stream.end(replies.trailers(status) if stream.headers_sent else replies.trailers_only(status))
 
 
 def _start(answer: Answer, stream: Stream) -> "asyncio.Task[None]":

@@ -6,10 +6,10 @@ from typing import Final
 from raftkv.server.api.grpc.frames import STATUS_OK, header
 from raftkv.server.api.status import Status
 
-HEAD: Final = STATUS_OK + header("content-type", "application/grpc")
+HEADERS: Final = STATUS_OK + header("content-type", "application/grpc")
 OK: Final = header("grpc-status", "0") + header("grpc-message", "")
 
-LONGEST_TEXT: Final = 1000
+MAX_ERROR_CHARS: Final = 1000
 """A longer error text is truncated: it may quote the client's input, and it must fit into one frame."""
 
 _RESERVED: Final = re.compile(rb"[^ -$&-~]")
@@ -17,12 +17,14 @@ _RESERVED: Final = re.compile(rb"[^ -$&-~]")
 
 def trailers(status: Status) -> bytes:
     """Return the trailers of a call that failed after its first response."""
-    return header("grpc-status", str(status.code)) + header("grpc-message", quote(status.text[:LONGEST_TEXT]))
+    return header("grpc-status", str(status.code)) + header(
+        "grpc-message", quote(status.text[:MAX_ERROR_CHARS])
+    )
 
 
-def refusal(status: Status) -> bytes:
+def trailers_only(status: Status) -> bytes:
     """Return the Trailers-Only response of a call that failed before its first response."""
-    return HEAD + trailers(status)
+    return HEADERS + trailers(status)
 
 
 def quote(text: str) -> str:

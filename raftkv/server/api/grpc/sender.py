@@ -10,17 +10,17 @@ from raftkv.server.api.grpc.message_reader import prefix
 from raftkv.server.api.grpc.stream import Stream
 from raftkv.server.api.status import Status
 
-SENT_AT_ONCE: Final = 16 * 1024
+BATCH_BYTES: Final = 16 * 1024
 """Small messages are batched until they reach this many bytes."""
 
 
 class Sender:
     """Sends a call's responses, and the headers with the first. See ``Stream.send`` for ``write_seconds``."""
 
-    def __init__(self, stream: Stream, call: Call, patience: float | None) -> None:
+    def __init__(self, stream: Stream, call: Call, write_seconds: float | None) -> None:
         self._stream = stream
         self._call = call
-        self._patience = patience
+        self._write_seconds = write_seconds
 
     async def send(self, messages: Iterable[list[bytes] | None]) -> None:
         """Send messages, batching small ones. A None among them yields to the event loop."""
@@ -32,9 +32,9 @@ class Sender:
                 continue
             message_size = sum(map(len, pieces))
             waiting += (prefix(message_size), *pieces)
-            self._call.answer(message_size)
+            self._call.count_response(message_size)
             size += message_size
-            if size >= SENT_AT_ONCE:
+            if size >= BATCH_BYTES:
                 await self._flush(waiting)
                 waiting, size = [], 0
         if waiting:
@@ -43,13 +43,13 @@ class Sender:
         await asyncio.sleep(0)
 
     async def _flush(self, pieces: list[bytes]) -> None:
-        if not self._stream.has_begun:
-            self._stream.begin(replies.HEAD)
-        if len(pieces) > 1 and sum(map(len, pieces)) <= 2 * SENT_AT_ONCE:
+        if not self._stream.headers_sent:
+            self._stream.begin(replies.HEADERS)
+        if len(pieces) > 1 and sum(map(len, pieces)) <= 2 * BATCH_BYTES:
             pieces = [b"".join(pieces)]
-        await self._stream.send(pieces, patience=self._patience)
+        await self._stream.send(pieces, write_seconds=self._write_seconds)
 
     def end(self, status: Status | None) -> None:
         """End the stream with ``status``, or with OK if it is None."""
         trailers = replies.OK if status is None else replies.trailers(status)
-        self._stream.end(trailers if self._stream.has_begun else replies.HEAD + trailers)
+        self._stream.end(trailers if self._stream.headers_sent else replies.HEADERS + trailers)

@@ -14,7 +14,7 @@ from raftkv.server.runtime.scheduler import give_way
 STREAM_WINDOW: Final = 256 * 1024
 """Receive window of a stream, in bytes. A client that exceeds it loses its connection."""
 
-SENT_AT_ONCE: Final = 64 * 1024
+YIELD_AFTER_BYTES: Final = 64 * 1024
 """Bytes sent before yielding to the event loop, however large the client's windows are."""
 
 
@@ -34,16 +34,16 @@ class Receiver(Protocol):
         """End the stream now, with ``status`` if its protocol has one, because the connection is closing."""
 
 
-class Carrier(Protocol):
+class StreamConnection(Protocol):
     """The part of ``Http2Connection`` that a stream uses."""
 
     transport: asyncio.Transport
     window: int
-    first_window: int
+    initial_window: int
     max_frame: int
     is_paused: bool
 
-    def has_room(self, size: int) -> bool:
+    def can_send(self, size: int) -> bool:
         """Return whether the connection allows a DATA frame of ``size`` bytes now."""
 
     def send(self, data: bytes) -> None:
@@ -52,10 +52,10 @@ class Carrier(Protocol):
     def end(self, stream: "Stream", data: bytes, *, is_reset: bool = False) -> None:
         """Send a stream's last frames, and close the stream."""
 
-    def hold_back(self, calls: int) -> None:
+    def add_queued_calls(self, calls: int) -> None:
         """Add ``calls``, which may be negative, to the queued calls. Reading pauses while there are any."""
 
-    def refuse(self, limit: str) -> None:
+    def count_rejection(self, limit: str) -> None:
         """Count a rejection by the named limit."""
 
 
@@ -64,28 +64,28 @@ class Stream:
 
     __slots__ = (
         "_connection",
-        "_owed",
-        "_room",
-        "_widened",
-        "allowance",
+        "_unacknowledged",
+        "_window_delta",
+        "_window_open",
         "cost",
-        "has_begun",
+        "headers_sent",
         "id",
         "is_ended",
+        "receive_window",
         "receiver",
     )
 
-    def __init__(self, connection: Carrier, number: int, cost: int) -> None:
-        self.id = number
+    def __init__(self, connection: StreamConnection, stream_id: int, cost: int) -> None:
+        self.id = stream_id
         self.cost = cost  # units of the stream quota
-        self.allowance = STREAM_WINDOW  # bytes that the client may still send
+        self.receive_window = STREAM_WINDOW  # bytes that the client may still send
         self.is_ended = False  # the client has sent END_STREAM
-        self.has_begun = False  # the response headers have been sent
+        self.headers_sent = False  # the response headers have been sent
         self.receiver: Receiver
         self._connection = connection
-        self._owed = 0
-        self._widened = 0  # sum of the client's window updates, minus the bytes sent
-        self._room: asyncio.Future[None] | None = None
+        self._unacknowledged = 0
+        self._window_delta = 0  # sum of the client's window updates, minus the bytes sent
+        self._window_open: asyncio.Future[None] | None = None
 
     @property
     def transport(self) -> asyncio.Transport:
@@ -95,57 +95,59 @@ class Stream:
     @property
     def window(self) -> int:
         """The send window in bytes. It can be negative after the client lowers the initial size (§6.9.2)."""
-        return self._connection.first_window + self._widened
+        return self._connection.initial_window + self._window_delta
 
-    def widen(self, size: int) -> None:
+    def grow_window(self, size: int) -> None:
         """Add ``size`` bytes to the send window."""
-        self._widened += size
+        self._window_delta += size
         self.wake()
 
-    def taken(self, size: int) -> None:
+    def consumed(self, size: int) -> None:
         """Return ``size`` processed bytes to the receive window. Window updates are batched."""
-        self._owed += size
-        if self._owed >= STREAM_WINDOW // 2 and not self.is_ended:
-            self.allowance += self._owed
-            self._connection.send(frames.window_update(self.id, self._owed))
-            self._owed = 0
+        self._unacknowledged += size
+        if self._unacknowledged >= STREAM_WINDOW // 2 and not self.is_ended:
+            self.receive_window += self._unacknowledged
+            self._connection.send(frames.window_update(self.id, self._unacknowledged))
+            self._unacknowledged = 0
 
     @contextmanager
-    def holding_back(self) -> Iterator[None]:
+    def reading_paused(self) -> Iterator[None]:
         """Pause reading from the whole connection for the duration of the block."""
-        self._connection.hold_back(1)
+        self._connection.add_queued_calls(1)
         try:
             yield
         finally:
-            self._connection.hold_back(-1)
+            self._connection.add_queued_calls(-1)
 
-    def answer(self, head: bytes, data: bytes, trailers: bytes) -> bool:
+    def answer(self, headers: bytes, data: bytes, trailers: bytes) -> bool:
         """Send a complete response and end the stream, or return False if flow control does not allow it."""
         size = len(data)
         connection = self._connection
-        if size > self.window or not connection.has_room(size):
+        if size > self.window or not connection.can_send(size):
             return False
         connection.window -= size  # the stream's own window no longer matters
         connection.end(
             self,
-            frames.head(len(head), FrameType.HEADERS, Flag.END_HEADERS, self.id)
-            + head
-            + frames.head(size, FrameType.DATA, 0, self.id)
+            frames.frame_header(len(headers), FrameType.HEADERS, Flag.END_HEADERS, self.id)
+            + headers
+            + frames.frame_header(size, FrameType.DATA, 0, self.id)
             + data
-            + frames.head(len(trailers), FrameType.HEADERS, Flag.END_HEADERS | Flag.END_STREAM, self.id)
+            + frames.frame_header(
+                len(trailers), FrameType.HEADERS, Flag.END_HEADERS | Flag.END_STREAM, self.id
+            )
             + trailers,
         )
         return True
 
-    def begin(self, head: bytes) -> None:
+    def begin(self, headers: bytes) -> None:
         """Send the response headers."""
-        self.has_begun = True
-        self._connection.send(frames.header_block(self.id, head))
+        self.headers_sent = True
+        self._connection.send(frames.header_block(self.id, headers))
 
     async def send(
         self,
         pieces: Iterable[bytes],
-        patience: float | None = None,
+        write_seconds: float | None = None,
         turn: Callable[[], Awaitable[None]] = give_way,
     ) -> None:
         """Send data as flow control allows, awaiting ``turn()`` after every ``YIELD_AFTER_BYTES``.
@@ -157,17 +159,17 @@ class Stream:
         for piece in pieces:
             position, size = 0, len(piece)
             while position < size:
-                room = min(size - position, self.window, connection.window, connection.max_frame)
-                if room <= 0 or connection.is_paused:
-                    await self._wait_for_room(patience)
+                count = min(size - position, self.window, connection.window, connection.max_frame)
+                if count <= 0 or connection.is_paused:
+                    await self._wait_for_window(write_seconds)
                     continue
-                self._widened -= room
-                connection.window -= room
-                data = piece[position : position + room]
+                self._window_delta -= count
+                connection.window -= count
+                data = piece[position : position + count]
                 connection.send(frames.frame(FrameType.DATA, 0, self.id, data))
-                position += room
-                sent += room
-                if sent >= SENT_AT_ONCE:
+                position += count
+                sent += count
+                if sent >= YIELD_AFTER_BYTES:
                     sent = 0
                     await turn()  # flushes the frames, which may pause the connection
 
@@ -194,18 +196,18 @@ class Stream:
 
     def wake(self) -> None:
         """Wake a blocked ``send`` if the stream's window is open."""
-        if self._room is not None and not self._room.done() and self.window > 0:
-            self._room.set_result(None)
+        if self._window_open is not None and not self._window_open.done() and self.window > 0:
+            self._window_open.set_result(None)
 
-    async def _wait_for_room(self, patience: float | None) -> None:
-        self._room = asyncio.get_running_loop().create_future()
+    async def _wait_for_window(self, write_seconds: float | None) -> None:
+        self._window_open = asyncio.get_running_loop().create_future()
         try:
-            async with asyncio.timeout(patience):
-                await self._room
+            async with asyncio.timeout(write_seconds):
+                await self._window_open
         except TimeoutError:
-            self._connection.refuse("max-write-seconds")
+            self._connection.count_rejection("max-write-seconds")
             raise ClientGone from None
 
 
-Begin = Callable[[Stream], Receiver]
+StartCall = Callable[[Stream], Receiver]
 """Starts a call on a stream, and returns the receiver of the stream's data."""

@@ -4,7 +4,7 @@ from collections.abc import Callable, Generator
 
 from raftkv.schema import protobuf
 from raftkv.schema.watch import Event, WatchResponse
-from raftkv.server.api.http.watch_json import KEPT_BYTES, event_parts
+from raftkv.server.api.http.watch_json import MAX_CACHED_BYTES, event_batches
 from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
 from raftkv.server.state.mvcc.store import Store
 
@@ -34,11 +34,11 @@ class WatchMessages:
                 yield [protobuf.encode(reply.response), events]
             else:
                 pieces: list[bytes] = []
-                for part in event_parts(reply.events(self._store)):
+                for part in event_batches(reply.events(self._store)):
                     if pieces:
                         yield None
                     pieces.append(b"".join(map(_encode, part)))
-                if len(pieces) == 1 and len(pieces[0]) <= KEPT_BYTES:
+                if len(pieces) == 1 and len(pieces[0]) <= MAX_CACHED_BYTES:
                     changes.messages[reply.prev_kv] = pieces[0]
                 yield [protobuf.encode(reply.response), *pieces]
 
@@ -46,7 +46,7 @@ class WatchMessages:
         """Split a response into fragments, all but the last with the ``fragment`` flag set."""
         sizes = FragmentSizes(reply.response, self._limit)
         events: list[bytes] = []
-        for part in event_parts(reply.events(self._store)):
+        for part in event_batches(reply.events(self._store)):
             for event in part:
                 if not sizes.fits(event):
                     yield _fragment(reply.response, events, more=True)

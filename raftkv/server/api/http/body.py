@@ -10,11 +10,11 @@ from aiohttp.http import StreamWriter
 from multidict import CIMultiDict
 
 from raftkv.errors import InvalidRequest, MessageTooLarge, TooManyCallBytes, TooManyOps, TooManyRequests
-from raftkv.server.api.http.json_stream import JsonValues
+from raftkv.server.api.http.json_stream import JsonSplitter
 from raftkv.server.runtime.scheduler import Scheduler
 
 M = TypeVar("M")
-HoldingBack = Callable[[], AbstractContextManager[None]]
+PauseReading = Callable[[], AbstractContextManager[None]]
 
 FREE_BYTES = 4096
 """Bytes that each stream may buffer outside the shared budget, enough for a typical request.
@@ -47,22 +47,22 @@ class BodyBudget:
         """Return how many of a body's ``size`` buffered bytes count against the budget."""
         return max(0, size - self._free)
 
-    def take(self, size: int) -> None:
+    def reserve(self, size: int) -> None:
         """Reserve ``size`` more bytes. Raises TooManyRequests if that would exceed the limit."""
         if self.held + size > self.limit:
             raise self._error(f"{self.held} bytes of incomplete requests are already buffered")
         self.held += size
 
 
-SHORT_BYTES = 64 * 1024
-SHORT_PARTS = 100
+INLINE_DECODE_BYTES = 64 * 1024
+INLINE_DECODE_PARTS = 100
 """A request within both limits is decoded immediately, in 0.1 to 0.2 ms. A larger one is queued."""
 
-WAITING_COST = 4096
+QUEUED_CALL_BYTES = 4096
 """Memory that a queued call uses in addition to its request."""
 
 
-class Decoding:
+class RequestDecoder:
     """Request decoder that handles small requests immediately and queues large ones, one per time slice.
 
     While a request is queued, ``reading_paused`` stops reading from its client, which bounds the queue.
@@ -72,7 +72,7 @@ class Decoding:
         self._scheduler = scheduler
         self._budget = budget
         self._max_parts = max_parts
-        self.was_short = False
+        self.was_inline = False
         """Whether the last request was decoded immediately. Valid only until the caller's next ``await``."""
 
     async def read(
@@ -80,30 +80,30 @@ class Decoding:
         decode: Callable[[type[M], bytes, int], M],
         cls: type[M],
         data: bytes,
-        holding_back: HoldingBack = nullcontext,
+        reading_paused: PauseReading = nullcontext,
     ) -> M:
         """Decode ``data`` with ``decode``. Raises that function's errors and TooManyRequests."""
-        if len(data) <= SHORT_BYTES:
+        if len(data) <= INLINE_DECODE_BYTES:
             try:
-                message = decode(cls, data, SHORT_PARTS)
+                message = decode(cls, data, INLINE_DECODE_PARTS)
             except TooManyOps:
                 pass  # few bytes, but too many fields to decode immediately
             else:
-                self.was_short = True
+                self.was_inline = True
                 return message
-        await self.turn(len(data), holding_back)
+        await self.wait_turn(len(data), reading_paused)
         return decode(cls, data, self._max_parts)
 
-    async def turn(self, size: int, holding_back: HoldingBack) -> None:
+    async def wait_turn(self, size: int, reading_paused: PauseReading) -> None:
         """Queue a request of ``size`` bytes for a time slice. Raises TooManyRequests if the queue is full."""
-        size += WAITING_COST
-        self._budget.take(size)
+        size += QUEUED_CALL_BYTES
+        self._budget.reserve(size)
         try:
-            with holding_back():
+            with reading_paused():
                 await self._scheduler.next()
         finally:
             self._budget.held -= size
-            self.was_short = False
+            self.was_inline = False
 
 
 class Budgets(NamedTuple):
@@ -121,7 +121,7 @@ class BodyTooSlow(Exception):
     """The client did not send the whole body in time."""
 
 
-class Unfinished:
+class PartialMessage:
     """Size limit, budget accounting and deadline for the partly received message of a stream.
 
     ``deadline`` is the event loop time by which the message must be complete, or None if nothing is buffered.
@@ -134,13 +134,13 @@ class Unfinished:
         self._budget = budget
         self._held = 0
 
-    def note(self, size: int) -> None:
+    def update(self, size: int) -> None:
         """Record that ``size`` bytes are now buffered. Raises MessageTooLarge or TooManyRequests."""
         if size > self._limit:
             raise MessageTooLarge(size, self._message_limit)
         self.release()
         counted = self._budget.counted(size)
-        self._budget.take(counted)
+        self._budget.reserve(counted)
         self._held = counted
         if not size:
             self.deadline = None
@@ -172,7 +172,7 @@ async def read_body(request: web.BaseRequest, limit: int, message_limit: int, bu
         if len(body) > limit:
             raise MessageTooLarge(len(body), message_limit)
         return body
-    await _let_go_on(request)
+    await _send_continue(request)
     try:
         async with asyncio.timeout(budget.seconds):
             return await _read_pieces(content, limit, message_limit, budget)
@@ -180,7 +180,7 @@ async def read_body(request: web.BaseRequest, limit: int, message_limit: int, bu
         raise BodyTooSlow from None
 
 
-async def _let_go_on(request: web.BaseRequest) -> None:
+async def _send_continue(request: web.BaseRequest) -> None:
     """Send ``100 Continue`` if the client is waiting for it."""
     if request.headers.get("Expect", "").lower() != "100-continue":
         return
@@ -202,22 +202,22 @@ async def body_values(
     is still incomplete after the budget's timeout) or TooManyRequests.
     """
     if not request.content.is_eof():
-        await _let_go_on(request)
-    values, unfinished = JsonValues(), Unfinished(limit, message_limit, budget)
+        await _send_continue(request)
+    values, pending = JsonSplitter(), PartialMessage(limit, message_limit, budget)
     try:
         while True:
             while (value := values.next()) is not None:
                 yield value
-                unfinished.completed()
-            unfinished.note(values.held)
-            piece = await _next_piece(request.content, unfinished.deadline)
+                pending.completed()
+            pending.update(values.held)
+            piece = await _next_piece(request.content, pending.deadline)
             if not piece:
                 break
             values.feed(piece)
         if rest := values.rest():
             yield rest
     finally:
-        unfinished.release()
+        pending.release()
 
 
 async def _next_piece(content: StreamReader, deadline: float | None) -> bytes:
@@ -237,7 +237,7 @@ async def _read_pieces(content: StreamReader, limit: int, message_limit: int, bu
         while piece := await content.readany():
             if size + len(piece) > limit:
                 raise MessageTooLarge(size + len(piece), message_limit)
-            budget.take(len(piece))
+            budget.reserve(len(piece))
             size += len(piece)
             pieces.append(piece)
     except web.RequestPayloadError:

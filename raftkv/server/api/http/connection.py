@@ -15,21 +15,21 @@ from aiohttp.http import StreamWriter
 from aiohttp.http_exceptions import LineTooLong
 
 from raftkv.server.api.http import replies, streams
-from raftkv.server.api.http.fast_path import LONGEST_HEAD, Begun, KnownHeads
+from raftkv.server.api.http.fast_path import MAX_HEAD_BYTES, CachedRequest, HeaderCache
 from raftkv.server.api.http.gateway import Answer, KnownCall
 from raftkv.server.api.limits import ConnectionLimits
 
 IDLE_SECONDS = 3600.0
 LINGER_SECONDS = 5.0
 
-READ_AT_ONCE = 256 * 1024
+UNPACED_BYTES = 256 * 1024
 """So much of a request is read as it comes: a head that is refused, too, or its client never sees why."""
 
 END_OF_HEAD = b"\r\n\r\n"
-NO_HEAD = b"\0\r\n\r\n"
+INVALID_HEAD = b"\0\r\n\r\n"
 """Makes a head one that aiohttp's server refuses, wherever it stands there."""
 
-LONG_PIECE = 32 * 1024
+PACED_CHUNK_BYTES = 32 * 1024
 """With more of it, each piece that is so long has to wait for a turn."""
 
 _log = logging.getLogger("raftkv.api")
@@ -42,7 +42,7 @@ class HttpConnection(web.RequestHandler):
         self,
         manager: web.Server,
         loop: asyncio.AbstractEventLoop,
-        heads: KnownHeads | None,
+        heads: HeaderCache | None,
         limits: ConnectionLimits,
     ) -> None:
         """Without ``heads`` aiohttp's server answers everything."""
@@ -52,8 +52,8 @@ class HttpConnection(web.RequestHandler):
             keepalive_timeout=IDLE_SECONDS,
             access_log=None,  # type: ignore[arg-type]  # None is how aiohttp's own server turns it off
             logger=_log,
-            max_line_size=limits.head_bytes,
-            max_field_size=limits.head_bytes,
+            max_line_size=limits.header_bytes,
+            max_field_size=limits.header_bytes,
             lingering_time=LINGER_SECONDS,
             auto_decompress=False,
         )
@@ -88,7 +88,7 @@ class HttpConnection(web.RequestHandler):
                 if form is None or form.fullmatch(data, begun.start, begun.end):
                     self._begin(begun, data)
                     return
-            elif begun is not None and not held and len(data) <= (begun.start if form else LONGEST_HEAD):
+            elif begun is not None and not held and len(data) <= (begun.start if form else MAX_HEAD_BYTES):
                 # there are clients that send the body on its own; of a stream any part of it may be a request
                 self._held = data
                 return
@@ -99,10 +99,10 @@ class HttpConnection(web.RequestHandler):
         if self._held and self._call is None:
             held, self._held = self._held, b""
             self._give(held)  # aiohttp's server has the time limits of a body
-        late = self.waiting_since is not None and now - self.waiting_since > self.limits.head_seconds
+        late = self.waiting_since is not None and now - self.waiting_since > self.limits.header_seconds
         idle = self._call is None and self._idle_since is not None and now - self._idle_since > IDLE_SECONDS
         if late:
-            self.limits.refuse("max-header-seconds")
+            self.limits.on_reject("max-header-seconds")
         if (late or idle) and self.transport is not None:
             self.transport.abort()
 
@@ -116,8 +116,8 @@ class HttpConnection(web.RequestHandler):
         is_body = self.serving or (self._unread is not None and not self._unread.is_eof())
         if data and not is_body:  # without any, aiohttp's server goes on with what it has
             if self._is_head_too_long(data):
-                self.limits.refuse("max-header-bytes")
-                data = NO_HEAD
+                self.limits.on_reject("max-header-bytes")
+                data = INVALID_HEAD
             if self.waiting_since is None:
                 self.waiting_since = self.now()
         self._idle_since = None
@@ -127,7 +127,7 @@ class HttpConnection(web.RequestHandler):
         begin = self.now()
         super().data_received(data)
         scheduler = self.limits.scheduler
-        if self._given > READ_AT_ONCE and len(data) >= LONG_PIECE and scheduler is not None:
+        if self._given > UNPACED_BYTES and len(data) >= PACED_CHUNK_BYTES and scheduler is not None:
             self._is_ahead = True
             self._pause()
             scheduler.charge(self.now() - begin)
@@ -142,7 +142,7 @@ class HttpConnection(web.RequestHandler):
         end = data.find(END_OF_HEAD)
         size = self._head_size + (len(data) if end < 0 else end)
         is_whole = end >= 0 or END_OF_HEAD in self._head_end + data[: len(END_OF_HEAD)]
-        is_too_long = size > self.limits.head_bytes
+        is_too_long = size > self.limits.header_bytes
         self._head_size = None if is_whole or is_too_long else size
         self._head_end = (self._head_end + data[-len(END_OF_HEAD) :])[-len(END_OF_HEAD) :]
         return is_too_long
@@ -177,12 +177,12 @@ class HttpConnection(web.RequestHandler):
 
     # ---------------------------------------------------------------- calls of known heads
 
-    def _begin(self, begun: Begun, data: bytes) -> None:
+    def _begin(self, begun: CachedRequest, data: bytes) -> None:
         self.keep_alive(val=True)  # ends the timer of aiohttp's server, which knows nothing of this request
         self._held = data[begun.end :]
         self._call = self._loop.create_task(self._answer(begun, data[begun.start : begun.end]))
 
-    async def _answer(self, begun: Begun, body: bytes) -> None:
+    async def _answer(self, begun: CachedRequest, body: bytes) -> None:
         is_sent, is_last = False, begun.is_last
         try:
             call: KnownCall = begun.call
@@ -256,7 +256,7 @@ class HttpConnection(web.RequestHandler):
     ) -> web.StreamResponse:
         """Answer what is not HTTP with one line; what is a bug of ours is logged by the base class."""
         if isinstance(exc, LineTooLong):
-            self.limits.refuse("max-header-bytes")
+            self.limits.on_reject("max-header-bytes")
         if status >= 500:
             return super().handle_error(request, status, exc, message)
         return replies.bare_error(status, "Bad Request")

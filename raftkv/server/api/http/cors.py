@@ -17,14 +17,14 @@ from raftkv.server.api.http import replies
 from raftkv.server.api.http.fast_path import RequestHead
 from raftkv.server.config import OWN
 
-EVERYTHING = "*"
+WILDCARD = "*"
 LOCALHOST = "localhost"
-PORTS = {"http": 80, "https": 443}
+DEFAULT_PORTS = {"http": 80, "https": 443}
 
-may_look: ContextVar[Callable[[], bool]] = ContextVar("may_look", default=lambda: True)
+still_authorized: ContextVar[Callable[[], bool]] = ContextVar("may_look", default=lambda: True)
 """Rechecks the current request's credentials. Streaming endpoints call it because permissions can change."""
 
-_REFUSAL = """
+_UNKNOWN_HOST = """
 raftkv received your request, but the Host header was unrecognized.
 
 To fix this, choose one of the following options:
@@ -35,10 +35,10 @@ To fix this, choose one of the following options:
 This requirement has been added to help prevent "DNS Rebinding" attacks (CVE-2018-5702).
 """
 
-_FOREIGN = "origin {origin} is not allowed to call this member; add it to the member's --cors flag"
+_FORBIDDEN_ORIGIN = "origin {origin} is not allowed to call this member; add it to the member's --cors flag"
 
 
-class Access:
+class OriginPolicy:
     """A member's allowed hosts and origins. ``client_urls`` returns the current URLs of all members."""
 
     def __init__(
@@ -47,19 +47,19 @@ class Access:
         self._hosts = frozenset(hosts)
         self._origins = frozenset(origins)
         self._client_urls = client_urls
-        self._any_host = EVERYTHING in hosts or not hosts
-        self._any_origin = EVERYTHING in origins
+        self._any_host = WILDCARD in hosts or not hosts
+        self._any_origin = WILDCARD in origins
 
-    def refusal(self, request: RequestHead) -> web.StreamResponse | None:
+    def rejection(self, request: RequestHead) -> web.StreamResponse | None:
         """Return the error response for a forbidden host or origin, or None if the request is allowed."""
         origin = request.headers.get("Origin", "")
-        if (OWN not in self._hosts or origin) and (refusal := self.name_refusal(request)) is not None:
-            return refusal
+        if (OWN not in self._hosts or origin) and (rejection := self.host_rejection(request)) is not None:
+            return rejection
         if not origin or self._any_origin or origin in self._origins or self._is_own(origin, request):
             return None
-        return replies.without_origin(replies.text_error(403, _FOREIGN.format(origin=ascii(origin))))
+        return replies.without_origin(replies.text_error(403, _FORBIDDEN_ORIGIN.format(origin=ascii(origin))))
 
-    def name_refusal(self, request: RequestHead) -> web.StreamResponse | None:
+    def host_rejection(self, request: RequestHead) -> web.StreamResponse | None:
         """Return the error response for a request with an unknown ``Host``, or None if it is allowed.
 
         Programs may address a member by any name, so this check is needed only where a browser may be the
@@ -69,10 +69,10 @@ class Access:
             return None
         if OWN in self._hosts and (_is_address(host) or host in self._own_names()):
             return None
-        return replies.without_origin(replies.text_error(421, _REFUSAL.format(host=host)))
+        return replies.without_origin(replies.text_error(421, _UNKNOWN_HOST.format(host=host)))
 
-    def origin_of(self, request: RequestHead) -> str | None:
-        """Return the value of ``Access-Control-Allow-Origin`` for ``request``, or None to omit the header."""
+    def allowed_origin(self, request: RequestHead) -> str | None:
+        """Return the value of ``OriginPolicy-Control-Allow-Origin`` for ``request``, or None to omit the header."""
         origin: str = request.headers.get("Origin", "")
         if self._any_origin or (not origin and OWN in self._origins):
             return replies.ALL_ORIGINS  # as in etcd; a cross-origin request always has an Origin
@@ -92,7 +92,7 @@ def _site(url: str) -> tuple[str, int] | None:
     """Return a URL's host and port, with every loopback address mapped to ``localhost``."""
     try:
         parts = urlsplit(url)
-        host, port = parts.hostname or "", parts.port or PORTS[parts.scheme]
+        host, port = parts.hostname or "", parts.port or DEFAULT_PORTS[parts.scheme]
     except (ValueError, KeyError):
         return None
     return LOCALHOST if _is_address(host) and ip_address(host).is_loopback else host, port

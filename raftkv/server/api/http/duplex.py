@@ -16,11 +16,11 @@ from aiohttp import WSMsgType, web
 
 from raftkv.errors import InvalidRequest, MessageTooSlow, RaftKvError
 from raftkv.schema import json_codec
-from raftkv.server.api.call_metrics import Call, Calls
-from raftkv.server.api.call_options import CallOptions, check_begins
+from raftkv.server.api.call_metrics import Call, CallMetrics
+from raftkv.server.api.call_options import CallOptions, check_deadline
 from raftkv.server.api.http import replies, streams
-from raftkv.server.api.http.body import BodyBudget, BodyTooSlow, Unfinished, body_values
-from raftkv.server.api.http.json_stream import JsonValues
+from raftkv.server.api.http.body import BodyBudget, BodyTooSlow, PartialMessage, body_values
+from raftkv.server.api.http.json_stream import JsonSplitter
 from raftkv.server.api.routes import DuplexRoute
 from raftkv.server.api.status import CANCELED, UNKNOWN_CODE, Status
 from raftkv.server.auth.principal import Caller, acting_as
@@ -64,7 +64,7 @@ class DuplexCalls:
     def __init__(
         self,
         node: Node,
-        calls: Calls,
+        calls: CallMetrics,
         budget: BodyBudget,
         *,
         limit: int,
@@ -91,19 +91,19 @@ class DuplexCalls:
         if request.method != ("GET" if upgrade else "POST"):
             return replies.not_allowed()
         options = self._options_of(request)
-        check_begins(options.seconds)
+        check_deadline(options.seconds)
         token = options.token or (_bearer(request) if upgrade else "")
         caller, options = await self._caller_of(options._replace(token=token))
-        limit = streams.limited(
+        scope = streams.stream_scope(
             self._node, options.seconds, request.transport, needs_leader=options.needs_leader
         )
         with self._calls.begin(route.counts, request.headers, stream=True) as call, acting_as(caller):
             if upgrade:
-                return await self._serve_socket(request, route, limit, call)
-            return await self._serve_body(request, route, limit, call)
+                return await self._serve_socket(request, route, scope, call)
+            return await self._serve_body(request, route, scope, call)
 
     async def _serve_body(
-        self, request: web.BaseRequest, route: DuplexRoute, limit: streams.Limit, call: Call
+        self, request: web.BaseRequest, route: DuplexRoute, scope: streams.StreamScope, call: Call
     ) -> web.StreamResponse:
         """Serve the requests in an HTTP body while the body is still arriving."""
         values = body_values(request, self._limit, self._message_limit, self._budget)
@@ -111,7 +111,7 @@ class DuplexCalls:
             async with aclosing(values):
                 responses = self._responses(route, values, call)
                 return await streams.answer_stream(
-                    request, responses, limit, call, self._encode(route), patient=True
+                    request, responses, scope, call, self._encode(route), no_write_timeout=True
                 )
         except Undecodable as error:
             return replies.error(call.fail(Status(UNKNOWN_CODE, 500, str(error))))
@@ -143,18 +143,18 @@ class DuplexCalls:
         except InvalidRequest:
             return
         except BodyTooSlow:
-            self._calls.refuse(MessageTooSlow())
+            self._calls.reject(MessageTooSlow())
 
     def _encode(self, route: DuplexRoute) -> Encode:
         return self._encoders.get(route.request, streams.one_line)
 
     def _decode(self, route: DuplexRoute, value: bytes, call: Call) -> Any:
         request: Any = json_codec.decode(route.request, value, self._max_parts)
-        call.receive(len(value))
+        call.count_request(len(value))
         return request
 
     async def _serve_socket(
-        self, request: web.BaseRequest, route: DuplexRoute, limit: streams.Limit, call: Call
+        self, request: web.BaseRequest, route: DuplexRoute, scope: streams.StreamScope, call: Call
     ) -> web.StreamResponse:
         """Serve the call over a WebSocket, one response per message."""
         socket = web.WebSocketResponse(
@@ -170,7 +170,7 @@ class DuplexCalls:
             return replies.text_error(400, "Bad Request", **{"Sec-WebSocket-Version": "13"})
         transport = request.transport
         try:
-            last = await self._talk(socket, route, limit, call)
+            last = await self._send_responses(socket, route, scope, call)
             if last is not None:
                 await streams.write_chunk(request, partial(socket.send_frame, opcode=WSMsgType.TEXT), last)
             await streams.write_chunk(request, lambda _: socket.close(), b"")
@@ -182,13 +182,13 @@ class DuplexCalls:
             raise
         return socket
 
-    async def _talk(
-        self, socket: web.WebSocketResponse, route: DuplexRoute, limit: streams.Limit, call: Call
+    async def _send_responses(
+        self, socket: web.WebSocketResponse, route: DuplexRoute, scope: streams.StreamScope, call: Call
     ) -> bytes | None:
         """Send responses until the call ends, and return its error body, if any. Raises ClientGone."""
         encode = self._encode(route)
         try:
-            async with limit as end:
+            async with scope as end:
                 values = self._messages(socket, end)
                 async with aclosing(values), aclosing(self._responses(route, values, call)) as responses:
                     async for response in responses:
@@ -206,21 +206,21 @@ class DuplexCalls:
 
         End the call if the client leaves or is too slow.
         """
-        values, unfinished = JsonValues(), Unfinished(self._limit, self._message_limit, self._budget)
+        values, pending = JsonSplitter(), PartialMessage(self._limit, self._message_limit, self._budget)
         try:
-            while (data := await _next_message(socket, unfinished.deadline)) is not None:
+            while (data := await _next_message(socket, pending.deadline)) is not None:
                 # etcd's proxy appends a newline to each message, so a number ends with its message
                 values.feed(data + b"\n")
                 while (value := values.next()) is not None:
                     yield value
-                    unfinished.completed()
-                unfinished.note(values.held)
+                    pending.completed()
+                pending.update(values.held)
             end(streams.ClientGone())
         except BodyTooSlow:
-            self._calls.refuse(MessageTooSlow())
+            self._calls.reject(MessageTooSlow())
             end(streams.ClientGone())
         finally:
-            unfinished.release()
+            pending.release()
 
 
 async def _next_message(socket: web.WebSocketResponse, deadline: float | None) -> bytes | None:
@@ -250,7 +250,7 @@ async def _send_messages(socket: web.WebSocketResponse, pieces: Iterable[bytes],
     line: list[bytes] = []
     for piece in pieces:
         line.append(piece)
-        call.answer_line(piece)
+        call.count_line(piece)
         if piece.endswith(b"\n"):
             await socket.send_frame(b"".join(line).rstrip(b"\n"), WSMsgType.TEXT)
             line.clear()

@@ -14,9 +14,9 @@ from typing import Any, Final, NamedTuple, Protocol
 from aiohttp.base_protocol import BaseProtocol
 from aiohttp.http import HttpProcessingError, HttpRequestParser, HttpVersion11
 
-LONGEST_HEAD: Final = 4096
-MOST_HEADS: Final = 1024
-LONGEST_BODY: Final = 64 * 1024
+MAX_HEAD_BYTES: Final = 4096
+MAX_CACHED_HEADS: Final = 1024
+MAX_BODY_BYTES: Final = 64 * 1024
 """A longer one takes so long to decode that its head does not matter."""
 
 _LENGTH = re.compile(rb"\r\n[Cc]ontent-[Ll]ength: ([0-9]{1,5})\r\n")
@@ -41,7 +41,7 @@ class ParsedHead(NamedTuple):
     headers: Mapping[str, str]
 
 
-class Begun(NamedTuple):
+class CachedRequest(NamedTuple):
     """A request that is here at least up to the end of its head.
 
     ``call`` is what answers it, ``is_last`` whether the client wants the connection closed then. The body is
@@ -54,7 +54,7 @@ class Begun(NamedTuple):
     end: int
 
 
-class KnownHeads:
+class HeaderCache:
     """What answers a request, by the bytes of its head.
 
     ``prefix`` is how the heads begin, in one of some ways, that are worth a look; ``find_call`` says what
@@ -66,15 +66,15 @@ class KnownHeads:
         self._find_call = find_call
         self._known: dict[tuple[bytes, bytes], tuple[Any, bool] | None] = {}
         self._last_head = b""
-        self._last: Begun | None = None
+        self._last: CachedRequest | None = None
 
-    def find(self, data: bytes) -> Begun | None:
+    def find(self, data: bytes) -> CachedRequest | None:
         """Return the request that ``data`` begins with, None if aiohttp's server is to look at it."""
         if self._last is not None and data.startswith(self._last_head):
             return self._last
         if not data.startswith(self._prefix):
             return None
-        start = data.find(b"\r\n\r\n", 0, LONGEST_HEAD) + 4
+        start = data.find(b"\r\n\r\n", 0, MAX_HEAD_BYTES) + 4
         length = _LENGTH.search(data, 0, start)
         if length is None:
             return None
@@ -85,22 +85,22 @@ class KnownHeads:
             known = self._known[key]
         except KeyError:
             known = self._learn(key, data[:start])
-        if known is None or size > LONGEST_BODY:
+        if known is None or size > MAX_BODY_BYTES:
             return None
-        self._last_head, self._last = data[:start], Begun(*known, start, start + size)
+        self._last_head, self._last = data[:start], CachedRequest(*known, start, start + size)
         return self._last
 
     def _learn(self, key: tuple[bytes, bytes], head: bytes) -> tuple[Any, bool] | None:
         """Let the parser look at a head; strangers choose the heads, so the oldest give way to new ones."""
         known = self._parse(head)
-        if len(self._known) >= MOST_HEADS:
+        if len(self._known) >= MAX_CACHED_HEADS:
             del self._known[next(iter(self._known))]
         self._known[key] = known
         return known
 
     def _parse(self, head: bytes) -> tuple[Any, bool] | None:
         loop = asyncio.get_running_loop()
-        parser = HttpRequestParser(BaseProtocol(loop), loop, LONGEST_BODY)
+        parser = HttpRequestParser(BaseProtocol(loop), loop, MAX_BODY_BYTES)
         try:
             messages, upgraded, _ = parser.feed_data(head)
         except HttpProcessingError:

@@ -19,13 +19,21 @@ from raftkv.schema.auth import AuthenticateRequest
 from raftkv.schema.json_decode import MAX_PARTS
 from raftkv.schema.watch import WatchRequest
 from raftkv.server.api.call_metrics import VERSION_HEADER, Call
-from raftkv.server.api.call_options import CallOptions, address_of, check_begins, options_of
+from raftkv.server.api.call_options import CallOptions, address_of, check_deadline, options_of
 from raftkv.server.api.http import replies, streams
-from raftkv.server.api.http.body import BodyTooSlow, Budgets, Decoding, read_body
+from raftkv.server.api.http.body import BodyTooSlow, Budgets, RequestDecoder, read_body
 from raftkv.server.api.http.duplex import DuplexCalls, is_upgrade
 from raftkv.server.api.http.fast_path import RequestHead
-from raftkv.server.api.http.watch_json import WatchText
-from raftkv.server.api.routes import SMALL_RANGE, AnyRoute, DuplexRoute, Route, Routes, StreamRoute, pairs_in
+from raftkv.server.api.http.watch_json import WatchJson
+from raftkv.server.api.routes import (
+    SMALL_RESPONSE_ITEMS,
+    AnyRoute,
+    DuplexRoute,
+    Route,
+    Routes,
+    StreamRoute,
+    item_count,
+)
 from raftkv.server.api.status import DEADLINE_EXCEEDED, UNKNOWN_CODE, Status
 from raftkv.server.auth.principal import acting_as
 from raftkv.server.node.node import Node
@@ -84,8 +92,8 @@ class JsonGateway:
         # base64 adds a third; the rest allows for field names, escapes and white space
         self._body_limit = 2 * self._message_limit
         max_parts = max(MAX_PARTS, PARTS_PER_OPERATION * node.config.max_txn_ops)
-        self._decoding = Decoding(node.scheduler, budgets.calls, max_parts)
-        watch_text = WatchText(lambda: node.machine.store, self._message_limit)
+        self._decoder = RequestDecoder(node.scheduler, budgets.calls, max_parts)
+        watch_json = WatchJson(lambda: node.machine.store, self._message_limit)
         self._duplex = DuplexCalls(
             node,
             self._calls,
@@ -93,7 +101,7 @@ class JsonGateway:
             limit=self._body_limit,
             message_limit=self._message_limit,
             max_parts=max_parts,
-            encoders={WatchRequest: watch_text.lines},
+            encoders={WatchRequest: watch_json.lines},
             options_of=self.options_of,
             caller_of=routes.caller_of,
         )
@@ -112,14 +120,14 @@ class JsonGateway:
             options = self.options_of(request)
             caller, options = await self._routes.caller_of(options)
             body = await read_body(request, self._body_limit, self._message_limit, self._bodies)
-            message: Any = await self._decoding.read(json_codec.decode, route.request, body)
+            message: Any = await self._decoder.read(json_codec.decode, route.request, body)
         except (RaftKvError, TimeoutError) as error:
-            return replies.error(self._calls.refuse(error))
+            return replies.error(self._calls.reject(error))
         except BodyTooSlow:
-            self._calls.refuse(MessageTooSlow())
+            self._calls.reject(MessageTooSlow())
             return replies.bare_error(408, "Request Timeout")
         with self._calls.begin(route.counts, request.headers, stream=True) as call, acting_as(caller):
-            call.receive(len(body))
+            call.count_request(len(body))
             return await self._stream(request, route, message, options, call)
 
     def options_of(self, request: web.BaseRequest) -> CallOptions:
@@ -174,61 +182,61 @@ class JsonGateway:
                 options = options._replace(address=address_of(request.transport))
             body = await read_body(request, self._body_limit, self._message_limit, self._bodies)
         except RaftKvError as error:
-            return replies.error(self._calls.refuse(error))
+            return replies.error(self._calls.reject(error))
         except BodyTooSlow:
-            self._calls.refuse(MessageTooSlow())
+            self._calls.reject(MessageTooSlow())
             return replies.bare_error(408, "Request Timeout")
         return await _reply(request, await self._answer(route, options, body))
 
     async def _answer(self, route: Route, options: CallOptions, body: bytes) -> Answer:
         """Decode a complete body, call the route's service method, and encode the response."""
         try:
-            message: Any = await self._decoding.read(json_codec.decode, route.request, body)
-            is_short = self._decoding.was_short
+            message: Any = await self._decoder.read(json_codec.decode, route.request, body)
+            is_small = self._decoder.was_inline
         except RaftKvError as error:
-            return _failed(self._calls.refuse(error))
+            return _failed(self._calls.reject(error))
         with self._calls.begin(route.counts, options.headers) as call:
-            call.receive(len(body))
+            call.count_request(len(body))
             try:
                 response = await self._routes.answer(route, message, options)
             except (RaftKvError, TimeoutError) as error:
-                return _failed(call.refuse(error))
-            return _encode(response, call, self._node.scheduler, is_short=is_short)
+                return _failed(call.reject(error))
+            return _encode(response, call, self._node.scheduler, is_small=is_small)
 
     async def _answer_once(self, route: DuplexRoute, options: CallOptions, body: bytes) -> Answer:
         """Answer a stream of one request, which is here, as ``DuplexCalls`` does."""
         assert route.once is not None, f"a {route.request.__name__} has no answer of its own"
         try:
-            check_begins(options.seconds)
+            check_deadline(options.seconds)
             caller, options = await self._routes.caller_of(options)
         except (RaftKvError, TimeoutError) as error:
-            return _failed(self._calls.refuse(error))
+            return _failed(self._calls.reject(error))
         with self._calls.begin(route.counts, options.headers, stream=True) as call, acting_as(caller):
             try:
                 message: Any = json_codec.decode(route.request, body)
             except InvalidRequest as error:
                 return _failed(call.fail(Status(UNKNOWN_CODE, 500, str(error))))
-            call.receive(len(body.strip()))
+            call.count_request(len(body.strip()))
             try:
-                response = await self._routes.carry_out(route.once, message, options)
+                response = await self._routes.invoke(route.once, message, options)
             except (RaftKvError, TimeoutError) as error:
-                status = call.refuse(error)
+                status = call.reject(error)
                 return Answer(status.http, streams.error_body(status))
             line = b"".join(streams.one_line(response))
-            call.answer_line(line)
+            call.count_line(line)
             return Answer(200, line, is_line=True)
 
     async def _stream(
         self, request: web.BaseRequest, route: StreamRoute, message: Any, options: CallOptions, call: Call
     ) -> web.StreamResponse:
         try:
-            check_begins(options.seconds)
+            check_deadline(options.seconds)
             self._routes.check(message)
         except TimeoutError:
             return replies.error(call.fail(DEADLINE_EXCEEDED))
         except RaftKvError as error:
-            return streams.refused(call.refuse(error))
-        limit = streams.limited(
+            return streams.error_response(call.reject(error))
+        scope = streams.stream_scope(
             self._node, options.seconds, request.transport, needs_leader=options.needs_leader
         )
         return await streams.answer_stream(request, route.call(message), limit, call)
@@ -238,17 +246,17 @@ def _failed(status: Status) -> Answer:
     return Answer(status.http, replies.error_body(status))
 
 
-def _encode(response: Any, call: Call, scheduler: Scheduler, *, is_short: bool) -> Answer:
+def _encode(response: Any, call: Call, scheduler: Scheduler, *, is_small: bool) -> Answer:
     """Encode a response, in chunks if it is large. Report small calls to the scheduler as foreground work."""
-    if pairs_in(response) <= SMALL_RANGE:
-        if is_short:
+    if item_count(response) <= SMALL_RESPONSE_ITEMS:
+        if is_small:
             scheduler.record_small_request(response)
         body = json_codec.encode(response)
-        call.answer(len(body))
+        call.count_response(len(body))
         return Answer(200, body)
     chunks = json_codec.encode_chunks(response)
     first = next(chunks)
-    call.answer(len(first))
+    call.count_response(len(first))
     second = next(chunks, None)
     return Answer(
         200, first, None if second is None else _counted(chain((second,), chunks), call), scheduler.next
@@ -257,7 +265,7 @@ def _encode(response: Any, call: Call, scheduler: Scheduler, *, is_short: bool) 
 
 def _counted(chunks: Iterator[bytes], call: Call) -> Iterator[bytes]:
     for chunk in chunks:
-        call.answer_more(len(chunk))
+        call.count_more_bytes(len(chunk))
         yield chunk
 
 

@@ -20,7 +20,7 @@ Checking takes up to 4 µs per byte. Errors in a longer value, or in one that ar
 reported when the value ends.
 """
 
-LONGEST_WORD = 1024
+MAX_BARE_VALUE_BYTES = 1024
 """A longer number or bare word cannot be valid, so it is returned without waiting for its end."""
 
 _SPACE = re.compile(rb"[ \t\r\n]*")
@@ -29,7 +29,7 @@ _IN_STRING = re.compile(rb'[^"\\]*(?:\\.[^"\\]*)*', re.DOTALL)
 _BARE = re.compile(rb'[^ \t\r\n{}\[\]"]+')
 
 
-class JsonValues:
+class JsonSplitter:
     """Incremental splitter: call ``feed``, then ``next`` until it returns None, and ``rest`` at the end."""
 
     def __init__(self) -> None:
@@ -37,7 +37,7 @@ class JsonValues:
         self._restart()
 
     def _restart(self) -> None:
-        self._place = 0
+        self._position = 0
         self._depth = 0
         self._tokens = 0
         self._checked = 0
@@ -54,29 +54,29 @@ class JsonValues:
 
     def next(self) -> bytes | None:
         """Return the next complete value, or None if more data is needed. Raises InvalidRequest."""
-        if self._place == 0:
+        if self._position == 0:
             space = _SPACE.match(self._data)
             assert space is not None
             del self._data[: space.end()]
-        while self._place < len(self._data):
+        while self._position < len(self._data):
             if self._in_string:
                 if not self._end_string():
-                    return self._unless_broken()
+                    return self._invalid_prefix()
             elif not self._step():
-                return self._unless_broken()
+                return self._invalid_prefix()
             if self._depth <= 0 and not self._in_string:
-                return self._cut()
-        return self._unless_broken()
+                return self._pop_value()
+        return self._invalid_prefix()
 
-    def _unless_broken(self) -> bytes | None:
+    def _invalid_prefix(self) -> bytes | None:
         """Return the buffered start of a value if it is short and already has a syntax error, else None."""
         self._checked += len(self._data)
         if not self._data or self._checked > CHECKED_BYTES:
             return None
         if stream_error(bytes(self._data)) in (None, END_OF_STREAM):
             return None
-        self._place = len(self._data)
-        return self._cut()
+        self._position = len(self._data)
+        return self._pop_value()
 
     def rest(self) -> bytes:
         """Return what remains at the end of the stream: an incomplete value, a number, or nothing."""
@@ -84,20 +84,20 @@ class JsonValues:
 
     def _step(self) -> bool:
         """Advance past the next bracket or opening quote. Return False if more data is needed."""
-        if self._depth == 0 and (bare := _BARE.match(self._data, self._place)):
+        if self._depth == 0 and (bare := _BARE.match(self._data, self._position)):
             # a number or bare word ends only when another character follows
-            if bare.end() == len(self._data) and len(bare[0]) < LONGEST_WORD:
+            if bare.end() == len(self._data) and len(bare[0]) < MAX_BARE_VALUE_BYTES:
                 return False
-            self._place = bare.end()
+            self._position = bare.end()
             return True
-        found = _NEXT.search(self._data, self._place)
+        found = _NEXT.search(self._data, self._position)
         if found is None:
-            self._place = len(self._data)
+            self._position = len(self._data)
             return False
         self._tokens += 1
         if self._tokens > MAX_BRACKETS:
             raise InvalidRequest("JSON value has too many parts")
-        self._place = found.end()
+        self._position = found.end()
         match found[0]:
             case b"{" | b"[":
                 self._depth += 1
@@ -109,17 +109,17 @@ class JsonValues:
 
     def _end_string(self) -> bool:
         """Advance to the end of the current string. Return False if more data is needed."""
-        inside = _IN_STRING.match(self._data, self._place)
+        inside = _IN_STRING.match(self._data, self._position)
         assert inside is not None
-        self._place = inside.end()
-        if self._data[self._place : self._place + 1] != b'"':
+        self._position = inside.end()
+        if self._data[self._position : self._position + 1] != b'"':
             return False
-        self._place += 1
+        self._position += 1
         self._in_string = False
         return True
 
-    def _cut(self) -> bytes:
-        value = bytes(self._data[: self._place])
-        del self._data[: self._place]
+    def _pop_value(self) -> bytes:
+        value = bytes(self._data[: self._position])
+        del self._data[: self._position]
         self._restart()
         return value

@@ -21,15 +21,15 @@ from raftkv.server.api.limits import ConnectionLimits
 from raftkv.server.api.status import CANCELED, Status
 from raftkv.server.node.node import Node
 
-LONGEST_CHUNK = 4 << 20
+MAX_CHUNK_BYTES = 4 << 20
 """Each line is one HTTP chunk, because some clients treat chunks as messages. A longer line is split."""
 
 
-Limit: TypeAlias = AbstractAsyncContextManager[Callable[[Exception], None]]
+StreamScope: TypeAlias = AbstractAsyncContextManager[Callable[[Exception], None]]
 """The context manager that ``stream_scope`` returns."""
 
 
-SENT_AT_ONCE = 64 * 1024
+BATCH_BYTES = 64 * 1024
 """Short lines are batched until they reach this many bytes."""
 
 
@@ -61,7 +61,7 @@ async def write_in_time(
         async with asyncio.timeout(limits.write_seconds):
             await write(chunk)
     except TimeoutError:
-        limits.refuse("max-write-seconds")
+        limits.on_reject("max-write-seconds")
         raise ClientGone from None
     except ConnectionError:
         raise ClientGone from None
@@ -86,7 +86,7 @@ def drop_later(request: web.BaseRequest, transport: asyncio.Transport | None) ->
     def drop_what_is_left() -> None:
         if transport is not None and transport.is_closing():
             if transport.get_write_buffer_size():
-                limits.refuse("max-write-seconds")
+                limits.on_reject("max-write-seconds")
             transport.abort()
 
     asyncio.get_running_loop().call_later(limits.write_seconds, drop_what_is_left)
@@ -98,7 +98,7 @@ def one_line(response: Any) -> Iterable[bytes]:
 
 
 @asynccontextmanager
-async def limited(
+async def stream_scope(
     node: Node, seconds: float | None, transport: asyncio.BaseTransport | None, *, needs_leader: bool
 ) -> AsyncIterator[Callable[[Exception], None]]:
     """Register an open stream, and interrupt the block when the stream must end.
@@ -131,11 +131,11 @@ async def limited(
 async def answer_stream(
     request: web.BaseRequest,
     responses: AsyncGenerator[Any, None],
-    limit: Limit,
+    scope: StreamScope,
     call: Call,
     encode: Callable[[Any], Iterable[bytes]] = one_line,
     *,
-    patient: bool = False,
+    no_write_timeout: bool = False,
 ) -> web.StreamResponse:
     """Send and count each response as it is produced, until the stream or its ``scope`` ends.
 
@@ -144,7 +144,7 @@ async def answer_stream(
     ``encode``. A client that stops reading is dropped, unless ``no_write_timeout`` is set.
     """
     reply = replies.message_stream()
-    write = reply.write if patient else partial(write_chunk, request, reply.write)
+    write = reply.write if no_write_timeout else partial(write_chunk, request, reply.write)
 
     async def send(response: Any) -> None:
         writer = await reply.prepare(request)
@@ -153,9 +153,9 @@ async def answer_stream(
 
     try:
         async with aclosing(responses):
-            error = await _send_all(responses, send, limit)
+            error = await _send_all(responses, send, scope)
         if error is not None and not reply.prepared:
-            return refused(call.refuse(error))
+            return error_response(call.reject(error))
         if error is not None:
             drop_later(request, request.transport)
             await write_chunk(request, reply.write, error_body(call.interrupt(error)))
@@ -167,11 +167,11 @@ async def answer_stream(
 
 
 async def _send_all(
-    responses: AsyncGenerator[Any, None], send: Callable[[Any], Awaitable[None]], limit: Limit
+    responses: AsyncGenerator[Any, None], send: Callable[[Any], Awaitable[None]], scope: StreamScope
 ) -> RaftKvError | TimeoutError | None:
     """Send all responses, and return the error that ended the call, if any."""
     try:
-        async with limit:
+        async with scope:
             async for response in responses:
                 await send(response)
     except (RaftKvError, TimeoutError) as error:
@@ -196,10 +196,10 @@ class _Chunks:
         for piece in pieces:
             line.append(piece)
             size += len(piece)
-            if piece.endswith(b"\n") or size >= LONGEST_CHUNK:
+            if piece.endswith(b"\n") or size >= MAX_CHUNK_BYTES:
                 self._add(b"".join(line))
                 line.clear()
-                if size >= SENT_AT_ONCE:
+                if size >= BATCH_BYTES:
                     await self._flush()
                     size = 0
             elif not piece:
@@ -210,7 +210,7 @@ class _Chunks:
         await asyncio.sleep(0)
 
     def _add(self, chunk: bytes) -> None:
-        self._call.answer_line(chunk)
+        self._call.count_line(chunk)
         self._waiting.append(chunk)
 
     async def _flush(self) -> None:
@@ -227,7 +227,7 @@ class _Chunks:
             self._writer.chunked = True
 
 
-def refused(status: Status) -> web.Response:
+def error_response(status: Status) -> web.Response:
     """Return the response for a streaming call that failed before its first message."""
     return replies.json(error_body(status), status.http)
 

@@ -9,7 +9,7 @@ from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.watch.watchers import EventBatch
 
-KEPT_BYTES = 16 * 1024
+MAX_CACHED_BYTES = 16 * 1024
 """Encoded events up to this size are cached for other watchers that receive the same ones."""
 
 PIECE_EVENTS = 200
@@ -18,11 +18,11 @@ PIECE_EVENTS = 200
 PIECE_BYTES = 256 * 1024
 """A batch also ends at this many bytes of keys and values, including previous values."""
 
-_NEXT: Final = b""
+_YIELD: Final = b""
 """An empty piece, which makes the sender yield to the event loop."""
 
 
-class WatchText:
+class WatchJson:
     """Encoder for watch responses. Each fragment of a split response stays below ``limit`` protobuf bytes."""
 
     def __init__(self, store: Callable[[], Store], limit: int) -> None:
@@ -42,14 +42,14 @@ class WatchText:
                 yield from self._whole(reply, reply.changes)
 
     def _whole(self, reply: WatchReply, changes: EventBatch) -> Iterator[bytes]:
-        parts = event_parts(reply.events(self._store))
+        parts = event_batches(reply.events(self._store))
         text = _encode(next(parts))
         part = next(parts, None)
-        if part is None and len(text) <= KEPT_BYTES:
+        if part is None and len(text) <= MAX_CACHED_BYTES:
             changes.texts[reply.prev_kv] = text
         yield b'%s,"events":[%s' % (_head(reply.response), text)
         while part is not None:
-            yield _NEXT
+            yield _YIELD
             yield b"," + _encode(part)
             part = next(parts, None)
         yield b"]}}\n"
@@ -58,17 +58,17 @@ class WatchText:
         """Split a response into fragments, all but the last with the ``fragment`` flag set."""
         sizes = FragmentSizes(reply.response, self._limit)
         texts: list[bytes] = []
-        for part in event_parts(reply.events(self._store)):
+        for part in event_batches(reply.events(self._store)):
             for event in part:
                 if not sizes.fits(event):
                     yield _line(reply.response, texts, more=True)
                     texts = []
                 texts.append(json_codec.encode(event))
-            yield _NEXT
+            yield _YIELD
         yield _line(reply.response, texts, more=False)
 
 
-def event_parts(events: Iterator[Event]) -> Iterator[list[Event]]:
+def event_batches(events: Iterator[Event]) -> Iterator[list[Event]]:
     """Group events into batches that are small enough to encode without yielding to the event loop."""
     part: list[Event] = []
     size = 0

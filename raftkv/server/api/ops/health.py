@@ -28,7 +28,7 @@ from raftkv.server.node.node import Node
 Query = Mapping[str, Sequence[str]]
 """Query parameters, as lists of values by name. A parameter without a value has the empty string."""
 
-Page = Callable[[web.BaseRequest, Query], Awaitable[web.StreamResponse]]
+EndpointHandler = Callable[[web.BaseRequest, Query], Awaitable[web.StreamResponse]]
 
 Check = Callable[[], Awaitable[str]]
 """A health check. It returns the reason for a failure, or the empty string on success."""
@@ -39,7 +39,7 @@ READYZ = ("data_corruption", "serializable_read", "linearizable_read", "non_lear
 NOSPACE = AlarmType.NOSPACE.name
 
 
-class HealthPages:
+class HealthEndpoints:
     """The health endpoints, and counters of their results.
 
     ``results`` counts responses of ``/health`` by whether the member was healthy. ``checks`` counts single
@@ -55,14 +55,14 @@ class HealthPages:
             "non_learner": self._non_learner,
             "writable": self._writable,
         }
-        self.answers: Counter[bool] = Counter()
+        self.results: Counter[bool] = Counter()
         self.checks: Counter[tuple[str, str, bool]] = Counter()
         self.last: dict[tuple[str, str], bool] = {}
-        self.routes: dict[str, Page] = {"/health": self.health}
+        self.routes: dict[str, EndpointHandler] = {"/health": self.health}
         for kind, names in (("livez", LIVEZ), ("readyz", READYZ)):
-            self.routes[f"/{kind}"] = self._page(kind, names)
+            self.routes[f"/{kind}"] = self._endpoint(kind, names)
             for name in names:
-                self.routes[f"/{kind}/{name}"] = self._page(kind, (name,), fixed=True)
+                self.routes[f"/{kind}/{name}"] = self._endpoint(kind, (name,), fixed=True)
 
     async def health(self, request: web.BaseRequest, query: Query) -> web.Response:
         """Report whether this member can serve a linearizable read and no alarm is raised.
@@ -71,13 +71,13 @@ class HealthPages:
         nor a linearizable read.
         """
         serializable = query.get("serializable", ("",))[0] == "true"
-        reason = await self._what_is_wrong(query.get("exclude", ()), serializable=serializable)
-        self.answers[not reason] += 1
+        reason = await self._failure_reason(query.get("exclude", ()), serializable=serializable)
+        self.results[not reason] += 1
         if not reason:
             return replies.text(b'{"health":"true","reason":""}')
         return replies.text_error(503, f'{{"health":"false","reason":{quote(reason).decode()}}}')
 
-    async def _what_is_wrong(self, excluded: Sequence[str], *, serializable: bool) -> str:
+    async def _failure_reason(self, excluded: Sequence[str], *, serializable: bool) -> str:
         for alarm in self._node.machine.alarms.raised():
             if (name := AlarmType(alarm.alarm).name) not in excluded:
                 return f"ALARM {name}"
@@ -93,28 +93,28 @@ class HealthPages:
 
     # ---------------------------------------------------------------- livez, readyz
 
-    def _page(self, kind: str, names: Sequence[str], *, fixed: bool = False) -> Page:
+    def _endpoint(self, kind: str, names: Sequence[str], *, fixed: bool = False) -> EndpointHandler:
         """Return an endpoint that runs the named checks. A ``fixed`` one ignores ``?exclude``."""
 
-        async def page(request: web.BaseRequest, query: Query) -> web.Response:
+        async def endpoint(request: web.BaseRequest, query: Query) -> web.Response:
             excluded = () if fixed else await self._excluded_checks(query)
-            lines, well = [], True
+            lines, passed = [], True
             for name in names:
                 if name in excluded:
                     continue
                 reason = await self._checks[name]()
-                well = well and not reason
+                passed = passed and not reason
                 lines.append(f"[-]{name} failed: {reason}\n" if reason else f"[+]{name} ok\n")
                 self.checks[kind, name, not reason] += 1
                 self.last[kind, name] = not reason
-            if not well:
+            if not passed:
                 return replies.text_error(503, "".join(lines))
             shown = "".join(lines) if "verbose" in query else ""
             response = replies.text(f"{shown}ok\n".encode())
             response.headers["X-Content-Type-Options"] = "nosniff"
             return response
 
-        return page
+        return endpoint
 
     async def _excluded_checks(self, query: Query) -> list[str]:
         excluded = list(query.get("exclude", ()))

@@ -14,7 +14,7 @@ from aiohttp import web
 
 from raftkv.raft import NO_NODE, Role
 from raftkv.schema.maintenance import AlarmType
-from raftkv.server.api.call_metrics import CODES, METHODS, Calls
+from raftkv.server.api.call_metrics import CODE_NAMES, METHODS, CallMetrics
 from raftkv.server.api.http import replies
 from raftkv.server.api.ops.exposition import (
     CONTENT_TYPE,
@@ -27,7 +27,7 @@ from raftkv.server.api.ops.exposition import (
     histograms,
     render,
 )
-from raftkv.server.api.ops.health import HealthPages, Query
+from raftkv.server.api.ops.health import HealthEndpoints, Query
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.metrics import LATENCY_BUCKETS_SECONDS, Histogram, Traffic, exponential
 from raftkv.server.service.maintenance import CLUSTER_VERSION, EMPTY_BYTES, ETCD_VERSION
@@ -36,10 +36,10 @@ EXTENSIVE = "extensive"
 """The value of ``--metrics`` that adds histograms of call durations."""
 
 
-class MetricsPage:
+class MetricsEndpoint:
     """The ``/metrics`` endpoint of one member."""
 
-    def __init__(self, node: Node, calls: Calls, health: HealthPages, traffic: Traffic) -> None:
+    def __init__(self, node: Node, calls: CallMetrics, health: HealthEndpoints, traffic: Traffic) -> None:
         self._node = node
         self._calls = calls
         self._health = health
@@ -219,17 +219,17 @@ def alarm_metrics(node: Node) -> Iterator[Metric]:
     yield gauges("etcd_debugging_server_alarms", "1 if the alarm is raised for the member, else 0.", lines)
 
 
-def health_metrics(health: HealthPages) -> Iterator[Metric]:
+def health_metrics(health: HealthEndpoints) -> Iterator[Metric]:
     """Yield the results of health checks."""
-    yield counter("etcd_server_health_success", "Successful /health checks.", health.answers[True])
-    yield counter("etcd_server_health_failures", "Failed /health checks.", health.answers[False])
-    last = [({"type": kind, "name": name}, int(well)) for (kind, name), well in health.last.items()]
+    yield counter("etcd_server_health_success", "Successful /health checks.", health.results[True])
+    yield counter("etcd_server_health_failures", "Failed /health checks.", health.results[False])
+    last = [({"type": kind, "name": name}, int(passed)) for (kind, name), passed in health.last.items()]
     yield gauges(
         "etcd_server_healthcheck", "Latest result of each health check: 1 if it passed, else 0.", last
     )
     all_ = [
-        ({"type": kind, "name": name, "status": "success" if well else "error"}, count)
-        for (kind, name, well), count in health.checks.items()
+        ({"type": kind, "name": name, "status": "success" if passed else "error"}, count)
+        for (kind, name, passed), count in health.checks.items()
     ]
     yield counters("etcd_server_healthchecks_total", "Health checks run, by result.", all_)
 
@@ -255,7 +255,7 @@ def peer_metrics(member: int, traffic: Traffic) -> Iterator[Metric]:
     yield counters(f"{name}disconnected_peers_total", "Disconnections from a peer.", lost)
 
 
-def call_metrics(calls: Calls, *, extensive: bool) -> Iterator[Metric]:
+def call_metrics(calls: CallMetrics, *, extensive: bool) -> Iterator[Metric]:
     """Yield the call counters for every method and status code, including those that are zero."""
     methods = [
         ({"grpc_type": kind, "grpc_service": service, "grpc_method": name}, calls.methods[service, name])
@@ -270,7 +270,7 @@ def call_metrics(calls: Calls, *, extensive: bool) -> Iterator[Metric]:
     handled = [
         ({"grpc_code": code, **of}, count)
         for of, found in methods
-        for code, count in zip(CODES, found.handled, strict=True)
+        for code, count in zip(CODE_NAMES, found.handled, strict=True)
     ]
     yield counters(f"{name}handled_total", "Calls completed, by status code.", handled)
     if extensive:

@@ -5,7 +5,7 @@ from typing import Any, cast
 
 from raftkv.raft import Message
 from raftkv.raft.messages import TimeoutNow
-from raftkv.server.api.debug.message_tap import ShownTransport
+from raftkv.server.api.debug.message_tap import MessageTap
 from raftkv.server.node.transport import Receiver, Standing, Transport
 
 
@@ -43,7 +43,7 @@ class Behind:
 
 async def test_messages_are_shown_as_long_as_somebody_looks_and_always_pass() -> None:
     behind = Behind()
-    transport = ShownTransport(cast("Transport", behind))
+    transport = MessageTap(cast("Transport", behind))
     transport.start(cast("Receiver", behind))
     leaves, arrives = TimeoutNow(1, 2, 3), TimeoutNow(2, 1, 3)
 
@@ -54,8 +54,8 @@ async def test_messages_are_shown_as_long_as_somebody_looks_and_always_pass() ->
     one: list[Message] = []
     other: list[Message] = []
     pass_both()
-    with transport.shown_to(one.append):
-        with transport.shown_to(other.append):
+    with transport.observed_by(one.append):
+        with transport.observed_by(other.append):
             pass_both()
         pass_both()
     pass_both()

@@ -9,7 +9,7 @@ from tests.server.service.fake_node import FakeNode
 
 
 @pytest.fixture
-async def clients(node: FakeNode) -> AsyncIterator[api.ClientPort]:
+async def clients(node: FakeNode) -> AsyncIterator[api.ClientListener]:
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
     yield clients
@@ -17,7 +17,7 @@ async def clients(node: FakeNode) -> AsyncIterator[api.ClientPort]:
 
 
 @pytest.fixture
-async def port(clients: api.ClientPort) -> int:
+async def port(clients: api.ClientListener) -> int:
     return clients.addresses[0][1]
 
 

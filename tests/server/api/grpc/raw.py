@@ -84,7 +84,7 @@ async def answer_to(port: int, data: bytes) -> tuple[int, str]:
             received = await connection.reader.read()
         position = 0
         while position < len(received):
-            size, kind, _, _ = frames.read_head(received, position)
+            size, kind, _, _ = frames.read_frame_header(received, position)
             payload = received[position + 9 : position + 9 + size]
             if kind == FrameType.GOAWAY:
                 return int.from_bytes(payload[4:8]), payload[8:].decode()

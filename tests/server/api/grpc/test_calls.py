@@ -29,7 +29,7 @@ from raftkv.schema.watch import (
     WatchRequest,
 )
 from raftkv.server import api
-from raftkv.server.api.routes import SMALL_RANGE
+from raftkv.server.api.routes import SMALL_RESPONSE_ITEMS
 from raftkv.server.config import Config
 from tests.server.api.grpc.client import call, connected, duplex, streamed
 from tests.server.api.http import exchange
@@ -63,7 +63,7 @@ async def test_calls_of_one_connection_do_not_wait_for_each_other(channel: Chann
     assert sorted(answer.header.revision for answer in await asyncio.gather(*held)) == list(range(2, 22))
 
 
-@pytest.mark.parametrize("count", [SMALL_RANGE + 1, 3000])
+@pytest.mark.parametrize("count", [SMALL_RESPONSE_ITEMS + 1, 3000])
 async def test_a_long_answer_comes_whole_though_the_client_takes_it_in_parts(
     channel: Channel, count: int
 ) -> None:
@@ -228,7 +228,7 @@ async def test_a_backup_comes_in_pieces(channel: Channel, node: FakeNode) -> Non
     assert len(pieces[-1]) == 32
 
 
-async def test_calls_are_counted_as_those_over_json(channel: Channel, clients: api.ClientPort) -> None:
+async def test_calls_are_counted_as_those_over_json(channel: Channel, clients: api.ClientListener) -> None:
     await call(channel, PUT, PutRequest(b"a"), metadata={"client-api-version": "3.5"})
     await failure(channel, PUT, PutRequest())
     page = (await exchange(clients.addresses[0][1], b"GET /metrics HTTP/1.0\r\n\r\n")).decode()

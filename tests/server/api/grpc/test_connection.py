@@ -25,13 +25,13 @@ from raftkv.schema.kv import PutRequest, PutResponse, RangeRequest, RangeRespons
 from raftkv.server import api
 from raftkv.server.api.grpc import connection as connection_module
 from raftkv.server.api.grpc import frames
-from raftkv.server.api.grpc.connection import Http2Connection, Room
+from raftkv.server.api.grpc.connection import Http2Connection, StreamQuota
 from raftkv.server.api.grpc.frames import ErrorCode, Flag, FrameType, Setting, frame
-from raftkv.server.api.grpc.headers import CALL_BYTES
-from raftkv.server.api.grpc.keepalive import MAX_STRIKES, PingRules
-from raftkv.server.api.grpc.receivers import Nobody
-from raftkv.server.api.grpc.stream import Begin, Stream
-from raftkv.server.api.limits import PING_TIMES
+from raftkv.server.api.grpc.headers import HEADER_BYTES_PER_CALL
+from raftkv.server.api.grpc.keepalive import MAX_STRIKES, Keepalive
+from raftkv.server.api.grpc.receivers import DiscardReceiver
+from raftkv.server.api.grpc.stream import StartCall, Stream
+from raftkv.server.api.limits import DEFAULT_KEEPALIVE
 from raftkv.server.config import Config
 from tests.server.api.grpc.raw import HEADERS, RawConnection, answer_to, connected, framed
 from tests.server.service.fake_node import FakeNode
@@ -173,7 +173,7 @@ class FakeTransport(asyncio.Transport):
         self.reads = True
 
 
-def connection_to(transport: FakeTransport, begin: Begin) -> Http2Connection:
+def connection_to(transport: FakeTransport, begin: StartCall) -> Http2Connection:
     """Return a connection on which ``begin`` begins all calls, with the largest windows."""
     connection = Http2Connection(lambda _: begin, lambda _: None, asyncio.get_running_loop().time)
     connection.connection_made(transport)
@@ -186,9 +186,9 @@ def connection_to(transport: FakeTransport, begin: Begin) -> Http2Connection:
 async def test_a_long_answer_leaves_little_by_little_though_the_client_would_take_all() -> None:
     transport, streams = FakeTransport(), list[Stream]()
 
-    def begin(stream: Stream) -> Nobody:
+    def begin(stream: Stream) -> DiscardReceiver:
         streams.append(stream)
-        return Nobody()
+        return DiscardReceiver()
 
     connection_to(transport, begin).data_received(frame(FrameType.HEADERS, STREAM, 1, HEAD))
     await streams[0].send([b"x" * 1_000_000, b"y" * 1_000_000])
@@ -206,12 +206,12 @@ async def test_who_takes_no_bytes_of_one_answer_is_given_up_though_others_go_on(
         connection.h2.increment_flow_control_window(1_000_000)
         await connection.call(1, RangeRequest(b"a"), RANGE)
 
-        async def widen() -> None:
+        async def grow_window() -> None:
             while True:
                 connection.writer.write(frames.window_update(frames.CONNECTION, 1))
                 await asyncio.sleep(0.05)
 
-        widening = asyncio.create_task(widen())
+        widening = asyncio.create_task(grow_window())
         assert await connection.until(StreamReset)
         widening.cancel()
 
@@ -219,7 +219,7 @@ async def test_who_takes_no_bytes_of_one_answer_is_given_up_though_others_go_on(
 async def test_what_many_frames_change_for_all_streams_is_done_once(monkeypatch: pytest.MonkeyPatch) -> None:
     woken: list[int] = []
     monkeypatch.setattr(Stream, "wake", lambda stream: woken.append(stream.id))
-    connection = connection_to(FakeTransport(), lambda _: Nobody())
+    connection = connection_to(FakeTransport(), lambda _: DiscardReceiver())
     heads = [frame(FrameType.HEADERS, STREAM, number, HEAD) for number in (1, 3)]
     smaller, wider = frames.settings({Setting.INITIAL_WINDOW_SIZE: 1}), frames.window_update(0, 1)
     await asyncio.sleep(0)
@@ -231,7 +231,7 @@ async def test_what_many_frames_change_for_all_streams_is_done_once(monkeypatch:
 
 async def test_many_frames_that_come_together_let_others_run() -> None:
     transport = FakeTransport()
-    connection = connection_to(transport, lambda _: Nobody())
+    connection = connection_to(transport, lambda _: DiscardReceiver())
     numbers = range(1, 2001, 2)
     connection.data_received(b"".join(frame(FrameType.HEADERS, STREAM, number, HEAD) for number in numbers))
     opened = [connection.streams]
@@ -243,7 +243,7 @@ async def test_many_frames_that_come_together_let_others_run() -> None:
 
 async def test_of_who_does_not_read_nothing_more_is_taken() -> None:
     transport = FakeTransport()
-    connection = connection_to(transport, lambda _: Nobody())
+    connection = connection_to(transport, lambda _: DiscardReceiver())
     connection.pause_writing()
     connection.data_received(frames.settings({}))
     assert transport.reads, "it may be a little late"
@@ -255,7 +255,7 @@ async def test_of_who_does_not_read_nothing_more_is_taken() -> None:
 
 
 async def test_a_stop_lets_calls_end_and_takes_no_more(
-    clients: api.ClientPort, port: int, node: FakeNode
+    clients: api.ClientListener, port: int, node: FakeNode
 ) -> None:
     node.hold.clear()
     async with connected(port) as connection:
@@ -320,9 +320,9 @@ async def test_a_call_whose_time_is_over_is_not_begun(port: int, node: FakeNode)
 async def test_short_heads_are_remembered_and_long_ones_not() -> None:
     looked_at: list[int] = []
 
-    def calls(headers: dict[str, str]) -> Begin:
+    def calls(headers: dict[str, str]) -> StartCall:
         looked_at.append(len(headers[":path"]))
-        return lambda _: Nobody()
+        return lambda _: DiscardReceiver()
 
     connection = Http2Connection(calls, lambda _: None, asyncio.get_running_loop().time)
     connection.connection_made(FakeTransport())
@@ -381,7 +381,7 @@ async def test_requests_may_be_compressed_and_bombs_are_refused(port: int, name:
 
 
 BAD = {
-    "an oversized frame": (frames.head(16385, 0, 0, 1), ErrorCode.FRAME_SIZE_ERROR),
+    "an oversized frame": (frames.frame_header(16385, 0, 0, 1), ErrorCode.FRAME_SIZE_ERROR),
     "data of no stream": (frame(FrameType.DATA, 0, 1, b"x"), ErrorCode.PROTOCOL_ERROR),
     "data of the connection": (frame(FrameType.DATA, 0, 0, b"x"), ErrorCode.PROTOCOL_ERROR),
     "a server's stream": (frame(FrameType.HEADERS, STREAM, 2, HEAD), ErrorCode.PROTOCOL_ERROR),
@@ -438,7 +438,7 @@ async def test_more_data_than_the_window_allows_ends_the_connection(port: int) -
 async def test_calls_begun_and_taken_back_without_end_are_too_many(
     port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(connection_module, "MAX_RESETS", 20)
+    monkeypatch.setattr(connection_module, "MAX_RESETS_PER_SECOND", 20)
     head = HEADS["put"]
     calls = b"".join(
         frame(FrameType.HEADERS, STREAM, number, head) + frames.reset(number, ErrorCode.CANCEL)
@@ -465,8 +465,8 @@ async def test_a_call_taken_back_at_once_leaves_nothing(
 async def test_many_calls_that_went_on_for_long_may_be_taken_back_together(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(connection_module, "MAX_RESETS", 20)
-    connection = connection_to(FakeTransport(), lambda _: Nobody())
+    monkeypatch.setattr(connection_module, "MAX_RESETS_PER_SECOND", 20)
+    connection = connection_to(FakeTransport(), lambda _: DiscardReceiver())
     numbers = range(1, 100, 2)
     connection.data_received(b"".join(frame(FrameType.HEADERS, STREAM, number, HEAD) for number in numbers))
     assert connection.streams == 50
@@ -527,30 +527,30 @@ async def test_calls_that_say_nothing_are_bounded_on_all_connections_together() 
 
 async def test_who_takes_what_is_left_again_and_again_keeps_nobody_out() -> None:
     """Each connection may have half of the rest, so a dozen could have all calls there are."""
-    room = Room(1000)
+    room = StreamQuota(1000)
     for _ in range(20):
         connection = Http2Connection(
-            lambda _: lambda _: Nobody(), lambda _: None, asyncio.get_running_loop().time, room=room
+            lambda _: lambda _: DiscardReceiver(), lambda _: None, asyncio.get_running_loop().time, room=room
         )
         connection.connection_made(FakeTransport())
         connection.data_received(frames.PREFACE + frames.settings({}))
         for number in range(1, 1201, 2):
             connection.data_received(frame(FrameType.HEADERS, STREAM, number, head_of("/")))
-        assert connection.streams >= connection_module.FREE_CALLS
+        assert connection.streams >= connection_module.GUARANTEED_CALLS
 
 
 async def test_a_call_counts_for_what_its_head_makes_a_member_keep() -> None:
     """Ten thousand calls that showed long tokens, and said nothing more, took 600 MB."""
-    room = Room(100)
+    room = StreamQuota(100)
     connections = []
     for _ in range(2):
         connection = Http2Connection(
-            lambda _: lambda _: Nobody(), lambda _: None, asyncio.get_running_loop().time, room=room
+            lambda _: lambda _: DiscardReceiver(), lambda _: None, asyncio.get_running_loop().time, room=room
         )
         connection.connection_made(FakeTransport())
         connection.data_received(frames.PREFACE + frames.settings({}))
         connections.append(connection)
-    long, short = head_of("/" * 10 * CALL_BYTES), head_of("/")
+    long, short = head_of("/" * 10 * HEADER_BYTES_PER_CALL), head_of("/")
     for number in range(1, 21, 2):
         connections[0].data_received(frame(FrameType.HEADERS, STREAM, number, long))
     assert (connections[0].streams, room.left) == (5, 45)
@@ -576,11 +576,11 @@ async def test_pings_are_answered(port: int) -> None:
 
 def test_a_client_is_asked_when_it_is_silent_and_dropped_when_it_stays_so() -> None:
     now = [0.0]
-    rules = PingRules(lambda: now[0])
+    rules = Keepalive(lambda: now[0])
     assert not rules.is_due()
-    now[0] = PING_TIMES.idle
+    now[0] = DEFAULT_KEEPALIVE.idle
     assert [rules.is_due(), rules.is_due(), rules.is_dead()] == [True, False, False]
-    now[0] += PING_TIMES.answer + 1
+    now[0] += DEFAULT_KEEPALIVE.answer + 1
     assert rules.is_dead()
     rules.answered()
     assert not rules.is_dead()
@@ -588,7 +588,7 @@ def test_a_client_is_asked_when_it_is_silent_and_dropped_when_it_stays_so() -> N
 
 def test_pings_are_fair_after_something_was_sent_or_with_a_pause() -> None:
     now = [0.0]
-    rules = PingRules(lambda: now[0])
+    rules = Keepalive(lambda: now[0])
 
     def pings(count: int, pause: float) -> list[bool]:
         answers = []
@@ -597,7 +597,7 @@ def test_pings_are_fair_after_something_was_sent_or_with_a_pause() -> None:
             answers.append(rules.are_too_many(calls=1))
         return answers
 
-    assert not any(pings(20, PING_TIMES.least))
+    assert not any(pings(20, DEFAULT_KEEPALIVE.least))
     assert pings(MAX_STRIKES + 1, 1) == [False] * MAX_STRIKES + [True]
     rules.sent()
     assert pings(1, 0) == [False]
@@ -617,7 +617,7 @@ def test_pings_are_fair_after_something_was_sent_or_with_a_pause() -> None:
         max_size=8,
     )
 )
-async def test_any_bytes_leave_others_unharmed(clients: api.ClientPort, pieces: Sequence[bytes]) -> None:
+async def test_any_bytes_leave_others_unharmed(clients: api.ClientListener, pieces: Sequence[bytes]) -> None:
     port = clients.addresses[0][1]
     async with connected(port) as connection:
         connection.writer.write(frames.PREFACE + frames.settings({}) + b"".join(pieces))
@@ -689,7 +689,7 @@ async def test_an_answer_waits_here_while_the_transport_has_enough() -> None:
     connection.resume_writing()
     connection.window = frames.MAX_WINDOW
     stream = Stream(connection, 1, 1)
-    stream.widen(frames.MAX_WINDOW - connection.first_window)
+    stream.grow_window(frames.MAX_WINDOW - connection.initial_window)
     sending = asyncio.create_task(stream.send([bytes(10 << 20)]))
     for _ in range(10):
         await asyncio.sleep(0)
