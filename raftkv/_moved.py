@@ -38,7 +38,7 @@ MOVED = {
 
 RENAMED = {
     "raftkv.server.api:ClientPort": "raftkv.server.api.listener:ClientListener",
-    "raftkv.server.api:Gateway": "raftkv.server.api.gateway:Router",
+    "raftkv.server.api:Gateway": "raftkv.server.api.router:Router",
     "raftkv.server.api:build_both": "raftkv.server.api:build_listeners",
     # These two honour the lab's options in ``Config``, such as ``chaos`` and ``core``.
     "raftkv.server:build": "raftkv.lab.member:build",

@@ -25,7 +25,7 @@ from raftkv.client.outcome import LeaseLost, NoAnswer, Unreachable, WrongAnswer
 from raftkv.client.replies import Lines, message, only_result, result_of
 from raftkv.client.rules import CONNECT_SECONDS, Call, is_passing
 from raftkv.errors import RaftKvError
-from raftkv.schema import json_codec
+from raftkv.schema import json_encode
 from raftkv.schema.kv import RangeRequest, RangeResponse
 from raftkv.tls.trust import Tls, handshake_failure
 
@@ -102,7 +102,7 @@ class Http:
         ``streamed``: the answer is a stream of one message. Raises what ``Call.after`` does.
         """
         clock = asyncio.get_running_loop().time
-        body = json_codec.encode(request)
+        body = json_encode.encode(request)
         read: Read[M] = only_result if streamed else message
         seconds = self.timeout if timeout is None else timeout
         call = Call(self.endpoints, clock() + seconds, repeatable=repeatable)
@@ -117,7 +117,7 @@ class Http:
         self, endpoint: Endpoint, path: str, request: Any, reply: type[M], *, streamed: bool = False
     ) -> M:
         """Send a request to one member, once. ``streamed``: the answer is a stream of one message."""
-        status, raw = await self._post(endpoint, path, json_codec.encode(request), self.timeout)
+        status, raw = await self._post(endpoint, path, json_encode.encode(request), self.timeout)
         read: Read[M] = only_result if streamed else message
         return read(endpoint, status, raw, reply)
 
@@ -129,7 +129,7 @@ class Http:
         member can no longer serve, and LeaseLost when ``lost`` is set.
         """
         clock = asyncio.get_running_loop().time
-        body = json_codec.encode(request)
+        body = json_encode.encode(request)
         call = Call(self.endpoints, clock() + self.timeout, repeatable=False)
         while True:
             try:
@@ -163,7 +163,7 @@ class Http:
 
     async def serves(self, endpoint: Endpoint) -> bool:
         """Tell whether a member answers reads, which takes a leader that it hears."""
-        body = json_codec.encode(RangeRequest(key=b"\0", count_only=True))
+        body = json_encode.encode(RangeRequest(key=b"\0", count_only=True))
         try:
             message(endpoint, *await self._post(endpoint, "/v3/kv/range", body, CHECK_SECONDS), RangeResponse)
         except RaftKvError as error:
@@ -222,7 +222,7 @@ class Http:
         self, endpoint: Endpoint, path: str, request: Any, reply: type[M], patience: float
     ) -> "Stream[M]":
         """Open a stream of replies; it begins with the first of them. Raises as its ``next`` does."""
-        body, headers = json_codec.encode(request), _HEADERS | _LEADER_NEEDED
+        body, headers = json_encode.encode(request), _HEADERS | _LEADER_NEEDED
         await self._log_in(endpoint, patience, self._token)  # etcd does not say that a watch lacks a token
         with _as_outcome(endpoint):
             async with asyncio.timeout(patience):

@@ -8,7 +8,7 @@ from raftkv.client.answers import MAX_REPLY, OK, json_object, refusal
 from raftkv.client.endpoint import Endpoint
 from raftkv.client.outcome import WrongAnswer
 from raftkv.errors import InvalidRequest
-from raftkv.schema import json_codec
+from raftkv.schema import json_decode
 from raftkv.schema.json_decode import decoder_of
 
 M = TypeVar("M")
@@ -19,7 +19,7 @@ def message(endpoint: Endpoint, status: int, raw: bytes, cls: type[M]) -> M:
     if status != OK:
         raise refusal(status, json_object(endpoint, status, raw))
     try:
-        return json_codec.decode(cls, raw, max_parts=len(raw) + 1)
+        return json_decode.decode(cls, raw, max_parts=len(raw) + 1)
     except InvalidRequest as error:
         raise WrongAnswer(f"{endpoint.url}: {error}; is this a member of a cluster?", status) from None
 

@@ -18,7 +18,7 @@ from raftkv.lab.replay.file import RecordFile
 from raftkv.lab.replay.recorder import RecordedCore
 from raftkv.raft import Consensus, Entry, HardState
 from raftkv.server import main
-from raftkv.server.api.ops.health import EndpointHandler
+from raftkv.server.api.http.replies import EndpointHandler
 from raftkv.server.config import Config, is_local_url
 from raftkv.server.hooks import Hooks, Names
 from raftkv.server.logs.events import EventLog

@@ -14,9 +14,8 @@ from functools import cache
 from typing import Any, NoReturn, TypeVar
 
 from raftkv.errors import InvalidRequest, TooManyOps
-from raftkv.schema import base64
 from raftkv.schema.base import FieldSpec, Kind, fields_of
-from raftkv.schema.json_syntax import MAX_DEPTH_TEXT, stream_error, text_error
+from raftkv.schema.go_errors import MAX_DEPTH_TEXT, IllegalBase64, decode_base64, stream_error, text_error
 
 M = TypeVar("M")
 Convert = Callable[[Any, int], Any]
@@ -194,8 +193,8 @@ def _value_converter(owner: type, spec: FieldSpec) -> Convert:
 def _to_bytes(value: Any, depth: int) -> bytes:
     if type(value) is str:
         try:
-            return base64.decode_base64(value)
-        except base64.IllegalBase64 as error:
+            return decode_base64(value)
+        except IllegalBase64 as error:
             raise InvalidRequest(str(error)) from None
     if type(value) is list:
         return bytes([_to_byte(item) for item in value])

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from raftkv.raft import Consensus, make_core
-from raftkv.server.api.ops.health import EndpointHandler
+from raftkv.server.api.http.replies import EndpointHandler
 from raftkv.server.config import Config
 from raftkv.server.node.node import Node
 from raftkv.server.node.transport import Transport

@@ -21,7 +21,7 @@ const members = {
 
 // ---------------------------------------------------------------- asking
 
-// The member that this page is of. By what it knows the page may ask others: raftkv/server/api/debug/home_page.py.
+// The member that this page is of. By what it knows the page may ask others: raftkv/server/api/debug/live.py.
 const home = { name: "", urls: [location.origin], about: null, seen: -Infinity, source: null };
 
 // Opens a frame that may ask the members there are now. Older frames stay, for streams hang on them.

@@ -1,5 +1,5 @@
 "use strict";
-// What the members tell (raftkv/server/api/debug/live_frames.py), made into one document of the viewer as it comes in.
+// What the members tell (raftkv/server/api/debug/live.py), made into one document of the viewer as it comes in.
 
 const KEPT_SECONDS = 300, BEATS_SECONDS = 30, MOST_STEPS = 20000, LOST_SECONDS = 3, SAME_MOMENT = 0.5, SAME_CLOCK = 2;
 const KEPT_ENTRIES = 200; // of a member's log, from before what is kept

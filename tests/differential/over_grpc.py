@@ -11,7 +11,7 @@ from typing import Any
 
 import grpc
 
-from raftkv.schema import json_codec, protobuf
+from raftkv.schema import json_decode, json_encode, protobuf
 from raftkv.server.api.call_metrics import PATHS
 from raftkv.server.api.http.json_stream import JsonSplitter
 from tests.differential.steps import Call
@@ -48,19 +48,19 @@ class OverGrpc(System):
     def ask(self, call: Call) -> tuple[int, list[tuple[str, str]], bytes]:
         """Make a call with one response."""
         request, response, method = _how(call.path)
-        data = protobuf.encode(json_codec.decode(request, _bytes(call.body)))
+        data = protobuf.encode(json_decode.decode(request, _bytes(call.body)))
         try:
             answer = self._channel.unary_unary(method)(data, timeout=SECONDS)
         except grpc.RpcError as error:
             return ERROR, [], _told(error)
-        return 200, [], json_codec.encode(protobuf.decode(response, answer, len(answer)))
+        return 200, [], json_encode.encode(protobuf.decode(response, answer, len(answer)))
 
     def open(self, call: Call) -> "GrpcStream":
         """Begin a call with many requests and responses."""
         request, response, method = _how(call.path)
         values = JsonSplitter()
         values.feed(_bytes(call.body) + b"\n")
-        requests = [json_codec.decode(request, value) for value in iter(values.next, None)]
+        requests = [json_decode.decode(request, value) for value in iter(values.next, None)]
         return GrpcStream(self._channel.stream_stream(method), map(protobuf.encode, requests), response)
 
 
@@ -86,7 +86,7 @@ class GrpcStream(Stream):
         """Return the next response."""
         data = next(self._call)
         answer = protobuf.decode(self._response, data, len(data))
-        return f'{{"result":{json_codec.encode(answer).decode()}}}\n'
+        return f'{{"result":{json_encode.encode(answer).decode()}}}\n'
 
     def close(self) -> None:
         """End the call."""

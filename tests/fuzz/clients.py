@@ -11,11 +11,11 @@ from hpack import Encoder
 from multidict import CIMultiDict
 
 from raftkv.errors import InvalidAuthToken, InvalidRequest, TooManyOps
-from raftkv.schema import json_codec, protobuf
+from raftkv.schema import json_decode, json_encode, protobuf
 from raftkv.schema.base import fields_of
 from raftkv.schema.kv import PutRequest
 from raftkv.schema.size import encoded_size
-from raftkv.server.api import call_options, paths
+from raftkv.server.api import call_options, router
 from raftkv.server.api.grpc import frames
 from raftkv.server.api.grpc.calls import GrpcCalls
 from raftkv.server.api.grpc.connection import CONNECTION_WINDOW, Http2Connection
@@ -37,7 +37,7 @@ from tests.server.service.fake_node import FakeNode
 def check_json(data: bytes) -> None:
     """Read a request whose class the first byte tells."""
     try:
-        message: Any = json_codec.decode(class_of(data), data[1:])
+        message: Any = json_decode.decode(class_of(data), data[1:])
     except (InvalidRequest, TooManyOps):
         return
     check_encodings(message)
@@ -60,14 +60,14 @@ def check_encodings(message: Any) -> None:
     cls, packed = type(message), protobuf.encode(message)
     assert len(packed) == encoded_size(message)
     assert protobuf.decode(cls, packed) == message
-    text = json_codec.encode(message)
-    assert json_codec.decode(cls, text) == message
-    assert b"".join(json_codec.encode_chunks(message, 64)) == text  # it is used up now
+    text = json_encode.encode(message)
+    assert json_decode.decode(cls, text) == message
+    assert b"".join(json_encode.encode_chunks(message, 64)) == text  # it is used up now
 
 
 def json_examples() -> Iterator[bytes]:
     for place, message in examples():
-        yield bytes([place]) + json_codec.encode(message)
+        yield bytes([place]) + json_encode.encode(message)
     put = REQUESTS.index(PutRequest)
     yield bytes([put]) + b' { "key" : "Zm9v", "value":[1,2,null], "ignoreLease" : false, "lease":"12"}'
     yield bytes([put]) + b'{"lease":-1.5e3,"other":{"a":[true,"\\ud83d\\u00e9"]},"prev_kv":null}'
@@ -257,7 +257,7 @@ def check_head(data: bytes) -> None:
     """Read the head of a request over HTTP/1.1: what is found lies behind it, and is found again."""
 
     def call_of(head: Any) -> str:
-        paths.clean(paths.parse(head.raw_path).path)
+        router.clean_path(router.parse_target(head.raw_path).path)
         check_options(head)
         return str(head.raw_path)
 
@@ -291,11 +291,11 @@ def head_examples() -> Iterator[bytes]:
 
 def check_path(data: bytes) -> None:
     """Clean a path, as Go does before it looks for what is there: then it is clean."""
-    target = paths.parse(data.decode("ascii", "ignore"))  # aiohttp lets nothing else through
-    cleaned = paths.clean(target.path)
-    assert paths.clean(cleaned) == cleaned
+    target = router.parse_target(data.decode("ascii", "ignore"))  # aiohttp lets nothing else through
+    cleaned = router.clean_path(target.path)
+    assert router.clean_path(cleaned) == cleaned
     assert cleaned.startswith("/")
-    paths.location(target)
+    router.location_of(target)
 
 
 def path_examples() -> Iterator[bytes]:

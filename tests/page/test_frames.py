@@ -10,8 +10,8 @@ from typing import Any
 import aiohttp
 import pytest
 
-from raftkv.server.api.debug import live_page
-from raftkv.server.api.debug.home_page import sources_of
+from raftkv.server.api.debug import live as live_page
+from raftkv.server.api.debug.live import sources_of
 from raftkv.server.config import Config
 from tests.lab.faults.running import SECONDS, Member, configs, leader_of, running, until
 from tests.server.api.http import call

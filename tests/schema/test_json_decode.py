@@ -3,7 +3,7 @@
 import pytest
 
 from raftkv.errors import InvalidRequest, TooManyOps
-from raftkv.schema.json_codec import decode
+from raftkv.schema.json_decode import decode
 from raftkv.schema.kv import (
     Compare,
     DeleteRangeRequest,

@@ -7,7 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftkv.schema.cluster import Member, MemberListResponse
-from raftkv.schema.json_codec import decode, encode, encode_chunks
+from raftkv.schema.json_decode import decode
+from raftkv.schema.json_encode import encode, encode_chunks
 from raftkv.schema.kv import (
     DeleteRangeResponse,
     KeyValue,

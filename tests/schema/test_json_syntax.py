@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftkv.errors import InvalidRequest
-from raftkv.schema.json_codec import decode
-from raftkv.schema.json_syntax import MAX_TOKENS, stream_error, text_error
+from raftkv.schema.go_errors import MAX_TOKENS, stream_error, text_error
+from raftkv.schema.json_decode import decode
 from raftkv.schema.kv import PutRequest
 
 CASES = {

@@ -9,12 +9,11 @@ from raftkv.errors import InvalidRequest, MessageTooLarge, NodeStopped, NoSpace,
 from raftkv.lab.faults.control import Faults
 from raftkv.lab.faults.spec import decode
 from raftkv.lab.faults.token import Token
-from raftkv.server.api.debug.endpoints import PREFIX
-from raftkv.server.api.debug.own_json import error_response, json_response
+from raftkv.server.api.debug.endpoints import PREFIX, error_response, json_response
 from raftkv.server.api.http import replies
 from raftkv.server.api.http.body import BodyBudget, BodyTooSlow, read_body
 from raftkv.server.api.http.cors import host_of
-from raftkv.server.api.ops.health import EndpointHandler, Query
+from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.config import is_loopback
 from raftkv.server.node.node import Node
 

@@ -27,7 +27,7 @@ from raftkv.lab.sim.tracer import Link, Tracer
 from raftkv.lab.sim.world import describe_error
 from raftkv.raft import Entry, Message, Status, make_core
 from raftkv.raft.messages import Heartbeat, HeartbeatReply
-from raftkv.server.api.debug.wording import (
+from raftkv.server.api.debug.format import (
     entry_row,
     event_weight,
     message_text,
@@ -35,14 +35,7 @@ from raftkv.server.api.debug.wording import (
     shortened,
     state_of,
 )
-from raftkv.trace import (
-    Event,
-    LeaderChanged,
-    LogTruncated,
-    RoleChanged,
-    VoteCast,
-    describe,
-)
+from raftkv.trace import Event, LeaderChanged, LogTruncated, RoleChanged, VoteCast, describe
 from raftkv.viewer import FORMAT, Document, render
 
 CORE_EVENTS = RoleChanged | LeaderChanged | VoteCast | LogTruncated

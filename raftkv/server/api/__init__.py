@@ -10,11 +10,11 @@ gRPC put goes from ``listener`` through ``grpc.connection`` and ``grpc.calls`` t
 from collections.abc import Callable, Mapping
 
 from raftkv._moved import renamed
-from raftkv.server.api.debug.live_frames import LiveFrames
-from raftkv.server.api.gateway import Router
+from raftkv.server.api.debug.live import LiveFrames
 from raftkv.server.api.http.fast_path import HeaderCache
+from raftkv.server.api.http.replies import EndpointHandler
 from raftkv.server.api.listener import ClientListener
-from raftkv.server.api.ops.health import EndpointHandler
+from raftkv.server.api.router import Router
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.metrics import Traffic

@@ -15,7 +15,7 @@ import raftkv
 from raftkv.schema.json_schema import Schema, description_of, reference, schemas_of
 from raftkv.server.api.debug.endpoints import PREFIX
 from raftkv.server.api.http import replies
-from raftkv.server.api.ops.health import Query
+from raftkv.server.api.http.replies import Query
 from raftkv.server.api.routes import AnyRoute, DuplexRoute, Route
 from raftkv.server.api.status import http_statuses
 

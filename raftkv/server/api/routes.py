@@ -5,9 +5,10 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
-from typing import Any, NamedTuple, TypeAlias
+from contextlib import aclosing
+from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
-from raftkv.errors import InvalidAuthToken, NoLeader
+from raftkv.errors import InvalidAuthToken, NodeStopped, NoLeader, RaftKvError
 from raftkv.schema import auth as schema
 from raftkv.schema.cluster import (
     MemberAddRequest,
@@ -52,9 +53,10 @@ from raftkv.schema.maintenance import (
 from raftkv.schema.watch import WatchRequest
 from raftkv.server.api.call_metrics import CallCounts, CallMetrics
 from raftkv.server.api.call_options import CallOptions, check_deadline
-from raftkv.server.api.recipes import _as_unknown, _blocking_call, _concurrency_call, _concurrency_stream
+from raftkv.server.api.status import CallFailed, status_of
 from raftkv.server.auth.principal import Caller, acting_as, with_client_address
 from raftkv.server.node.node import Node
+from raftkv.server.runtime.streams import OpenStreams
 from raftkv.server.service import (
     AuthService,
     ClusterService,
@@ -69,6 +71,13 @@ from raftkv.server.service import (
 from raftkv.server.service.checks import NEEDS_NO_TOKEN, authorize, check_learner
 from raftkv.server.state.auth.store import ANONYMOUS, Principal
 
+R = TypeVar("R")
+Unary: TypeAlias = Callable[[R], Awaitable[object]]
+"""A service method that takes a request of class ``R`` and returns one response."""
+
+ServerStream: TypeAlias = Callable[[R], AsyncGenerator[object, None]]
+"""A service method that takes a request of class ``R`` and yields many responses."""
+
 CONCURRENCY_REQUESTS = (
     LockRequest,
     UnlockRequest,
@@ -82,11 +91,11 @@ SMALL_RESPONSE_ITEMS = 16
 """A response with at most this many items is encoded in one piece, and a larger one in time slices."""
 
 
-class Route(NamedTuple):
+class Route(NamedTuple, Generic[R]):
     """A unary call: its request class, its service method and its counters."""
 
-    request: type
-    call: Callable[[Any], Awaitable[Any]]
+    request: type[R]
+    call: Unary[R]
     counts: CallCounts = CallCounts()
 
 
@@ -94,7 +103,7 @@ class StreamRoute(NamedTuple):
     """A server-streaming call: one request, many responses."""
 
     request: type
-    call: Callable[[Any], AsyncGenerator[Any, None]]
+    call: ServerStream[Any]
     counts: CallCounts = CallCounts()
 
 
@@ -107,10 +116,10 @@ class DuplexRoute(NamedTuple):
     request: type
     call: Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]
     counts: CallCounts = CallCounts()
-    once: Callable[[Any], Awaitable[Any]] | None = None
+    once: Unary[Any] | None = None
 
 
-AnyRoute: TypeAlias = Route | StreamRoute | DuplexRoute
+AnyRoute: TypeAlias = Route[Any] | StreamRoute | DuplexRoute
 
 
 class Routes:
@@ -175,7 +184,7 @@ class Routes:
         }
 
     def _auth(self, auth: AuthService) -> dict[str, AnyRoute]:
-        calls = {
+        calls: dict[str, AnyRoute] = {
             "enable": Route(schema.AuthEnableRequest, auth.enable),
             "disable": Route(schema.AuthDisableRequest, auth.disable),
             "status": Route(schema.AuthStatusRequest, auth.status),
@@ -196,7 +205,7 @@ class Routes:
         }
         return {f"/v3/auth/{name}": route for name, route in calls.items()}
 
-    def answer(self, route: Route, message: Any, options: CallOptions) -> Awaitable[Any]:
+    def answer(self, route: Route[R], message: R, options: CallOptions) -> Awaitable[object]:
         """Call a unary route; await the result immediately. Raises RaftKvError or TimeoutError.
 
         This is deliberately not a coroutine: each coroutine in the chain costs time whenever the call
@@ -208,16 +217,16 @@ class Routes:
             return self._answer_login(route, message, options)
         return self.invoke(route.call, message, options)
 
-    async def _answer_user(self, route: Route, message: Any, options: CallOptions) -> Any:
+    async def _answer_user(self, route: Route[R], message: R, options: CallOptions) -> object:
         caller, options = await self._caller_for(message, options)
         with acting_as(caller):
             return await self.invoke(route.call, message, options)
 
-    async def _answer_login(self, route: Route, message: Any, options: CallOptions) -> Any:
+    async def _answer_login(self, route: Route[R], message: R, options: CallOptions) -> object:
         with with_client_address(options.address):
             return await self.invoke(route.call, message, options)
 
-    async def _caller_for(self, message: Any, options: CallOptions) -> tuple[Caller, CallOptions]:
+    async def _caller_for(self, message: object, options: CallOptions) -> tuple[Caller, CallOptions]:
         """Like ``caller_of``, but a lock or election call reports an invalid token with code Unknown."""
         try:
             return await self.caller_of(options)
@@ -226,16 +235,14 @@ class Routes:
                 raise _as_unknown(error) from error
             raise
 
-    def invoke(
-        self, call: Callable[[Any], Awaitable[Any]], message: Any, options: CallOptions
-    ) -> Awaitable[Any]:
+    def invoke(self, call: Unary[R], message: R, options: CallOptions) -> Awaitable[object]:
         """Check a request and pass it to ``call``, under its timeout. The caller is already authenticated."""
         self.check(message)
         if options.needs_leader and not self._node.has_leader:
             raise NoLeader
         return call(message) if options.seconds is None else _within(options.seconds, call, message)
 
-    def check(self, message: Any) -> None:
+    def check(self, message: object) -> None:
         """Raise RequestError if access is denied, or if a learner cannot serve this request."""
         check_learner(self._node, message)
         authorize(self._node, message)
@@ -288,13 +295,13 @@ class Routes:
         return self._node.tokens.principal_of(token, auth.revision)
 
 
-async def _within(seconds: float, call: Callable[[Any], Awaitable[Any]], message: Any) -> Any:
+async def _within(seconds: float, call: Unary[R], message: R) -> object:
     check_deadline(seconds)
     async with asyncio.timeout(seconds):
         return await call(message)
 
 
-def item_count(response: Any) -> int:
+def item_count(response: object) -> int:
     """Return the number of key-value pairs, keys, leases or operations in a response."""
     match response:
         case PutResponse():
@@ -314,3 +321,58 @@ def item_count(response: Any) -> int:
             return len(response.leases)
         case _:
             return 0
+
+
+# ---------------------------------------------------------------- locks and elections
+
+
+def _as_unknown(error: RaftKvError) -> CallFailed:
+    """Convert an error of a lock or election call to code 2 (Unknown), keeping its text.
+
+    etcd runs these calls through a client inside the server, which loses the code. The wrappers below make an
+    exception for a member that is stopping: that stays Unavailable, so the client tries another member.
+    """
+    return CallFailed(status_of(error).text)
+
+
+def _concurrency_call(call: Unary[R]) -> Unary[R]:
+    """Wrap a lock or election method so that its errors have code Unknown."""
+
+    async def answer(message: R) -> object:
+        try:
+            return await call(message)
+        except NodeStopped:
+            raise
+        except RaftKvError as error:
+            raise _as_unknown(error) from error
+
+    return answer
+
+
+def _blocking_call(call: Unary[R], streams: OpenStreams) -> Unary[R]:
+    """Like ``_concurrency_call``, for a method that may block: it ends when the member starts to stop.
+
+    The method removes its key from the queue before the client is answered, so a retry finds no stale key.
+    """
+
+    async def answer(message: R) -> object:
+        async with streams.until_stopped():
+            return await call(message)
+
+    return _concurrency_call(answer)
+
+
+def _concurrency_stream(call: ServerStream[R]) -> ServerStream[R]:
+    """Like ``_concurrency_call``, for a method with a stream of responses."""
+
+    async def answer(message: R) -> AsyncGenerator[object, None]:
+        try:
+            async with aclosing(call(message)) as responses:
+                async for response in responses:
+                    yield response
+        except NodeStopped:
+            raise
+        except RaftKvError as error:
+            raise _as_unknown(error) from error
+
+    return answer

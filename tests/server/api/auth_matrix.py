@@ -23,7 +23,7 @@ from grpclib import GRPCError
 from grpclib.const import Cardinality
 from h2.exceptions import StreamClosedError
 
-from raftkv.schema import json_codec
+from raftkv.schema import json_decode
 from raftkv.schema.auth import (
     AuthEnableRequest,
     AuthRoleRevokePermissionRequest,
@@ -279,7 +279,7 @@ async def grpc_call(here: Member, path: str, token: str) -> AsyncIterator[Any]:
     route = here.calls[path]
     responses = {**message_classes(), "HealthCheckResponse": HealthCheckResponse}
     response = responses[route.request.__name__.replace("Request", "Response")]
-    message: Any = json_codec.decode(route.request, json.dumps(BODIES.get(path, {})).encode())
+    message: Any = json_decode.decode(route.request, json.dumps(BODIES.get(path, {})).encode())
     async with (
         connected(here.port) as channel,
         channel.request(
@@ -372,7 +372,7 @@ async def revoked_over_grpc(here: Member, path: str, token: str) -> str:
             assert not refusal_in(first), first
             await revoke(here)
             if path == "/v3/lease/keepalive":
-                await stream.send_message(json_codec.decode(here.calls[path].request, b'{"ID":7}'))
+                await stream.send_message(json_decode.decode(here.calls[path].request, b'{"ID":7}'))
             return str(await stream.recv_message())
     except GRPCError as error:
         return error.message or ""

@@ -29,7 +29,7 @@ from raftkv.server import api
 from raftkv.server.api.call_metrics import PATHS
 from raftkv.server.api.debug.endpoints import DebugEndpoints
 from raftkv.server.api.grpc.calls import CONCURRENCY_PATHS
-from raftkv.server.api.ops.health import Query
+from raftkv.server.api.http.replies import Query
 from raftkv.server.auth.jwt import JwtOptions, JwtTokens
 from raftkv.server.config import Config
 from raftkv.server.runtime.event_bus import EventBus

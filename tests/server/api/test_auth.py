@@ -31,7 +31,7 @@ from raftkv.schema.kv import DeleteRangeRequest, PutRequest, RangeRequest
 from raftkv.schema.lease import LeaseLeasesRequest
 from raftkv.server import api
 from raftkv.server.api.call_options import CallOptions, address_of
-from raftkv.server.api.ops.health import Query
+from raftkv.server.api.http.replies import Query
 from raftkv.server.api.routes import Route, Routes
 from raftkv.server.auth.principal import acting_as, address
 from raftkv.server.config import Config

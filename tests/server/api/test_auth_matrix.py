@@ -9,7 +9,7 @@ import pytest
 
 from raftkv.schema.auth import AuthRoleGrantPermissionRequest, Permission, PermissionType
 from raftkv.server.api import Router
-from raftkv.server.api.gateway import METRICS_PATH
+from raftkv.server.api.router import METRICS_PATH
 from raftkv.server.api.routes import Route
 from tests.docs.security import MATRIX, PAGE, parts_of
 from tests.lab.faults.running import configs, running

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftkv.errors import InvalidRequest
-from raftkv.schema.json_syntax import stream_error
+from raftkv.schema.go_errors import stream_error
 from raftkv.server.api.http import json_stream as json_values
 from raftkv.server.api.http.json_stream import CHECKED_BYTES, MAX_BRACKETS, JsonSplitter
 

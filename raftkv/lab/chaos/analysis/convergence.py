@@ -14,7 +14,7 @@ from raftkv.lab.chaos.report.record import NodeEnd
 from raftkv.lab.chaos.system import System
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding
-from raftkv.schema import json_codec
+from raftkv.schema import json_encode
 from raftkv.schema.kv import RangeRequest, RangeResponse
 from raftkv.schema.maintenance import HashKVRequest, HashKVResponse, StatusRequest, StatusResponse
 
@@ -88,7 +88,7 @@ async def _end(http: Http, name: str, node: Endpoint, revision: int) -> NodeEnd:
     request = RangeRequest(key=b"\0", range_end=b"\0", revision=revision, serializable=True)
     found = await http.ask(node, "/v3/kv/range", request, RangeResponse)
     found.header = None
-    contents = hashlib.sha256(json_codec.encode(found)).hexdigest()[:16]
+    contents = hashlib.sha256(json_encode.encode(found)).hexdigest()[:16]
     try:
         reply = await http.ask(
             node, "/v3/maintenance/hashkv", HashKVRequest(revision=revision), HashKVResponse

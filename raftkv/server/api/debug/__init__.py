@@ -1,1 +1,1 @@
-"""raftkv's own endpoints under ``/raftkv/v1/``, and the live page."""
+"""The debug endpoints under ``/raftkv/v1/``, which etcd does not have, and the live page."""

@@ -1,20 +1,14 @@
 """Read-only debug endpoints under ``/raftkv/v1/``: a member's counters, Raft status, log and snapshots."""
 
 import asyncio
+import json
 from typing import Any
 
 from aiohttp import web
 
-from raftkv.server.api.debug.own_json import (
-    configuration_json,
-    entry_json,
-    error_response,
-    ids,
-    json_response,
-    member_json,
-)
+from raftkv.server.api.debug.format import configuration_json, entry_json, ids, member_json
 from raftkv.server.api.http import replies, streams
-from raftkv.server.api.ops.health import EndpointHandler, Query
+from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.node.node import Node
 from raftkv.server.storage.snapshot_format import SnapshotRef
 
@@ -167,6 +161,16 @@ class DebugEndpoints:
             except streams.ClientGone:
                 streams.drop(request)
             return reply
+
+
+def json_response(value: Any, status: int = 200) -> web.Response:
+    """Return a JSON response."""
+    return replies.json(json.dumps(value).encode(), status)
+
+
+def error_response(status: int, reason: str) -> web.Response:
+    """Return a JSON error response."""
+    return json_response({"error": reason}, status)
 
 
 def _number(query: Query, name: str) -> int:

@@ -6,10 +6,10 @@ from typing import Any
 
 from aiohttp import web
 
-from raftkv.server.api.debug.own_json import error_response
+from raftkv.server.api.debug.endpoints import error_response
 from raftkv.server.api.http import replies, streams
 from raftkv.server.api.http.cors import still_authorized
-from raftkv.server.api.ops.health import Query
+from raftkv.server.api.http.replies import Query
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus, Subscription, TimedEvent
 from raftkv.trace import describe

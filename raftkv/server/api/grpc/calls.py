@@ -137,7 +137,7 @@ class GrpcCalls:
     # ---------------------------------------------------------------- unary calls
 
     async def _unary(
-        self, route: Route, options: CallOptions, stream: Stream, data: bytes | RaftKvError
+        self, route: Route[Any], options: CallOptions, stream: Stream, data: bytes | RaftKvError
     ) -> None:
         """Serve a unary call. ``data`` is the request, or the error that occurred while receiving it."""
         try:

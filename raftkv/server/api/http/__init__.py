@@ -1,1 +1,1 @@
-"""etcd's JSON gateway over HTTP/1.1."""
+"""HTTP/1.1 connections, and etcd's JSON gateway, which also serves HTTP/2 requests that are not gRPC."""

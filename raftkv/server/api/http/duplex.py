@@ -15,7 +15,7 @@ from typing import Any
 from aiohttp import WSMsgType, web
 
 from raftkv.errors import InvalidRequest, MessageTooSlow, RaftKvError
-from raftkv.schema import json_codec
+from raftkv.schema import json_decode
 from raftkv.server.api.call_metrics import Call, CallMetrics
 from raftkv.server.api.call_options import CallOptions, check_deadline
 from raftkv.server.api.http import replies, streams
@@ -149,7 +149,7 @@ class DuplexCalls:
         return self._encoders.get(route.request, streams.one_line)
 
     def _decode(self, route: DuplexRoute, value: bytes, call: Call) -> Any:
-        request: Any = json_codec.decode(route.request, value, self._max_parts)
+        request: Any = json_decode.decode(route.request, value, self._max_parts)
         call.count_request(len(value))
         return request
 

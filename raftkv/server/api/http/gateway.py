@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from aiohttp import web
 
 from raftkv.errors import InvalidRequest, MessageTooSlow, RaftKvError
-from raftkv.schema import json_codec
+from raftkv.schema import json_decode, json_encode
 from raftkv.schema.auth import AuthenticateRequest
 from raftkv.schema.json_decode import MAX_PARTS
 from raftkv.schema.watch import WatchRequest
@@ -120,7 +120,7 @@ class JsonGateway:
             options = self.options_of(request)
             caller, options = await self._routes.caller_of(options)
             body = await read_body(request, self._body_limit, self._message_limit, self._bodies)
-            message: Any = await self._decoder.read(json_codec.decode, route.request, body)
+            message: Any = await self._decoder.read(json_decode.decode, route.request, body)
         except (RaftKvError, TimeoutError) as error:
             return replies.error(self._calls.reject(error))
         except BodyTooSlow:
@@ -191,7 +191,7 @@ class JsonGateway:
     async def _answer(self, route: Route, options: CallOptions, body: bytes) -> Answer:
         """Decode a complete body, call the route's service method, and encode the response."""
         try:
-            message: Any = await self._decoder.read(json_codec.decode, route.request, body)
+            message: Any = await self._decoder.read(json_decode.decode, route.request, body)
             is_small = self._decoder.was_inline
         except RaftKvError as error:
             return _failed(self._calls.reject(error))
@@ -213,7 +213,7 @@ class JsonGateway:
             return _failed(self._calls.reject(error))
         with self._calls.begin(route.counts, options.headers, stream=True) as call, acting_as(caller):
             try:
-                message: Any = json_codec.decode(route.request, body)
+                message: Any = json_decode.decode(route.request, body)
             except InvalidRequest as error:
                 return _failed(call.fail(Status(UNKNOWN_CODE, 500, str(error))))
             call.count_request(len(body.strip()))
@@ -251,10 +251,10 @@ def _encode(response: Any, call: Call, scheduler: Scheduler, *, is_small: bool) 
     if item_count(response) <= SMALL_RESPONSE_ITEMS:
         if is_small:
             scheduler.record_small_request(response)
-        body = json_codec.encode(response)
+        body = json_encode.encode(response)
         call.count_response(len(body))
         return Answer(200, body)
-    chunks = json_codec.encode_chunks(response)
+    chunks = json_encode.encode_chunks(response)
     first = next(chunks)
     call.count_response(len(first))
     second = next(chunks, None)

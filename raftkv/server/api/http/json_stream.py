@@ -8,7 +8,7 @@ errors, so that a client waiting for a response learns of its mistake.
 import re
 
 from raftkv.errors import InvalidRequest
-from raftkv.schema.json_syntax import END_OF_STREAM, stream_error
+from raftkv.schema.go_errors import END_OF_STREAM, stream_error
 
 MAX_BRACKETS = 20_000
 """Brackets and strings in one value; more raise InvalidRequest. No streamed request needs that many."""

@@ -1,5 +1,6 @@
 """Constructors for HTTP responses with etcd's headers."""
 
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from functools import lru_cache
 from http import HTTPStatus
@@ -9,8 +10,14 @@ from aiohttp import web
 from aiohttp.helpers import rfc822_formatted_time
 from multidict import CIMultiDict
 
-from raftkv.schema.json_codec import quote
+from raftkv.schema.json_encode import quote
 from raftkv.server.api.status import Status
+
+Query = Mapping[str, Sequence[str]]
+"""Query parameters, as lists of values by name. A parameter without a value has the empty string."""
+
+EndpointHandler = Callable[[web.BaseRequest, Query], Awaitable[web.StreamResponse]]
+"""Serves an endpoint outside ``/v3/``, such as ``/health``."""
 
 ALL_ORIGINS: Final = "*"
 

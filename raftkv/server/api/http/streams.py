@@ -12,8 +12,8 @@ from aiohttp.abc import AbstractStreamWriter
 from aiohttp.http import StreamWriter
 
 from raftkv.errors import RaftKvError
-from raftkv.schema import json_codec
-from raftkv.schema.json_codec import quote
+from raftkv.schema import json_encode
+from raftkv.schema.json_encode import quote
 from raftkv.server.api.call_metrics import Call
 from raftkv.server.api.call_options import address_of
 from raftkv.server.api.http import replies
@@ -94,7 +94,7 @@ def drop_later(request: web.BaseRequest, transport: asyncio.Transport | None) ->
 
 def one_line(response: Any) -> Iterable[bytes]:
     """Encode a response as one ``{"result":...}`` line."""
-    return (b'{"result":%s}\n' % json_codec.encode(response),)
+    return (b'{"result":%s}\n' % json_encode.encode(response),)
 
 
 @asynccontextmanager

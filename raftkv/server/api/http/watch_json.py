@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
-from raftkv.schema import json_codec
+from raftkv.schema import json_encode
 from raftkv.schema.watch import Event, WatchResponse
 from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
 from raftkv.server.state.mvcc.store import Store
@@ -33,7 +33,7 @@ class WatchJson:
         """Yield the text of ``replies`` in pieces; see ``duplex.Encode``."""
         for reply in replies:
             if reply.changes is None:
-                yield b'{"result":%s}\n' % json_codec.encode(reply.response)
+                yield b'{"result":%s}\n' % json_encode.encode(reply.response)
             elif reply.fragment:
                 yield from self._fragments(reply)
             elif (text := reply.changes.texts.get(reply.prev_kv)) is not None:
@@ -63,7 +63,7 @@ class WatchJson:
                 if not sizes.fits(event):
                     yield _line(reply.response, texts, more=True)
                     texts = []
-                texts.append(json_codec.encode(event))
+                texts.append(json_encode.encode(event))
             yield _YIELD
         yield _line(reply.response, texts, more=False)
 
@@ -83,12 +83,12 @@ def event_batches(events: Iterator[Event]) -> Iterator[list[Event]]:
 
 
 def _encode(events: list[Event]) -> bytes:
-    return b",".join(map(json_codec.encode, events))
+    return b",".join(map(json_encode.encode, events))
 
 
 def _head(response: WatchResponse) -> bytes:
     """Return the start of a line: everything but the events, which are the last field."""
-    return b'{"result":%s' % json_codec.encode(response)[:-1]
+    return b'{"result":%s' % json_encode.encode(response)[:-1]
 
 
 def _line(response: WatchResponse, texts: list[bytes], *, more: bool) -> bytes:

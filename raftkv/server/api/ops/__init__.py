@@ -1,1 +1,1 @@
-"""Health and metrics endpoints."""
+"""Endpoints for operators: health, metrics and versions."""

@@ -13,22 +13,18 @@ linearizable read, for which such a member cannot catch up.
 """
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 from aiohttp import web
 
 from raftkv.errors import RaftKvError
-from raftkv.schema.json_codec import quote
+from raftkv.schema.json_encode import quote
 from raftkv.schema.kv import RangeRequest
 from raftkv.schema.maintenance import AlarmType
 from raftkv.server.api.http import replies
+from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.api.status import status_of
 from raftkv.server.node.node import Node
-
-Query = Mapping[str, Sequence[str]]
-"""Query parameters, as lists of values by name. A parameter without a value has the empty string."""
-
-EndpointHandler = Callable[[web.BaseRequest, Query], Awaitable[web.StreamResponse]]
 
 Check = Callable[[], Awaitable[str]]
 """A health check. It returns the reason for a failure, or the empty string on success."""

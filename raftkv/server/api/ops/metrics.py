@@ -16,6 +16,7 @@ from raftkv.raft import NO_NODE, Role
 from raftkv.schema.maintenance import AlarmType
 from raftkv.server.api.call_metrics import CODE_NAMES, METHODS, CallMetrics
 from raftkv.server.api.http import replies
+from raftkv.server.api.http.replies import Query
 from raftkv.server.api.ops.exposition import (
     CONTENT_TYPE,
     Metric,
@@ -27,7 +28,7 @@ from raftkv.server.api.ops.exposition import (
     histograms,
     render,
 )
-from raftkv.server.api.ops.health import HealthEndpoints, Query
+from raftkv.server.api.ops.health import HealthEndpoints
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.metrics import LATENCY_BUCKETS_SECONDS, Histogram, Traffic, exponential
 from raftkv.server.service.maintenance import CLUSTER_VERSION, EMPTY_BYTES, ETCD_VERSION

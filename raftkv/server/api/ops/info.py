@@ -10,13 +10,8 @@ from aiohttp import web
 import raftkv
 from raftkv.raft import Role
 from raftkv.schema.json_codec import quote
-from raftkv.server.api.debug.endpoints import DebugEndpoints
-from raftkv.server.api.debug.home_page import HomePage
-from raftkv.server.api.debug.live_frames import LiveFrames
-from raftkv.server.api.debug.live_page import LiveEndpoint
-from raftkv.server.api.debug.trace import TraceEndpoint
 from raftkv.server.api.http import replies
-from raftkv.server.api.ops.health import EndpointHandler, HealthEndpoints, Query
+from raftkv.server.api.ops.health import EndpointHandler, Query
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.service.maintenance import CLUSTER_VERSION, ETCD_VERSION
@@ -34,25 +29,9 @@ _GO_STATES = {
 class InfoEndpoints:
     """The informational endpoints of one member."""
 
-    def __init__(self, node: Node, events: EventBus | None, live: LiveFrames | None = None) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
-        self.health = HealthEndpoints(node)
-        self.routes: dict[str, EndpointHandler] = {
-            "/version": self.version,
-            "/debug/vars": self.debug_vars,
-            **self.health.routes,
-        }
-        if node.config.enable_raftkv_api:
-            self.routes |= DebugEndpoints(node).routes
-        if node.config.enable_raftkv_api and events is not None:
-            self.routes["/raftkv/v1/trace"] = TraceEndpoint(node, events)
-        if node.config.enable_raftkv_api and live is not None:
-            home = HomePage(node)
-            self.routes |= {
-                "/": home,
-                "/raftkv/v1/window": home.window,
-                "/raftkv/v1/live": LiveEndpoint(live),
-            }
+        self.routes: dict[str, EndpointHandler] = {"/version": self.version, "/debug/vars": self.debug_vars}
 
     async def version(self, request: web.BaseRequest, query: Query) -> web.Response:
         """Return the etcd API version, the cluster version and raftkv's own version."""

@@ -4,16 +4,19 @@ A ``/v3/`` call with a canonical path is found with one dictionary lookup. Any o
 cleaned as Go's multiplexer does it, and then matched, redirected or rejected.
 """
 
+import posixpath
 from collections.abc import Callable, Iterator, Mapping
-from urllib.parse import parse_qs
+from typing import NamedTuple
+from urllib.parse import parse_qs, quote, unquote, urlsplit
 
 from aiohttp import web
 
 from raftkv.errors import RaftKvError, RequestError, TooManyStreamBytes
-from raftkv.server.api import openapi, paths
-from raftkv.server.api.debug.endpoints import PREFIX
-from raftkv.server.api.debug.live_frames import LiveFrames
-from raftkv.server.api.debug.own_json import error_response
+from raftkv.server.api import openapi
+from raftkv.server.api.debug.endpoints import PREFIX, DebugEndpoints
+from raftkv.server.api.debug.format import error_response
+from raftkv.server.api.debug.live import HomePage, LiveEndpoint, LiveFrames
+from raftkv.server.api.debug.trace import TraceEndpoint
 from raftkv.server.api.grpc.calls import GrpcCalls
 from raftkv.server.api.http import replies
 from raftkv.server.api.http.body import FREE_BYTES, BodyBudget, Budgets
@@ -22,15 +25,54 @@ from raftkv.server.api.http.fast_path import RequestHead
 from raftkv.server.api.http.gateway import JsonGateway, KnownCall
 from raftkv.server.api.limits import limits_of
 from raftkv.server.api.openapi import OpenApiEndpoint
-from raftkv.server.api.ops.health import EndpointHandler, Query
+from raftkv.server.api.ops.health import EndpointHandler, HealthEndpoints, Query
+from raftkv.server.api.ops.info import InfoEndpoints
 from raftkv.server.api.ops.metrics import MetricsEndpoint
 from raftkv.server.api.routes import DuplexRoute, Routes
-from raftkv.server.api.web_pages import InfoEndpoints
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.metrics import Traffic
 
 METRICS_PATH = "/metrics"
+
+_SAFE_IN_PATH = "/:@!$&'()*+,;=~-._"
+
+
+class Target(NamedTuple):
+    """A request target: the decoded path, and the query string with its leading "?", if any."""
+
+    path: str
+    query: str
+
+
+def parse_target(raw: str) -> Target:
+    """Split a request target into path and query, and replace the old prefix ``/v3beta/`` with ``/v3/``."""
+    if not raw.startswith("/"):
+        raw = _origin_form(raw)
+    path, mark, query = raw.partition("?")
+    return Target(unquote(path).replace("/v3beta/", "/v3/", 1), mark + query)
+
+
+def _origin_form(raw: str) -> str:
+    """Return the path and query of an absolute URL, and any other target unchanged."""
+    try:
+        url = urlsplit(raw)
+    except ValueError:
+        return raw
+    if not url.scheme:
+        return raw
+    return (url.path or "/") + (f"?{url.query}" if url.query else "")
+
+
+def clean_path(path: str) -> str:
+    """Remove empty, ``.`` and ``..`` segments from ``path``, keeping a trailing slash."""
+    cleaned = "/" + posixpath.normpath(f"/{path}").lstrip("/")
+    return cleaned + "/" if path.endswith("/") and cleaned != "/" else cleaned
+
+
+def location_of(target: Target) -> str:
+    """Encode ``target`` for a ``Location`` header."""
+    return quote(target.path, safe=_SAFE_IN_PATH) + target.query
 
 
 class Router:
@@ -46,10 +88,7 @@ class Router:
         *,
         live: LiveFrames | None = None,
     ) -> None:
-        """``more`` adds endpoints by path, which check the method themselves.
-
-        ``live`` feeds the live page.
-        """
+        """Build the routes. The endpoints in ``more`` check the HTTP method themselves."""
         self._node = node
         self._routes = Routes(node, clock)
         config, seconds = node.config, node.config.max_message_seconds
@@ -59,12 +98,15 @@ class Router:
         )
         self._json = JsonGateway(node, self._routes, budgets)
         self.grpc = GrpcCalls(node, self._routes, budgets)
-        self._endpoints = InfoEndpoints(node, events, live)
-        self._endpoints.routes[openapi.PATH] = OpenApiEndpoint(self._routes.by_path)
-        self._metrics = MetricsEndpoint(
-            node, self._routes.calls, self._endpoints.health, traffic or Traffic()
-        )
-        self._health_endpoints: dict[str, EndpointHandler] = dict(self._endpoints.health.routes)
+        health = HealthEndpoints(node)
+        self._health = health.routes
+        self._metrics = MetricsEndpoint(node, self._routes.calls, health, traffic or Traffic())
+        self._endpoints: dict[str, EndpointHandler] = {
+            openapi.PATH: OpenApiEndpoint(self._routes.by_path),
+            **InfoEndpoints(node).routes,
+            **health.routes,
+            **(_debug_endpoints(node, events, live) if node.config.enable_raftkv_api else {}),
+        }
         self._more: dict[str, EndpointHandler] = {METRICS_PATH: self._metrics, **(more or {})}
         self.limits = limits_of(node.config, node.metrics, node.scheduler)
         self._origins = OriginPolicy(node.config.host_whitelist, node.config.cors, self._client_urls)
@@ -85,7 +127,7 @@ class Router:
 
     def budget_of(self, method: str, raw_path: str) -> BodyBudget:
         """Return the budget for a request's unread body. Only promptly read bodies use the calls' budget."""
-        route = self._json.routes.get(paths.parse(raw_path).path)
+        route = self._routes.by_path.get(parse_target(raw_path).path)
         is_call = method == "POST" and route is not None and not isinstance(route, DuplexRoute)
         return self._budgets.calls if is_call else self._budgets.streams
 
@@ -101,7 +143,7 @@ class Router:
             yield from member.client_urls
 
     async def _route(self, request: web.BaseRequest) -> web.StreamResponse:
-        route = self._json.routes.get(request.raw_path)
+        route = self._routes.by_path.get(request.raw_path)
         if route is None or request.method == "OPTIONS":
             return await self._handle_other(request)
         return await self._json.handle(request, route)
@@ -109,24 +151,23 @@ class Router:
     async def _handle_other(self, request: web.BaseRequest) -> web.StreamResponse:
         if request.method == "OPTIONS":
             return replies.empty()
-        target = paths.parse(request.raw_path)
-        cleaned = paths.clean(target.path)
+        target = parse_target(request.raw_path)
+        cleaned = clean_path(target.path)
         if cleaned == "/v3":
             cleaned = "/v3/"
         if cleaned != target.path:
-            return replies.moved(request.method, paths.location(target._replace(path=cleaned)))
+            return replies.moved(request.method, location_of(target._replace(path=cleaned)))
         if target.path.startswith("/v3/"):
-            route = self._json.routes.get(target.path)
+            route = self._routes.by_path.get(target.path)
             return await self._json.handle(request, route) if route else replies.text_error(404, "Not Found")
         if (endpoint := self._more.get(target.path)) is not None:
             return await endpoint(request, _query_of(target))  # these endpoints check their own token, if any
         if target.path.startswith(PREFIX):
-            if (
-                rejection := self._origins.host_rejection(request) or await self._reject_unless_root(request)
-            ) is not None:
+            rejection = self._origins.host_rejection(request) or await self._reject_unless_root(request)
+            if rejection is not None:
                 return rejection
             still_authorized.set(lambda: self._is_root(request))
-        return await _serve_get(request, target, self._endpoints.routes.get(target.path))
+        return await _serve_get(request, target, self._endpoints.get(target.path))
 
     async def _reject_unless_root(self, request: web.BaseRequest) -> web.Response | None:
         """Return an error response if auth is on and the caller is not root: these endpoints show data."""
@@ -151,16 +192,27 @@ class Router:
 
     async def handle_watched(self, request: web.BaseRequest) -> web.StreamResponse:
         """Handle a request to the metrics listener (``--listen-metrics-urls``): metrics and health only."""
-        target = paths.parse(request.raw_path)
+        target = parse_target(request.raw_path)
         if target.path == METRICS_PATH:
             return replies.without_origin(await self._metrics(request, {}))
-        return replies.without_origin(
-            await _serve_get(request, target, self._health_endpoints.get(target.path))
-        )
+        return replies.without_origin(await _serve_get(request, target, self._health.get(target.path)))
+
+
+def _debug_endpoints(
+    node: Node, events: Listeners | None, live: LiveFrames | None
+) -> dict[str, EndpointHandler]:
+    """Return the endpoints that ``--enable-raftkv-api`` turns on, by path."""
+    endpoints = dict(DebugEndpoints(node).routes)
+    if events is not None:
+        endpoints[f"{PREFIX}trace"] = TraceEndpoint(node, events)
+    if live is not None:
+        home = HomePage(node)
+        endpoints |= {"/": home, f"{PREFIX}window": home.window, f"{PREFIX}live": LiveEndpoint(live)}
+    return endpoints
 
 
 async def _serve_get(
-    request: web.BaseRequest, target: paths.Target, endpoint: EndpointHandler | None
+    request: web.BaseRequest, target: Target, endpoint: EndpointHandler | None
 ) -> web.StreamResponse:
     if endpoint is None:
         return replies.text_error(404, "404 page not found")
@@ -169,5 +221,5 @@ async def _serve_get(
     return await endpoint(request, _query_of(target))
 
 
-def _query_of(target: paths.Target) -> Query:
+def _query_of(target: Target) -> Query:
     return parse_qs(target.query.removeprefix("?"), keep_blank_values=True)

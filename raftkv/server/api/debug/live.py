@@ -20,16 +20,21 @@ newest entries; ``skipped`` counts the messages left out. The event for an injec
 with the fault's place, its description and, for a link, its ``ends``.
 """
 
-from collections.abc import Callable
+import asyncio
+import json
+import re
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from aiohttp import web
+
 import raftkv
 from raftkv.raft import Message
-from raftkv.server.api.debug.message_tap import MessageTap
-from raftkv.server.api.debug.wording import (
+from raftkv.server.api.debug.format import (
     entry_row,
+    error_response,
     event_rule,
     event_state,
     event_weight,
@@ -37,9 +42,14 @@ from raftkv.server.api.debug.wording import (
     message_weight,
     state_of,
 )
+from raftkv.server.api.debug.message_tap import MessageTap
+from raftkv.server.api.http import replies, streams
+from raftkv.server.api.http.cors import still_authorized
+from raftkv.server.api.ops.health import Query
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus, TimedEvent
 from raftkv.trace import FaultSet, describe
+from raftkv.viewer import LivePageText, live_page
 
 MAX_EVENTS = 200
 MAX_MESSAGES = 20
@@ -219,3 +229,126 @@ class LiveFrames:
 
 def _changed(new: dict[str, Any], old: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in new.items() if old.get(name) != value}
+
+
+# ---------------------------------------------------------------- the stream
+
+FRAME_SECONDS = 0.1
+
+MAX_VIEWERS = 64
+
+MAX_QUEUED_FRAMES = 50
+"""Frames queued for a slow viewer. When the queue is full its stream ends, and it may reconnect."""
+
+
+class LiveEndpoint:
+    """The ``/raftkv/v1/live`` endpoint, which sends a member's frames to every viewer."""
+
+    def __init__(self, frames: LiveFrames) -> None:
+        self._frames = frames
+        self._viewers: list[asyncio.Queue[bytes]] = []
+        self._timer: asyncio.TimerHandle | None = None
+
+    async def __call__(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
+        """Send frames until the client disconnects, falls behind or loses its permission."""
+        if len(self._viewers) >= MAX_VIEWERS:
+            return error_response(429, f"too many viewers: at most {MAX_VIEWERS} can follow this member")
+        reply, is_allowed = replies.event_stream(), still_authorized.get()
+        queue: asyncio.Queue[bytes] = asyncio.Queue(MAX_QUEUED_FRAMES)
+        self._join(queue)
+        try:
+            await reply.prepare(request)
+            while not queue.full():
+                frame = await queue.get()
+                if not is_allowed():
+                    break
+                await streams.write_chunk(request, reply.write, frame)
+        except streams.ClientGone:
+            streams.drop(request)
+        finally:
+            self._leave(queue)
+        return reply
+
+    def _join(self, queue: asyncio.Queue[bytes]) -> None:
+        if not self._viewers:
+            self._frames.start()
+            self._schedule()
+        queue.put_nowait(_event(self._frames.whole()))
+        self._viewers.append(queue)
+
+    def _leave(self, queue: asyncio.Queue[bytes]) -> None:
+        self._viewers.remove(queue)
+        if not self._viewers and self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+            self._frames.stop()
+
+    def _schedule(self) -> None:
+        """Schedule the next frame at a multiple of ``FRAME_SECONDS``, in step with other local members."""
+        loop = asyncio.get_running_loop()
+        self._timer = loop.call_at((loop.time() // FRAME_SECONDS + 1) * FRAME_SECONDS, self._broadcast)
+
+    def _broadcast(self) -> None:
+        self._schedule()
+        frame = self._frames.next()
+        if frame is None:
+            return
+        event = _event(frame)
+        for queue in self._viewers:
+            if not queue.full():
+                queue.put_nowait(event)
+
+
+def _event(frame: dict[str, Any]) -> bytes:
+    return b"data: %s\n\n" % json.dumps(frame, separators=(",", ":")).encode()
+
+
+# ---------------------------------------------------------------- the page
+
+_ORIGIN = re.compile(r"(https?)://(?:[A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(?::[0-9]+)?")
+
+
+_EMPTY = b'<!DOCTYPE html>\n<html lang="en"><title>raftkv</title></html>\n'
+
+
+class HomePage:
+    """Serves the live page, and the iframe through which it reaches the other members.
+
+    A page's content security policy is fixed when it loads, but members can be added later. The page's own
+    policy therefore names no other member. Instead, ``window`` serves an empty page whose policy names the
+    current members. The live page opens it in an iframe whenever it learns of a new member, and requests made
+    from there follow the iframe's policy.
+    """
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._text: LivePageText | None = None
+
+    async def __call__(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
+        """Serve the live page."""
+        if self._text is None:
+            self._text = live_page()
+        return replies.page(self._text.html, f"{self._text.policy}; connect-src 'self'; frame-src 'self'")
+
+    async def window(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
+        """Serve an empty page whose policy allows connections to all current members."""
+        members = self._node.machine.membership.members()
+        sources = " ".join(sources_of(url for member in members for url in member.client_urls))
+        reply = replies.page(_EMPTY, f"default-src 'none'; connect-src {sources}; frame-ancestors 'self'")
+        reply.headers["X-Frame-Options"] = "SAMEORIGIN"
+        return reply
+
+
+def sources_of(urls: Iterable[str]) -> list[str]:
+    """Return the content security policy sources that allow connections to ``urls``.
+
+    A policy cannot name an IPv6 address, so the whole scheme is allowed in that case.
+    """
+    found = ["'self'"]
+    for url in urls:
+        if (origin := _ORIGIN.match(url)) is None:
+            continue
+        source = f"{origin[1]}:" if "[" in origin[0] else origin[0]
+        if source not in found:
+            found.append(source)
+    return found

@@ -1,13 +1,17 @@
-"""Short texts for what happens in a member, as ``raftkv.viewer`` shows it: state, messages, entries, events.
+"""Formatting of Raft state, messages, log entries and trace events for display.
 
-Where a text names a member, ``name`` gives its name for its id, "" for nobody.
+The first part produces the short texts that ``raftkv.viewer`` shows, for a live cluster and for the
+simulator. Its ``name`` arguments map a member id to a name, and id 0 to the empty string. The second part
+produces the JSON of the debug endpoints.
 """
 
-from collections.abc import Callable, Mapping
+from base64 import b64encode
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import fields
 from typing import Any
 
 from raftkv.errors import FormatTooNew, PeerProtocolError
-from raftkv.raft import Entry, EntryKind, Message, Status, decode_configuration
+from raftkv.raft import Configuration, Entry, EntryKind, Message, Status, decode_configuration
 from raftkv.raft.messages import (
     AppendEntries,
     AppendEntriesReply,
@@ -23,9 +27,11 @@ from raftkv.raft.messages import (
     RequestVoteReply,
     TimeoutNow,
 )
+from raftkv.schema.base import Kind
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from raftkv.schema.lease import LeaseGrantRequest
 from raftkv.server.state.commands import PublishMember, decode_command
+from raftkv.server.state.membership import MemberChange, MemberInfo, decode_context
 from raftkv.trace import (
     Event,
     LeaderChanged,
@@ -253,3 +259,113 @@ _ROLE_RULES = {
     "candidate": "It starts a new term, votes for itself and requests votes (thesis §3.4).",
     "leader": "A majority voted for it, and each member votes once per term (thesis §3.4).",
 }
+
+
+# ---------------------------------------------------------------- JSON
+# Indexes and terms are numbers. Ids are hexadecimal strings, because JSON parsers round large numbers, and
+# the 64-bit fields of etcd's messages are strings as in etcd's JSON. Bytes are shown as text if printable.
+
+MAX_SHOWN_BYTES = 256
+"""A longer key or value is truncated."""
+
+SECRET_FIELDS = frozenset({"password", "hashedPassword", "secret"})
+"""Request fields whose values are never shown."""
+
+_NO_SPEC = (0, None, False, None, "")
+
+
+def ids(members: Iterable[int]) -> list[str]:
+    """Return member ids in hexadecimal."""
+    return [f"{member:x}" for member in members]
+
+
+def configuration_json(configuration: Configuration) -> dict[str, list[str]]:
+    """Return the ids of the voters, learners and removed members."""
+    return {name: ids(members) for name, members in configuration._asdict().items()}
+
+
+def bytes_json(data: bytes) -> str | dict[str, Any]:
+    """Return ``data`` as a string if it is short and printable.
+
+    Otherwise return its first bytes as ``text`` or ``base64``, and its full ``size``.
+    """
+    part = data[:MAX_SHOWN_BYTES]
+    try:
+        text = part.decode()
+        printable = text.isprintable()
+    except UnicodeDecodeError:
+        text, printable = "", False
+    if printable and len(data) <= MAX_SHOWN_BYTES:
+        return text
+    shown = {"text": text} if printable else {"base64": b64encode(part).decode()}
+    return {**shown, "size": len(data)}
+
+
+def message_json(message: Any) -> dict[str, Any]:
+    """Return a message's non-zero fields, with integers and enums as in etcd's JSON."""
+    shown = {}
+    for field in fields(message):
+        value = getattr(message, field.name)
+        if value not in (0, "", b"", None, []):
+            _, kind, _, of, _ = field.metadata.get("spec", _NO_SPEC)
+            hidden = field.name in SECRET_FIELDS
+            shown[field.name] = "(hidden)" if hidden else _field_json(value, kind, of)
+    return shown
+
+
+def _field_json(value: Any, kind: Kind | None, of: Any) -> Any:
+    match value:
+        case list():
+            return [_field_json(one, kind, of) for one in value]
+        case bytes():
+            return bytes_json(value)
+        case str() | bool():
+            return value
+        case int() if kind is Kind.ENUM:
+            return next((one.name for one in of if one == value), value)
+        case int():
+            return value if kind is Kind.UINT32 else str(value)
+        case _:
+            return message_json(value)
+
+
+def entry_json(entry: Entry) -> dict[str, Any]:
+    """Return an entry's index, term, size, kind and decoded content."""
+    place = {"index": entry.index, "term": entry.term, "bytes": len(entry.data)}
+    try:
+        match entry.kind:
+            case EntryKind.COMMAND:
+                return {**place, "kind": "command", **_command_json(entry.data)}
+            case EntryKind.CONFIGURATION:
+                return {**place, "kind": "configuration", **_change_json(entry.data)}
+            case EntryKind.NOOP:
+                return {**place, "kind": "no-op"}
+    except (FormatTooNew, PeerProtocolError, TypeError, ValueError) as error:
+        return {**place, "kind": EntryKind(entry.kind).name.lower(), "unknown": str(error)}
+    return {**place, "kind": str(entry.kind)}
+
+
+def _command_json(data: bytes) -> dict[str, Any]:
+    command = decode_command(data)
+    member, boot, sequence = command.request_id
+    return {
+        "request_id": {"member": f"{member:x}", "boot": boot, "sequence": sequence},
+        "command": type(command.request).__name__,
+        "request": message_json(command.request),
+    }
+
+
+def _change_json(data: bytes) -> dict[str, Any]:
+    configuration, context = decode_configuration(data)
+    shown: dict[str, Any] = {"configuration": configuration_json(configuration)}
+    match decode_context(context):
+        case MemberChange(_, kind, member):
+            shown["change"] = {"kind": str(kind), "member": member_json(member)}
+        case members:
+            shown["members"] = [member_json(member) for member in members]
+    return shown
+
+
+def member_json(member: MemberInfo) -> dict[str, Any]:
+    """Return a member's record, with its id in hexadecimal."""
+    return {**member._asdict(), "id": f"{member.id:x}"}
