@@ -44,14 +44,14 @@ ALL, WAITED = "**all**", "besides: waiting for a processor"
 PARTS = {
     "HTTP parse": r"raftkv/server/api/|aiohttp/web_",
     "JSON decode": r"schema/json_decode",
-    "checks": r"raftkv/server/service/|api/(routes|calls)\.|node/quota",
+    "checks": r"raftkv/server/service/|api/(routes|call_metrics)\.|node/quota",
     "waiting, the pump": r"node/(node|waiters|bell|steps)\.",
     "propose": r"node/proposals|^Node\.propose ",
     "consensus core": r"raftkv/raft/core",
     "WAL": r"node/writer|storage/disk|concurrent/futures/thread",
     "wire": r"raftkv/server/peer/|node/notices",
     "apply": r"mvcc/machine|^Node\._appl",
-    "reply": r"schema/json_encode|api/replies|^_encode .*api/json_gateway|^HttpConnection\._send ",
+    "reply": r"schema/json_encode|http/replies|^_encode .*http/gateway|^FastPathConnection\._send ",
     "event loop": r"raftkv/server",
 }
 """The parts, and the frames ("function (file:line)") with which they begin; of several that fit, the last.

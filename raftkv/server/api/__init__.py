@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 
 from raftkv._moved import renamed
 from raftkv.server.api.debug.live import LiveFrames
-from raftkv.server.api.http.fast_path import HeaderCache
+from raftkv.server.api.http import fast_path
 from raftkv.server.api.http.replies import EndpointHandler
 from raftkv.server.api.listener import ClientListener
 from raftkv.server.api.router import Router
@@ -21,9 +21,6 @@ from raftkv.server.runtime.metrics import Traffic
 
 __all__ = ["ClientListener", "LiveFrames", "Router", "build", "build_listeners"]
 __getattr__ = renamed(__name__)
-
-OFTEN_SENT = (b"POST /v3/kv/", b"POST /v3/lease/keepalive ")
-"""How the heads begin that are worth a look."""
 
 MAX_METRICS_CONNECTIONS = 64
 """Connections to ``--listen-metrics-urls``; more are dropped. Part of ``listener.RESERVED_FILES``."""
@@ -57,7 +54,7 @@ def build_listeners(
 
 
 def _client_listener(router: Router) -> ClientListener:
-    heads = HeaderCache(OFTEN_SENT, router.find_call)
+    heads = fast_path.HeaderCache(fast_path.PREFIXES, router.find_call)
     return ClientListener(
         router.handle,
         heads,

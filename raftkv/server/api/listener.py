@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from socket import socket
 from ssl import SSLContext
-from typing import Any, cast
+from typing import cast
 from urllib.parse import urlsplit
 
 from aiohttp import web
@@ -25,7 +25,7 @@ from raftkv.server.api.grpc.headers import Headers
 from raftkv.server.api.grpc.http2 import BudgetOf, Handler, Http2Requests, small_budget
 from raftkv.server.api.grpc.stream import StartCall
 from raftkv.server.api.http.connection import HttpConnection
-from raftkv.server.api.http.fast_path import HeaderCache
+from raftkv.server.api.http.fast_path import FastPathConnection, HeaderCache
 from raftkv.server.api.limits import DEFAULT, ConnectionLimits
 from raftkv.server.api.status import status_of
 from raftkv.tls.acceptor import HANDSHAKE_SECONDS, TlsAcceptor, stop_accepting
@@ -250,7 +250,11 @@ class ClientListener:
     def serve_http(self, transport: asyncio.Transport, data: bytes) -> None:
         """Serve a connection as HTTP/1.1, starting with ``data``, which has already been received."""
         assert self._http is not None
-        connection = HttpConnection(self._http, asyncio.get_running_loop(), self._heads, self._limits)
+        loop = asyncio.get_running_loop()
+        if self._heads is None:
+            connection = HttpConnection(self._http, loop, self._limits)
+        else:
+            connection = FastPathConnection(self._http, loop, self._limits, self._heads)
         transport.set_protocol(connection)
         connection.connection_made(transport)
         connection.data_received(data)
@@ -278,7 +282,9 @@ class ClientListener:
     # ---------------------------------------------------------------- requests and timeouts
 
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
-        connection: Any = request.protocol
+        """Run the handler for an HTTP/1.1 request that aiohttp has parsed."""
+        connection = request.protocol
+        assert isinstance(connection, HttpConnection)
         connection.waiting_since = None
         connection.serving = True
         try:

@@ -13,19 +13,20 @@ from aiohttp import web
 
 from raftkv.errors import RaftKvError, RequestError, TooManyStreamBytes
 from raftkv.server.api import openapi
-from raftkv.server.api.debug.endpoints import PREFIX, DebugEndpoints
-from raftkv.server.api.debug.format import error_response
+from raftkv.server.api.debug.endpoints import PREFIX, DebugEndpoints, error_response
 from raftkv.server.api.debug.live import HomePage, LiveEndpoint, LiveFrames
 from raftkv.server.api.debug.trace import TraceEndpoint
 from raftkv.server.api.grpc.calls import GrpcCalls
 from raftkv.server.api.http import replies
 from raftkv.server.api.http.body import FREE_BYTES, BodyBudget, Budgets
+from raftkv.server.api.http.connection import RequestHead
 from raftkv.server.api.http.cors import OriginPolicy, still_authorized
-from raftkv.server.api.http.fast_path import RequestHead
-from raftkv.server.api.http.gateway import JsonGateway, KnownCall
+from raftkv.server.api.http.fast_path import PreparedCall, prepare_call
+from raftkv.server.api.http.gateway import JsonGateway
+from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.api.limits import limits_of
 from raftkv.server.api.openapi import OpenApiEndpoint
-from raftkv.server.api.ops.health import EndpointHandler, HealthEndpoints, Query
+from raftkv.server.api.ops.health import HealthEndpoints
 from raftkv.server.api.ops.info import InfoEndpoints
 from raftkv.server.api.ops.metrics import MetricsEndpoint
 from raftkv.server.api.routes import DuplexRoute, Routes
@@ -119,11 +120,12 @@ class Router:
         response = await self._route(request)
         return response if response.prepared else replies.fit_to_origin(response)
 
-    def find_call(self, head: RequestHead) -> KnownCall | None:
+    def find_call(self, head: RequestHead) -> PreparedCall | None:
         """Return the fast path's call for every POST with these headers, or None to use ``handle``."""
         if self._origins.rejection(head) is not None:
             return None
-        return self._json.known_call(head, self._origins.allowed_origin(head))
+        origin = self._origins.allowed_origin(head)
+        return prepare_call(self._json, head, origin, client_cert_auth=self._node.config.client_cert_auth)
 
     def budget_of(self, method: str, raw_path: str) -> BodyBudget:
         """Return the budget for a request's unread body. Only promptly read bodies use the calls' budget."""

@@ -7,8 +7,8 @@ import pytest
 
 from raftkv.server import api
 from raftkv.server.api.http import fast_path as known_heads
-from raftkv.server.api.http.connection import HttpConnection
-from raftkv.server.api.http.fast_path import MAX_BODY_BYTES, MAX_HEAD_BYTES, HeaderCache, RequestHead
+from raftkv.server.api.http.connection import RequestHead
+from raftkv.server.api.http.fast_path import MAX_BODY_BYTES, MAX_HEAD_BYTES, FastPathConnection, HeaderCache
 from raftkv.server.api.listener import ClientListener
 from raftkv.server.config import Config
 from tests.server.api.http import encode, parse
@@ -196,7 +196,7 @@ async def test_keepalives_are_answered_alike_whoever_takes_them(client: Client) 
 async def test_a_keepalive_is_answered_while_the_next_one_still_comes(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(HttpConnection, "sweep", lambda *_: None)
+    monkeypatch.setattr(FastPathConnection, "sweep", lambda *_: None)
     one = b'{"ID":"7"}'
     request = encode("/v3/lease/keepalive", one * 2)
     client.writer.write(request[: -len(one)])

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 from aiohttp import web
 
 from raftkv.server.api.http import replies
-from raftkv.server.api.http.fast_path import RequestHead
+from raftkv.server.api.http.connection import RequestHead
 from raftkv.server.config import OWN
 
 WILDCARD = "*"
@@ -75,7 +75,7 @@ class OriginPolicy:
         """Return the value of ``OriginPolicy-Control-Allow-Origin`` for ``request``, or None to omit the header."""
         origin: str = request.headers.get("Origin", "")
         if self._any_origin or (not origin and OWN in self._origins):
-            return replies.ALL_ORIGINS  # as in etcd; a cross-origin request always has an Origin
+            return replies.ALL_ORIGINS  # as in etcd; cross-origin requests have an Origin
         return origin or None
 
     def _own_names(self) -> set[str]:

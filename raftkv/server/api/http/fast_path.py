@@ -1,104 +1,166 @@
-"""Requests whose head is known: what aiohttp's parser made of it is remembered, and not made again.
+"""A fast path for the most frequent HTTP/1.1 calls, which bypasses aiohttp's request objects (decision 017).
 
-A client sends the same head with all requests of a kind, but for the length of the body. So the parser looks
-at each head once, and the next request with the same bytes goes straight to its call. There is one parser: a
-head that it refuses, and all that is not an ordinary call with a short body, is left to aiohttp's server, as
-if this module were not there (decision 017).
+A client sends the same head (request line and headers) with every request of one kind, except for the body's
+length. ``HeaderCache`` lets aiohttp's parser read each head once and remembers the call that it leads to.
+``FastPathConnection`` passes later requests with the same head straight to ``JsonGateway.answer_unary`` and
+writes the response itself.
+
+There is still only one parser. A head that it rejects, and every request that is not an ordinary call with
+a small body, takes the plain path of ``HttpConnection``. Clients get the same responses on both paths.
 """
 
 import asyncio
 import re
 from collections.abc import Callable, Mapping
-from typing import Any, Final, NamedTuple, Protocol
+from functools import lru_cache
+from http import HTTPStatus
+from itertools import chain
+from typing import Any, Final, NamedTuple
 
+from aiohttp import web
 from aiohttp.base_protocol import BaseProtocol
-from aiohttp.http import HttpProcessingError, HttpRequestParser, HttpVersion11
+from aiohttp.helpers import rfc822_formatted_time
+from aiohttp.http import HttpProcessingError, HttpRequestParser, HttpVersion11, StreamWriter
+from multidict import CIMultiDict
+
+from raftkv.errors import InvalidRequest, RaftKvError
+from raftkv.schema import json_decode
+from raftkv.server.api.call_metrics import VERSION_HEADER
+from raftkv.server.api.call_options import CallOptions, check_deadline, options_of
+from raftkv.server.api.http import replies, streams
+from raftkv.server.api.http.connection import END_OF_HEAD, IDLE_SECONDS, HttpConnection, RequestHead
+from raftkv.server.api.http.gateway import Answer, JsonGateway
+from raftkv.server.api.limits import ConnectionLimits
+from raftkv.server.api.routes import DuplexRoute, Route, StreamRoute
+from raftkv.server.api.status import UNKNOWN_CODE, Status
+from raftkv.server.service.principal import asking
+
+PATHS: Final = frozenset(
+    {"/v3/kv/range", "/v3/kv/put", "/v3/kv/deleterange", "/v3/kv/txn", "/v3/lease/keepalive"}
+)
+"""The calls that can take the fast path."""
+
+PREFIXES: Final = (b"POST /v3/kv/", b"POST /v3/lease/keepalive ")
+"""The first bytes of requests to ``PATHS``. Other requests are not looked up in the cache."""
 
 MAX_HEAD_BYTES: Final = 4096
+"""A request with a longer head takes the plain path."""
+
 MAX_CACHED_HEADS: Final = 1024
+"""Beyond this many heads the oldest is evicted, since any client can send new ones."""
+
 MAX_BODY_BYTES: Final = 64 * 1024
-"""A longer one takes so long to decode that its head does not matter."""
+"""A request with a longer body takes the plain path: decoding it costs far more than parsing its head."""
 
-_LENGTH = re.compile(rb"\r\n[Cc]ontent-[Ll]ength: ([0-9]{1,5})\r\n")
+ONE_REQUEST: Final = re.compile(rb"[ \t\r\n]*\{[^][{}]{0,200}\}[ \t\r\n]*")
+"""Matches a stream's body that is certainly one short request: it has no other bracket, even in a string."""
 
-
-class RequestHead(Protocol):
-    """What decides how a request is answered, beside its method and its body."""
-
-    @property
-    def raw_path(self) -> str:
-        """The path as the client wrote it."""
-
-    @property
-    def headers(self) -> Mapping[str, str]:
-        """The headers; names in any case."""
+_LENGTH: Final = re.compile(rb"\r\n[Cc]ontent-[Ll]ength: ([0-9]{1,5})\r\n")
 
 
 class ParsedHead(NamedTuple):
-    """A ``RequestHead`` without a request."""
+    """A ``RequestHead`` that belongs to no aiohttp request."""
 
     raw_path: str
     headers: Mapping[str, str]
 
 
-class CachedRequest(NamedTuple):
-    """A request that is here at least up to the end of its head.
+class PreparedCall(NamedTuple):
+    """Everything that a request's head determines.
 
-    ``call`` is what answers it, ``is_last`` whether the client wants the connection closed then. The body is
-    to be found in ``[start:end]`` of the data, if that is so long.
+    ``origin`` is the response's CORS origin, if any. If ``body_pattern`` is set, a body that does not match
+    it takes the plain path.
     """
 
-    call: Any
+    gateway: JsonGateway
+    route: Route[Any] | DuplexRoute
+    options: CallOptions
+    origin: str | None
+    body_pattern: re.Pattern[bytes] | None = None
+
+
+def prepare_call(
+    gateway: JsonGateway, head: RequestHead, origin: str | None, *, client_cert_auth: bool
+) -> PreparedCall | None:
+    """Return the call for every POST with this head, or None if such requests need the plain path."""
+    route = gateway.routes.by_path.get(head.raw_path) if head.raw_path in PATHS else None
+    if route is None:
+        return None
+    try:
+        options = options_of(head.headers)
+    except RaftKvError:
+        return None
+    if client_cert_auth and not options.token:
+        return None  # the caller depends on the connection's certificate, not on the head
+    version = head.headers.get(VERSION_HEADER, "")
+    options = options._replace(headers={VERSION_HEADER: version} if version else {})
+    if isinstance(route, Route):
+        return PreparedCall(gateway, route, options, origin)
+    if options.needs_leader:
+        return None  # such a stream must also end if the leader is lost later
+    assert not isinstance(route, StreamRoute), "PATHS has no server-streaming call"
+    return PreparedCall(gateway, route, options, origin, ONE_REQUEST)
+
+
+class CachedRequest(NamedTuple):
+    """A request whose complete head is in the cache.
+
+    Its body is at ``[start:end]`` of the received data, once that much has arrived. ``is_last`` means that
+    the client asked for the connection to be closed afterwards.
+    """
+
+    call: PreparedCall
     is_last: bool
     start: int
     end: int
 
 
 class HeaderCache:
-    """What answers a request, by the bytes of its head.
+    """Cache from the bytes of a request's head to its call, shared by all connections.
 
-    ``prefix`` is how the heads begin, in one of some ways, that are worth a look; ``find_call`` says what
-    answers a POST with a head, None for what is left to aiohttp's server.
+    Only heads that start with ``prefix`` are considered. ``find_call`` is called once for each new head, and
+    returns None to leave its requests to the plain path.
     """
 
-    def __init__(self, prefix: bytes | tuple[bytes, ...], find_call: Callable[[RequestHead], Any]) -> None:
+    def __init__(
+        self, prefix: bytes | tuple[bytes, ...], find_call: Callable[[RequestHead], PreparedCall | None]
+    ) -> None:
         self._prefix = prefix
         self._find_call = find_call
-        self._known: dict[tuple[bytes, bytes], tuple[Any, bool] | None] = {}
+        self._calls: dict[tuple[bytes, bytes], tuple[PreparedCall, bool] | None] = {}
         self._last_head = b""
         self._last: CachedRequest | None = None
 
     def find(self, data: bytes) -> CachedRequest | None:
-        """Return the request that ``data`` begins with, None if aiohttp's server is to look at it."""
+        """Return the request at the start of ``data``, or None if it needs the plain path."""
         if self._last is not None and data.startswith(self._last_head):
             return self._last
         if not data.startswith(self._prefix):
             return None
-        start = data.find(b"\r\n\r\n", 0, MAX_HEAD_BYTES) + 4
+        start = data.find(END_OF_HEAD, 0, MAX_HEAD_BYTES) + 4
         length = _LENGTH.search(data, 0, start)
         if length is None:
             return None
         size = int(length[1])
-        # the length is the only thing in which two heads of one key differ
-        key = data[: length.start(1)], data[length.end(1) : start]
+        key = data[: length.start(1)], data[length.end(1) : start]  # the head without the length
         try:
-            known = self._known[key]
+            cached = self._calls[key]
         except KeyError:
-            known = self._learn(key, data[:start])
-        if known is None or size > MAX_BODY_BYTES:
+            cached = self._add(key, data[:start])
+        if cached is None or size > MAX_BODY_BYTES:
             return None
-        self._last_head, self._last = data[:start], CachedRequest(*known, start, start + size)
+        self._last_head, self._last = data[:start], CachedRequest(*cached, start, start + size)
         return self._last
 
-    def _learn(self, key: tuple[bytes, bytes], head: bytes) -> tuple[Any, bool] | None:
-        """Let the parser look at a head; strangers choose the heads, so the oldest give way to new ones."""
-        known = self._parse(head)
-        if len(self._known) >= MAX_CACHED_HEADS:
-            del self._known[next(iter(self._known))]
-        self._known[key] = known
-        return known
+    def _add(self, key: tuple[bytes, bytes], head: bytes) -> tuple[PreparedCall, bool] | None:
+        parsed = self._parse(head)
+        if len(self._calls) >= MAX_CACHED_HEADS:
+            del self._calls[next(iter(self._calls))]
+        self._calls[key] = parsed
+        return parsed
 
-    def _parse(self, head: bytes) -> tuple[Any, bool] | None:
+    def _parse(self, head: bytes) -> tuple[PreparedCall, bool] | None:
+        """Return a head's call and whether it closes the connection, or None for an unusual head."""
         loop = asyncio.get_running_loop()
         parser = HttpRequestParser(BaseProtocol(loop), loop, MAX_BODY_BYTES)
         try:
@@ -113,3 +175,195 @@ class HeaderCache:
             return None
         call = self._find_call(ParsedHead(message.path, message.headers))
         return None if call is None else (call, message.should_close)
+
+
+class FastPathConnection(HttpConnection):
+    """An ``HttpConnection`` that serves requests with a cached head itself.
+
+    Incoming data goes to one path only while the other is idle and holds no part of a request. Responses
+    therefore leave in the order of their requests.
+    """
+
+    def __init__(
+        self,
+        manager: web.Server,
+        loop: asyncio.AbstractEventLoop,
+        limits: ConnectionLimits,
+        heads: HeaderCache,
+    ) -> None:
+        super().__init__(manager, loop, limits)
+        self._heads = heads
+        self._is_closing = False
+        self._call: asyncio.Task[None] | None = None  # the fast-path request in flight
+        self._held = b""  # received, but not yet assigned to either path
+        self._idle_since: float | None = None  # set while aiohttp's own idle timer is off
+
+    def data_received(self, data: bytes) -> None:
+        """Start a call if ``data`` is a complete request with a cached head, else take the plain path."""
+        if self._call is not None:
+            self._held += data  # pipelined: it has to wait for the current response
+            self._pause()
+            return
+        if not self._is_closing and not self._pending_bytes:
+            held, self._held = self._held, b""
+            data = held + data
+            request = self._heads.find(data)
+            if request is not None:
+                pattern = request.call.body_pattern
+                if len(data) >= request.end:
+                    if pattern is None or pattern.fullmatch(data, request.start, request.end):
+                        self._start(request, data)
+                        return
+                elif not held and len(data) <= (request.start if pattern else MAX_HEAD_BYTES):
+                    # Some clients send the body separately, so wait for one more chunk. Never hold part of
+                    # a stream's body, which may already be a complete request.
+                    self._held = data
+                    return
+        self._take_plain_path(data)
+
+    def sweep(self, now: float) -> None:
+        """Also pass a stalled request to the plain path, which times its body, and close when idle."""
+        if self._held and self._call is None:
+            held, self._held = self._held, b""
+            self._take_plain_path(held)
+        super().sweep(now)
+        if self._call is None and self._idle_since is not None and now - self._idle_since > IDLE_SECONDS:
+            self._abort()
+
+    def close(self) -> None:
+        """Accept no further requests. One that is in flight is still answered."""
+        self._is_closing = True
+        super().close()
+
+    async def shutdown(self, timeout: float | None = 15.0) -> None:  # noqa: ASYNC109 - aiohttp's signature
+        """Give a request in flight up to ``timeout`` seconds to finish, then close."""
+        if (call := self._call) is not None:
+            await asyncio.wait({call}, timeout=timeout)
+            call.cancel()
+            await asyncio.wait({call})
+        await super().shutdown(timeout)
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        """Cancel the request in flight."""
+        if self._call is not None:
+            self._call.cancel()
+        super().connection_lost(exc)
+
+    def _take_plain_path(self, data: bytes) -> None:
+        self._idle_since = None
+        super().data_received(data)
+
+    def _start(self, request: CachedRequest, data: bytes) -> None:
+        self.keep_alive(val=True)  # cancels aiohttp's idle timer, which does not know about this request
+        self._held = data[request.end :]
+        self._call = self._loop.create_task(self._serve(request, data[request.start : request.end]))
+
+    async def _serve(self, request: CachedRequest, body: bytes) -> None:
+        call, is_last, is_sent = request.call, request.is_last, False
+        try:
+            try:
+                match call.route:
+                    case Route():
+                        answer = await call.gateway.answer_unary(call.route, call.options, body)
+                    case DuplexRoute():
+                        answer = await _answer_once(call.gateway, call.route, call.options, body)
+            except Exception as error:  # noqa: BLE001 - an internal error, reported as aiohttp does it
+                self.log_exception("Error handling request", exc_info=error)
+                answer, is_last = Answer(500, b"500 Internal Server Error"), True
+            head = _raw_head(answer.status, call.origin, is_last=is_last)
+            await self._send(head, answer, is_stream=call.body_pattern is not None and answer.status == 200)
+            is_sent = True
+        except streams.ClientGone:
+            pass
+        finally:
+            self._call = None
+            self._idle_since = self.now()
+            if not is_sent:
+                self._abort()  # no response may follow one that is partial or missing
+        if is_last or self._is_closing:
+            self.force_close()
+        elif self._held:
+            held, self._held = self._held, b""
+            if self.transport is not None:
+                self.transport.resume_reading()
+            self._take_plain_path(held)  # aiohttp limits how far a client may pipeline
+
+    async def _send(self, head: bytes, answer: Answer, *, is_stream: bool) -> None:
+        transport = self.transport
+        if transport is None:
+            raise streams.ClientGone
+        if answer.more is None:
+            serialize = _raw_line if is_stream else _raw_message
+            transport.write(serialize(head, answer.body))
+            if not self.writing_paused:
+                return
+        writer = StreamWriter(self, self._loop)
+        if answer.more is not None:
+            transport.write(_raw_stream(head))
+            writer.enable_chunking()
+            for chunk in chain((answer.body,), answer.more):
+                await streams.write_in_time(self.limits, writer.write, chunk)
+                await answer.turn()
+        await streams.write_in_time(self.limits, lambda _: writer.write_eof(), b"")
+
+
+async def _answer_once(gateway: JsonGateway, route: DuplexRoute, options: CallOptions, body: bytes) -> Answer:
+    """Serve a stream that consists of one request, with the same results as ``DuplexCalls``."""
+    assert route.once is not None, f"{route.request.__name__} has no single response"
+    routes = gateway.routes
+    try:
+        check_deadline(options.seconds)
+        caller, options = await routes.caller_of(options)
+    except (RaftKvError, TimeoutError) as error:
+        return Answer.failure(routes.calls.reject(error))
+    with routes.calls.begin(route.counts, options.headers, stream=True) as call, asking(caller):
+        try:
+            message: object = json_decode.decode(route.request, body)
+        except InvalidRequest as error:
+            return Answer.failure(call.fail(Status(UNKNOWN_CODE, 500, str(error))))
+        call.count_request(len(body.strip()))
+        try:
+            response = await routes.invoke(route.once, message, options)
+        except (RaftKvError, TimeoutError) as error:
+            status = call.reject(error)
+            return Answer(status.http, streams.error_body(status))
+        line = b"".join(streams.one_line(response))
+        call.count_line(line)
+        return Answer(200, line)
+
+
+# ---------------------------------------------------------------- serialized responses
+
+
+@lru_cache
+def _raw_head(status: int, origin: str | None, *, is_last: bool) -> bytes:
+    """Serialize the status line and headers of a gateway response, except for length and date.
+
+    ``origin`` is as in ``replies.origin_allowed``. ``is_last`` adds ``Connection: close``.
+    """
+    headers = CIMultiDict(replies.MESSAGE_HEADERS if status == 200 else replies.JSON_HEADERS)
+    if origin is None:
+        for name in replies.CORS_HEADERS:
+            del headers[name]
+    else:
+        headers["Access-Control-Allow-Origin"] = origin
+    if is_last:
+        headers["Connection"] = "close"
+    lines = [f"HTTP/1.1 {status} {HTTPStatus(status).phrase}", *(": ".join(item) for item in headers.items())]
+    return "".join(line + "\r\n" for line in lines).encode()
+
+
+def _raw_message(head: bytes, body: bytes) -> bytes:
+    """Serialize a complete response from a ``_raw_head`` and a body."""
+    date = rfc822_formatted_time().encode()
+    return b"%sContent-Length: %d\r\nDate: %s\r\n\r\n%s" % (head, len(body), date, body)
+
+
+def _raw_stream(head: bytes) -> bytes:
+    """Complete a ``_raw_head`` for a chunked response."""
+    return b"%sTransfer-Encoding: chunked\r\nDate: %s\r\n\r\n" % (head, rfc822_formatted_time().encode())
+
+
+def _raw_line(head: bytes, line: bytes) -> bytes:
+    """Serialize a complete chunked response whose only chunk is ``line``."""
+    return b"%s%x\r\n%s\r\n0\r\n\r\n" % (_raw_stream(head), len(line), line)

@@ -3,51 +3,41 @@
 Behaviour follows grpc-gateway v1.16, as etcd 3.5.1 runs it.
 """
 
-import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass
-from functools import partial
 from itertools import chain
-from typing import Any, NamedTuple
+from typing import Any, Self
 
 from aiohttp import web
 
-from raftkv.errors import InvalidRequest, MessageTooSlow, RaftKvError
+from raftkv.errors import MessageTooSlow, RaftKvError
 from raftkv.schema import json_decode, json_encode
 from raftkv.schema.auth import AuthenticateRequest
 from raftkv.schema.json_decode import MAX_PARTS
 from raftkv.schema.watch import WatchRequest
-from raftkv.server.api.call_metrics import VERSION_HEADER, Call
+from raftkv.server.api.call_metrics import Call
 from raftkv.server.api.call_options import CallOptions, address_of, check_deadline, options_of
 from raftkv.server.api.http import replies, streams
 from raftkv.server.api.http.body import BodyTooSlow, Budgets, RequestDecoder, read_body
 from raftkv.server.api.http.duplex import DuplexCalls, is_upgrade
-from raftkv.server.api.http.fast_path import RequestHead
 from raftkv.server.api.http.watch_json import WatchJson
 from raftkv.server.api.routes import (
     SMALL_RESPONSE_ITEMS,
     AnyRoute,
     DuplexRoute,
+    R,
     Route,
     Routes,
     StreamRoute,
     item_count,
 )
-from raftkv.server.api.status import DEADLINE_EXCEEDED, UNKNOWN_CODE, Status
+from raftkv.server.api.status import DEADLINE_EXCEEDED, Status
 from raftkv.server.auth.principal import acting_as
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.scheduler import Scheduler, give_way
 from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES
 from raftkv.tls.x509 import common_name
-
-OFTEN_CALLED = frozenset(
-    {"/v3/kv/range", "/v3/kv/put", "/v3/kv/deleterange", "/v3/kv/txn", "/v3/lease/keepalive"}
-)
-"""Paths whose heads are worth remembering."""
-
-ONE_REQUEST = re.compile(rb"[ \t\r\n]*\{[^][{}]{0,200}\}[ \t\r\n]*")
-"""The body of a stream that is surely one short request: no other bracket, not even in a string."""
 
 PARTS_PER_OPERATION = 16
 """JSON members and array elements allowed per txn operation; a body with more fails with TooManyOps."""
@@ -57,36 +47,27 @@ PARTS_PER_OPERATION = 16
 class Answer:
     """The HTTP status and body that answer a call.
 
-    A large response continues in ``more``, and the sender awaits ``turn()`` between its chunks. ``is_line``
-    means that ``body`` is the only line of a streamed response.
+    A large response continues in ``more``, and the sender awaits ``turn()`` between its chunks.
     """
 
     status: int
     body: bytes
     more: Iterator[bytes] | None = None
     turn: Callable[[], Awaitable[None]] = give_way
-    is_line: bool = False
 
-
-class KnownCall(NamedTuple):
-    """What answers the requests of one head: ``answer`` takes the body, if it is of this ``form``.
-
-    ``origin`` is the one that the replies name, None for none.
-    """
-
-    answer: Callable[[bytes], Awaitable[Answer]]
-    origin: str | None
-    form: re.Pattern[bytes] | None = None
+    @classmethod
+    def failure(cls, status: Status) -> Self:
+        """Return the answer to a unary call that failed."""
+        return cls(status.http, replies.error_body(status))
 
 
 class JsonGateway:
     """Handler for the calls under ``/v3/``. ``budgets`` limit the memory used by incomplete bodies."""
 
     def __init__(self, node: Node, routes: Routes, budgets: Budgets) -> None:
-        self.routes = routes.by_path
         self._node = node
         self._calls = routes.calls
-        self._routes = routes
+        self.routes = routes
         self._bodies = budgets.calls
         self._message_limit = node.config.max_request_bytes + MESSAGE_OVERHEAD_BYTES
         # base64 adds a third; the rest allows for field names, escapes and white space
@@ -118,7 +99,7 @@ class JsonGateway:
             if isinstance(route, DuplexRoute):
                 return await self._duplex.answer(request, route)
             options = self.options_of(request)
-            caller, options = await self._routes.caller_of(options)
+            caller, options = await self.routes.caller_of(options)
             body = await read_body(request, self._body_limit, self._message_limit, self._bodies)
             message: Any = await self._decoder.read(json_decode.decode, route.request, body)
         except (RaftKvError, TimeoutError) as error:
@@ -142,40 +123,7 @@ class JsonGateway:
         certificate = None if request.transport is None else request.transport.get_extra_info("peercert")
         return options._replace(name=common_name(certificate)) if certificate else options
 
-    def known_call(self, head: RequestHead, origin: str | None) -> KnownCall | None:
-        """Return what answers a POST with a head that may come often, None for a rare one."""
-        route = self.routes.get(head.raw_path) if head.raw_path in OFTEN_CALLED else None
-        if route is None:
-            return None
-        try:
-            options = options_of(head.headers)
-        except RaftKvError:
-            return None
-        if self._node.config.client_cert_auth and not options.token:
-            return None  # who asks is told by the connection's certificate
-        version = head.headers.get(VERSION_HEADER, "")
-        options = options._replace(headers={VERSION_HEADER: version} if version else {})
-        if isinstance(route, Route):
-            return KnownCall(partial(self._answer, route, options), origin)
-        if options.needs_leader:
-            return None  # a stream ends when the leader is lost, not only if there is none
-        assert isinstance(route, DuplexRoute), "the other streams go on"
-        return KnownCall(partial(self._answer_once, route, options), origin, ONE_REQUEST)
-
-    def _answer_first(self, route: StreamRoute) -> Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]:
-        """Adapt a server-streaming route to a WebSocket: serve the first request and ignore the rest."""
-
-        async def answer(messages: AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
-            async for message in messages:
-                self._routes.check(message)
-                async with aclosing(route.call(message)) as responses:
-                    async for response in responses:
-                        yield response
-                return
-
-        return answer
-
-    async def _unary(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
+    async def _unary(self, request: web.BaseRequest, route: Route[R]) -> web.StreamResponse:
         try:
             options = self.options_of(request)
             if route.request is AuthenticateRequest:
@@ -186,52 +134,42 @@ class JsonGateway:
         except BodyTooSlow:
             self._calls.reject(MessageTooSlow())
             return replies.bare_error(408, "Request Timeout")
-        return await _reply(request, await self._answer(route, options, body))
+        return await _reply(request, await self.answer_unary(route, options, body))
 
-    async def _answer(self, route: Route, options: CallOptions, body: bytes) -> Answer:
+    async def answer_unary(self, route: Route[R], options: CallOptions, body: bytes) -> Answer:
         """Decode a complete body, call the route's service method, and encode the response."""
         try:
-            message: Any = await self._decoder.read(json_decode.decode, route.request, body)
+            message: R = await self._decoder.read(json_decode.decode, route.request, body)
             is_small = self._decoder.was_inline
         except RaftKvError as error:
-            return _failed(self._calls.reject(error))
+            return Answer.failure(self._calls.reject(error))
         with self._calls.begin(route.counts, options.headers) as call:
             call.count_request(len(body))
             try:
-                response = await self._routes.answer(route, message, options)
+                response = await self.routes.answer(route, message, options)
             except (RaftKvError, TimeoutError) as error:
-                return _failed(call.reject(error))
+                return Answer.failure(call.reject(error))
             return _encode(response, call, self._node.scheduler, is_small=is_small)
 
-    async def _answer_once(self, route: DuplexRoute, options: CallOptions, body: bytes) -> Answer:
-        """Answer a stream of one request, which is here, as ``DuplexCalls`` does."""
-        assert route.once is not None, f"a {route.request.__name__} has no answer of its own"
-        try:
-            check_deadline(options.seconds)
-            caller, options = await self._routes.caller_of(options)
-        except (RaftKvError, TimeoutError) as error:
-            return _failed(self._calls.reject(error))
-        with self._calls.begin(route.counts, options.headers, stream=True) as call, acting_as(caller):
-            try:
-                message: Any = json_decode.decode(route.request, body)
-            except InvalidRequest as error:
-                return _failed(call.fail(Status(UNKNOWN_CODE, 500, str(error))))
-            call.count_request(len(body.strip()))
-            try:
-                response = await self._routes.invoke(route.once, message, options)
-            except (RaftKvError, TimeoutError) as error:
-                status = call.reject(error)
-                return Answer(status.http, streams.error_body(status))
-            line = b"".join(streams.one_line(response))
-            call.count_line(line)
-            return Answer(200, line, is_line=True)
+    def _answer_first(self, route: StreamRoute) -> Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]:
+        """Adapt a server-streaming route to a WebSocket: serve the first request and ignore the rest."""
+
+        async def answer(messages: AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
+            async for message in messages:
+                self.routes.check(message)
+                async with aclosing(route.call(message)) as responses:
+                    async for response in responses:
+                        yield response
+                return
+
+        return answer
 
     async def _stream(
         self, request: web.BaseRequest, route: StreamRoute, message: Any, options: CallOptions, call: Call
     ) -> web.StreamResponse:
         try:
             check_deadline(options.seconds)
-            self._routes.check(message)
+            self.routes.check(message)
         except TimeoutError:
             return replies.error(call.fail(DEADLINE_EXCEEDED))
         except RaftKvError as error:
@@ -239,14 +177,10 @@ class JsonGateway:
         scope = streams.stream_scope(
             self._node, options.seconds, request.transport, needs_leader=options.needs_leader
         )
-        return await streams.answer_stream(request, route.call(message), limit, call)
+        return await streams.answer_stream(request, route.call(message), scope, call)
 
 
-def _failed(status: Status) -> Answer:
-    return Answer(status.http, replies.error_body(status))
-
-
-def _encode(response: Any, call: Call, scheduler: Scheduler, *, is_small: bool) -> Answer:
+def _encode(response: object, call: Call, scheduler: Scheduler, *, is_small: bool) -> Answer:
     """Encode a response, in chunks if it is large. Report small calls to the scheduler as foreground work."""
     if item_count(response) <= SMALL_RESPONSE_ITEMS:
         if is_small:

@@ -2,12 +2,10 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import ContextVar
-from functools import lru_cache
 from http import HTTPStatus
 from typing import Final
 
 from aiohttp import web
-from aiohttp.helpers import rfc822_formatted_time
 from multidict import CIMultiDict
 
 from raftkv.schema.json_encode import quote
@@ -24,19 +22,19 @@ ALL_ORIGINS: Final = "*"
 origin_allowed: ContextVar[str | None] = ContextVar("origin_allowed", default=ALL_ORIGINS)
 """``Access-Control-Allow-Origin`` for the current request, or None to omit the CORS headers."""
 
-_CORS = {
+CORS_HEADERS = {
     "Access-Control-Allow-Headers": "accept, content-type, authorization",
     "Access-Control-Allow-Methods": "POST, GET, OPTIONS, PUT, DELETE",
     "Access-Control-Allow-Origin": ALL_ORIGINS,
 }
 _COMMON = {
-    **_CORS,
+    **CORS_HEADERS,
     # otherwise aiohttp would send its own name and version
     "Server": "raftkv",
 }
 _EMPTY = CIMultiDict(_COMMON)
-_JSON = CIMultiDict(_COMMON | {"Content-Type": "application/json"})
-_GRPC_JSON = CIMultiDict(
+JSON_HEADERS = CIMultiDict(_COMMON | {"Content-Type": "application/json"})
+MESSAGE_HEADERS = CIMultiDict(
     _COMMON | {"Content-Type": "application/json", "Grpc-Metadata-Content-Type": "application/grpc"}
 )
 _TEXT = CIMultiDict(_COMMON | {"Content-Type": "text/plain; charset=utf-8"})
@@ -50,12 +48,12 @@ _HTML_ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&#3
 
 def message(body: bytes) -> web.Response:
     """Return the response to a successful unary call."""
-    return web.Response(body=body, headers=_GRPC_JSON)
+    return web.Response(body=body, headers=MESSAGE_HEADERS)
 
 
 def message_stream() -> web.StreamResponse:
     """Return a chunked response for a call's messages, as etcd sends them."""
-    return fit_to_origin(web.StreamResponse(headers=_GRPC_JSON))
+    return fit_to_origin(web.StreamResponse(headers=MESSAGE_HEADERS))
 
 
 def fit_to_origin(response: web.StreamResponse) -> web.StreamResponse:
@@ -70,14 +68,14 @@ def fit_to_origin(response: web.StreamResponse) -> web.StreamResponse:
 
 def without_origin(response: web.StreamResponse) -> web.StreamResponse:
     """Remove the response's CORS headers, so that pages of other origins cannot read it."""
-    for name in _CORS:
+    for name in CORS_HEADERS:
         response.headers.pop(name, None)
     return response
 
 
 def no_messages() -> web.StreamResponse:
     """Return the response for a stream that ended without any message, which has no gRPC header."""
-    return web.StreamResponse(headers=_JSON)
+    return web.StreamResponse(headers=JSON_HEADERS)
 
 
 def error(status: Status) -> web.Response:
@@ -87,25 +85,7 @@ def error(status: Status) -> web.Response:
 
 def failed(http: int, body: bytes) -> web.Response:
     """Return the response to a failed call, with HTTP status ``http`` and a body from ``error_body``."""
-    return web.Response(status=http, body=body, headers=_JSON)
-
-
-@lru_cache
-def raw_head(status: int, origin: str | None, *, is_last: bool) -> bytes:
-    """Serialize the status line and headers of ``message`` or ``failed``, except for length and date.
-
-    ``origin`` is as in ``origin_allowed``. ``is_last`` adds ``Connection: close``.
-    """
-    headers = CIMultiDict(_GRPC_JSON if status == 200 else _JSON)
-    if origin is None:
-        for name in _CORS:
-            del headers[name]
-    else:
-        headers["Access-Control-Allow-Origin"] = origin
-    if is_last:
-        headers["Connection"] = "close"
-    lines = [f"HTTP/1.1 {status} {HTTPStatus(status).phrase}", *(": ".join(item) for item in headers.items())]
-    return "".join(line + "\r\n" for line in lines).encode()
+    return web.Response(status=http, body=body, headers=JSON_HEADERS)
 
 
 def error_body(status: Status) -> bytes:
@@ -114,25 +94,9 @@ def error_body(status: Status) -> bytes:
     return b'{"error":%s,"code":%d,"message":%s}' % (text, status.code, text)
 
 
-def raw_message(head: bytes, body: bytes) -> bytes:
-    """Serialize a complete response from a ``raw_head`` and a body."""
-    date = rfc822_formatted_time().encode()
-    return b"%sContent-Length: %d\r\nDate: %s\r\n\r\n%s" % (head, len(body), date, body)
-
-
-def raw_stream(head: bytes) -> bytes:
-    """Complete a ``raw_head`` for a chunked response."""
-    return b"%sTransfer-Encoding: chunked\r\nDate: %s\r\n\r\n" % (head, rfc822_formatted_time().encode())
-
-
-def raw_line(head: bytes, line: bytes) -> bytes:
-    """Serialize a complete chunked response whose only chunk is ``line``."""
-    return b"%s%x\r\n%s\r\n0\r\n\r\n" % (raw_stream(head), len(line), line)
-
-
 def json(body: bytes, status: int = 200) -> web.Response:
     """Return a JSON response without the gateway's gRPC header."""
-    return web.Response(status=status, body=body, headers=_JSON)
+    return web.Response(status=status, body=body, headers=JSON_HEADERS)
 
 
 def text(body: bytes) -> web.Response:

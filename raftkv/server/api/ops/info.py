@@ -9,9 +9,9 @@ from aiohttp import web
 
 import raftkv
 from raftkv.raft import Role
-from raftkv.schema.json_codec import quote
+from raftkv.schema.json_encode import quote
 from raftkv.server.api.http import replies
-from raftkv.server.api.ops.health import EndpointHandler, Query
+from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.service.maintenance import CLUSTER_VERSION, ETCD_VERSION
