@@ -1,25 +1,36 @@
-"""Functions made from source text, one for each class of message, as ``dataclasses`` makes its ``__init__``.
+"""Compiles the codec functions that are generated as source text, as ``dataclasses`` does for ``__init__``.
 
-A codec that goes through a list of fields spends most of its time on the list; each message passes five of
-them on its way. In the text of a made function the fields stand one after the other.
+A codec that loops over a list of fields spends most of its time on the loop, and every request passes through
+five codecs. A generated function has straight-line code for each field instead. Its source is registered with
+``linecache``, so tracebacks, pdb and ``inspect.getsource`` show it::
+
+    print(inspect.getsource(protobuf.encoder_of(PutRequest)))
 """
 
+import linecache
 from collections.abc import Callable, Iterable
+from itertools import count
 from typing import Any
+
+_serial_numbers = count(1)
 
 
 def make_function(name: str, argument: str, lines: Iterable[str], namespace: dict[str, Any]) -> Any:
-    """Return a function of one argument with these lines as its body, which may use the names in ``namespace``.
+    """Compile a function of one argument with ``lines`` as its body and ``namespace`` as its globals.
 
-    The text comes from declarations in this package only, never from a message.
+    The source is derived from this package's declarations only, never from a message's content.
     """
-    text = "".join([f"def {name}({argument}):\n", *(f"    {line}\n" for line in lines)])
-    exec(compile(text, f"<{name}>", "exec"), namespace)  # noqa: S102
+    source = [f"def {name}({argument}):\n", *(f"    {line}\n" for line in lines)]
+    # The serial number keeps equal names apart: JSON and protobuf both have an encode_PutRequest.
+    filename = f"<raftkv generated {name} #{next(_serial_numbers)}>"
+    text = "".join(source)
+    linecache.cache[filename] = (len(text), None, source, filename)  # checkcache keeps entries without mtime
+    exec(compile(text, filename, "exec"), namespace)  # noqa: S102
     return namespace[name]
 
 
 def link(namespace: dict[str, Any], name: str, make: Callable[[Any], Any], cls: type | None) -> None:
-    """Let ``name`` be the function ``make(cls)``, made at its first call: a class may hold itself."""
+    """Bind ``name`` to the function ``make(cls)``, built at its first call since classes can be recursive."""
 
     def first_call(argument: Any) -> Any:
         namespace[name] = make(cls)
