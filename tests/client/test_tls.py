@@ -63,8 +63,11 @@ async def test_a_write_that_was_turned_away_is_known_not_to_have_happened(
     stranger = shown(Authority(tmp_path), "alice")
     for tls, reason in (
         (None, "its certificate is not trusted: unable to get local issuer certificate"),
-        (Tls(authority.path), "it wants a certificate: --cert and --key"),
-        (stranger._replace(cacert=authority.path), "it does not know who signed the certificate"),
+        (Tls(authority.path), "it requires a client certificate: use --cert and --key"),
+        (
+            stranger._replace(cacert=authority.path),
+            "it does not trust the CA that signed the client certificate",
+        ),
     ):
         with pytest.raises(Unreachable) as failure:
             await put(url, tls)
@@ -110,8 +113,8 @@ async def test_a_write_is_in_doubt_whatever_its_caller_was_dealing_with(authorit
 async def test_files_of_no_use_are_named_before_anything_is_sent(authority: Authority, put: Put) -> None:
     for tls, reason in (
         (Tls("none.pem"), "--cacert none.pem: No such file or directory"),
-        (Tls(cert=authority.path), "--cert and --key: give both, or none"),
-        (shown(authority, "late", days=-1), "late.pem: this certificate ended on"),
+        (Tls(cert=authority.path), "--cert and --key must be given together"),
+        (shown(authority, "late", days=-1), "late.pem: this certificate expired on"),
     ):
         with pytest.raises(ConfigError) as failure:
             await put("https://127.0.0.1:1", tls)

@@ -113,7 +113,10 @@ def check_command(command: Command, place: Place, certs: Path) -> None:
     """The command shows a certificate, and says what it lacks without one."""
     trusted = {"RAFTKV_ENDPOINTS": place.client_url, "RAFTKV_CACERT": f"{certs}/ca.pem"}
     done = command("put", "k", "v", **trusted)
-    assert (done.returncode, "it wants a certificate: --cert and --key" in done.stderr) == (6, True)
+    assert (done.returncode, "it requires a client certificate: use --cert and --key" in done.stderr) == (
+        6,
+        True,
+    )
     shown = ("--cert", f"{certs}/alice.pem", "--key", f"{certs}/alice-key.pem")
     assert command(*shown, "put", "k", "v", **trusted).stdout == "OK\n"
     assert command("get", "k", *shown, **trusted).stdout == "k\nv\n"

@@ -3,7 +3,7 @@
 import inspect
 import io
 import linecache
-import pdb  # noqa: T100
+import pdb
 import traceback
 
 import pytest

@@ -33,15 +33,19 @@ def replaced_by_a_folder(path: Path) -> None:
 @pytest.mark.parametrize(
     ("file", "damage", "text"),
     [
-        ("certificate", Path.unlink, "--cert-file {}: No such file or directory; raftkv certs makes"),
+        ("certificate", Path.unlink, "--cert-file {}: No such file or directory; 'raftkv certs' generates"),
         ("key", Path.unlink, "--key-file {}: No such file or directory"),
         ("authorities", Path.unlink, "--trusted-ca-file {}: No such file or directory"),
-        ("certificate", lambda path: path.write_text("?"), "--cert-file {}: there is no certificate in PEM"),
-        ("key", lambda path: path.write_text("?"), "--key-file {}: there is no private key in PEM"),
+        (
+            "certificate",
+            lambda path: path.write_text("?"),
+            "--cert-file {}: the file contains no PEM certificate",
+        ),
+        ("key", lambda path: path.write_text("?"), "--key-file {}: the file contains no PEM private key"),
         (
             "authorities",
             lambda path: path.write_text("?"),
-            "--trusted-ca-file {}: there is no certificate in",
+            "--trusted-ca-file {}: the file contains no PEM certificate",
         ),
         ("key", replaced_by_a_folder, "--key-file {}: Is a directory"),
         ("key", locked, "--key-file {}: "),
@@ -63,9 +67,9 @@ def test_a_file_of_no_use_is_named(
 
 def test_the_key_of_another_certificate_is_told(tmp_path: Path, files: Files) -> None:
     other = Authority(tmp_path).issue("other")
-    with pytest.raises(ConfigError, match="this key belongs to another certificate"):
+    with pytest.raises(ConfigError, match="the key does not match the certificate"):
         server_context(files._replace(key=other.key))
-    with pytest.raises(ConfigError, match="--cert-file and --key-file: give both, or none"):
+    with pytest.raises(ConfigError, match="--cert-file and --key-file must be given together"):
         client_context(files._replace(key=""))
 
 
@@ -73,11 +77,13 @@ def test_a_revocation_list_of_no_use_is_told(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     files = authority.issue("server")
     server_context(files._replace(revoked=authority.revoke()))
-    with pytest.raises(ConfigError, match=r"--client-crl-file .*ca\.pem: there is no revocation list in PEM"):
+    with pytest.raises(
+        ConfigError, match=r"--client-crl-file .*ca\.pem: the file contains no PEM revocation list"
+    ):
         server_context(files._replace(revoked=files.authorities))
     both = tmp_path / "both.pem"
     both.write_text(Path(files.authorities).read_text() + Path(authority.revoke()).read_text())
-    with pytest.raises(ConfigError, match="a certificate is in it too, and would be trusted"):
+    with pytest.raises(ConfigError, match="also contains a certificate, which would become trusted"):
         server_context(files._replace(revoked=str(both)))
 
 
@@ -85,7 +91,7 @@ def test_it_is_known_when_a_revocation_list_ends(tmp_path: Path) -> None:
     now = datetime.now(UTC)
     path = Authority(tmp_path).revoke(days=2)
     assert expiry_warning(path, now) == ""
-    assert "this revocation list ended on" in expiry_warning(path, now + timedelta(days=3))
+    assert "this revocation list expired on" in expiry_warning(path, now + timedelta(days=3))
 
 
 def test_openssl_speaks_whatever_can_be_chosen() -> None:
@@ -100,7 +106,7 @@ def test_it_is_known_when_a_certificate_ends(tmp_path: Path, days: int) -> None:
     now = datetime.now(UTC)
     path = Authority(tmp_path).issue("it", days=days).certificate
     assert abs(not_after(Path(path).read_text()) - now - timedelta(days=days)) < timedelta(minutes=5)
-    assert ("this certificate ended on" in expiry_warning(path, now)) == (days < 0)
+    assert ("this certificate expired on" in expiry_warning(path, now)) == (days < 0)
 
 
 def test_whose_a_certificate_is() -> None:
@@ -137,20 +143,23 @@ PEER = {"peer_cert_file": "c", "peer_key_file": "k"}
 @pytest.mark.parametrize(
     ("flags", "text"),
     [
-        ({"cert_file": "c"}, "--cert-file and --key-file: give both, or none"),
-        ({"peer_key_file": "c"}, "--peer-cert-file and --peer-key-file: give both, or none"),
+        ({"cert_file": "c"}, "--cert-file and --key-file must be given together"),
+        ({"peer_key_file": "c"}, "--peer-cert-file and --peer-key-file must be given together"),
         ({"client_cert_auth": "true"}, "--client-cert-auth needs --cert-file and --key-file"),
         ({"peer_client_cert_auth": "true"}, "--peer-client-cert-auth needs --peer-cert-file"),
         (
             {"client_cert_auth": "true", **CERTIFICATE},
-            "at http://localhost:2379 nobody can show a certificate",
+            "http://localhost:2379 cannot present a certificate",
         ),
-        ({"peer_client_cert_auth": "true", **PEER}, "at http://localhost:2380 nobody can show a certificate"),
+        ({"peer_client_cert_auth": "true", **PEER}, "http://localhost:2380 cannot present a certificate"),
         ({"peer_cert_allowed_cn": "n1", **PEER}, "--peer-cert-allowed-cn needs --peer-trusted-ca-file"),
-        ({"client_cert_allowed_cn": "a", "client_cert_allowed_hostname": "b"}, "give one of them"),
+        ({"client_cert_allowed_cn": "a", "client_cert_allowed_hostname": "b"}, "cannot be used together"),
         ({"client_crl_file": "c", **CERTIFICATE}, "--client-crl-file needs --trusted-ca-file"),
         ({"peer_crl_file": "c"}, "--peer-crl-file needs --peer-cert-file and --peer-key-file"),
-        ({"cipher_suites": "TLS_AES_128_GCM_SHA256,RC4"}, "--cipher-suites 'RC4': use some of TLS_ECDHE_"),
+        (
+            {"cipher_suites": "TLS_AES_128_GCM_SHA256,RC4"},
+            "--cipher-suites 'RC4' is unknown; choose from TLS_ECDHE_",
+        ),
         ({"listen_peer_urls": "https://localhost:2380"}, "https needs --peer-cert-file and --peer-key-file"),
         ({"listen_metrics_urls": "https://localhost:2381"}, "https needs --cert-file and --key-file"),
     ],

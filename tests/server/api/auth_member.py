@@ -106,7 +106,7 @@ class Member:
 
 def served(gateway: api.Router) -> set[str]:
     """Return all that a gateway answers: calls and pages by path, and calls that are there over gRPC only."""
-    pages = {*gateway._pages.routes, *gateway._more}
+    pages = {*gateway._endpoints, *gateway._more}
     return {*gateway._routes.by_path, *pages, *only_over_grpc(gateway)}
 
 
@@ -140,7 +140,7 @@ def gateway_of(node: FakeNode, events: EventBus) -> api.Router:
         faults.routes,
         live=Frames(),  # type: ignore[arg-type]
     )
-    gateway._pages.routes |= dict.fromkeys(DebugEndpoints(node).routes, shown)  # type: ignore[arg-type]
+    gateway._endpoints |= dict.fromkeys(DebugEndpoints(node).routes, shown)  # type: ignore[arg-type]
     return gateway
 
 

@@ -109,7 +109,7 @@ async def test_all_that_a_member_serves_is_in_the_table(tmp_path: Path) -> None:
         gateway = getattr(handle, "__self__", None)
         assert isinstance(gateway, Router)
         assert served(gateway) == set(PATHS)
-        watched = {METRICS_PATH, *gateway._watched}
+        watched = {METRICS_PATH, *gateway._health}
     assert {needs_of(path) for path in watched} == {OPEN}, "--listen-metrics-urls asks for no token"
 
 

@@ -57,7 +57,7 @@ async def gateway(node: FakeNode) -> JsonGateway:
 
 async def test_every_route_of_the_table_is_there_or_not_as_it_says(gateway: JsonGateway) -> None:
     there = {row.path for row in ROUTES if row.state != "not there"}
-    assert there == gateway.routes.keys()
+    assert there == gateway.routes.by_path.keys()
     assert len(ROUTES) == len({row.path for row in ROUTES}) > 50
 
 

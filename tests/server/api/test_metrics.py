@@ -120,7 +120,7 @@ def test_every_call_has_a_method() -> None:
 
 
 async def test_the_routes_that_etcd_counts_are_counted(node: FakeNode) -> None:
-    routes = api.Router(node, lambda: 1e9)._calls.routes  # type: ignore[arg-type]
+    routes = api.Router(node, lambda: 1e9)._routes.by_path  # type: ignore[arg-type]
     assert {path for path in routes if not path.startswith(("/v3/lock/", "/v3/election/"))} <= set(PATHS)
 
 

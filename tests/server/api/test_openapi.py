@@ -35,7 +35,7 @@ async def test_the_document_is_valid_and_has_every_call(routes: Routes, port: in
 
 async def test_every_page_is_in_the_document(node: FakeNode) -> None:
     gateway = api.Router(node, lambda: 1e9, EventBus(print, lambda: 0.0), live=object())  # type: ignore[arg-type]
-    there = {*gateway._pages.routes, *gateway._more}
+    there = {*gateway._endpoints, *gateway._more}
     checks = {path for path in there if path.startswith(("/livez/", "/readyz/"))}
     assert there - checks | {"/livez/{check}", "/readyz/{check}"} == ENDPOINTS.keys()
 

@@ -274,7 +274,7 @@ def with_users(node: FakeNode) -> None:
         node.machine.auth.change(change)
 
 
-async def client_cert_auth(port: int, context: Context | ssl.SSLContext, key: bytes, **metadata: str) -> str:
+async def read_error(port: int, context: Context | ssl.SSLContext, key: bytes, **metadata: str) -> str:
     """Read a key over gRPC; return "" or what was wrong."""
     async with connected(port, ssl=context) as channel:
         try:
@@ -293,14 +293,12 @@ async def test_a_certificate_tells_who_asks(authority: Authority, files: Files) 
         return authority.calling(authority.issue(name), "h2")
 
     async with serving(node, lambda: context) as port:
-        assert await client_cert_auth(port, shown("alice"), b"a") == ""
-        assert await client_cert_auth(port, shown("alice"), b"b") == "etcdserver: permission denied"
-        assert await client_cert_auth(port, shown("root"), b"b") == ""
-        assert await client_cert_auth(port, shown("nobody"), b"a") == "etcdserver: permission denied"
-        assert (
-            await client_cert_auth(port, shown("root"), b"a", token="x") == "etcdserver: invalid auth token"
-        )
-        assert await client_cert_auth(port, shown(MEMBER.user[1:]), b"a") == "etcdserver: permission denied"
+        assert await read_error(port, shown("alice"), b"a") == ""
+        assert await read_error(port, shown("alice"), b"b") == "etcdserver: permission denied"
+        assert await read_error(port, shown("root"), b"b") == ""
+        assert await read_error(port, shown("nobody"), b"a") == "etcdserver: permission denied"
+        assert await read_error(port, shown("root"), b"a", token="x") == "etcdserver: invalid auth token"
+        assert await read_error(port, shown(MEMBER.user[1:]), b"a") == "etcdserver: permission denied"
         assert await put(port, shown("alice")) == b"HTTP/1.1 200 OK"
         assert await put(port, shown("nobody")) == b"HTTP/1.1 403 Forbidden"
         page = PUT.replace(b"Host: localhost", b"Host: localhost\r\nOrigin: http://localhost")
@@ -318,7 +316,7 @@ async def test_a_certificate_says_nothing_where_only_the_authority_counts(
     with_users(node)
     async with serving(node, lambda: server_context(files)) as port:
         shown = authority.calling(authority.issue("root"), "h2")
-        assert await client_cert_auth(port, shown, b"a") == "etcdserver: user name is empty"
+        assert await read_error(port, shown, b"a") == "etcdserver: user name is empty"
 
 
 AT_HTTPS = {"listen_client_urls": ("https://127.0.0.1:2379",)}

@@ -468,7 +468,7 @@ async def test_a_flood_of_messages_lets_others_run(kind: int, node: FakeNode) ->
     gateway = api.Router(node, lambda: 1e9)  # type: ignore[arg-type]
     running = asyncio.create_task(others())
     ended: list[Exception] = []
-    messages = gateway._calls._duplex._messages(Flooded(), ended.append)  # type: ignore[arg-type]
+    messages = gateway._json._duplex._messages(Flooded(), ended.append)  # type: ignore[arg-type]
     assert [message async for message in messages] == []
     running.cancel()
     assert len(ended) == 1
@@ -488,7 +488,7 @@ async def test_what_is_unfinished_over_websockets_is_bounded_too(port: int, node
 
 async def test_all_that_is_unfinished_over_websockets_is_counted(node: FakeNode) -> None:
     gateway = api.Router(node, lambda: 1e9)  # type: ignore[arg-type]
-    gateway._calls._duplex._budget.limit = 1000  # beside what each stream may hold anyway
+    gateway._json._duplex._budget.limit = 1000  # beside what each stream may hold anyway
     clients = api.ClientListener(gateway.handle)
     await clients.start(["http://127.0.0.1:0"])
     port = clients.addresses[0][1]
@@ -497,11 +497,11 @@ async def test_all_that_is_unfinished_over_websockets_is_counted(node: FakeNode)
         socket.send(NOW)
         await socket.text()
     first.send(b'{"create_request":{"key":"' + b"a" * 4700 + b'",')
-    await until(lambda: gateway._calls._duplex._budget.held > 600)
+    await until(lambda: gateway._json._duplex._budget.held > 600)
     second.send(b'{"create_request":{"key":"' + b"a" * 4700 + b'",')
     assert json.loads(await second.text())["error"]["message"] == "etcdserver: too many requests"
     first.abort()
-    await until(lambda: gateway._calls._duplex._budget.held == 0)
+    await until(lambda: gateway._json._duplex._budget.held == 0)
     second.abort()
     await clients.stop()
 

@@ -121,7 +121,7 @@ async def test_a_stranger_gets_nothing_and_does_no_harm(authority: Authority, tm
     assert member.messages == member.asked == loose_ends == []
     refused = [event.reason for event in member.traced(PeerRefused)]
     assert any("did not return a certificate" in reason for reason in refused), refused
-    assert any("'alice', which is not allowed" in reason for reason in refused), refused
+    assert any("'alice' is not allowed" in reason for reason in refused), refused
     await end(member)
 
 
@@ -152,7 +152,7 @@ async def said_to(
         (("n2", "127.0.0.1", 1.0, False), ""),
         (("n2", "localhost", 1.0, False), "IP address mismatch"),
         (("n2", "127.0.0.1", -1.0, False), "certificate has expired"),
-        (("n9", "127.0.0.1", 1.0, False), "which is not allowed"),
+        (("n9", "127.0.0.1", 1.0, False), "is not allowed"),
         (("n2", "127.0.0.1", 1.0, True), "unable to get local issuer"),
     ],
     ids=["good", "another host", "over", "another name", "another authority"],

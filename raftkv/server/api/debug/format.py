@@ -6,12 +6,11 @@ produces the JSON of the debug endpoints.
 """
 
 from base64 import b64encode
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from dataclasses import fields
 from typing import Any
 
-from raftkv.errors import FormatTooNew, PeerProtocolError
-from raftkv.raft import Configuration, Entry, EntryKind, Message, Status, decode_configuration
+from raftkv.raft import Configuration, Entry, EntryKind, Message, Status
 from raftkv.raft.messages import (
     AppendEntries,
     AppendEntriesReply,
@@ -30,8 +29,9 @@ from raftkv.raft.messages import (
 from raftkv.schema.base import Kind
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from raftkv.schema.lease import LeaseGrantRequest
-from raftkv.server.state.commands import PublishMember, decode_command
-from raftkv.server.state.membership import MemberChange, MemberInfo, decode_context
+from raftkv.server.node.entries import DecodedEntry, decode_entry, kind_name
+from raftkv.server.state.commands import PublishMember
+from raftkv.server.state.membership import MemberChange, MemberInfo
 from raftkv.trace import (
     Event,
     LeaderChanged,
@@ -55,12 +55,6 @@ MAX_COMMANDS = 4
 
 MAX_DECODED_BYTES = 16 * 1024
 """A larger entry is shown by its size, without being decoded."""
-
-KINDS: Mapping[int, str] = {
-    EntryKind.COMMAND: "command",
-    EntryKind.CONFIGURATION: "configuration",
-    EntryKind.NOOP: "no-op",
-}
 
 
 def shortened(text: str, max_chars: int = MAX_TEXT_CHARS) -> str:
@@ -156,27 +150,23 @@ def entry_row(entry: Entry, name: NameOf) -> list[Any]:
     """Return an entry as a row of a viewer document: index, term, kind and text."""
     size = len(entry.data)
     text = entry_text(entry, name) if size <= MAX_DECODED_BYTES else f"{size} bytes"
-    return [entry.index, entry.term, KINDS.get(entry.kind, str(entry.kind)), text]
+    return [entry.index, entry.term, kind_name(entry.kind), text]
 
 
 def entry_text(entry: Entry, name: NameOf) -> str:
     """Return a one-line summary of an entry."""
-    if entry.kind == EntryKind.CONFIGURATION:
-        return _configuration(entry.data, name)
-    return shortened(_command(entry.data)) if entry.kind == EntryKind.COMMAND else ""
-
-
-def _configuration(data: bytes, name: NameOf) -> str:
-    voters, learners, removed = decode_configuration(data)[0]
-    parts = [("voters", voters), ("learners", learners), ("removed", removed)]
-    return ", ".join(f"{what} {' '.join(map(name, members))}" for what, members in parts if members)
+    if entry.kind == EntryKind.COMMAND:
+        return shortened(_command(entry.data))
+    decoded = decode_entry(entry.kind, entry.data)
+    if decoded.configuration is None:
+        return "" if decoded.error is None else f"{len(entry.data)} bytes"
+    groups = decoded.configuration._asdict().items()
+    return ", ".join(f"{group} {' '.join(map(name, members))}" for group, members in groups if members)
 
 
 def _command(data: bytes) -> str:
-    try:
-        return _request(decode_command(data).request)
-    except (FormatTooNew, PeerProtocolError, TypeError, ValueError):
-        return f"{len(data)} bytes"
+    command = decode_entry(EntryKind.COMMAND, data).command
+    return f"{len(data)} bytes" if command is None else _request(command.request)
 
 
 def _request(request: Any) -> str:
@@ -331,34 +321,29 @@ def _field_json(value: Any, kind: Kind | None, of: Any) -> Any:
 
 def entry_json(entry: Entry) -> dict[str, Any]:
     """Return an entry's index, term, size, kind and decoded content."""
-    place = {"index": entry.index, "term": entry.term, "bytes": len(entry.data)}
-    try:
-        match entry.kind:
-            case EntryKind.COMMAND:
-                return {**place, "kind": "command", **_command_json(entry.data)}
-            case EntryKind.CONFIGURATION:
-                return {**place, "kind": "configuration", **_change_json(entry.data)}
-            case EntryKind.NOOP:
-                return {**place, "kind": "no-op"}
-    except (FormatTooNew, PeerProtocolError, TypeError, ValueError) as error:
-        return {**place, "kind": EntryKind(entry.kind).name.lower(), "unknown": str(error)}
-    return {**place, "kind": str(entry.kind)}
-
-
-def _command_json(data: bytes) -> dict[str, Any]:
-    command = decode_command(data)
-    member, boot, sequence = command.request_id
-    return {
-        "request_id": {"member": f"{member:x}", "boot": boot, "sequence": sequence},
-        "command": type(command.request).__name__,
-        "request": message_json(command.request),
+    fixed = {
+        "index": entry.index,
+        "term": entry.term,
+        "bytes": len(entry.data),
+        "kind": kind_name(entry.kind),
     }
+    return {**fixed, **_content_json(decode_entry(entry.kind, entry.data))}
 
 
-def _change_json(data: bytes) -> dict[str, Any]:
-    configuration, context = decode_configuration(data)
-    shown: dict[str, Any] = {"configuration": configuration_json(configuration)}
-    match decode_context(context):
+def _content_json(entry: DecodedEntry) -> dict[str, Any]:
+    if entry.error is not None:
+        return {"unknown": entry.error}
+    if entry.command is not None:
+        member, boot, sequence = entry.command.request_id
+        return {
+            "request_id": {"member": f"{member:x}", "boot": boot, "sequence": sequence},
+            "command": type(entry.command.request).__name__,
+            "request": message_json(entry.command.request),
+        }
+    if entry.configuration is None or entry.context is None:
+        return {}
+    shown: dict[str, Any] = {"configuration": configuration_json(entry.configuration)}
+    match entry.context:
         case MemberChange(_, kind, member):
             shown["change"] = {"kind": str(kind), "member": member_json(member)}
         case members:

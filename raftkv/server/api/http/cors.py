@@ -72,7 +72,7 @@ class OriginPolicy:
         return replies.without_origin(replies.text_error(421, _UNKNOWN_HOST.format(host=host)))
 
     def allowed_origin(self, request: RequestHead) -> str | None:
-        """Return the value of ``OriginPolicy-Control-Allow-Origin`` for ``request``, or None to omit the header."""
+        """Return the value of ``Access-Control-Allow-Origin`` for ``request``, or None to omit the header."""
         origin: str = request.headers.get("Origin", "")
         if self._any_origin or (not origin and OWN in self._origins):
             return replies.ALL_ORIGINS  # as in etcd; cross-origin requests have an Origin

@@ -286,7 +286,7 @@ async def test_a_message_that_is_begun_and_not_ended_ends_its_call(port: int, pa
         await connection.flush()
         answer = await connection.until(ResponseReceived)
         assert isinstance(answer, ResponseReceived)
-        assert dict(answer.headers)["grpc-message"] == "a message was begun and not ended"
+        assert dict(answer.headers)["grpc-message"] == "timed out waiting for the rest of a message"
 
 
 HALF = framed(PutRequest(b"a"))[:-1]

@@ -1,0 +1,51 @@
+"""One decoding of a log entry, rendered as JSON and as a row of the viewer."""
+
+import pytest
+
+from raftkv.raft import Entry, EntryKind, bootstrap_entry
+from raftkv.schema.kv import PutRequest
+from raftkv.server.api.debug.format import entry_json, entry_row
+from raftkv.server.state.commands import RequestId, encode_command
+
+
+def name(member: int) -> str:
+    return f"n{member}"
+
+
+def test_command_is_rendered_in_both_forms() -> None:
+    entry = Entry(
+        index=5,
+        term=2,
+        kind=EntryKind.COMMAND,
+        data=encode_command(RequestId(255, 1, 7), PutRequest(b"k", b"v")),
+    )
+    assert entry_row(entry, name) == [5, 2, "command", "put k v"]
+    assert entry_json(entry) == {
+        "index": 5,
+        "term": 2,
+        "bytes": len(entry.data),
+        "kind": "command",
+        "request_id": {"member": "ff", "boot": 1, "sequence": 7},
+        "command": "PutRequest",
+        "request": {"key": "k", "value": "v"},
+    }
+
+
+def test_row_shows_a_configuration_whose_context_cannot_be_decoded() -> None:
+    entry = bootstrap_entry([1, 2], b"not members")
+    assert entry_row(entry, name)[2:] == ["configuration", "voters n1 n2"]
+    assert entry_json(entry)["unknown"].startswith("not a list of members")
+
+
+@pytest.mark.parametrize("kind", [EntryKind.COMMAND, EntryKind.CONFIGURATION])
+def test_corrupt_entry_is_shown_by_its_size(kind: EntryKind) -> None:
+    entry = Entry(index=5, term=2, kind=kind, data=b"\xc1\xc1\xc1")
+    assert entry_row(entry, name)[3] == "3 bytes"
+    assert set(entry_json(entry)) == {"index", "term", "bytes", "kind", "unknown"}
+
+
+@pytest.mark.parametrize(("kind", "shown"), [(EntryKind.NOOP, "no-op"), (99, "99")])
+def test_entry_without_content_has_only_its_kind(kind: EntryKind, shown: str) -> None:
+    entry = Entry(index=5, term=2, kind=kind, data=b"")
+    assert entry_row(entry, name) == [5, 2, shown, ""]
+    assert entry_json(entry) == {"index": 5, "term": 2, "bytes": 0, "kind": shown}
