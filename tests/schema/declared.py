@@ -1,4 +1,4 @@
-"""All declared messages, as google's protobuf knows them: made from the declarations at run time."""
+"""Every declared message as a class of Google's protobuf library, built from the declarations at run time."""
 
 import dataclasses
 import inspect
@@ -38,7 +38,7 @@ def message_classes() -> dict[str, type]:
 
 @cache
 def google_classes() -> dict[str, Any]:
-    """Return google's classes for the same messages."""
+    """Return Google's classes for the same messages."""
     file = descriptor_pb2.FileDescriptorProto(name="raftkv.proto", package="raftkv", syntax="proto3")
     enums: dict[str, type[IntEnum]] = {}
     for name, cls in message_classes().items():
@@ -71,7 +71,7 @@ def google_classes() -> dict[str, Any]:
 
 
 def to_google(message: Any) -> Any:
-    """Return a message as google's class has it."""
+    """Convert a message to the corresponding class of Google's library."""
     made = google_classes()[type(message).__name__]()
     for spec in fields_of(type(message)):
         value = getattr(message, spec.name)

@@ -1,4 +1,4 @@
-"""Broken JSON is described in the words of Go's parser (every text was seen on etcd 3.5.1)."""
+"""Invalid JSON gets the error texts of Go's parser. Every text was observed on etcd 3.5.1."""
 
 import json
 
@@ -63,7 +63,7 @@ CASES = {
 
 
 @pytest.mark.parametrize(("body", "error"), CASES.items(), ids=repr)
-def test_a_broken_body_is_refused_in_gos_words(body: str, error: str) -> None:
+def test_invalid_body_gets_gos_error_text(body: str, error: str) -> None:
     with pytest.raises(InvalidRequest) as caught:
         decode(PutRequest, body.encode())
     assert str(caught.value) == error
@@ -78,7 +78,7 @@ json_values = st.recursive(
 
 @given(json_values)
 @settings(max_examples=100, deadline=None)
-def test_good_json_has_no_error_and_a_cut_one_has(value: object) -> None:
+def test_valid_json_has_no_error_and_truncated_json_has_one(value: object) -> None:
     text = json.dumps(value).encode()
     assert stream_error(text) is None
     assert text_error(text) is None

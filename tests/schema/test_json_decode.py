@@ -1,4 +1,4 @@
-"""Requests in JSON, as etcd 3.5.1's gateway takes and refuses them (every text was seen there)."""
+"""JSON requests are accepted and rejected as by etcd 3.5.1's gateway, where every text was observed."""
 
 import pytest
 
@@ -37,7 +37,7 @@ def test_a_put_is_decoded_field_by_field() -> None:
 @pytest.mark.parametrize(
     "body", ["", " \n\t ", "null", "{}", '{"key":null}', '{"Key":"Zm9v","zzz":[1,{"a":1e9}]}']
 )
-def test_nothing_null_and_unknown_names_leave_the_zero_message(body: str) -> None:
+def test_empty_body_null_and_unknown_fields_give_the_zero_message(body: str) -> None:
     assert put(body) == PutRequest()
 
 
@@ -52,12 +52,12 @@ def test_nothing_null_and_unknown_names_leave_the_zero_message(body: str) -> Non
         ('{"prev_kv":false,"prev_kv":true}', True),
     ],
 )
-def test_the_camel_case_name_wins_and_else_the_last(body: str, wanted: bool) -> None:
+def test_camel_case_name_wins_and_otherwise_the_last_one(body: str, wanted: bool) -> None:
     assert put(body).prev_kv is wanted
 
 
 @pytest.mark.parametrize("text", ['"5"', "5", '" 5"', '"5 "', '"\\u0035"'])
-def test_an_integer_comes_as_a_number_or_a_string(text: str) -> None:
+def test_integer_may_be_a_number_or_a_string(text: str) -> None:
     assert put(f'{{"lease":{text}}}').lease == 5
 
 
@@ -72,7 +72,7 @@ def test_an_integer_comes_as_a_number_or_a_string(text: str) -> None:
         (str(-MAX_INT64 - 1), -MAX_INT64 - 1),
     ],
 )
-def test_the_whole_range_of_integers_is_taken(text: str, wanted: int) -> None:
+def test_full_integer_range_is_accepted(text: str, wanted: int) -> None:
     assert put(f'{{"lease":{text}}}').lease == wanted
 
 
@@ -101,7 +101,7 @@ def test_the_whole_range_of_integers_is_taken(text: str, wanted: int) -> None:
         ('"\u0661"', "invalid character 'Ù' looking for beginning of value"),
     ],
 )
-def test_what_is_no_integer_is_refused(text: str, error: str) -> None:
+def test_invalid_integer_is_rejected(text: str, error: str) -> None:
     assert error_of(PutRequest, f'{{"key":"Zm9v","lease":{text}}}') == error
 
 
@@ -191,7 +191,7 @@ def test_an_enum_is_a_name_or_any_number(text: str, wanted: int) -> None:
         ("true", "json: cannot unmarshal bool into Go value of type protoreflect.EnumNumber"),
     ],
 )
-def test_what_is_no_enum_is_refused(text: str, error: str) -> None:
+def test_invalid_enum_value_is_rejected(text: str, error: str) -> None:
     assert error_of(RangeRequest, f'{{"sort_order":{text}}}') == error
 
 
@@ -217,7 +217,7 @@ def test_a_txn_is_decoded_with_everything_inside_it() -> None:
         '{"request_put":{},"request_range":{}}',
     ],
 )
-def test_one_member_of_a_oneof_is_left(op: str) -> None:
+def test_only_one_member_of_a_oneof_is_kept(op: str) -> None:
     txn = decode(TxnRequest, f'{{"success":[{op}]}}'.encode())
     assert txn.success == [RequestOp(request_range=RangeRequest())]
 
@@ -246,7 +246,7 @@ def test_text_after_the_first_value_is_ignored(tail: str) -> None:
     assert put('{"key":"Zm9v"}' + tail) == PutRequest(b"foo")
 
 
-def test_bytes_that_are_no_utf8_are_replaced() -> None:
+def test_invalid_utf8_is_replaced() -> None:
     assert decode(PutRequest, b'{"key":"Zm9v","zzz":"\xff\xfe\\ud800"}') == PutRequest(b"foo")
 
 
@@ -267,7 +267,7 @@ def test_a_body_of_very_many_parts_is_not_decoded() -> None:
 
 @pytest.mark.parametrize("count", [1, 49, 50, 51, 500])
 def test_members_and_elements_are_counted_exactly(count: int) -> None:
-    """An object, a list, and each element with the comma before it."""
+    """The count covers each object, each list and each comma."""
     body = b'{"compare":[' + b",".join([b"{}"] * count) + b'],"zzz":"' + b"A" * 5000 + b'"}'
     parts = 2 * count + 2
     assert len(decode(TxnRequest, body, parts).compare) == count

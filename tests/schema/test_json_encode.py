@@ -82,11 +82,11 @@ def test_a_message_is_written_as_etcd_writes_it(message: object, text: bytes) ->
 
 @pytest.mark.parametrize(("message", "text"), CASES, ids=lambda value: type(value).__name__)
 @pytest.mark.parametrize("size", [1, 64, 65536])
-def test_the_slices_of_a_message_are_its_text(message: object, text: bytes, size: int) -> None:
+def test_chunks_join_to_the_full_encoding(message: object, text: bytes, size: int) -> None:
     assert b"".join(encode_chunks(deepcopy(message), size)) == text
 
 
-def test_a_large_reply_comes_in_slices_of_bounded_size() -> None:
+def test_large_response_is_encoded_in_bounded_chunks() -> None:
     response = RangeResponse(
         HEADER, [KeyValue(b"key-%d" % i, 2, 2, 1, b"v" * 100) for i in range(5000)], count=5000
     )
@@ -113,5 +113,5 @@ requests = st.builds(
 
 @given(requests)
 @settings(max_examples=100, deadline=None)
-def test_what_was_written_reads_the_same(request: RangeRequest) -> None:
+def test_encoding_round_trips(request: RangeRequest) -> None:
     assert decode(RangeRequest, encode(request)) == request

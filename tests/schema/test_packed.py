@@ -42,7 +42,7 @@ def test_a_nested_message_survives_msgpack_as_lists_and_as_tuples() -> None:
     "values",
     [None, 5, {}, [5], [b"k", "v"], [b"k", b"v", True], [b"k", b"v", 0, 1], [None], [b""] * 7],
 )
-def test_what_is_not_the_form_of_the_message_is_refused(values: object) -> None:
+def test_values_that_do_not_fit_the_message_are_rejected(values: object) -> None:
     with pytest.raises(ValueError, match=r"\w"):
         unpack(PutRequest, values)  # type: ignore[arg-type]
 

@@ -1,4 +1,4 @@
-"""The protobuf codec against google's, which is made from the same declarations."""
+"""The protobuf codec, compared with Google's library on the same declarations."""
 
 import itertools
 from typing import Any
@@ -69,7 +69,7 @@ any_message = st.sampled_from(sorted(message_classes())).flatmap(
 
 
 @given(any_message)
-def test_both_write_the_same_and_read_what_they_wrote(message: Any) -> None:
+def test_encoding_matches_googles_and_round_trips(message: Any) -> None:
     data = protobuf.encode(message)
     assert data == to_google(message).SerializeToString(deterministic=True)
     assert len(data) == encoded_size(message)
@@ -77,7 +77,7 @@ def test_both_write_the_same_and_read_what_they_wrote(message: Any) -> None:
 
 
 @given(any_message)
-def test_in_pieces_the_same_is_written(message: Any) -> None:
+def test_encoding_in_pieces_gives_the_same_bytes(message: Any) -> None:
     data = protobuf.encode(message)
     sizes: dict[int, int] = {}
     assert measured(message, sizes)[1] == len(data)
@@ -85,7 +85,7 @@ def test_in_pieces_the_same_is_written(message: Any) -> None:
 
 
 def measured(message: Any, sizes: dict[int, int]) -> tuple[int, int]:
-    """Return in how many steps a message is measured, and its size."""
+    """Return the number of steps that measuring a message takes, and its size."""
     steps = protobuf.size_in_steps(message, sizes)
     for count in itertools.count(1):
         try:
@@ -95,7 +95,7 @@ def measured(message: Any, sizes: dict[int, int]) -> tuple[int, int]:
     raise AssertionError
 
 
-def test_a_long_message_is_measured_in_steps_and_encoded_when_it_is_sent() -> None:
+def test_large_message_is_measured_in_steps_and_encoded_lazily() -> None:
     response = RangeResponse(ResponseHeader(revision=3), [KeyValue(b"%d" % i, 1, 2) for i in range(10_001)])
     sizes: dict[int, int] = {}
     assert measured(response, sizes)[0] == 6
@@ -108,16 +108,16 @@ def test_a_long_message_is_measured_in_steps_and_encoded_when_it_is_sent() -> No
 
 @given(st.sampled_from(sorted(message_classes())), st.binary(max_size=60))
 @example("TxnRequest", b"\x0a\x03\x12\x01\x61")
-def test_any_bytes_are_read_as_google_reads_them_or_refused(name: str, data: bytes) -> None:
+def test_random_bytes_are_decoded_as_by_google_or_rejected(name: str, data: bytes) -> None:
     cls, google = message_classes()[name], google_classes()[name]()
     try:
         message = protobuf.decode(cls, data)
     except InvalidRequest:
-        return  # Go's generated code, whose texts these are, refuses more than google's: wrong wire types
+        return  # like Go's generated code, this codec rejects wrong wire types; Google's does not
     try:
         google.MergeFromString(data)
     except DecodeError:
-        return  # and less: text that is not UTF-8, a tag of more than 32 bits
+        return  # only Google's rejects invalid UTF-8 and tags of more than 32 bits
     google.DiscardUnknownFields()
     assert protobuf.encode(message) == google.SerializeToString(deterministic=True)
 
@@ -136,23 +136,23 @@ def test_any_bytes_are_read_as_google_reads_them_or_refused(name: str, data: byt
         (TxnRequest, b"\x0a\x02\x1a\x05", "unexpected EOF"),
     ],
 )
-def test_what_is_no_message_is_refused_in_the_words_of_gos_code(cls: type, data: bytes, text: str) -> None:
+def test_invalid_message_gets_gos_error_text(cls: type, data: bytes, text: str) -> None:
     with pytest.raises(InvalidRequest) as caught:
         protobuf.decode(cls, data)
     assert str(caught.value) == text
 
 
-def test_unknown_fields_are_passed_over() -> None:
+def test_unknown_fields_are_skipped() -> None:
     unknown = b"\xa0\x06\x05" + b"\xa1\x06" + b"8" * 8 + b"\xa2\x06\x01x" + b"\xa5\x06" + b"4" * 4
     group = b"\xa3\x06" + b"\x0a\x01x" + b"\xa4\x06"
     assert protobuf.decode(PutRequest, unknown + b"\x0a\x01a" + group) == PutRequest(b"a")
 
 
-def test_lists_of_numbers_come_packed_or_one_by_one() -> None:
+def test_repeated_numbers_may_be_packed_or_unpacked() -> None:
     assert protobuf.decode(WatchCreateRequest, b"\x28\x01\x2a\x02\x00\x01").filters == [1, 0, 1]
 
 
-def test_of_a_oneof_the_last_member_counts_and_other_messages_are_merged() -> None:
+def test_last_oneof_member_wins_and_other_messages_are_merged() -> None:
     both = RequestOp(request_put=PutRequest(b"a")), RequestOp(request_txn=TxnRequest())
     assert protobuf.decode(RequestOp, b"".join(map(protobuf.encode, both))) == both[1]
     assert protobuf.decode(Compare, b"\x20\x05" + b"\x30\x07") == Compare(mod_revision=7)
@@ -184,11 +184,11 @@ def test_too_deep_messages_are_refused() -> None:
         protobuf.decode(TxnRequest, protobuf.encode(txn))
 
 
-def test_an_empty_message_is_there() -> None:
+def test_empty_sub_message_is_preserved() -> None:
     assert protobuf.decode(WatchRequest, b"\x1a\x00").progress_request is not None
 
 
-def test_a_txn_of_many_short_answers_is_encoded_in_steps_too() -> None:
+def test_txn_with_many_small_responses_is_encoded_in_steps_too() -> None:
     def inner() -> TxnResponse:
         return TxnResponse(responses=[ResponseOp(RangeResponse(count=1)) for _ in range(60)])
 

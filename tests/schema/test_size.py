@@ -1,4 +1,4 @@
-"""Sizes in protobuf, each worked out by hand from the wire format."""
+"""Protobuf sizes, each derived from the wire format's rules."""
 
 import pytest
 

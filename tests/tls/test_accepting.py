@@ -1,4 +1,4 @@
-"""How connections are accepted until the end; with TLS see the tests of each port."""
+"""Closing a server without leaking connections. Each listener's own tests cover TLS."""
 
 import asyncio
 import gc
@@ -11,8 +11,8 @@ from raftkv.server.main import loop_factory
 from raftkv.tls.acceptor import stop_accepting
 
 
-class Taken(asyncio.Protocol):
-    """A connection that notes itself, and leaves it open."""
+class Recorder(asyncio.Protocol):
+    """A protocol that records its transport and leaves it open."""
 
     def __init__(self, known: list[asyncio.Transport]) -> None:
         self._known = known
@@ -24,13 +24,13 @@ class Taken(asyncio.Protocol):
 
 @pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()])
 @pytest.mark.parametrize("turns", range(10))
-def test_who_connects_as_a_server_closes_is_known_or_refused(turns: int, factory: object) -> None:
-    """A connection that neither its protocol nor the server knows would be told of as never closed."""
+def test_connection_during_close_is_delivered_or_refused(turns: int, factory: object) -> None:
+    """A connection that reaches neither a protocol nor the server would be reported as an unclosed socket."""
 
     async def run() -> None:
         known: list[asyncio.Transport] = []
         loop = asyncio.get_running_loop()
-        server = await loop.create_server(lambda: Taken(known), "127.0.0.1", 0)
+        server = await loop.create_server(lambda: Recorder(known), "127.0.0.1", 0)
         address = server.sockets[0].getsockname()
         is_connected = False
 

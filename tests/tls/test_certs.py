@@ -1,4 +1,4 @@
-"""``raftkv certs``: everything for a lab in one command, and nothing that others could read."""
+"""``raftkv certs`` generates all certificates for a lab, with keys that only the owner can read."""
 
 import ssl
 import sys
@@ -16,12 +16,12 @@ def mode(path: Path) -> int:
     return path.stat().st_mode & 0o777
 
 
-def content(folder: Path) -> dict[str, str]:
-    return {path.name: path.read_text() for path in folder.iterdir()}
+def content(directory: Path) -> dict[str, str]:
+    return {path.name: path.read_text() for path in directory.iterdir()}
 
 
-def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext, host: str) -> tuple[object, object]:
-    """Let two sides meet in memory; return the certificates that they saw of each other."""
+def handshake(server: ssl.SSLContext, client: ssl.SSLContext, host: str) -> tuple[object, object]:
+    """Run a TLS handshake in memory, and return the certificate that each side received."""
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     sides = [
         client.wrap_bio(to_client, to_server, server_hostname=host),
@@ -34,34 +34,34 @@ def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext, host: str) -> tu
     return sides[0].getpeercert(), sides[1].getpeercert()
 
 
-def files(folder: Path, name: str, authority: str) -> Files:
-    return Files(f"{folder}/{name}.pem", f"{folder}/{name}-key.pem", f"{folder}/{authority}.pem")
+def files(directory: Path, name: str, authority: str) -> Files:
+    return Files(f"{directory}/{name}.pem", f"{directory}/{name}-key.pem", f"{directory}/{authority}.pem")
 
 
-def test_one_command_makes_all_that_members_and_clients_need(tmp_path: Path) -> None:
-    folder = tmp_path / "certs"
-    assert main(["certs", str(folder), "--host", "n1.lab,10.0.0.1", "--client", "alice"]) == 0
-    assert mode(folder) == 0o700
-    assert {mode(path) for path in folder.glob("*-key.pem")} == {0o600}
-    server = server_context(files(folder, "server", "ca"))
-    client = client_context(files(folder, "alice", "ca"))
+def test_one_command_generates_all_member_and_client_certificates(tmp_path: Path) -> None:
+    directory = tmp_path / "certs"
+    assert main(["certs", str(directory), "--host", "n1.lab,10.0.0.1", "--client", "alice"]) == 0
+    assert mode(directory) == 0o700
+    assert {mode(path) for path in directory.glob("*-key.pem")} == {0o600}
+    server = server_context(files(directory, "server", "ca"))
+    client = client_context(files(directory, "alice", "ca"))
     for host in ("localhost", "127.0.0.1", "::1", "n1.lab", "10.0.0.1"):
-        seen, shown = shake_hands(server, client, host)
+        seen, shown = handshake(server, client, host)
         assert matches_host(seen, host)  # type: ignore[arg-type]
         assert common_name(shown) == "alice"  # type: ignore[arg-type]
-    peers = files(folder, "peer", "peer-ca")
-    shake_hands(server_context(peers), client_context(peers), "n1.lab")
+    peers = files(directory, "peer", "peer-ca")
+    handshake(server_context(peers), client_context(peers), "n1.lab")
 
 
-def test_a_client_can_t_speak_for_a_member(tmp_path: Path) -> None:
+def test_client_certificate_cannot_impersonate_a_member(tmp_path: Path) -> None:
     main(["certs", str(tmp_path)])
     peers = server_context(files(tmp_path, "peer", "peer-ca"))
     client = client_context(files(tmp_path, "root", "peer-ca"))
     with pytest.raises(ssl.SSLError, match=r"certificate verify failed|unknown ca"):
-        shake_hands(peers, client, "localhost")
+        handshake(peers, client, "localhost")
 
 
-def test_again_it_makes_only_what_is_missing_and_keys_stay(tmp_path: Path) -> None:
+def test_second_run_generates_only_what_is_missing_and_keeps_keys(tmp_path: Path) -> None:
     main(["certs", str(tmp_path)])
     first = content(tmp_path)
     main(["certs", str(tmp_path), "--client", "bob"])
@@ -72,11 +72,11 @@ def test_again_it_makes_only_what_is_missing_and_keys_stay(tmp_path: Path) -> No
     main(["certs", str(tmp_path), "--renew"])
     changed = {name for name in first if content(tmp_path)[name] != now[name]}
     assert changed == {"server.pem", "peer.pem", "root.pem"}
-    assert "n9.lab" in str(shake_hands(*both(tmp_path), "n9.lab")[0])
+    assert "n9.lab" in str(handshake(*both(tmp_path), "n9.lab")[0])
 
 
-def both(folder: Path) -> tuple[ssl.SSLContext, ssl.SSLContext]:
-    return server_context(files(folder, "server", "ca")), client_context(files(folder, "root", "ca"))
+def both(directory: Path) -> tuple[ssl.SSLContext, ssl.SSLContext]:
+    return server_context(files(directory, "server", "ca")), client_context(files(directory, "root", "ca"))
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def both(folder: Path) -> tuple[ssl.SSLContext, ssl.SSLContext]:
         (["--host", "http://n1:2379"], "use a name or an address, without a port"),
     ],
 )
-def test_names_that_can_t_be_are_refused(
+def test_invalid_names_are_rejected(
     tmp_path: Path, words: list[str], text: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(["certs", str(tmp_path / "c"), *words]) == 2
@@ -95,7 +95,7 @@ def test_names_that_can_t_be_are_refused(
     assert not (tmp_path / "c").exists()
 
 
-def test_without_the_package_it_says_how_to_get_it(
+def test_missing_cryptography_package_gives_install_advice(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     for name in ("raftkv.tls.generate", "raftkv.lab.cluster.certs"):

@@ -1,4 +1,4 @@
-"""Files with certificates: what is read from them, and that each one of no use is named."""
+"""Reading of certificate files, and errors that name an unusable file."""
 
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
@@ -25,7 +25,7 @@ def locked(path: Path) -> None:
     )
 
 
-def replaced_by_a_folder(path: Path) -> None:
+def replaced_by_a_directory(path: Path) -> None:
     path.unlink()
     path.mkdir()
 
@@ -47,11 +47,11 @@ def replaced_by_a_folder(path: Path) -> None:
             lambda path: path.write_text("?"),
             "--trusted-ca-file {}: the file contains no PEM certificate",
         ),
-        ("key", replaced_by_a_folder, "--key-file {}: Is a directory"),
+        ("key", replaced_by_a_directory, "--key-file {}: Is a directory"),
         ("key", locked, "--key-file {}: "),
     ],
 )
-def test_a_file_of_no_use_is_named(
+def test_error_names_the_unusable_file(
     tmp_path: Path, files: Files, file: str, damage: Callable[[Path], object], text: str
 ) -> None:
     copies = [tmp_path / Path(path).name for path in files[:3]]
@@ -65,7 +65,7 @@ def test_a_file_of_no_use_is_named(
     assert text.format(getattr(own, file)) in str(failure.value)
 
 
-def test_the_key_of_another_certificate_is_told(tmp_path: Path, files: Files) -> None:
+def test_mismatched_or_missing_key_is_reported(tmp_path: Path, files: Files) -> None:
     other = Authority(tmp_path).issue("other")
     with pytest.raises(ConfigError, match="the key does not match the certificate"):
         server_context(files._replace(key=other.key))
@@ -73,7 +73,7 @@ def test_the_key_of_another_certificate_is_told(tmp_path: Path, files: Files) ->
         client_context(files._replace(key=""))
 
 
-def test_a_revocation_list_of_no_use_is_told(tmp_path: Path) -> None:
+def test_unusable_revocation_list_is_reported(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     files = authority.issue("server")
     server_context(files._replace(revoked=authority.revoke()))
@@ -87,14 +87,14 @@ def test_a_revocation_list_of_no_use_is_told(tmp_path: Path) -> None:
         server_context(files._replace(revoked=str(both)))
 
 
-def test_it_is_known_when_a_revocation_list_ends(tmp_path: Path) -> None:
+def test_expiry_of_a_revocation_list_is_detected(tmp_path: Path) -> None:
     now = datetime.now(UTC)
     path = Authority(tmp_path).revoke(days=2)
     assert expiry_warning(path, now) == ""
     assert "this revocation list expired on" in expiry_warning(path, now + timedelta(days=3))
 
 
-def test_openssl_speaks_whatever_can_be_chosen() -> None:
+def test_openssl_supports_every_selectable_suite() -> None:
     for name, theirs in suites.TLS_1_2.items():
         context = server_context(Files())
         suites.choose(context, [name])
@@ -102,14 +102,14 @@ def test_openssl_speaks_whatever_can_be_chosen() -> None:
 
 
 @pytest.mark.parametrize("days", [-1, 1, 365 * 40], ids=["over", "good", "after 2049"])
-def test_it_is_known_when_a_certificate_ends(tmp_path: Path, days: int) -> None:
+def test_expiry_of_a_certificate_is_detected(tmp_path: Path, days: int) -> None:
     now = datetime.now(UTC)
     path = Authority(tmp_path).issue("it", days=days).certificate
     assert abs(not_after(Path(path).read_text()) - now - timedelta(days=days)) < timedelta(minutes=5)
     assert ("this certificate expired on" in expiry_warning(path, now)) == (days < 0)
 
 
-def test_whose_a_certificate_is() -> None:
+def test_common_name_and_host_matching() -> None:
     told = {
         "subject": ((("organizationName", "o"),), (("commonName", "one"), ("commonName", "two"))),
         "subjectAltName": (("DNS", "*.Example.com"), ("IP Address", "0:0:0:0:0:0:0:1"), ("DNS", "a.b")),
@@ -120,15 +120,15 @@ def test_whose_a_certificate_is() -> None:
     assert common_name({}) == ""
 
 
-def test_a_certificate_of_ones_own_is_kept_while_it_is_good(tmp_path: Path) -> None:
-    folder = tmp_path / "data" / "fixtures" / "peer"
-    made = generate.self_signed(folder, ["127.0.0.1"], 1)
+def test_self_signed_certificate_is_kept_while_it_is_valid(tmp_path: Path) -> None:
+    directory = tmp_path / "data" / "fixtures" / "peer"
+    made = generate.self_signed(directory, ["127.0.0.1"], 1)
     first = Path(made[0]).read_text()
-    assert generate.self_signed(folder, ["127.0.0.1"], 1) == made
+    assert generate.self_signed(directory, ["127.0.0.1"], 1) == made
     assert Path(made[0]).read_text() == first
-    generate.self_signed(folder, ["127.0.0.1", "localhost"], 1)
-    assert Path(made[0]).read_text() != first, "it is for one more host"
-    assert [path.stat().st_mode & 0o777 for path in (tmp_path / "data", folder, Path(made[1]))] == [
+    generate.self_signed(directory, ["127.0.0.1", "localhost"], 1)
+    assert Path(made[0]).read_text() != first, "it must cover an additional host"
+    assert [path.stat().st_mode & 0o777 for path in (tmp_path / "data", directory, Path(made[1]))] == [
         0o700,
         0o700,
         0o600,
@@ -164,7 +164,7 @@ PEER = {"peer_cert_file": "c", "peer_key_file": "k"}
         ({"listen_metrics_urls": "https://localhost:2381"}, "https needs --cert-file and --key-file"),
     ],
 )
-def test_flags_that_would_leave_a_door_open_are_refused(flags: dict[str, str], text: str) -> None:
+def test_flags_that_only_appear_to_restrict_access_are_rejected(flags: dict[str, str], text: str) -> None:
     with pytest.raises(ConfigError) as failure:
         Config.from_flags(flags)
     assert text in str(failure.value)

@@ -1,4 +1,4 @@
-"""Members that make certificates for themselves: ``--auto-tls`` and ``--peer-auto-tls``."""
+"""Members with self-signed certificates: ``--auto-tls`` and ``--peer-auto-tls``."""
 
 from pathlib import Path
 
@@ -6,10 +6,10 @@ from raftkv.server.config import Config
 from raftkv.server.main import read_certificates
 from raftkv.tls.contexts import Files, client_context
 from raftkv.trace import discard
-from tests.tls.test_certs import shake_hands
+from tests.tls.test_certs import handshake
 
 
-def test_members_without_files_still_keep_listeners_out(tmp_path: Path) -> None:
+def test_auto_tls_encrypts_traffic_without_certificate_files(tmp_path: Path) -> None:
     flags = {
         "data_dir": str(tmp_path / "data"),
         "auto_tls": "true",
@@ -22,14 +22,14 @@ def test_members_without_files_still_keep_listeners_out(tmp_path: Path) -> None:
     assert one.clients is not None
     assert one.peers is not None
     assert two.peers is not None
-    shake_hands(one.clients(), client_context(Files(), trusts_all=True), "127.0.0.1")
+    handshake(one.clients(), client_context(Files(), trusts_all=True), "127.0.0.1")
     server = one.peers().server
     assert server is not None
-    shake_hands(server, two.peers().client, "127.0.0.1")
+    handshake(server, two.peers().client, "127.0.0.1")
     own = tmp_path / "data" / "fixtures" / "client" / "cert.pem"
-    assert shake_hands(one.clients(), client_context(Files(authorities=str(own))), "127.0.0.1")[0]
+    assert handshake(one.clients(), client_context(Files(authorities=str(own))), "127.0.0.1")[0]
 
 
-def test_without_flags_there_is_no_tls(tmp_path: Path) -> None:
+def test_tls_is_off_by_default(tmp_path: Path) -> None:
     assert read_certificates(Config(data_dir=str(tmp_path / "data")), discard) == (None, None)
     assert not (tmp_path / "data").exists()

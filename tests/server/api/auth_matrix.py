@@ -1,10 +1,10 @@
-"""Who gets what: every call and page of the API by everybody, over HTTP and gRPC, held against what is meant.
+"""Authorization matrix: every call and endpoint, by every kind of caller, compared with the intended result.
 
-``python -m tests.server.api.auth_matrix`` prints the table, with a reason for each cell that does not apply. With
-``--write`` its summary is brought to ``docs/security-results.md``.
+``python -m tests.server.api.auth_matrix`` prints the table, with a reason for each cell that does not apply.
+``--write`` also updates its summary in ``docs/security-results.md``.
 
-``NEEDS`` must come from etcd's source and not from what raftkv does, or the table confirms a missing check.
-It follows etcd at commit c34dc7ee (``v3_server.go``, ``apply/auth.go`` and ``api/v3rpc`` in
+``NEEDS`` must come from etcd's source and not from what raftkv does, or the table would confirm a missing
+check. It follows etcd at commit c34dc7ee (``v3_server.go``, ``apply/auth.go`` and ``api/v3rpc`` in
 ``server/etcdserver``), except that ``auth/status`` needs root, as up to etcd 3.6.
 """
 
@@ -40,9 +40,9 @@ from tests.server.api.auth_member import FAULTS, GRPC_NAMES, SIGNED, SIMPLE, Mem
 from tests.server.api.grpc.client import connected
 from tests.server.api.socket import Socket
 
-OPEN, USER, ROOT, KEYS = "nothing", "a valid token", "the role root", "rights on the keys that it is about"
-STARTER = "the token that the member was started with"
-"""What a call or page needs."""
+OPEN, USER, ROOT, KEYS = "nothing", "a valid token", "the root role", "permission for its keys"
+CHAOS_TOKEN = "the token that the member was started with"
+"""The credentials that a call or endpoint can require."""
 
 NEEDS: Final = {
     "/": OPEN,
@@ -61,8 +61,8 @@ NEEDS: Final = {
     "/version": OPEN,
     "/grpc.health.v1.Health/Check": OPEN,
     "/grpc.health.v1.Health/Watch": OPEN,
-    "/raftkv/v1/chaos": STARTER,
-    "/raftkv/v1/chaos/snapshot": STARTER,
+    "/raftkv/v1/chaos": CHAOS_TOKEN,
+    "/raftkv/v1/chaos/snapshot": CHAOS_TOKEN,
     "/v3/auth/authenticate": OPEN,
     "/v3/kv/range": KEYS,
     "/v3/kv/put": KEYS,
@@ -88,9 +88,9 @@ NEEDS: Final = {
     "/v3/maintenance/status": USER,
     "/v3/maintenance/alarm": USER,
 }
-"""All others are for root: what is new and open to more is a hole until it is listed here."""
+"""Every other path requires root, so a new path that is more open is a hole until it is listed here."""
 
-OWN: Final = "/raftkv/v1/"
+DEBUG: Final = "/raftkv/v1/"
 LEADER: Final = {"name": "YQ==", "key": "YS83", "lease": 7}
 BODIES: Final[dict[str, dict[str, Any]]] = {
     "/v3/kv/range": {"key": "YQ=="},
@@ -116,31 +116,31 @@ BODIES: Final[dict[str, dict[str, Any]]] = {
 
 SECONDS: Final = 10
 EMPTY, INVALID, DENIED = "user name is empty", "invalid auth token", "permission denied"
-OLD, NOT_STARTER = "revision of auth store is old", "with the token this member was started with"
-REFUSALS: Final = (EMPTY, INVALID, DENIED, OLD, NOT_STARTER)
+OLD, NOT_CHAOS_TOKEN = "revision of auth store is old", "with the token this member was started with"
+AUTH_ERRORS: Final = (EMPTY, INVALID, DENIED, OLD, NOT_CHAOS_TOKEN)
 HTTP, HTTP2, GRPC = "HTTP", "HTTP/2", "gRPC"
 PROTOCOLS: Final = (HTTP, HTTP2, GRPC)
-WHO: Final = ("no token", "bad token", "expired token", "wrong role", "right role", "root", "revoked")
-"""Who asks. ``revoked``: the right role is taken from who has a stream open."""
+CALLERS: Final = ("no token", "bad token", "expired token", "wrong role", "right role", "root", "revoked")
+"""The kinds of caller. ``revoked`` has the right role, and loses it while a stream is open."""
 
 STREAMS: Final = {"/v3/watch": DENIED, "/v3/lease/keepalive": DENIED, "/v3/election/observe": DENIED}
-"""Calls that go on after their first answer, and what ends them when their user may not go on."""
+"""Streaming calls, and the error that ends each one when its user loses permission."""
 
-EVENTS: Final = (f"{OWN}live", f"{OWN}trace")
-"""Pages that go on; they just end."""
+EVENTS: Final = (f"{DEBUG}live", f"{DEBUG}trace")
+"""Streaming endpoints, which end without an error."""
 
 END = "the end"
 
-POSTED: Final = f"{OWN}chaos/snapshot"
-"""A page that does something."""
+POSTED: Final = f"{DEBUG}chaos/snapshot"
+"""The debug endpoint that changes state."""
 
 HEALTH: Final = "/grpc.health.v1.Health/"
-ONE_ANSWER = "one answer: rights are looked at when it is given"
-BACKUP = "a backup is one answer in pieces, as of the moment at which it was asked for"
-FOR_ALL = "everybody may ask, so nobody can lose the right to it"
-PAGE = "a page has no name in gRPC"
+UNARY_REASON = "a unary call has no open stream: permissions are checked when it is served"
+BACKUP = "a backup is a single point-in-time response, sent in pieces"
+FOR_ALL = "the call is open to everyone, so there is no permission to revoke"
+ENDPOINT_REASON = "an HTTP endpoint has no gRPC method"
 CALL = "gRPC's health service has no path in the JSON gateway"
-SAME = "another path of a call that has one name in gRPC"
+SAME = "a second path of a call that has only one gRPC method"
 
 CARDINALITY: Final = {
     Route: Cardinality.UNARY_UNARY,
@@ -150,78 +150,78 @@ CARDINALITY: Final = {
 
 
 class Cell(NamedTuple):
-    """One of the table: ``wanted`` and ``seen`` are refusals, "" for none; or the reason why it has none."""
+    """One cell: the ``wanted`` and ``seen`` errors (empty for success), or the reason why it does not apply."""
 
     path: str
-    over: str
+    protocol: str
     tokens: str
-    who: str
+    caller: str
     wanted: str = ""
     seen: str = ""
     reason: str = ""
 
     @property
     def is_hole(self) -> bool:
-        """Whether somebody gets what is not meant for them, or does not get what is."""
+        """Whether access was wrongly granted or wrongly denied."""
         return self.wanted != self.seen
 
 
 def needs_of(path: str) -> str:
-    """Return what a call or page needs."""
+    """Return the credentials that a call or endpoint requires."""
     return NEEDS.get(path, ROOT)
 
 
-def reason_of(path: str, over: str, who: str) -> str:
-    """Return why a cell does not apply, "" if it does."""
+def reason_of(path: str, protocol: str, caller: str) -> str:
+    """Return why a cell does not apply, or the empty string."""
     is_health = path.startswith(HEALTH)
-    if over is not GRPC and is_health:
+    if protocol is not GRPC and is_health:
         return CALL
-    if over is GRPC and not (is_health or path.startswith("/v3/")):
-        return PAGE
-    if over is GRPC and path.startswith("/v3/kv/lease/"):
+    if protocol is GRPC and not (is_health or path.startswith("/v3/")):
+        return ENDPOINT_REASON
+    if protocol is GRPC and path.startswith("/v3/kv/lease/"):
         return SAME
-    if who != "revoked" or path in STREAMS or path in EVENTS:
+    if caller != "revoked" or path in STREAMS or path in EVENTS:
         return ""
-    return {"/v3/maintenance/snapshot": BACKUP, f"{HEALTH}Watch": FOR_ALL}.get(path, ONE_ANSWER)
+    return {"/v3/maintenance/snapshot": BACKUP, f"{HEALTH}Watch": FOR_ALL}.get(path, UNARY_REASON)
 
 
-def wanted(path: str, who: str) -> str:
-    """Return what a call is to be refused with, "" for nothing that has to do with who asks."""
+def wanted(path: str, caller: str) -> str:
+    """Return the expected auth error for a call, or the empty string if there is none."""
     needs = needs_of(path)
-    if needs is OPEN or who == "right role":
+    if needs is OPEN or caller == "right role":
         return ""
-    if needs is STARTER:
-        return NOT_STARTER  # also to root
-    if who == "root":
+    if needs is CHAOS_TOKEN:
+        return NOT_CHAOS_TOKEN  # for root too
+    if caller == "root":
         return ""
-    if who == "no token":
-        return DENIED if path == "/v3/watch" else EMPTY  # a watch is refused in its own words
-    if who in ("bad token", "expired token"):
+    if caller == "no token":
+        return DENIED if path == "/v3/watch" else EMPTY  # a watch has its own error text
+    if caller in ("bad token", "expired token"):
         return INVALID
     return "" if needs is USER else DENIED
 
 
-def token_for(here: Member, path: str, who: str) -> str:
-    """Return the token that somebody shows."""
+def token_for(here: Member, path: str, caller: str) -> str:
+    """Return the token that a kind of caller presents."""
     needs = needs_of(path)
-    if who in ("no token", "bad token"):
-        return "" if who == "no token" else here.forged()
-    if needs is STARTER and who == "right role":
+    if caller in ("no token", "bad token"):
+        return "" if caller == "no token" else here.forged()
+    if needs is CHAOS_TOKEN and caller == "right role":
         return FAULTS
-    user = {"root": "root", "expired token": "root", "wrong role": "stranger"}.get(who)
-    return here.token_of(user or ("operator" if needs is ROOT else "ann"), is_over=who == "expired token")
+    user = {"root": "root", "expired token": "root", "wrong role": "stranger"}.get(caller)
+    return here.token_of(user or ("operator" if needs is ROOT else "ann"), expired=caller == "expired token")
 
 
-def refusal_in(text: str) -> str:
-    """Return all refusals that an answer has."""
-    return ", ".join(refusal for refusal in REFUSALS if refusal in text)
+def auth_errors_in(text: str) -> str:
+    """Return all auth errors that occur in a response."""
+    return ", ".join(refusal for refusal in AUTH_ERRORS if refusal in text)
 
 
 # ---------------------------------------------------------------- over HTTP
 
 
 async def over_http(here: Member, path: str, token: str) -> str:
-    """Ask, and return the first answer."""
+    """Send a request, and return the first response."""
     route = here.calls.get(path)
     if isinstance(route, StreamRoute | DuplexRoute):
         socket = await open_socket(here, path, token)
@@ -248,7 +248,7 @@ async def open_socket(here: Member, path: str, token: str) -> Socket:
 
 
 async def rest_of(socket: Socket) -> str:
-    """Return the body of an answer; of one without an end, as some pages are, nothing."""
+    """Return a response's body, or nothing if the response is an endless stream."""
     length = re.search(r"(?i)content-length: (\d+)", socket.head)
     return "" if length is None else (await socket._reader.readexactly(int(length[1]))).decode()
 
@@ -264,7 +264,7 @@ async def open_http2(here: Member, client: http2.Client, path: str, token: str) 
 
 
 async def over_http2(here: Member, path: str, token: str) -> str:
-    """Ask, and return the first answer."""
+    """Send a request, and return the first response."""
     async with http2.connected(here.port) as client:
         stream = await open_http2(here, client, path, token)
         return (await client.line(stream)).decode()
@@ -275,7 +275,7 @@ async def over_http2(here: Member, path: str, token: str) -> str:
 
 @asynccontextmanager
 async def grpc_call(here: Member, path: str, token: str) -> AsyncIterator[Any]:
-    """Begin a call with its first request, which is sent again by ``send_message(stream.first)``."""
+    """Start a call with its first request, which ``send_message(stream.first)`` can send again."""
     route = here.calls[path]
     responses = {**message_classes(), "HealthCheckResponse": HealthCheckResponse}
     response = responses[route.request.__name__.replace("Request", "Response")]
@@ -290,16 +290,16 @@ async def grpc_call(here: Member, path: str, token: str) -> AsyncIterator[Any]:
             metadata={"token": token} if token else None,
         ) as stream,
     ):
-        with suppress(StreamClosedError):  # refused before the request was there
+        with suppress(StreamClosedError):  # rejected before the request arrived
             await stream.send_message(message, end=not isinstance(route, DuplexRoute))
         yield stream
         if not isinstance(route, Route):
-            with suppress(StreamClosedError):  # it was short
+            with suppress(StreamClosedError):  # the call has already ended
                 await stream.cancel()
 
 
 async def over_grpc(here: Member, path: str, token: str) -> str:
-    """Ask, and return the first answer."""
+    """Send a request, and return the first response."""
     try:
         async with grpc_call(here, path, token) as stream:
             return str(await stream.recv_message())
@@ -307,21 +307,21 @@ async def over_grpc(here: Member, path: str, token: str) -> str:
         return error.message or ""
 
 
-# ---------------------------------------------------------------- who may not go on
+# ---------------------------------------------------------------- revoked permissions
 
 
 async def revoke(here: Member) -> None:
-    """Take away what a stream needs, and let something happen that it would tell."""
-    await here.tell(AuthRoleRevokePermissionRequest("a", b"a", b"b"))
-    await here.tell(PutRequest(b"a", b"secret"), PutRequest(b"a/7", b"secret", 7))
+    """Revoke a stream's permission, then cause an event that the stream would report."""
+    await here.apply(AuthRoleRevokePermissionRequest("a", b"a", b"b"))
+    await here.apply(PutRequest(b"a", b"secret"), PutRequest(b"a/7", b"secret", 7))
 
 
 async def revoked_over_http(here: Member, path: str, token: str) -> str:
-    """Return what a stream is told after its user lost the right to it."""
+    """Return what a stream receives after its user has lost permission."""
     socket = await open_socket(here, path, token)
     try:
         first = (await socket.text()).decode()
-        assert not refusal_in(first), first
+        assert not auth_errors_in(first), first
         await revoke(here)
         if path == "/v3/lease/keepalive":
             socket.send(json.dumps(BODIES[path]).encode())
@@ -330,14 +330,14 @@ async def revoked_over_http(here: Member, path: str, token: str) -> str:
         socket.abort()
 
 
-async def revoked_page(here: Member, path: str, token: str) -> str:
-    """Return how a page goes on after its viewer ceased to be root: with what happens, or not at all."""
+async def revoked_endpoint(here: Member, path: str, token: str) -> str:
+    """Return what a streaming endpoint sends after its user has lost the root role."""
     reader, writer = await asyncio.open_connection("127.0.0.1", here.port)
     head = f"GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nAuthorization: {token}\r\n\r\n"
     writer.write(head.encode())
     try:
         await reader.readuntil(b"\n\n")  # the first event, or the comment before it
-        await here.tell(AuthUserRevokeRoleRequest("operator", "root"))
+        await here.apply(AuthUserRevokeRoleRequest("operator", "root"))
         here.events.emit(OpenToAll("secret"))
         rest = (await reader.read()).decode()
         return rest if "secret" in rest else END
@@ -346,13 +346,13 @@ async def revoked_page(here: Member, path: str, token: str) -> str:
 
 
 async def revoked_over_http2(here: Member, path: str, token: str) -> str:
-    """See ``revoked_over_http`` and ``revoked_page``."""
+    """See ``revoked_over_http`` and ``revoked_endpoint``."""
     async with http2.connected(here.port) as client:
         stream = await open_http2(here, client, path, token)
         first = (await client.line(stream)).decode()
-        assert not refusal_in(first), first
+        assert not auth_errors_in(first), first
         if path in EVENTS:
-            await here.tell(AuthUserRevokeRoleRequest("operator", "root"))
+            await here.apply(AuthUserRevokeRoleRequest("operator", "root"))
             here.events.emit(OpenToAll("secret"))
             while line := (await client.line(stream)).decode():
                 if "secret" in line:
@@ -369,7 +369,7 @@ async def revoked_over_grpc(here: Member, path: str, token: str) -> str:
     try:
         async with grpc_call(here, path, token) as stream:
             first = str(await stream.recv_message())
-            assert not refusal_in(first), first
+            assert not auth_errors_in(first), first
             await revoke(here)
             if path == "/v3/lease/keepalive":
                 await stream.send_message(json_decode.decode(here.calls[path].request, b'{"ID":7}'))
@@ -381,46 +381,48 @@ async def revoked_over_grpc(here: Member, path: str, token: str) -> str:
 # ---------------------------------------------------------------- the table
 
 
-def empty_cells(path: str, over: str, tokens: str) -> list[Cell]:
-    """Return a row before anybody has asked."""
-    return [Cell(path, over, tokens, who, reason=reason_of(path, over, who)) for who in WHO]
+def empty_cells(path: str, protocol: str, tokens: str) -> list[Cell]:
+    """Return a row of cells without results."""
+    return [
+        Cell(path, protocol, tokens, caller, reason=reason_of(path, protocol, caller)) for caller in CALLERS
+    ]
 
 
-async def cells(path: str, over: str, tokens: str) -> list[Cell]:
-    """Let everybody ask for one call or page, with tokens of one kind."""
-    found = empty_cells(path, over, tokens)
+async def cells(path: str, protocol: str, tokens: str) -> list[Cell]:
+    """Request one path as every kind of caller, with one kind of token."""
+    found = empty_cells(path, protocol, tokens)
     if all(cell.reason for cell in found):
         return found
     async with member(tokens) as here:
-        ask = {HTTP: over_http, HTTP2: over_http2, GRPC: over_grpc}[over]
-        for place, who in enumerate(WHO[:-1]):
+        ask = {HTTP: over_http, HTTP2: over_http2, GRPC: over_grpc}[protocol]
+        for place, caller in enumerate(CALLERS[:-1]):
             if not here.node.machine.auth.enabled:
-                await here.tell(AuthEnableRequest())  # that was the call
+                await here.apply(AuthEnableRequest())  # the call under test disabled auth
             async with asyncio.timeout(SECONDS):
-                answer = await ask(here, path, token_for(here, path, who))
-            found[place] = found[place]._replace(wanted=wanted(path, who), seen=refusal_in(answer))
+                answer = await ask(here, path, token_for(here, path, caller))
+            found[place] = found[place]._replace(wanted=wanted(path, caller), seen=auth_errors_in(answer))
     if not found[-1].reason:
         found[-1] = await revoked_cell(found[-1])
     return found
 
 
 async def revoked_cell(cell: Cell) -> Cell:
-    """Take the right to a stream away from who has one open."""
+    """Revoke the permission of a caller that has a stream open."""
     async with member(cell.tokens) as here, asyncio.timeout(SECONDS):
-        token = token_for(here, cell.path, cell.who)
+        token = token_for(here, cell.path, cell.caller)
         if cell.path in EVENTS:
-            ask = revoked_page if cell.over is HTTP else revoked_over_http2
+            ask = revoked_endpoint if cell.protocol is HTTP else revoked_over_http2
             return cell._replace(wanted=END, seen=await ask(here, cell.path, token))
-        ask = {HTTP: revoked_over_http, HTTP2: revoked_over_http2, GRPC: revoked_over_grpc}[cell.over]
-        answer = refusal_in(await ask(here, cell.path, token))
+        ask = {HTTP: revoked_over_http, HTTP2: revoked_over_http2, GRPC: revoked_over_grpc}[cell.protocol]
+        answer = auth_errors_in(await ask(here, cell.path, token))
     ended = STREAMS[cell.path]
     if cell.tokens == SIGNED and cell.path == "/v3/lease/keepalive":
-        ended = OLD  # such a token is still good, but of a revision before the change of users
+        ended = OLD  # a JWT stays valid, but its auth revision predates the change
     return cell._replace(wanted=ended, seen=answer)
 
 
 async def all_paths() -> list[str]:
-    """Return the paths of all calls and pages."""
+    """Return the paths of all calls and endpoints."""
     async with member() as here:
         return sorted(here.paths)
 
@@ -431,19 +433,19 @@ async def table() -> list[Cell]:
 
 
 def rows_of(paths: Iterable[str]) -> Iterator[tuple[str, str, str]]:
-    """Yield what the rows of the table are about."""
+    """Yield the path, protocol and token kind of each row."""
     yield from product(paths, PROTOCOLS, (SIMPLE, SIGNED))
 
 
 def lines(found: list[Cell]) -> Iterator[str]:
-    """Yield the table, and what there is to say of it."""
+    """Yield the lines of the table and its totals."""
     width = max(len(cell.path) for cell in found)
-    yield f"{'':{width}}                  {'  '.join(WHO)}"
-    for start in range(0, len(found), len(WHO)):
-        row = found[start : start + len(WHO)]
+    yield f"{'':{width}}                  {'  '.join(CALLERS)}"
+    for start in range(0, len(found), len(CALLERS)):
+        row = found[start : start + len(CALLERS)]
         told = ("-" if cell.reason else "HOLE" if cell.is_hole else cell.wanted[:7] or "ok" for cell in row)
-        marks = "  ".join(f"{mark:{len(who)}}" for mark, who in zip(told, WHO, strict=True))
-        yield f"{row[0].path:{width}}  {row[0].over:6}  {row[0].tokens:6}  {marks}".rstrip()
+        marks = "  ".join(f"{mark:{len(caller)}}" for mark, caller in zip(told, CALLERS, strict=True))
+        yield f"{row[0].path:{width}}  {row[0].protocol:6}  {row[0].tokens:6}  {marks}".rstrip()
     holes = [cell for cell in found if cell.is_hole]
     reasons = Counter(cell.reason for cell in found if cell.reason)
     yield f"\n{len(found) - reasons.total()} cells, {len(holes)} holes; {reasons.total()} do not apply:"
@@ -452,27 +454,29 @@ def lines(found: list[Cell]) -> Iterator[str]:
 
 
 def summary(found: list[Cell]) -> Iterator[str]:
-    """Yield what the page says of the table, line by line."""
+    """Yield the lines of the summary for the documentation."""
     holes = sum(cell.is_hole for cell in found)
     reasons = Counter(cell.reason for cell in found if cell.reason)
-    yield "Everybody asks for each call and each page, over HTTP/1.1, HTTP/2 and gRPC, with simple and signed"
-    yield f"tokens: {', '.join(WHO[:-1])}, and who has a stream open when the"
-    yield "right to it is revoked. A hole: somebody gets what is not theirs, or does not get what is.\n"
+    yield "Every call and endpoint is requested over HTTP/1.1, HTTP/2 and gRPC, with simple tokens and JWTs, by"
+    yield f"these callers: {', '.join(CALLERS[:-1])}, and one whose"
+    yield "permission is revoked during a stream. A hole is access that is wrongly granted or wrongly denied.\n"
     yield f"**{len(found) - reasons.total():,} cells, {holes} holes.** {reasons.total():,} do not apply:\n"
     yield from (f"- {count}: {reason}" for reason, count in reasons.most_common())
     yield "\n| needed | for |\n|---|---|"
     paths: dict[str, dict[str, None]] = {}
     for cell in found:
         paths.setdefault(needs_of(cell.path), {})[f"`{cell.path}`"] = None
-    yield from (f"| {needed} | {', '.join(paths[needed])} |" for needed in (OPEN, USER, KEYS, ROOT, STARTER))
+    yield from (
+        f"| {needed} | {', '.join(paths[needed])} |" for needed in (OPEN, USER, KEYS, ROOT, CHAOS_TOKEN)
+    )
 
 
 def main() -> int:
     """Print the table; the exit code is 1 if it has a hole."""
     parser = argparse.ArgumentParser(
-        prog="python -m tests.server.api.auth_matrix", description="Who gets what."
+        prog="python -m tests.server.api.auth_matrix", description="Print the authorization matrix."
     )
-    parser.add_argument("--write", action="store_true", help="bring a summary to docs/security-results.md")
+    parser.add_argument("--write", action="store_true", help="write a summary to docs/security-results.md")
     arguments = parser.parse_args()
     found = asyncio.run(table())
     sys.stdout.write("\n".join(lines(found)) + "\n")

@@ -1,4 +1,4 @@
-"""A member with users, for ``auth_matrix``: all that it serves, and the tokens that somebody may show it."""
+"""A member with users and all endpoints, and the tokens that ``auth_matrix`` presents to it."""
 
 import tempfile
 from collections.abc import AsyncIterator, Iterable
@@ -39,13 +39,13 @@ from raftkv.trace import discard
 from tests.server.service.fake_node import FakeNode
 
 SIMPLE, SIGNED = "simple", "JWT"
-"""Kinds of tokens."""
+"""Token providers."""
 
 NOW: Final = 1e9
 METHOD: Final = "HS256"
 SECRET: Final = b"what signs the tokens of this member, and of no other one"
 FAULTS: Final = "Bearer of-whoever-started-the-member"
-"""What is shown for fault verbs."""
+"""The token of the fault-injection API."""
 
 GRPC_NAMES: Final = {
     path: f"/{service}/{name}" for path, (service, name) in {**PATHS, **CONCURRENCY_PATHS}.items()
@@ -53,7 +53,7 @@ GRPC_NAMES: Final = {
 
 
 class Frames:
-    """What the live page shows here."""
+    """A stand-in for ``LiveFrames``."""
 
     def start(self) -> None:
         pass
@@ -69,54 +69,54 @@ class Frames:
 
 
 class Member:
-    """A member with users, of which one may write what begins with a."""
+    """A member with users, one of whom may write keys that start with "a"."""
 
-    def __init__(self, node: FakeNode, gateway: api.Router, port: int, events: EventBus) -> None:
+    def __init__(self, node: FakeNode, router: api.Router, port: int, events: EventBus) -> None:
         self.node = node
         self.events = events
         self.port = port
-        self.paths = served(gateway)
-        self.calls = {**gateway._routes.by_path, **only_over_grpc(gateway)}
+        self.paths = served(router)
+        self.calls = {**router._routes.by_path, **only_over_grpc(router)}
 
-    async def tell(self, *requests: Any) -> None:
+    async def apply(self, *requests: Any) -> None:
         for request in requests:
             await self.node.propose(request, MEMBER)
 
-    def token_of(self, user: str, *, is_over: bool = False) -> str:
-        """Return a token of a user as a member gives it out; ``is_over``: whose time is."""
+    def token_of(self, user: str, *, expired: bool = False) -> str:
+        """Return a token for ``user`` as the member would issue it, or an expired one."""
         auth = self.node.machine.auth
         if isinstance(self.node.tokens, JwtTokens):
-            ends = NOW - 1 if is_over else NOW + 1
+            ends = NOW - 1 if expired else NOW + 1
             claims = {"username": user, "revision": auth.revision, "exp": ends}
             return jwt.encode(claims, SECRET, METHOD)
-        token = f"{user}{is_over}.{1 << 40}"
+        token = f"{user}{expired}.{1 << 40}"
         auth.add_token(token, user)
         self.node.tokens.tick()
-        if is_over:
+        if expired:
             self.node.tokens._expires_at[token] = 0.0
         return token
 
     def forged(self) -> str:
-        """Return a token that nobody gave out."""
+        """Return a token that no member has issued."""
         if isinstance(self.node.tokens, JwtTokens):
             claims = {"username": "root", "revision": self.node.machine.auth.revision, "exp": NOW + 1}
             return jwt.encode(claims, SECRET[::-1], METHOD)
         return "x.1"
 
 
-def served(gateway: api.Router) -> set[str]:
-    """Return all that a gateway answers: calls and pages by path, and calls that are there over gRPC only."""
-    pages = {*gateway._endpoints, *gateway._more}
-    return {*gateway._routes.by_path, *pages, *only_over_grpc(gateway)}
+def served(router: api.Router) -> set[str]:
+    """Return every path that a router serves, and the methods that exist only in gRPC."""
+    pages = {*router._endpoints, *router._more}
+    return {*router._routes.by_path, *pages, *only_over_grpc(router)}
 
 
-def only_over_grpc(gateway: api.Router) -> dict[str, Any]:
-    """Return the calls that have no path in the JSON gateway by their names."""
-    return {name: call for name, call in gateway.grpc.methods.items() if name not in GRPC_NAMES.values()}
+def only_over_grpc(router: api.Router) -> dict[str, Any]:
+    """Return the gRPC methods that have no path in the JSON gateway, by name."""
+    return {name: call for name, call in router.grpc.methods.items() if name not in GRPC_NAMES.values()}
 
 
-async def shown(request: web.BaseRequest, query: Query) -> web.Response:
-    """Stand in for a page that shows more of a member than this one has."""
+async def stub_endpoint(request: web.BaseRequest, query: Query) -> web.Response:
+    """Stand in for a debug endpoint that needs more state than the fake node has."""
     return web.Response(text="shown")
 
 
@@ -127,12 +127,12 @@ def signed_tokens() -> JwtTokens:
         return JwtTokens(JwtOptions(METHOD, "", file.name, 60.0), lambda: NOW)
 
 
-def gateway_of(node: FakeNode, events: EventBus) -> api.Router:
-    """Return what a member serves that was started with ``--chaos``."""
+def router_of(node: FakeNode, events: EventBus) -> api.Router:
+    """Return the router of a member that was started with ``--chaos``."""
     asked = SimpleNamespace(machine=node.machine, snapshot_now=node.snapshot_now, snapshots=list)
     token = Token(FAULTS.removeprefix("Bearer "), "the tests")
     faults = FaultPages(Faults(lambda: NOW, Random(0)), token, asked)  # type: ignore[arg-type]
-    gateway = api.Router(
+    router = api.Router(
         node,  # type: ignore[arg-type]
         lambda: NOW,
         events,
@@ -140,12 +140,12 @@ def gateway_of(node: FakeNode, events: EventBus) -> api.Router:
         faults.routes,
         live=Frames(),  # type: ignore[arg-type]
     )
-    gateway._endpoints |= dict.fromkeys(DebugEndpoints(node).routes, shown)  # type: ignore[arg-type]
-    return gateway
+    router._endpoints |= dict.fromkeys(DebugEndpoints(node).routes, stub_endpoint)  # type: ignore[arg-type]
+    return router
 
 
 def users() -> Iterable[Any]:
-    """Yield what makes the users, and what they meet."""
+    """Yield the requests that create the users and their test data."""
     for name in ("root", "stranger", "ann", "operator"):
         yield AuthUserAddRequest(name, hashedPassword="x")
     yield AuthRoleAddRequest("a")
@@ -160,16 +160,16 @@ def users() -> Iterable[Any]:
 
 @asynccontextmanager
 async def member(tokens: str = SIMPLE) -> AsyncIterator[Member]:
-    """Run a member with users and this kind of tokens."""
+    """Run a member with users and the given token provider."""
     node = FakeNode(Config(bcrypt_cost=4))
     if tokens == SIGNED:
         node.tokens = signed_tokens()  # type: ignore[assignment]
     events = EventBus(discard, lambda: datetime.now(UTC))
-    gateway = gateway_of(node, events)
-    clients = api.ClientListener(gateway.handle, calls=gateway.grpc.begin)
+    router = router_of(node, events)
+    clients = api.ClientListener(router.handle, calls=router.grpc.begin)
     await clients.start(["http://127.0.0.1:0"])
-    here = Member(node, gateway, clients.addresses[0][1], events)
-    await here.tell(*users())
+    here = Member(node, router, clients.addresses[0][1], events)
+    await here.apply(*users())
     try:
         yield here
     finally:

@@ -9,7 +9,7 @@ from tests.server.service.fake_node import FakeNode
 
 @pytest.fixture
 def config() -> Config:
-    """What the node is started with: a test that needs something else gives it as a parameter."""
+    """The node's configuration. A test can override it with a parameter."""
     return Config()
 
 
@@ -18,11 +18,11 @@ async def node(config: Config) -> FakeNode:
     return FakeNode(config)
 
 
-@pytest.fixture(params=["known heads", "aiohttp alone"])
+@pytest.fixture(params=["fast path", "plain path"])
 async def port(node: FakeNode, request: pytest.FixtureRequest) -> AsyncIterator[int]:
-    """A client port; every test runs with both ways from a request to its call."""
+    """A client port. Every test runs twice: with and without the HTTP fast path."""
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
-    if request.param == "aiohttp alone":
+    if request.param == "plain path":
         clients.forget_heads()
     await clients.start(["http://127.0.0.1:0"])
     yield clients.addresses[0][1]

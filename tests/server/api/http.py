@@ -1,4 +1,4 @@
-"""A client made of a bare socket, so that every byte of a reply is seen."""
+"""An HTTP/1.1 client on a bare socket, so that tests see every byte of a response."""
 
 import asyncio
 from typing import NamedTuple
@@ -19,7 +19,7 @@ class Reply(NamedTuple):
 
 
 async def exchange(port: int, data: bytes) -> bytes:
-    """Send ``data`` and return everything that comes until the server closes."""
+    """Send ``data``, and return everything received until the server closes."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     try:
         writer.write(data)

@@ -1,4 +1,4 @@
-"""A WebSocket client made of a bare socket, so that every frame is seen."""
+"""A WebSocket client on a bare socket, so that tests see every frame."""
 
 import asyncio
 
@@ -9,7 +9,7 @@ TEXT, BINARY, CLOSE, PING, PONG = 1, 2, 8, 9, 10
 
 
 class Socket:
-    """One connection that was upgraded; ``head`` is the server's answer to that."""
+    """An upgraded connection. ``head`` is the server's handshake response."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, head: str) -> None:
         self._reader = reader

@@ -47,7 +47,7 @@ HOSTS = {
 }
 
 
-async def test_a_name_that_is_no_text_is_refused_like_others() -> None:
+async def test_host_that_is_not_utf8_is_rejected_like_any_other() -> None:
     async with member(host_whitelist=("a.example",)) as (_, port):
         data = b"GET /version HTTP/1.1\r\nHost: \xff\r\nConnection: close\r\n\r\n"
         assert parse(await exchange(port, data)).status == "HTTP/1.1 421 Misdirected Request"
@@ -57,7 +57,7 @@ async def test_a_name_that_is_no_text_is_refused_like_others() -> None:
 @pytest.mark.parametrize(
     ("path", "method"), [("/version", "GET"), ("/v3/kv/range", "POST"), ("/", "OPTIONS")]
 )
-async def test_only_listed_names_are_answered(host: str, path: str, method: str) -> None:
+async def test_only_listed_hosts_are_served(host: str, path: str, method: str) -> None:
     async with member(host_whitelist=("a.example", "127.0.0.2", "::1")) as (_, port):
         reply = parse(await exchange(port, request(path, method=method, body=b'{"key":"YQ=="}', host=host)))
         if HOSTS[host]:
@@ -68,7 +68,7 @@ async def test_only_listed_names_are_answered(host: str, path: str, method: str)
         assert not set(CORS) & reply.headers
 
 
-async def test_the_name_in_an_absolute_url_counts() -> None:
+async def test_host_in_an_absolute_url_takes_precedence() -> None:
     async with member(host_whitelist=("a.example",)) as (_, port):
         data = request("http://evil.example/version", host="a.example")
         assert parse(await exchange(port, data)).status.endswith("421 Misdirected Request")
@@ -80,7 +80,7 @@ async def test_the_name_in_an_absolute_url_counts() -> None:
 @pytest.mark.parametrize(
     "target", ["http://[::1/version", "http://a.example\\@[/version", "http://[/version"]
 )
-async def test_a_malformed_url_is_refused_and_no_bug(
+async def test_malformed_url_is_rejected_without_an_internal_error(
     target: str, method: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with member(host_whitelist=("a.example",)) as (_, port):
@@ -89,7 +89,7 @@ async def test_a_malformed_url_is_refused_and_no_bug(
         assert not caplog.records
 
 
-async def test_only_listed_sites_may_ask() -> None:
+async def test_only_listed_origins_are_served() -> None:
     async with member(cors=("http://b.example:8080", ORIGIN)) as (_, port):
         named = {*CORS[:2], f"Access-Control-Allow-Origin: {ORIGIN}"}
         for method, path in [("GET", "/version"), ("OPTIONS", "/x"), ("POST", "/v3/kv/range"), ("GET", "/x")]:
@@ -105,7 +105,7 @@ async def test_only_listed_sites_may_ask() -> None:
 
 
 @pytest.mark.parametrize("path", ["/v3/kv/range", "/v3/maintenance/snapshot"])
-async def test_answers_that_are_written_bit_by_bit_know_the_origin_too(path: str) -> None:
+async def test_streamed_responses_have_the_cors_origin_too(path: str) -> None:
     async with member(cors=(ORIGIN,)) as (node, port):
         node.backup_file = FakeFile(b"x")
         for i in range(2000):
@@ -122,12 +122,12 @@ async def test_answers_that_are_written_bit_by_bit_know_the_origin_too(path: str
     "text", ["http://a.example", "a.example:80", "http://a.example:80/", "http://a:x", "ftp://a:1"]
 )
 def test_an_origin_needs_scheme_and_port(text: str) -> None:
-    """As in etcd, which does not start either."""
+    """etcd also refuses to start with such an origin."""
     with pytest.raises(ConfigError, match="--cors"):
         Config.from_flags({"cors": f"{ORIGIN},{text}"})
 
 
-def test_lists_are_given_with_commas() -> None:
+def test_lists_are_comma_separated() -> None:
     config = Config.from_flags({"cors": f"{ORIGIN},https://b.example:443", "host_whitelist": "a,b"})
     assert (config.cors, config.host_whitelist) == ((ORIGIN, "https://b.example:443"), ("a", "b"))
     assert (Config().cors, Config().host_whitelist) == (("own",), ("own",))
@@ -142,7 +142,7 @@ def test_lists_are_given_with_commas() -> None:
         ("Origin: http://b\r\n", 403),
     ],
 )
-async def test_pages_of_other_sites_read_nothing_over_a_websocket_either(origin: str, status: int) -> None:
+async def test_foreign_origin_cannot_open_a_websocket(origin: str, status: int) -> None:
     async with member(cors=(ORIGIN,)) as (_, port):
         socket = await Socket.open(port, "/v3/watch", origin)
         assert socket.head.startswith(f"HTTP/1.1 {status} ")
@@ -155,7 +155,7 @@ OWN_URLS = ("http://127.0.0.1:2379", "http://a.example:2379")
 @pytest.mark.parametrize(
     ("host", "origin", "status"),
     [
-        ("elsewhere.example:2379", "", 200),  # a program, by whatever name
+        ("elsewhere.example:2379", "", 200),  # a program may use any host name
         ("127.0.0.1:2379", "http://127.0.0.1:2379", 200),
         ("10.1.2.3:2379", "http://10.1.2.3:2379", 200),
         ("a.example:2379", "http://a.example:2379", 200),
@@ -165,11 +165,11 @@ OWN_URLS = ("http://127.0.0.1:2379", "http://a.example:2379")
         ("127.0.0.1:2379", "http://evil.example:2379", 403),
         ("127.0.0.1:2379", "null", 403),
         ("127.0.0.1:2379", "http://[", 403),
-        ("evil.example:2379", "http://evil.example:2379", 421),  # a name that was let point here
+        ("evil.example:2379", "http://evil.example:2379", 421),  # DNS rebinding
     ],
 )
-async def test_by_default_no_page_of_another_site_may_write(host: str, origin: str, status: int) -> None:
-    """A form of any site can send JSON as plain text, and needs no leave for that."""
+async def test_foreign_origin_cannot_write_by_default(host: str, origin: str, status: int) -> None:
+    """A form on any site can send JSON as plain text, without a CORS preflight."""
     headers = ["Content-Type: text/plain", *([f"Origin: {origin}"] if origin else [])]
     async with member(advertise_client_urls=OWN_URLS) as (node, port):
         data = request("/v3/kv/put", *headers, method="POST", body=b'{"key":"YQ=="}', host=host)
@@ -180,14 +180,14 @@ async def test_by_default_no_page_of_another_site_may_write(host: str, origin: s
 @pytest.mark.parametrize(
     ("host", "status"), [("evil.example", 421), ("127.0.0.1", 404), ("[::1]:2379", 404), ("localhost", 404)]
 )
-async def test_own_pages_are_not_shown_under_a_name_that_was_let_point_here(host: str, status: int) -> None:
+async def test_debug_endpoints_are_protected_from_dns_rebinding(host: str, status: int) -> None:
     async with member() as (_, port):
         reply = parse(await exchange(port, request("/%72aftkv/v1/nothing", host=host)))
         assert f" {status} " in reply.status
 
 
-async def test_everybody_may_ask_where_that_is_wanted() -> None:
-    """As etcd does it by default."""
+async def test_wildcard_allows_every_host_and_origin() -> None:
+    """This is etcd's default."""
     async with member(cors=("*",), host_whitelist=("*",)) as (node, port):
         headers = "Origin: http://evil.example"
         data = request("/v3/kv/put", headers, method="POST", body=b'{"key":"YQ=="}', host="evil.example")

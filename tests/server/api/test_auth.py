@@ -1,4 +1,4 @@
-"""Users and tokens as clients meet them; who gets what of all calls is in ``test_auth_matrix``."""
+"""Users and tokens from a client's point of view. ``test_auth_matrix`` covers access to every call."""
 
 import asyncio
 import json
@@ -69,12 +69,12 @@ async def port(node: FakeNode) -> AsyncIterator[int]:
         ("kv/put", {"key": "YQ==", "lease": 7}),
         ("auth/enable", {}),
     ):
-        await said(port, path, body)
+        await post(port, path, body)
     yield port
     await clients.stop()
 
 
-async def said(port: int, path: str, body: dict[str, Any], token: str = "") -> dict[str, Any]:
+async def post(port: int, path: str, body: dict[str, Any], token: str = "") -> dict[str, Any]:
     headers = f"Authorization: {token}\r\n" if token else ""
     reply = await call(port, f"/v3/{path}", json.dumps(body).encode(), headers=headers)
     found: dict[str, Any] = json.loads(reply.body)
@@ -82,19 +82,17 @@ async def said(port: int, path: str, body: dict[str, Any], token: str = "") -> d
 
 
 async def tokens(port: int, node: FakeNode) -> dict[str, str]:
-    """Return a token for each of those who ask."""
+    """Return a token for each test user."""
     found = {"nobody": "", "junk": "x.1"}
     for name, user in (("expired", "root"), ("stranger", "stranger"), ("root", "root")):
-        answer = await said(port, "auth/authenticate", {"name": user, "password": user[0]})
+        answer = await post(port, "auth/authenticate", {"name": user, "password": user[0]})
         found[name] = answer["token"]
     node.tokens.tick()
     node.tokens._expires_at[found["expired"]] = 0.0
     return found
 
 
-async def test_the_client_of_the_command_line_logs_in_and_again_when_its_token_is_over(
-    port: int, node: FakeNode
-) -> None:
+async def test_sync_client_logs_in_again_when_its_token_expires(port: int, node: FakeNode) -> None:
     client = SyncClient([f"http://127.0.0.1:{port}"], login=("root", "r"))
     assert await asyncio.to_thread(client.get, b"a") == b""
     node.machine.auth.tokens.clear()
@@ -106,7 +104,7 @@ async def test_the_client_of_the_command_line_logs_in_and_again_when_its_token_i
         await asyncio.to_thread(SyncClient([f"http://127.0.0.1:{port}"], login=("root", "x")).get, b"a")
 
 
-async def test_who_watches_health_may_show_a_token_that_is_over(port: int, node: FakeNode) -> None:
+async def test_health_watch_accepts_an_expired_token(port: int, node: FakeNode) -> None:
     shown = await tokens(port, node)
     async with connected(port) as channel:
         for token in (shown["junk"], shown["expired"]):
@@ -116,13 +114,13 @@ async def test_who_watches_health_may_show_a_token_that_is_over(port: int, node:
                 await stream.cancel()
 
 
-async def test_with_a_login_and_without_auth_nothing_is_different(node: FakeNode, port: int) -> None:
+async def test_credentials_are_harmless_while_auth_is_disabled(node: FakeNode, port: int) -> None:
     await node.propose(AuthDisableRequest(), MEMBER)
     client = SyncClient([f"http://127.0.0.1:{port}"], login=("root", "r"))
     assert await asyncio.to_thread(client.get, b"a") == b""
 
 
-async def test_the_client_for_asyncio_does_so_too_also_for_its_streams(port: int, node: FakeNode) -> None:
+async def test_async_client_logs_in_again_for_calls_and_streams(port: int, node: FakeNode) -> None:
     async with Client([f"http://127.0.0.1:{port}"], login=("root", "r")) as client:
         assert (await client.put("a", "1")).revision == 3
         node.machine.auth.tokens.clear()
@@ -138,26 +136,24 @@ async def test_the_client_for_asyncio_does_so_too_also_for_its_streams(port: int
 
 async def waiting_for_a_lock(port: int, node: FakeNode, token: str) -> "asyncio.Task[dict[str, Any]]":
     """Let one lease hold the lock and another one wait for it."""
-    await said(port, "lease/grant", {"ID": 8, "TTL": 60}, token)
-    await said(port, "lock/lock", {"name": "bA==", "lease": 7}, token)
-    waiting = asyncio.create_task(said(port, "lock/lock", {"name": "bA==", "lease": 8}, token))
+    await post(port, "lease/grant", {"ID": 8, "TTL": 60}, token)
+    await post(port, "lock/lock", {"name": "bA==", "lease": 7}, token)
+    waiting = asyncio.create_task(post(port, "lock/lock", {"name": "bA==", "lease": 8}, token))
     while not node.metrics.watch_streams:
         await asyncio.sleep(0)
     return waiting
 
 
-async def test_who_waits_for_a_lock_gets_it_though_users_change(port: int, node: FakeNode) -> None:
+async def test_lock_waiter_survives_changes_to_the_auth_store(port: int, node: FakeNode) -> None:
     root = (await tokens(port, node))["root"]
     async with asyncio.timeout(SECONDS):
         waiting = await waiting_for_a_lock(port, node, root)
-        await said(port, "auth/user/add", {"name": "new"}, root)
-        await said(port, "lock/unlock", {"key": "bC83"}, root)
+        await post(port, "auth/user/add", {"name": "new"}, root)
+        await post(port, "lock/unlock", {"key": "bC83"}, root)
         assert (await waiting)["key"] == "bC84"
 
 
-async def test_who_loses_its_token_while_it_waits_for_a_lock_leaves_nothing_behind(
-    port: int, node: FakeNode
-) -> None:
+async def test_lock_waiter_that_loses_its_token_leaves_no_key(port: int, node: FakeNode) -> None:
     root = (await tokens(port, node))["root"]
     async with asyncio.timeout(SECONDS):
         waiting = await waiting_for_a_lock(port, node, root)
@@ -167,9 +163,7 @@ async def test_who_loses_its_token_while_it_waits_for_a_lock_leaves_nothing_behi
     assert node.machine.store.range(RangeRequest(b"l/", b"l0")).kvs == []
 
 
-async def test_a_stream_of_watches_outlasts_changes_of_users_but_not_of_its_own(
-    port: int, node: FakeNode
-) -> None:
+async def test_watch_stream_survives_changes_to_other_users_only(port: int, node: FakeNode) -> None:
     root = (await tokens(port, node))["root"]
     socket = await Socket.open(port, "/v3/watch", f"Authorization: {root}\r\n")
     create = json.dumps({"create_request": {"key": "YQ=="}}).encode()
@@ -186,7 +180,7 @@ async def test_a_stream_of_watches_outlasts_changes_of_users_but_not_of_its_own(
     socket.abort()
 
 
-async def test_who_logs_in_while_its_password_is_changed_gets_no_token_for_the_old_one(
+async def test_login_that_races_a_password_change_gets_no_token(
     port: int, node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     propose = node.propose
@@ -198,11 +192,11 @@ async def test_who_logs_in_while_its_password_is_changed_gets_no_token_for_the_o
         return await propose(request, principal)
 
     monkeypatch.setattr(node, "propose", changed_just_before)
-    answer = await said(port, "auth/authenticate", {"name": "stranger", "password": "s"})
+    answer = await post(port, "auth/authenticate", {"name": "stranger", "password": "s"})
     assert "invalid user ID or password" in answer["error"]
 
 
-async def test_calls_of_one_client_at_the_same_time_log_in_once(port: int, node: FakeNode) -> None:
+async def test_concurrent_calls_of_one_client_share_a_login(port: int, node: FakeNode) -> None:
     async with Client([f"http://127.0.0.1:{port}"], login=("root", "r")) as client:
         for _ in range(2):
             node.machine.auth.tokens.clear()
@@ -210,7 +204,7 @@ async def test_calls_of_one_client_at_the_same_time_log_in_once(port: int, node:
             assert len(node.machine.auth.tokens) == 1
 
 
-async def test_a_write_whose_login_got_no_answer_did_certainly_not_happen() -> None:
+async def test_write_fails_definitely_if_its_login_gets_no_response() -> None:
     async def hang_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.close()
@@ -224,17 +218,17 @@ async def test_a_write_whose_login_got_no_answer_did_certainly_not_happen() -> N
             await asyncio.to_thread(SyncClient([url], login=("root", "r")).put, b"a", b"1")
 
 
-async def test_no_password_is_hashed_for_who_may_not_add_users(
+async def test_no_password_is_hashed_for_an_unauthorized_caller(
     port: int, node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stranger = (await tokens(port, node))["stranger"]
     monkeypatch.delattr("bcrypt.hashpw")
     for path in ("auth/user/add", "auth/user/changepw"):
-        assert EMPTY in (await said(port, path, {"name": "x", "password": "x"}))["error"]
-        assert DENIED in (await said(port, path, {"name": "x", "password": "x"}, stranger))["error"]
+        assert EMPTY in (await post(port, path, {"name": "x", "password": "x"}))["error"]
+        assert DENIED in (await post(port, path, {"name": "x", "password": "x"}, stranger))["error"]
 
 
-async def test_the_pages_of_faults_look_at_their_own_token_only(port: int, node: FakeNode) -> None:
+async def test_fault_endpoints_check_only_their_own_token(port: int, node: FakeNode) -> None:
     async def page(request: web.BaseRequest, query: Query) -> web.Response:
         return web.Response(text=request.headers["Authorization"])
 
@@ -249,7 +243,7 @@ async def test_the_pages_of_faults_look_at_their_own_token_only(port: int, node:
     await clients.stop()
 
 
-async def test_a_watch_ends_when_its_user_may_read_it_no_more(port: int, node: FakeNode) -> None:
+async def test_watch_ends_when_its_user_loses_read_permission(port: int, node: FakeNode) -> None:
     for request in (
         AuthRoleAddRequest("r"),
         AuthRoleGrantPermissionRequest("r", Permission(PermissionType.READ, b"a", b"c")),
@@ -275,13 +269,13 @@ async def test_a_watch_ends_when_its_user_may_read_it_no_more(port: int, node: F
     socket.abort()
 
 
-async def test_the_client_of_the_command_line_logs_in_for_pages_too(port: int) -> None:
+async def test_sync_client_logs_in_for_debug_endpoints_too(port: int) -> None:
     client = SyncClient([f"http://127.0.0.1:{port}"], login=("root", "r"))
-    with pytest.raises(WrongAnswer, match="HTTP 404"):  # and not 400, with the reason
+    with pytest.raises(WrongAnswer, match="HTTP 404"):  # not the 400 of a missing token
         await asyncio.to_thread(client.get_json, "/raftkv/v1/none")
 
 
-async def test_others_run_while_the_keys_of_a_lease_are_checked(
+async def test_permission_check_of_lease_keys_yields_to_the_event_loop(
     port: int, node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("raftkv.server.service.lease.CHECK_SLICE_KEYS", 10, raising=False)
@@ -303,10 +297,10 @@ async def test_others_run_while_the_keys_of_a_lease_are_checked(
     assert turns >= 10
 
 
-async def test_wrong_passwords_make_no_login_from_elsewhere_wait(
+async def test_wrong_passwords_do_not_starve_logins_from_another_address(
     port: int, node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each look at a password takes long, and there is one at a time."""
+    """Password checks are slow, and run one at a time."""
     go_on, looked = asyncio.Event(), []
 
     async def look(call: Any, *arguments: Any) -> Any:
@@ -317,13 +311,13 @@ async def test_wrong_passwords_make_no_login_from_elsewhere_wait(
     async def log_in(place: str, password: str) -> None:
         monkeypatch.setattr("raftkv.server.api.http.gateway.address_of", lambda _: place)
         before = node.barriers
-        login = asyncio.create_task(said(port, "auth/authenticate", {"name": "root", "password": password}))
+        login = asyncio.create_task(post(port, "auth/authenticate", {"name": "root", "password": password}))
         while node.barriers == before:
             await asyncio.sleep(0)
         logins.append(login)
 
     logins: list[asyncio.Task[dict[str, Any]]] = []
-    await said(port, "auth/authenticate", {"name": "root", "password": "r"})  # the first one takes longer
+    await post(port, "auth/authenticate", {"name": "root", "password": "r"})  # the first one takes longer
     monkeypatch.setattr("raftkv.server.service.auth._in_thread", look)
     for _ in range(20):
         await log_in("10.0.0.1", "x")
@@ -332,10 +326,10 @@ async def test_wrong_passwords_make_no_login_from_elsewhere_wait(
     *guesses, honest = await asyncio.gather(*logins)
     assert honest["token"]
     assert all("invalid user ID or password" in guess["error"] for guess in guesses)
-    assert looked.index("10.0.0.2") == 2, "after the one under way, and one of the other address"
+    assert looked.index("10.0.0.2") == 2, "after the running check and one more from the other address"
 
 
-async def test_more_logins_than_may_wait_are_refused_and_counted(
+async def test_logins_over_the_queue_limit_are_rejected_and_counted(
     port: int, node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     go_on = asyncio.Event()
@@ -344,11 +338,11 @@ async def test_more_logins_than_may_wait_are_refused_and_counted(
         await go_on.wait()
         return call(*arguments)
 
-    await said(port, "auth/authenticate", {"name": "root", "password": "r"})  # the first one takes longer
+    await post(port, "auth/authenticate", {"name": "root", "password": "r"})  # the first one takes longer
     monkeypatch.setattr("raftkv.server.service.auth._in_thread", look)
     most = node.config.max_waiting_logins
     logins = [
-        asyncio.create_task(said(port, "auth/authenticate", {"name": "root", "password": "r"}))
+        asyncio.create_task(post(port, "auth/authenticate", {"name": "root", "password": "r"}))
         for _ in range(most + 2)
     ]
     done, waiting = await asyncio.wait(logins, return_when=asyncio.FIRST_COMPLETED)
@@ -360,12 +354,10 @@ async def test_more_logins_than_may_wait_are_refused_and_counted(
     assert all("token" in answer for answer in await asyncio.gather(*waiting))
 
 
-async def test_a_login_is_known_to_come_from_its_clients_address(
-    port: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_login_is_attributed_to_the_clients_address(port: int, monkeypatch: pytest.MonkeyPatch) -> None:
     seen = []
     monkeypatch.setattr("raftkv.server.service.auth.address", lambda: seen.append(address()) or address())
-    await said(port, "auth/authenticate", {"name": "root", "password": "r"})
+    await post(port, "auth/authenticate", {"name": "root", "password": "r"})
     async with connected(port) as channel:
         method = UnaryUnaryMethod(
             channel, "/etcdserverpb.Auth/Authenticate", AuthenticateRequest, AuthenticateResponse
@@ -384,7 +376,7 @@ async def test_a_login_is_known_to_come_from_its_clients_address(
         ("", ""),
     ],
 )
-def test_an_address_is_what_a_client_has_one_of(peer: Any, found: str) -> None:
+def test_client_address_is_its_ipv4_address_or_ipv6_prefix(peer: Any, found: str) -> None:
     class Connected(asyncio.BaseTransport):
         def get_extra_info(self, name: str, default: Any = None) -> Any:
             return peer
@@ -392,7 +384,7 @@ def test_an_address_is_what_a_client_has_one_of(peer: Any, found: str) -> None:
     assert address_of(Connected()) == found
 
 
-async def test_a_token_is_good_at_a_member_that_has_not_heard_of_it(tmp_path: Path) -> None:
+async def test_token_works_at_a_member_that_has_not_applied_it_yet(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
         node, behind = cluster.node(leader), leader % 3 + 1
@@ -412,9 +404,9 @@ async def test_a_token_is_good_at_a_member_that_has_not_heard_of_it(tmp_path: Pa
         assert isinstance(read, Route)
         options = CallOptions(None, needs_leader=False, token=token, headers={})
         soon = options._replace(seconds=0.01)
-        with pytest.raises(TimeoutError):  # and not what the member says that has waited for its own time
+        with pytest.raises(TimeoutError):  # the call's timeout, not the member's
             await routes.answer(read, RangeRequest(b"a"), soon)
-        with pytest.raises(TimeoutError):  # nor does a stream wait for longer
+        with pytest.raises(TimeoutError):  # the same for a stream
             await routes.caller_of(soon)
         while cluster.node(behind).has_leader:
             await asyncio.sleep(0.01)
@@ -426,13 +418,13 @@ async def test_a_token_is_good_at_a_member_that_has_not_heard_of_it(tmp_path: Pa
         caller, left = await asked
         assert caller().user == "root"
         assert left.seconds is not None
-        assert 0 < left.seconds < 60  # and not as many again for what comes next
+        assert 0 < left.seconds < 60  # the wait counts against the call's timeout
         for invented in ("abc.999999999", f"abc.{'9' * 99}", "abc."):
             with pytest.raises(InvalidAuthToken):
                 await routes.caller_of(options._replace(token=invented))
 
 
-async def test_a_page_waits_for_a_token_that_its_member_has_not_heard_of(port: int, node: FakeNode) -> None:
+async def test_debug_endpoint_waits_for_a_token_that_is_not_applied_yet(port: int, node: FakeNode) -> None:
     token = f"abc.{node.applied_index + 1}"
     node.hold.clear()
     node.started.clear()
@@ -440,7 +432,7 @@ async def test_a_page_waits_for_a_token_that_its_member_has_not_heard_of(port: i
     asked = asyncio.create_task(call(port, "/raftkv/v1/none", method="GET", headers=headers))
     async with asyncio.timeout(SECONDS):
         await node.started.wait()
-    node.hold.set()  # which wakes the page when the member has heard of the token
+    node.hold.set()  # wakes the request once the member has applied the token
     granted = await node.propose(GrantToken("root", "abc"), Principal("root", node.machine.auth.revision))
     assert granted.token == token
     assert (await asked).status == "HTTP/1.1 404 Not Found"  # and not 400

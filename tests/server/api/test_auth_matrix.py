@@ -1,4 +1,4 @@
-"""Every call and page of the API by everybody, over HTTP and gRPC, with both kinds of tokens: no holes."""
+"""The authorization matrix has no holes, over HTTP and gRPC and with both token providers."""
 
 import asyncio
 import json
@@ -14,17 +14,17 @@ from raftkv.server.api.routes import Route
 from tests.docs.security import MATRIX, PAGE, parts_of
 from tests.lab.faults.running import configs, running
 from tests.server.api import auth_matrix, http
-from tests.server.api.auth_matrix import DENIED, GRPC, NEEDS, ONE_ANSWER, OPEN, PROTOCOLS, WHO, needs_of
+from tests.server.api.auth_matrix import CALLERS, DENIED, GRPC, NEEDS, OPEN, PROTOCOLS, UNARY_REASON, needs_of
 from tests.server.api.auth_member import SIGNED, SIMPLE, member, served
 
 PATHS = asyncio.run(auth_matrix.all_paths())
 
 
 @pytest.mark.parametrize("path", PATHS)
-async def test_everybody_gets_what_is_theirs_and_nothing_else(path: str) -> None:
-    for over, tokens in product(PROTOCOLS, (SIMPLE, SIGNED)):
-        cells = await auth_matrix.cells(path, over, tokens)
-        assert [cell.who for cell in cells] == list(WHO)
+async def test_every_caller_gets_exactly_the_intended_access(path: str) -> None:
+    for protocol, tokens in product(PROTOCOLS, (SIMPLE, SIGNED)):
+        cells = await auth_matrix.cells(path, protocol, tokens)
+        assert [cell.caller for cell in cells] == list(CALLERS)
         assert not [cell for cell in cells if cell.is_hole]
 
 
@@ -59,13 +59,13 @@ A, Z = {"key": "YQ=="}, {"key": "eg=="}
         ("auth/role/grant", {"name": "a", "perm": {}}, set()),
     ],
 )
-async def test_which_permission_each_form_of_a_request_needs(path, body, enough):
+async def test_each_form_of_a_request_needs_the_right_permission(path, body, enough):
     """The table has one request per call, and users with all permissions or none. Ann may always write z."""
     allowed = set()
     for kind in (R, W, RW):
         async with member() as here:
             for permission in (Permission(kind, b"a", b"b"), Permission(RW, b"z")):
-                await here.tell(AuthRoleGrantPermissionRequest("a", permission))
+                await here.apply(AuthRoleGrantPermissionRequest("a", permission))
             token = f"Authorization: {here.token_of('ann')}\r\n"
             reply = await http.call(here.port, f"/v3/{path}", json.dumps(body).encode(), headers=token)
         if " 200 " in reply.status:
@@ -98,22 +98,25 @@ async def test_a_permission_needs_a_key_and_a_range_that_is_not_empty(keys, is_v
     )
 
 
-def test_what_calls_need_is_said_of_calls_that_there_are() -> None:
+def test_matrix_lists_only_paths_that_exist() -> None:
     assert NEEDS.keys() <= set(PATHS)
 
 
-async def test_all_that_a_member_serves_is_in_the_table(tmp_path: Path) -> None:
-    """A new call or page is in it at once or fails here; it fails there if it is open and nobody said so."""
+async def test_every_served_path_is_in_the_matrix(tmp_path: Path) -> None:
+    """A new path joins the matrix or fails here.
+
+    It fails in the matrix if it is open but not listed as open.
+    """
     async with running(configs(tmp_path)) as [started]:
         handle = started.server.clients._handler
-        gateway = getattr(handle, "__self__", None)
-        assert isinstance(gateway, Router)
-        assert served(gateway) == set(PATHS)
-        watched = {METRICS_PATH, *gateway._health}
-    assert {needs_of(path) for path in watched} == {OPEN}, "--listen-metrics-urls asks for no token"
+        router = getattr(handle, "__self__", None)
+        assert isinstance(router, Router)
+        assert served(router) == set(PATHS)
+        watched = {METRICS_PATH, *router._health}
+    assert {needs_of(path) for path in watched} == {OPEN}, "--listen-metrics-urls requires no token"
 
 
-def test_the_page_has_the_summary_of_the_table() -> None:
+def test_documentation_has_the_current_summary() -> None:
     cells = [cell for row in auth_matrix.rows_of(PATHS) for cell in auth_matrix.empty_cells(*row)]
     page = parts_of(PAGE.read_text(encoding="utf-8"))
     assert page[MATRIX] == "\n".join(auth_matrix.summary(cells)), (
@@ -121,8 +124,8 @@ def test_the_page_has_the_summary_of_the_table() -> None:
     )
 
 
-async def test_only_calls_with_one_answer_are_listed_as_such() -> None:
+async def test_only_unary_calls_are_listed_as_unary() -> None:
     async with member() as here:
         streams = {path for path, call in here.calls.items() if not isinstance(call, Route)}
-    last = WHO[-1]
-    assert not {path for path in streams if auth_matrix.reason_of(path, GRPC, last) == ONE_ANSWER}
+    last = CALLERS[-1]
+    assert not {path for path in streams if auth_matrix.reason_of(path, GRPC, last) == UNARY_REASON}

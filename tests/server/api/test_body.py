@@ -1,4 +1,4 @@
-"""Unfinished bodies are bounded over all connections together, and given back whatever happens."""
+"""Incomplete bodies share one memory budget, and always return their part of it."""
 
 import asyncio
 from types import SimpleNamespace
@@ -23,13 +23,13 @@ def stream(*pieces: bytes, ends: bool = True) -> StreamReader:
     return reader
 
 
-async def test_a_body_is_the_join_of_its_pieces_and_gives_its_share_back() -> None:
+async def test_complete_body_is_joined_and_releases_its_budget() -> None:
     budget = BodyBudget(100)
     assert await _read_pieces(stream(b"abc", b"def"), 10, 10, budget) == b"abcdef"
     assert budget.held == 0
 
 
-async def test_bodies_that_are_too_much_together_are_refused() -> None:
+async def test_bodies_over_the_shared_budget_are_rejected() -> None:
     budget = BodyBudget(100)
     budget.reserve(95)
     with pytest.raises(TooManyRequests):
@@ -37,14 +37,14 @@ async def test_bodies_that_are_too_much_together_are_refused() -> None:
     assert budget.held == 95
 
 
-async def test_a_body_over_its_own_limit_gives_its_share_back() -> None:
+async def test_oversized_body_releases_its_budget() -> None:
     budget = BodyBudget(100)
     with pytest.raises(MessageTooLarge):
         await _read_pieces(stream(b"abcdef"), 5, 5, budget)
     assert budget.held == 0
 
 
-async def test_a_client_that_goes_away_gives_its_share_back() -> None:
+async def test_disconnect_releases_the_budget() -> None:
     budget = BodyBudget(100)
     reading = asyncio.create_task(_read_pieces(stream(b"abc", ends=False), 10, 10, budget))
     await asyncio.sleep(0)
@@ -54,8 +54,8 @@ async def test_a_client_that_goes_away_gives_its_share_back() -> None:
     assert budget.held == 0
 
 
-async def test_a_value_that_comes_byte_by_byte_must_come_in_time() -> None:
-    """Else a few clients could hold for ever all that may be held of unfinished bodies."""
+async def test_value_that_trickles_in_still_times_out() -> None:
+    """Otherwise a few clients could occupy the whole budget indefinitely."""
     budget = BodyBudget(1000, seconds=0.05)
     content = stream(b'{"a":1}{"a":"', ends=False)
     request = SimpleNamespace(content=content, headers={})

@@ -1,4 +1,4 @@
-"""docs/compatibility.md says what is so: its tables against the routes and the declared messages."""
+"""The tables in docs/compatibility.md match the routes and the declared messages."""
 
 import dataclasses
 import re
@@ -19,7 +19,7 @@ from tests.server.service.fake_node import FakeNode
 PAGE = Path(__file__).parents[3] / "docs" / "compatibility.md"
 MODULES = (auth, cluster, election, kv, lease, lock, maintenance, watch)
 NOT_FOR_CLIENTS = {"LeaseCheckpoint", "LeaseCheckpointRequest", "LeaseCheckpointResponse"}
-"""Messages that are in the log only."""
+"""Messages that occur only in the Raft log."""
 
 STATES = ("same", "differs", "not there")
 
@@ -55,25 +55,25 @@ async def gateway(node: FakeNode) -> JsonGateway:
     return JsonGateway(node, Routes(node, lambda: 1e9), Budgets(budget, budget))  # type: ignore[arg-type]
 
 
-async def test_every_route_of_the_table_is_there_or_not_as_it_says(gateway: JsonGateway) -> None:
+async def test_table_lists_exactly_the_routes_that_exist(gateway: JsonGateway) -> None:
     there = {row.path for row in ROUTES if row.state != "not there"}
     assert there == gateway.routes.by_path.keys()
     assert len(ROUTES) == len({row.path for row in ROUTES}) > 50
 
 
-async def test_over_grpc_there_are_the_same_and_the_health_service(node: FakeNode) -> None:
+async def test_grpc_has_the_same_calls_plus_the_health_service(node: FakeNode) -> None:
     methods = api.Router(node, lambda: 1e9).grpc.methods  # type: ignore[arg-type]
     there = {f"/{row.method}" for row in ROUTES if row.state != "not there"}
     assert there == {method for method in methods if "health" not in method}
 
 
-async def test_a_route_that_is_not_there_is_no_route(port: int) -> None:
+async def test_route_listed_as_missing_is_not_served(port: int) -> None:
     for row in ROUTES:
         if row.state == "not there":
             assert (await call(port, row.path, b"{}")).status.endswith("404 Not Found"), row.path
 
 
-def test_what_differs_says_why_and_what_is_not_there_is_no_more_than_that() -> None:
+def test_every_row_has_a_valid_state_and_differences_are_explained() -> None:
     for row in ROUTES:
         assert row.state in STATES, row
         assert row.note or row.state != "differs", row

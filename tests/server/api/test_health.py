@@ -1,4 +1,4 @@
-"""``/health``, ``/livez`` and ``/readyz``: what counts for which, and ``/debug/vars``."""
+"""``/health``, ``/livez``, ``/readyz`` and ``/debug/vars``."""
 
 import json
 import sys
@@ -31,7 +31,7 @@ async def raise_alarm(node: FakeNode, alarm: AlarmType) -> None:
 
 
 @pytest.mark.parametrize("alarm", [AlarmType.NOSPACE, AlarmType.CORRUPT])
-async def test_an_alarm_makes_a_member_unwell_unless_it_is_left_out(
+async def test_alarm_fails_the_health_check_unless_excluded(
     port: int, node: FakeNode, alarm: AlarmType
 ) -> None:
     await raise_alarm(node, alarm)
@@ -43,7 +43,7 @@ async def test_an_alarm_makes_a_member_unwell_unless_it_is_left_out(
 
 
 @pytest.mark.parametrize("fault", ["the disk is full", "a write to the disk has stalled"])
-async def test_a_member_that_cannot_write_is_unhealthy_as_if_by_nospace(port, node, fault):
+async def test_member_that_cannot_write_reports_nospace(port, node, fault):
     node.wal.has_space, node.is_disk_stalled = "full" not in fault, "stalled" in fault
     status, body = await get(port, "/health")
     assert (status, json.loads(body)["reason"]) == (UNAVAILABLE, f"ALARM NOSPACE: {fault}")
@@ -57,7 +57,7 @@ async def test_a_member_that_cannot_write_is_unhealthy_as_if_by_nospace(port, no
         assert (await get(port, path))[0] == OK, path
 
 
-async def test_a_serializable_look_needs_neither_leader_nor_quorum(port: int, node: FakeNode) -> None:
+async def test_serializable_health_check_needs_no_leader_or_quorum(port: int, node: FakeNode) -> None:
     node.leader, node.fail_barrier = NO_NODE, errors.RequestTimedOut()
     assert await get(port, "/health?serializable=true") == (OK, b'{"health":"true","reason":""}')
     for query in ("?serializable=false", "?serializable=1", "?serializable"):
@@ -68,7 +68,7 @@ async def test_a_serializable_look_needs_neither_leader_nor_quorum(port: int, no
 
 
 @pytest.mark.parametrize("path", ["/livez", "/readyz", "/livez/serializable_read", "/readyz/non_learner"])
-async def test_who_is_well_says_ok(port: int, path: str) -> None:
+async def test_healthy_member_answers_ok(port: int, path: str) -> None:
     assert await call(port, path, method="GET") == (
         OK,
         {
@@ -82,13 +82,13 @@ async def test_who_is_well_says_ok(port: int, path: str) -> None:
     )
 
 
-async def test_each_check_is_named_on_demand(port: int) -> None:
+async def test_verbose_lists_each_check(port: int) -> None:
     assert await get(port, "/livez?verbose") == (OK, b"[+]serializable_read ok\nok\n")
     assert await get(port, "/readyz?verbose=") == (OK, ALL_READY)
     assert await get(port, "/readyz/non_learner?verbose=1") == (OK, b"[+]non_learner ok\nok\n")
 
 
-async def test_a_member_without_quorum_lives_but_is_not_ready(port: int, node: FakeNode) -> None:
+async def test_member_without_quorum_is_live_but_not_ready(port: int, node: FakeNode) -> None:
     node.leader, node.fail_barrier = NO_NODE, errors.RequestTimedOut()
     assert await get(port, "/livez") == (OK, b"ok\n")
     failed = b"[-]linearizable_read failed: etcdserver: request timed out\n"
@@ -104,7 +104,7 @@ async def test_a_member_without_quorum_lives_but_is_not_ready(port: int, node: F
     assert await get(port, "/readyz?exclude=linearizable_read") == (OK, b"ok\n")
 
 
-async def test_only_corruption_is_an_alarm_that_makes_a_member_not_ready(port: int, node: FakeNode) -> None:
+async def test_only_the_corruption_alarm_fails_readiness(port: int, node: FakeNode) -> None:
     await raise_alarm(node, AlarmType.NOSPACE)
     assert await get(port, "/readyz") == (OK, b"ok\n")
     await raise_alarm(node, AlarmType.CORRUPT)
@@ -122,14 +122,14 @@ async def test_a_learner_is_not_ready(port: int, node: FakeNode) -> None:
 
 
 @pytest.mark.parametrize("path", ["/livez/", "/livez/linearizable_read", "/readyz/nonsense", "/readyz/"])
-async def test_a_check_that_is_not_made_is_no_page(port: int, path: str) -> None:
+async def test_unknown_check_is_not_found(port: int, path: str) -> None:
     assert (await get(port, path))[1] == b"404 page not found\n"
 
 
 # ---------------------------------------------------------------- debug/vars
 
 
-async def test_the_variables_show_the_state_of_raft_as_etcd_does(port: int, node: FakeNode) -> None:
+async def test_debug_vars_show_the_raft_status_as_in_etcd(port: int, node: FakeNode) -> None:
     variables = json.loads((await get(port, "/debug/vars"))[1])
     assert variables["cmdline"] == sys.argv
     assert variables["file_descriptor_limit"] > 0

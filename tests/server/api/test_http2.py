@@ -37,13 +37,13 @@ async def serving(clients):
 
 
 @pytest.fixture
-async def gateway(node):
+async def router(node):
     return api.Router(node, lambda: 1e9)
 
 
 @pytest.fixture
-async def port(gateway):
-    async with serving(api._client_listener(gateway)) as port:
+async def port(router):
+    async with serving(api._client_listener(router)) as port:
         yield port
 
 
@@ -94,8 +94,8 @@ async def test_the_host_check_applies_to_the_authority(client):
     assert (await client.reply(stream)).status == "421"
 
 
-async def test_the_metrics_listener_serves_metrics_and_health_only(gateway):
-    async with serving(api.ClientListener(gateway.handle_watched)) as port, connected(port) as client:
+async def test_the_metrics_listener_serves_metrics_and_health_only(router):
+    async with serving(api.ClientListener(router.handle_watched)) as port, connected(port) as client:
         assert b"etcd_server_has_leader 1" in (await client.call("/metrics", method="GET")).body
         assert (await client.call("/readyz", method="GET")).body == b"ok\n"
         assert (await client.call("/v3/kv/range", KEY)).status == "404"
@@ -109,17 +109,17 @@ async def test_grpc_and_json_share_a_connection(client):
     assert json.loads((await client.call("/v3/kv/range", KEY)).body)["kvs"][0]["value"] == "MQ=="
 
 
-async def test_bodies_larger_than_the_windows_arrive_whole(client, gateway):
+async def test_bodies_larger_than_the_windows_arrive_whole(client, router):
     value = "dnZ2" * 300_000
     for number in range(20):
         body = json.dumps({"key": f"YQ{number:02}", "value": value if number < 2 else ""}).encode()
         assert (await client.call("/v3/kv/put", body)).status == "200"
     found = json.loads((await client.call("/v3/kv/range", b'{"key":"AA==","range_end":"AA=="}')).body)
     assert [pair.get("value") for pair in found["kvs"]] == [value] * 2 + [None] * 18
-    assert gateway._budgets.calls.held == 0
+    assert router._budgets.calls.held == 0
 
 
-async def test_a_watch_takes_requests_while_it_sends_events_and_ends_with_its_stream(client, node):
+async def test_watch_is_bidirectional_and_ends_with_its_stream(client, node):
     stream = client.open("/v3/watch")
     for _ in range(2):
         await client.send(stream, WATCH)
@@ -171,11 +171,11 @@ async def test_response_headers_may_exceed_a_frame(client):
 
 @pytest.mark.parametrize("config", [Config(max_request_bytes=1000)])
 @pytest.mark.parametrize("path", ["/v3/kv/put", "/v3/watch"])
-async def test_an_oversized_body_is_refused_and_the_connection_stays(client, gateway, path):
+async def test_an_oversized_body_is_refused_and_the_connection_stays(client, router, path):
     reply = await client.call(path, b'{"key":"' + b"A" * 3_000_000)
     assert (reply.status, b"larger than max" in reply.body) == ("429", True)
     assert (await client.call("/v3/kv/range", KEY)).status == "200"
-    assert [budget.held for budget in gateway._budgets] == [0, 0]
+    assert [budget.held for budget in router._budgets] == [0, 0]
 
 
 async def test_an_early_response_lets_the_client_finish_its_request(client):
@@ -215,8 +215,8 @@ async def test_requests_count_as_calls(client, node):
     assert node.metrics.refused["max-calls"] == 1
 
 
-async def test_a_body_that_nobody_reads_counts_against_the_budget_of_streams(client, node, gateway):
-    budget = gateway._budgets.streams
+async def test_unread_body_counts_against_the_stream_budget(client, node, router):
+    budget = router._budgets.streams
     node.read_barrier = asyncio.Event().wait
     stream = client.open("/health", "GET")
     await client.send(stream, b"x" * 50_000)
@@ -226,7 +226,7 @@ async def test_a_body_that_nobody_reads_counts_against_the_budget_of_streams(cli
     await until(lambda: budget.held == 0)
 
 
-async def test_a_connection_has_few_pages_in_progress():
+async def test_concurrent_endpoint_requests_are_limited_per_connection():
     started, release = [], asyncio.Event()
 
     async def handle(request):
@@ -244,7 +244,7 @@ async def test_a_connection_has_few_pages_in_progress():
         assert {(await client.reply(stream)).status for stream in streams} == {"200"}
 
 
-async def test_pages_start_in_separate_turns_of_the_event_loop():
+async def test_endpoint_requests_start_in_separate_loop_iterations():
     order = []
 
     async def handle(request):
@@ -344,8 +344,8 @@ async def test_one_table_size_update_follows_a_lowered_table(client, fields, siz
     assert (first.startswith(b"\x20"), second.startswith(b"\x20")) == (bool(updates), False)
 
 
-async def test_a_block_made_before_the_table_was_lowered_precedes_the_acknowledgement(client):
-    unknown = [*HEADERS[:2], (":path", "/no/method"), *HEADERS[3:]]  # refused at once
+async def test_earlier_header_block_precedes_the_settings_ack(client):
+    unknown = [*HEADERS[:2], (":path", "/no/method"), *HEADERS[3:]]  # rejected immediately
     held = frames.frame(FrameType.HEADERS, Flag.END_HEADERS, 1, Encoder().encode(HEADERS))
     lower = frames.settings({Setting.HEADER_TABLE_SIZE: 0})
     start = frames.PREFACE + frames.settings({}) + held

@@ -37,7 +37,7 @@ async def test_a_put_is_answered_with_etcds_headers_and_body(port: int) -> None:
     )
 
 
-async def test_a_session_reads_back_what_it_wrote(port: int) -> None:
+async def test_client_reads_back_what_it_wrote(port: int) -> None:
     async def body_of(path: str, request: bytes) -> bytes:
         reply = await call(port, path, request)
         assert reply.status == "HTTP/1.1 200 OK"
@@ -139,7 +139,7 @@ async def test_members_and_status_are_listed(port: int, node: FakeNode) -> None:
         ),
     ],
 )
-async def test_a_bad_request_is_refused_in_etcds_words(
+async def test_bad_request_gets_etcds_error_text(
     port: int, node: FakeNode, path: str, body: str, answer: tuple[str, int, str]
 ) -> None:
     status, code, text = answer
@@ -162,7 +162,7 @@ async def test_a_bad_request_is_refused_in_etcds_words(
         (errors.NoSpace(), "429 Too Many Requests", (8, "etcdserver: mvcc: database space exceeded")),
     ],
 )
-async def test_a_fault_of_the_cluster_is_told_in_etcds_words(
+async def test_cluster_error_gets_etcds_error_text(
     port: int, node: FakeNode, fault: errors.RaftKvError, status: str, error: tuple[int, str]
 ) -> None:
     node.fail_propose = node.fail_barrier = fault
@@ -179,7 +179,7 @@ async def test_quotes_and_angle_brackets_in_an_error_are_escaped_as_in_go(port: 
     )
 
 
-async def test_too_large_a_value_is_refused_by_two_limits(port: int) -> None:
+async def test_oversized_value_hits_the_request_or_the_message_limit(port: int) -> None:
     def put(value_bytes: int) -> bytes:
         return b'{"key":"YQ==","value":"%s"}' % (b"AAAA" * (value_bytes // 3))
 
@@ -218,7 +218,7 @@ async def test_a_huge_chunked_body_is_refused_before_its_end(port: int) -> None:
     await writer.wait_closed()
 
 
-async def test_a_chunked_body_and_an_expectation_are_served(port: int) -> None:
+async def test_chunked_body_and_expect_continue_are_supported(port: int) -> None:
     head = b"POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n"
     chunked = head + b'Transfer-Encoding: chunked\r\n\r\n6\r\n{"key"\r\n8\r\n:"YQ=="}\r\n0\r\n\r\n'
     assert (await exchange(port, chunked)).startswith(b"HTTP/1.1 200 OK\r\n")
@@ -266,7 +266,7 @@ async def test_a_deadline_ends_a_call(port: int, node: FakeNode, limit: str) -> 
     )
 
 
-async def test_a_deadline_already_over_proposes_nothing(port: int, node: FakeNode) -> None:
+async def test_expired_deadline_proposes_nothing(port: int, node: FakeNode) -> None:
     await call(port, "/v3/kv/put", b'{"key":"YQ=="}', headers="Grpc-Timeout: -1S\r\n")
     assert node.proposed == []
 
@@ -286,7 +286,7 @@ async def test_a_malformed_deadline_is_refused(port: int, limit: str) -> None:
     )
 
 
-async def test_a_call_may_ask_for_a_known_leader(port: int, node: FakeNode) -> None:
+async def test_call_can_require_a_leader(port: int, node: FakeNode) -> None:
     asked = "Grpc-Metadata-hasleader: true\r\n"
     assert (await call(port, "/v3/maintenance/status", headers=asked)).status == "HTTP/1.1 200 OK"
     node.leader = NO_NODE
@@ -299,7 +299,7 @@ async def test_a_call_may_ask_for_a_known_leader(port: int, node: FakeNode) -> N
     assert (await call(port, "/v3/maintenance/status", headers=other)).status == "HTTP/1.1 200 OK"
 
 
-async def test_a_client_that_goes_away_ends_its_call(port: int, node: FakeNode) -> None:
+async def test_disconnect_cancels_the_call(port: int, node: FakeNode) -> None:
     node.hold.clear()
     _, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(encode("/v3/kv/range", b'{"key":"YQ=="}'))

@@ -1,4 +1,4 @@
-"""A stream of JSON values, cut at every place."""
+"""Splitting a stream into JSON values, with chunk boundaries at every position."""
 
 import json
 from itertools import pairwise
@@ -34,7 +34,7 @@ def values_of(*pieces: bytes) -> list[bytes]:
     cuts=st.lists(st.integers(0, 400), max_size=8),
     space=st.sampled_from([" ", "\n", " \r\n\t"]),
 )
-def test_values_come_out_as_they_went_in_wherever_they_are_cut(
+def test_values_are_recovered_however_the_stream_is_chunked(
     values: list[object], cuts: list[int], space: str
 ) -> None:
     data = "".join(json.dumps(value, ensure_ascii=False) + space for value in values).encode()
@@ -44,7 +44,7 @@ def test_values_come_out_as_they_went_in_wherever_they_are_cut(
 
 
 @pytest.mark.parametrize("size", [1, 2, 100])
-def test_values_need_no_space_between(size: int) -> None:
+def test_values_need_no_separator(size: int) -> None:
     data = b'{"a":"}{\\"\\\\"}{"b":[{}]}[1]"x""y"null{}12 {"c":'
     pieces = [data[start : start + size] for start in range(0, len(data), size)]
     assert values_of(*pieces) == [
@@ -52,7 +52,7 @@ def test_values_need_no_space_between(size: int) -> None:
     ]  # fmt: skip
 
 
-def test_what_is_no_json_comes_out_at_once() -> None:
+def test_invalid_json_is_returned_without_waiting_for_more() -> None:
     values = JsonSplitter()
     values.feed(b"}{")
     assert values.next() == b"}"
@@ -64,7 +64,7 @@ def test_what_is_no_json_comes_out_at_once() -> None:
     assert values_of(b"{]", b"x {") == [b"{]", b"x", b"{"]
 
 
-def test_what_is_held_is_known_and_so_deep_a_value_is_refused() -> None:
+def test_buffer_size_is_reported_and_deep_nesting_is_rejected() -> None:
     values = JsonSplitter()
     values.feed(b'{"a":')
     assert (values.next(), values.held) == (None, 5)
@@ -74,10 +74,10 @@ def test_what_is_held_is_known_and_so_deep_a_value_is_refused() -> None:
 
 
 @pytest.mark.parametrize("piece", [b"[", b'{"a":', b"[\n"])
-def test_looking_for_errors_costs_little_however_a_value_is_cut(
+def test_syntax_checking_is_bounded_however_a_value_is_chunked(
     monkeypatch: pytest.MonkeyPatch, piece: bytes
 ) -> None:
-    """4 KiB in pieces of a byte cost half a minute when each of them led to a look at all before it."""
+    """Rechecking the whole prefix after each byte would take half a minute for 4 KiB."""
     looked = 0
 
     def look(data: bytes) -> str | None:
@@ -93,8 +93,8 @@ def test_looking_for_errors_costs_little_however_a_value_is_cut(
     assert 0 < looked <= CHECKED_BYTES
 
 
-def test_each_byte_is_looked_at_once() -> None:
-    """A value that comes in a thousand pieces of strings and brackets must not cost a million looks."""
+def test_each_byte_is_scanned_once() -> None:
+    """A value that arrives in a thousand pieces must not take a million steps."""
     values, looks = JsonSplitter(), 0
 
     class Counted(bytearray):

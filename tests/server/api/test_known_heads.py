@@ -1,4 +1,4 @@
-"""Requests that bypass aiohttp's server: which do, and that nobody can tell."""
+"""The HTTP fast path: which requests take it, and that clients see no difference."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -16,7 +16,7 @@ from tests.server.service.fake_node import FakeNode
 
 PUT = encode("/v3/kv/put", b'{"key":"YQ=="}')
 MANY = 400
-"""Keys of 300 bytes: more than one chunk of a reply."""
+"""Number of 300-byte pairs, enough for a response of several chunks."""
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ class Client:
         return cls(*await asyncio.open_connection("127.0.0.1", clients.addresses[0][1]))
 
     async def answer(self) -> tuple[str, bytes]:
-        """Return status line and body of the next reply, which has a length."""
+        """Return the status line and body of the next response, which must have a Content-Length."""
         head = await self.reader.readuntil(b"\r\n\r\n")
         reply = parse(head)
         (length,) = [line for line in reply.headers if line.startswith("Content-Length: ")]
@@ -55,7 +55,7 @@ async def client(clients: ClientListener) -> AsyncIterator[Client]:
     await client.writer.wait_closed()
 
 
-# ---------------------------------------------------------------- which heads are known
+# ---------------------------------------------------------------- the header cache
 
 
 def heads(found: list[str]) -> HeaderCache:
@@ -66,18 +66,18 @@ def heads(found: list[str]) -> HeaderCache:
     return HeaderCache(b"POST /v3/kv/", find_call)
 
 
-async def test_a_head_is_looked_at_once_whatever_the_length_of_its_body() -> None:
-    looked_at: list[str] = []
-    known = heads(looked_at)
+async def test_head_is_parsed_once_for_all_body_lengths() -> None:
+    parsed: list[str] = []
+    known = heads(parsed)
     for body in (b"{}", b'{"key":"YQ=="}', b"x" * 5000):
         data = encode("/v3/kv/put", body) + b"what follows"
         begun = known.find(data)
         assert begun is not None
         assert (begun.call, begun.is_last, data[begun.start : begun.end]) == ("/v3/kv/put", False, body)
-    assert looked_at == ["/v3/kv/put"]
+    assert parsed == ["/v3/kv/put"]
 
 
-async def test_what_the_body_says_about_its_length_does_not_count() -> None:
+async def test_content_length_inside_the_body_is_ignored() -> None:
     data = b"POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\n\r\n\r\nContent-Length: 2\r\n\r\n{}"
     assert heads([]).find(data) is None
 
@@ -104,30 +104,30 @@ async def test_what_the_body_says_about_its_length_does_not_count() -> None:
         encode("/v3/kv/put", b"{}").replace(b"\r\n", b"\n"),
     ],
 )
-async def test_everything_unusual_is_left_to_the_server(data: bytes) -> None:
+async def test_unusual_requests_take_the_plain_path(data: bytes) -> None:
     assert heads([]).find(data) is None
 
 
-async def test_strangers_can_not_fill_the_memory_with_heads(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_cache_evicts_its_oldest_head(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(known_heads, "MAX_CACHED_HEADS", 3)
-    looked_at: list[str] = []
-    known = heads(looked_at)
+    parsed: list[str] = []
+    known = heads(parsed)
     for number in (1, 2, 3, 4, 4, 3, 2, 1):
         known.find(encode("/v3/kv/put", b"{}", headers=f"X: {number}\r\n"))
-    assert len(looked_at) == 5, "the oldest gave way, and was looked at again"
+    assert len(parsed) == 5, "the oldest was evicted and parsed again"
 
 
 # ---------------------------------------------------------------- on a connection
 
 
-async def test_requests_sent_ahead_are_answered_in_their_order(client: Client) -> None:
+async def test_pipelined_requests_are_answered_in_order(client: Client) -> None:
     health = encode("/health", method="GET")
     client.writer.write(PUT + PUT + health + PUT + PUT)
     bodies = [(await client.answer())[1] for _ in range(5)]
     assert [body.partition(b'"revision":')[2][:3] for body in bodies] == [b'"2"', b'"3"', b"", b'"4"', b'"5"']
 
 
-async def test_a_request_that_comes_while_another_waits_is_answered_after_it(
+async def test_request_that_arrives_during_a_call_is_answered_after_it(
     client: Client, node: FakeNode
 ) -> None:
     node.hold.clear()
@@ -144,7 +144,7 @@ async def test_a_request_that_comes_while_another_waits_is_answered_after_it(
 
 
 @pytest.mark.parametrize("cut", [10, len(PUT) - 14, len(PUT) - 13, len(PUT) - 1])
-async def test_a_request_may_come_in_pieces(client: Client, cut: int) -> None:
+async def test_request_may_arrive_in_pieces(client: Client, cut: int) -> None:
     for _ in range(3):
         client.writer.write(PUT[:cut])
         await asyncio.sleep(0.01)
@@ -153,14 +153,14 @@ async def test_a_request_may_come_in_pieces(client: Client, cut: int) -> None:
 
 
 @pytest.mark.parametrize("config", [Config(max_message_seconds=0.01)])
-async def test_a_body_that_does_not_come_is_given_up(client: Client) -> None:
+async def test_missing_body_times_out(client: Client) -> None:
     client.writer.write(PUT)
     await client.answer()
     client.writer.write(PUT[:-5])
     assert (await client.answer())[0] == "HTTP/1.1 408 Request Timeout"
 
 
-async def test_a_long_reply_comes_in_chunks_and_the_connection_goes_on(
+async def test_large_response_is_chunked_and_the_connection_stays_open(
     client: Client, node: FakeNode
 ) -> None:
     for number in range(MANY):
@@ -181,8 +181,8 @@ async def test_a_long_reply_comes_in_chunks_and_the_connection_goes_on(
     assert (await client.answer())[0] == "HTTP/1.1 200 OK"
 
 
-async def test_keepalives_are_answered_alike_whoever_takes_them(client: Client) -> None:
-    """One request is answered without aiohttp's server, two of one body are not."""
+async def test_keepalives_get_the_same_response_on_both_paths(client: Client) -> None:
+    """A body with one request takes the fast path, and a body with two takes the plain path."""
     for requests in (1, 2, 1):
         client.writer.write(encode("/v3/lease/keepalive", b'{"ID":"7"}\n' * requests))
         head = parse(await client.reader.readuntil(b"\r\n\r\n"))
@@ -193,7 +193,7 @@ async def test_keepalives_are_answered_alike_whoever_takes_them(client: Client) 
     assert (await client.answer())[0] == "HTTP/1.1 200 OK"
 
 
-async def test_a_keepalive_is_answered_while_the_next_one_still_comes(
+async def test_keepalive_is_answered_while_the_next_is_still_arriving(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(FastPathConnection, "sweep", lambda *_: None)
@@ -206,7 +206,7 @@ async def test_a_keepalive_is_answered_while_the_next_one_still_comes(
     assert b'"ID":"7"}}\n' in await client.reader.readuntil(b"\r\n0\r\n\r\n")
 
 
-async def test_a_keepalive_that_needs_a_leader_ends_when_there_is_none(
+async def test_keepalive_that_requires_a_leader_ends_when_the_leader_is_lost(
     client: Client, node: FakeNode
 ) -> None:
     node.hold.clear()
@@ -222,9 +222,7 @@ async def test_a_keepalive_that_needs_a_leader_ends_when_there_is_none(
     assert b"etcdserver: no leader" in body
 
 
-async def test_a_client_that_hangs_up_ends_its_call(
-    clients: ClientListener, client: Client, node: FakeNode
-) -> None:
+async def test_disconnect_cancels_the_call(clients: ClientListener, client: Client, node: FakeNode) -> None:
     node.hold.clear()
     client.writer.write(PUT)
     await node.started.wait()
@@ -238,7 +236,7 @@ async def test_a_client_that_hangs_up_ends_its_call(
     other.writer.close()
 
 
-async def test_a_call_under_way_is_answered_before_the_port_closes(node: FakeNode) -> None:
+async def test_call_in_flight_is_answered_before_the_listener_stops(node: FakeNode) -> None:
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
     client = await Client.connect(clients)
@@ -255,21 +253,21 @@ async def test_a_call_under_way_is_answered_before_the_port_closes(node: FakeNod
     client.writer.close()
 
 
-async def test_an_own_bug_is_answered_and_closes_the_connection(
+async def test_internal_error_returns_500_and_closes_the_connection(
     client: Client, node: FakeNode, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def broken(*request: object) -> None:
-        raise AssertionError("an own bug")
+        raise AssertionError("an internal error")
 
     monkeypatch.setattr(node, "propose", broken)
     client.writer.write(PUT)
     assert (await client.answer())[0] == "HTTP/1.1 500 Internal Server Error"
     assert await client.reader.read() == b""
-    assert "an own bug" in caplog.text
+    assert "an internal error" in caplog.text
 
 
-async def test_a_client_that_sends_far_ahead_is_held_up(clients: ClientListener, client: Client) -> None:
-    """Answers are small and requests many: what was not answered yet must not pile up here."""
+async def test_deep_pipelining_gets_backpressure(clients: ClientListener, client: Client) -> None:
+    """Unanswered requests must not pile up in the member's memory."""
     sent = 0
     request = encode("/v3/kv/range", b'{"key":"YQ=="}')
     client.writer.transport.set_write_buffer_limits(high=0)

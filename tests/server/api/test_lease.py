@@ -55,7 +55,7 @@ async def keepalive(port: int, body: bytes, headers: str = "") -> Reply:
         ("/v3/kv/lease/revoke", '{"ID":"7"}', ""),
     ],
 )
-async def test_calls_with_one_answer(port: int, leases: None, path: str, body: str, answer: str) -> None:
+async def test_unary_lease_calls(port: int, leases: None, path: str, body: str, answer: str) -> None:
     reply = await call(port, path, body.encode())
     assert reply.status == "HTTP/1.1 200 OK"
     assert reply.body == compact(HEADER | json.loads(f"{{{answer}}}"))
@@ -74,7 +74,7 @@ async def test_calls_with_one_answer(port: int, leases: None, path: str, body: s
         ),
     ],
 )
-async def test_refusals(
+async def test_lease_errors_are_etcds(
     port: int, leases: None, path: str, body: dict[str, str], refusal: tuple[int, int, str]
 ) -> None:
     http, code, text = refusal
@@ -116,7 +116,7 @@ async def test_a_keepalive_is_a_stream_of_one_line(port: int, leases: None) -> N
         (b'{"ID":"7"}{"ID":"7"}garbage', [(7, 60), (7, 60)]),
     ],
 )
-async def test_each_value_is_answered_until_one_is_bad(
+async def test_keepalives_are_answered_until_one_is_malformed(
     port: int, leases: None, body: bytes, answered: list[tuple[int, int]]
 ) -> None:
     reply = await keepalive(port, body)
@@ -125,7 +125,7 @@ async def test_each_value_is_answered_until_one_is_bad(
 
 
 @pytest.mark.parametrize("body", [b"", b" \n"])
-async def test_nothing_is_answered_with_nothing(port: int, body: bytes) -> None:
+async def test_empty_body_gets_an_empty_response(port: int, body: bytes) -> None:
     reply = await keepalive(port, body)
     assert (reply.status, reply.headers) == (
         "HTTP/1.1 200 OK",
@@ -143,7 +143,7 @@ async def test_nothing_is_answered_with_nothing(port: int, body: bytes) -> None:
         (b'{"ID"', "unexpected EOF"),
     ],
 )
-async def test_a_bad_first_value_is_an_error_without_a_code(
+async def test_malformed_first_request_fails_with_code_unknown(
     port: int, leases: None, body: bytes, text: str
 ) -> None:
     reply = await keepalive(port, body)
@@ -151,18 +151,18 @@ async def test_a_bad_first_value_is_an_error_without_a_code(
     assert reply.body == error(2, text)
 
 
-async def test_a_deadline_that_is_over_is_told_as_for_a_single_answer(port: int, leases: None) -> None:
+async def test_expired_deadline_is_reported_as_for_a_unary_call(port: int, leases: None) -> None:
     reply = await keepalive(port, b'{"ID":"7"}', headers="Grpc-Timeout: 1n\r\n")
     assert reply.status == "HTTP/1.1 504 Gateway Timeout"
     assert reply.body == error(4, "context deadline exceeded")
 
 
-async def test_commas_in_a_keepalive_are_not_taken_for_many_parts(port: int, leases: None) -> None:
+async def test_commas_in_a_keepalive_do_not_hit_the_limit_on_parts(port: int, leases: None) -> None:
     reply = await keepalive(port, b'{"ID":"7","note":"%s"}' % (b"," * 150))
     assert dechunked(reply.body) == line(7, 60)
 
 
-async def test_without_a_leader_a_keepalive_fails_as_a_stream_does(port: int, node: FakeNode) -> None:
+async def test_keepalive_without_a_leader_gets_a_stream_error(port: int, node: FakeNode) -> None:
     refusal = stream_error(14, 503, "etcdserver: no leader", "Service Unavailable")
     node.fail_question = errors.NoLeader()
     reply = await keepalive(port, b'{"ID":"7"}')

@@ -1,4 +1,4 @@
-"""What one client may take of a member, so that others get what they need."""
+"""Limits that keep one client from taking the resources that other clients need."""
 
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -39,7 +39,7 @@ WATCH = [*HEADERS[:2], (":path", "/etcdserverpb.Watch/Watch"), *HEADERS[3:]]
 
 @pytest.fixture
 async def port(node: FakeNode) -> AsyncIterator[int]:
-    """A client port where little is enough to fill what is kept for requests."""
+    """A client port with small memory budgets."""
     node.config = Config(max_unfinished_bytes=BUDGET, max_stream_bytes=BUDGET)
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
@@ -48,7 +48,7 @@ async def port(node: FakeNode) -> AsyncIterator[int]:
 
 
 async def fill(connection: RawConnection, *numbers: int) -> None:
-    """Open watch streams that read nothing, and send as much on them as may be sent."""
+    """Open watch streams that never read, and send as much on them as flow control allows."""
     await connection.begin()
     connection.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 0})
     data = framed(WatchRequest(WatchCreateRequest(b"k" * 300))) * 800
@@ -62,12 +62,10 @@ async def fill(connection: RawConnection, *numbers: int) -> None:
         await connection.flush()
 
 
-async def test_watch_streams_that_read_nothing_take_nothing_from_the_requests_of_others(
-    port: int, node: FakeNode
-) -> None:
+async def test_stalled_watch_streams_do_not_starve_other_requests(port: int, node: FakeNode) -> None:
     async with connected(port) as hostile, client.connected(port) as honest:
         await fill(hostile, 1, 3, 5)
-        await hostile.until(ResponseReceived)  # one of them was too much, and is over
+        await hostile.until(ResponseReceived)  # one of them exceeded the budget and was ended
         await client.call(honest, "etcdserverpb.KV/Put", PutRequest(b"a", b"v" * 200_000))
         async with client.duplex(honest, "etcdserverpb.Watch/Watch") as stream:
             await stream.send_message(WatchRequest(WatchCreateRequest(b"a")))
@@ -77,7 +75,7 @@ async def test_watch_streams_that_read_nothing_take_nothing_from_the_requests_of
             await stream.cancel()
 
 
-async def test_more_streams_than_allowed_are_refused_whatever_they_come_over() -> None:
+async def test_stream_limit_applies_to_every_protocol() -> None:
     node = FakeNode(Config(max_streams=1))
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
@@ -98,8 +96,8 @@ async def test_more_streams_than_allowed_are_refused_whatever_they_come_over() -
     await clients.stop()
 
 
-async def test_who_has_more_than_half_of_all_streams_makes_room_for_others() -> None:
-    """One client with two connections could keep everybody else from watching."""
+async def test_client_with_over_half_of_all_streams_is_evicted_for_others() -> None:
+    """Otherwise one client with two connections could prevent all others from watching."""
     node = FakeNode(Config(max_streams=4))
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
@@ -123,7 +121,7 @@ async def test_who_has_more_than_half_of_all_streams_makes_room_for_others() -> 
 
 
 @pytest.mark.parametrize(("most", "kept"), [(1, 1), (2, 1), (5, 3), (6, 3)])
-def test_nobody_has_to_give_up_half_of_all_streams(most: int, kept: int) -> None:
+def test_client_can_keep_half_of_all_streams(most: int, kept: int) -> None:
     streams, ended = OpenStreams(1.0, most), list[int]()
     for number in range(most):
         streams.add(lambda _, number=number: ended.append(number), address="a")
@@ -137,13 +135,13 @@ def test_nobody_has_to_give_up_half_of_all_streams(most: int, kept: int) -> None
 
 
 def rows() -> dict[str, list[str]]:
-    """Return the table of limits in the documentation by its first column, without the marks of code."""
+    """Return the documentation's table of limits, keyed by its first column without backticks."""
     text = (ROOT / "docs/limits.md").read_text(encoding="utf-8")
     lines = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| `")]
     return {cells[0].strip("`").removeprefix("--"): cells for cells in lines}
 
 
-def test_the_page_of_limits_has_all_there_are_with_their_defaults_and_errors() -> None:
+def test_documentation_lists_every_limit_with_its_default_and_error() -> None:
     flags = {flag.name: flag.default for flag in FLAGS}
     table = rows()
     assert list(table) == [limit.name for limit in LIMITS]
@@ -163,7 +161,7 @@ async def test_more_leases_than_allowed_are_refused() -> None:
         await leases.grant(LeaseGrantRequest(60))
 
 
-async def test_what_many_want_at_once_is_refused_by_the_name_of_its_limit(node: FakeNode) -> None:
+async def test_overload_is_counted_under_the_name_of_its_limit(node: FakeNode) -> None:
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
     kinds = TooManyRequests, TooManyWrites, TooManyBackups, TooManyLogins
@@ -176,7 +174,7 @@ async def test_what_many_want_at_once_is_refused_by_the_name_of_its_limit(node: 
     assert {name: count for name, count in node.metrics.refused.items() if count} == dict.fromkeys(names, 1)
 
 
-async def test_what_is_too_large_or_too_much_is_counted(node: FakeNode) -> None:
+async def test_oversized_requests_are_counted(node: FakeNode) -> None:
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
     port = clients.addresses[0][1]

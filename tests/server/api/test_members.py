@@ -1,4 +1,4 @@
-"""Changes of the members over HTTP: routes, bodies, and errors byte for byte as etcd 3.5.1 has them."""
+"""Membership changes over HTTP: routes, bodies and errors, byte for byte as in etcd 3.5.1."""
 
 import json
 from typing import Any
@@ -14,14 +14,14 @@ URL = "http://127.0.0.1:22380"
 HEADER = {"cluster_id": str(CLUSTER), "member_id": str(MEMBER), "raft_term": "2"}
 
 
-async def ask(port: int, verb: str, body: dict[str, Any]) -> tuple[str, Any]:
+async def post(port: int, verb: str, body: dict[str, Any]) -> tuple[str, Any]:
     reply = await call(port, f"/v3/cluster/member/{verb}", json.dumps(body).encode())
     return reply.status, json.loads(reply.body)
 
 
-async def test_a_learner_is_added_promoted_moved_and_removed(node: FakeNode, port: int) -> None:
+async def test_learner_is_added_promoted_updated_and_removed(node: FakeNode, port: int) -> None:
     await node.publish()
-    status, added = await ask(port, "add", {"peerURLs": [URL], "isLearner": True})
+    status, added = await post(port, "add", {"peerURLs": [URL], "isLearner": True})
     new = {"ID": added["member"]["ID"], "peerURLs": [URL], "isLearner": True}
     assert status == "HTTP/1.1 200 OK"
     assert added["header"] == HEADER
@@ -33,7 +33,7 @@ async def test_a_learner_is_added_promoted_moved_and_removed(node: FakeNode, por
         ("update", {"peerURLs": ["http://h:1"]}, {"ID": new["ID"], "peerURLs": ["http://h:1"]}),
         ("remove", {}, None),
     ):
-        status, answer = await ask(port, verb, {"ID": new["ID"], **body})
+        status, answer = await post(port, verb, {"ID": new["ID"], **body})
         assert (status, answer["header"]) == ("HTTP/1.1 200 OK", HEADER)
         found = [member for member in answer["members"] if member["ID"] == new["ID"]]
         assert found == ([] if expected is None else [expected])
@@ -65,7 +65,7 @@ async def test_a_learner_is_added_promoted_moved_and_removed(node: FakeNode, por
     ],
 )
 def test_errors_are_etcds(error: type[errors.RaftKvError], code: int, http: int, text: str) -> None:
-    assert status_of(error("what only we know")) == (code, http, f"etcdserver: {text}")
+    assert status_of(error("an internal detail")) == (code, http, f"etcdserver: {text}")
 
 
 async def test_a_learner_refuses_calls_and_streams_alike(node: FakeNode, port: int) -> None:

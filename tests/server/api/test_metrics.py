@@ -1,4 +1,4 @@
-"""``/metrics``: read with Prometheus' own parser, and held against what really happened."""
+"""``/metrics``, parsed with Prometheus' own parser and compared with what the test did."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -48,13 +48,13 @@ ALERTS_AND_DASHBOARD = {
     "grpc_server_handling_seconds": "histogram",
     "process_resident_memory_bytes": "gauge",
 }
-"""What the rules and the dashboard of etcd's mixin read, and its type in etcd 3.5.1."""
+"""The metrics that the alerts and dashboard of etcd's mixin use, with their types in etcd 3.5.1."""
 
 Samples = dict[tuple[str, frozenset[tuple[str, str]]], float]
 
 
 class Scrape:
-    """A page of metrics, read."""
+    """A parsed response of ``/metrics``."""
 
     def __init__(self, text: str) -> None:
         self.types = dict(line.split()[2:4] for line in text.splitlines() if line.startswith("# TYPE"))
@@ -69,14 +69,14 @@ class Scrape:
 
     def __call__(self, name: str, /, **labels: str) -> float:
         if self.types.get(name) == "counter" and not name.endswith("_total"):
-            name += "_total"  # the parser thinks that every counter is called so
+            name += "_total"  # the parser appends this to every counter's name
         return self.samples[name, frozenset(labels.items())]
 
 
 @asynccontextmanager
 async def scraped(node: FakeNode, traffic: Traffic) -> AsyncIterator[tuple[int, int]]:
-    """Serve a node; yield the ports of clients and of who watches."""
-    events = EventBus(discard, lambda: pytest.fail("no event is told"))
+    """Serve a node, and yield its client port and its metrics port."""
+    events = EventBus(discard, lambda: pytest.fail("no event is expected"))
     both = api.build_listeners(node, lambda: 1e9, events, traffic)  # type: ignore[arg-type]
     for port in both:
         await port.start(["http://127.0.0.1:0"])
@@ -94,10 +94,10 @@ async def scrape(port: int) -> Scrape:
     return Scrape(reply.body.decode())
 
 
-# ---------------------------------------------------------------- what is there
+# ---------------------------------------------------------------- coverage
 
 
-async def test_all_that_etcds_alerts_and_dashboard_read_is_there() -> None:
+async def test_every_metric_of_etcds_alerts_and_dashboard_exists() -> None:
     traffic = Traffic()
     traffic.of(OTHER).dropped = 1
     async with scraped(FakeNode(Config(metrics="extensive")), traffic) as (port, _):
@@ -105,7 +105,7 @@ async def test_all_that_etcds_alerts_and_dashboard_read_is_there() -> None:
     assert {name: page.types.get(name) for name in ALERTS_AND_DASHBOARD} == ALERTS_AND_DASHBOARD
 
 
-async def test_every_method_and_code_is_there_before_any_call(port: int) -> None:
+async def test_every_method_and_code_is_exported_before_any_call(port: int) -> None:
     page = await scrape(port)
     for (service, name), kind in METHODS.items():
         of = {"grpc_service": service, "grpc_method": name, "grpc_type": kind}
@@ -127,7 +127,7 @@ async def test_the_routes_that_etcd_counts_are_counted(node: FakeNode) -> None:
 # ---------------------------------------------------------------- calls
 
 
-async def test_calls_are_counted_by_what_came_of_them(port: int, node: FakeNode) -> None:
+async def test_calls_are_counted_by_status_code(port: int, node: FakeNode) -> None:
     put = b'{"key":"YQ==","value":"YQ=="}'
     answer = await call(port, "/v3/kv/put", put)
     await call(port, "/v3/kv/put", b'{"key":""}')
@@ -149,7 +149,7 @@ async def test_calls_are_counted_by_what_came_of_them(port: int, node: FakeNode)
     assert page("etcd_server_client_requests_total", type="unary", client_api_version="unknown") == 4
 
 
-async def test_what_can_t_be_decoded_is_no_call(port: int) -> None:
+async def test_undecodable_request_is_not_counted_as_a_call(port: int) -> None:
     for body in (b"{", b'{"key":1}'):
         await call(port, "/v3/kv/range", body)
     await call(port, "/v3/kv/range", method="GET")
@@ -157,7 +157,7 @@ async def test_what_can_t_be_decoded_is_no_call(port: int) -> None:
     assert (await scrape(port))("grpc_server_started_total", **of) == 0
 
 
-async def test_a_call_that_the_client_gives_up_is_canceled(port: int, node: FakeNode) -> None:
+async def test_abandoned_call_is_counted_as_canceled(port: int, node: FakeNode) -> None:
     node.hold.clear()
     _, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(encode("/v3/kv/put", b'{"key":"YQ=="}'))
@@ -190,7 +190,7 @@ async def test_a_stream_counts_each_response_and_ends_once(port: int, node: Fake
         assert page("etcd_server_client_requests_total", type="stream", client_api_version=version) == 1
 
 
-async def test_a_watch_counts_its_messages_and_ends_when_the_client_goes(port: int, node: FakeNode) -> None:
+async def test_watch_counts_its_messages_and_ends_on_disconnect(port: int, node: FakeNode) -> None:
     of = {"grpc_service": "etcdserverpb.Watch", "grpc_method": "Watch", "grpc_type": "bidi_stream"}
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     body = b'{"create_request":{"key":"YQ=="}}{"create_request":{"key":"Yg=="}}'
@@ -209,7 +209,7 @@ async def test_a_watch_counts_its_messages_and_ends_when_the_client_goes(port: i
     assert (await scrape(port))("grpc_server_handled_total", grpc_code="Unknown", **of) == 1
 
 
-async def test_messages_that_go_out_together_are_counted_one_by_one(port: int, node: FakeNode) -> None:
+async def test_batched_messages_are_counted_individually(port: int, node: FakeNode) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(encode("/v3/watch", b'{"create_request":{"key":"YQ=="}}'))
     lines = [await reader.readuntil(b"}\n")]
@@ -227,7 +227,7 @@ async def test_messages_that_go_out_together_are_counted_one_by_one(port: int, n
     writer.transport.abort()
 
 
-async def test_a_version_that_is_no_text_does_not_take_the_page_from_all(port: int) -> None:
+async def test_client_version_that_is_not_utf8_does_not_break_the_scrape(port: int) -> None:
     head = b"POST /v3/kv/range HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 2\r\n"
     await exchange(port, head + b"Grpc-Metadata-client-api-version: \xff\r\n\r\n{}")
     page = await scrape(port)
@@ -238,7 +238,7 @@ async def test_a_version_that_is_no_text_does_not_take_the_page_from_all(port: i
     assert page("etcd_server_client_requests_total", type="unary", client_api_version="9" * 32) == 1
 
 
-async def test_a_long_answer_counts_with_all_its_bytes(port: int, node: FakeNode) -> None:
+async def test_all_bytes_of_a_chunked_response_are_counted(port: int, node: FakeNode) -> None:
     for i in range(500):
         node.machine.store.put(PutRequest(b"%d" % i, bytes(1000)))
     await call(port, "/v3/kv/range", b'{"key":"AA==","range_end":"AA=="}')
@@ -246,7 +246,7 @@ async def test_a_long_answer_counts_with_all_its_bytes(port: int, node: FakeNode
     assert sent > 4 * 500_000 / 3
 
 
-async def test_clients_can_t_fill_memory_with_versions(port: int) -> None:
+async def test_number_of_client_versions_is_bounded(port: int) -> None:
     for version in range(40):
         await call(port, "/v3/kv/range", b"{}", headers=f"Grpc-Metadata-client-api-version: {version}\r\n")
     page = await scrape(port)
@@ -255,7 +255,7 @@ async def test_clients_can_t_fill_memory_with_versions(port: int) -> None:
     assert page("etcd_server_client_requests_total", type="unary", client_api_version="unknown") == 8
 
 
-async def test_the_times_of_calls_are_shown_on_demand() -> None:
+async def test_call_durations_are_exported_only_in_extensive_mode() -> None:
     async with scraped(FakeNode(Config(metrics="extensive")), Traffic()) as (port, _):
         await call(port, "/v3/kv/range", b'{"key":"YQ=="}')
         page = await scrape(port)
@@ -268,7 +268,7 @@ async def test_the_times_of_calls_are_shown_on_demand() -> None:
 # ---------------------------------------------------------------- the member
 
 
-async def test_the_state_of_a_member_is_told(port: int, node: FakeNode) -> None:
+async def test_member_state_is_exported(port: int, node: FakeNode) -> None:
     await call(port, "/v3/kv/put", b'{"key":"YQ==","value":"YWE="}')
     await call(port, "/v3/kv/range", b'{"key":"YQ=="}')
     await call(port, "/v3/kv/deleterange", b'{"key":"YQ=="}')
@@ -303,7 +303,7 @@ async def test_the_state_of_a_member_is_told(port: int, node: FakeNode) -> None:
     assert page("etcd_server_is_learner") == 1
 
 
-async def test_watches_are_told_of(port: int, node: FakeNode) -> None:
+async def test_watches_are_counted(port: int, node: FakeNode) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(encode("/v3/watch", b'{"create_request":{"key":"YQ=="}}{"create_request":{"key":"Yg=="}}'))
     for _ in range(2):
@@ -350,7 +350,7 @@ async def test_leases_are_counted(tmp_path: Path) -> None:
     assert page("etcd_debugging_server_lease_expired_total") == 0
 
 
-async def test_looks_at_the_health_are_counted(port: int, node: FakeNode) -> None:
+async def test_health_checks_are_counted(port: int, node: FakeNode) -> None:
     await call(port, "/health", method="GET")
     await node.propose(AlarmRequest(AlarmAction.ACTIVATE, MEMBER, AlarmType.CORRUPT))
     for path in ("/health", "/health", "/livez", "/readyz"):
@@ -363,9 +363,7 @@ async def test_looks_at_the_health_are_counted(port: int, node: FakeNode) -> Non
     assert page("etcd_server_healthcheck", type="livez", name="serializable_read") == 1
 
 
-async def test_alarms_are_told_by_member_and_kind_and_this_members_also_while_they_are_not_raised(
-    port: int, node: FakeNode
-) -> None:
+async def test_alarms_are_exported_by_member_and_type_with_local_zeros(port: int, node: FakeNode) -> None:
     await node.propose(AlarmRequest(AlarmAction.ACTIVATE, OTHER, AlarmType.NOSPACE))
     await node.propose(AlarmRequest(AlarmAction.ACTIVATE, MEMBER, AlarmType.CORRUPT))
     page = await scrape(port)
@@ -378,7 +376,7 @@ async def test_alarms_are_told_by_member_and_kind_and_this_members_also_while_th
     assert told == {("NOSPACE", "ab"): 1, ("NOSPACE", own): 0, ("CORRUPT", own): 1}
 
 
-async def test_the_process_is_told_of() -> None:
+async def test_process_metrics_are_exported() -> None:
     async with scraped(FakeNode(), Traffic()) as (port, _):
         first, second = await scrape(port), await scrape(port)
     for name in ("process_resident_memory_bytes", "process_virtual_memory_bytes", "process_open_fds"):
@@ -388,7 +386,7 @@ async def test_the_process_is_told_of() -> None:
     assert second("os_fd_used") <= second("os_fd_limit") == second("process_max_fds")
 
 
-async def test_peers_are_told_apart_by_their_ids() -> None:
+async def test_peer_metrics_are_labelled_by_id() -> None:
     traffic = Traffic()
     peer = traffic.of(OTHER)
     peer.sent_bytes, peer.received_bytes, peer.dropped = 10, 20, 3
@@ -430,10 +428,10 @@ async def test_a_real_node_counts_what_it_does(tmp_path: Path) -> None:
             assert page("etcd_server_proposals_failed_total") == 0
 
 
-# ---------------------------------------------------------------- where
+# ---------------------------------------------------------------- listeners
 
 
-async def test_who_watches_has_a_port_with_metrics_and_health_and_nothing_else() -> None:
+async def test_metrics_listener_serves_only_metrics_and_health() -> None:
     node = FakeNode(Config(host_whitelist=("elsewhere",)))
     async with scraped(node, Traffic()) as (_, port):
         assert (await scrape(port))("etcd_server_has_leader") == 1
@@ -448,7 +446,7 @@ async def test_who_watches_has_a_port_with_metrics_and_health_and_nothing_else()
 
 
 @pytest.mark.parametrize("method", ["POST", "PUT", "HEAD"])
-async def test_metrics_are_told_whatever_the_method(port: int, method: str) -> None:
+async def test_metrics_accept_any_http_method(port: int, method: str) -> None:
     data = await exchange(port, encode("/metrics", method=method, headers="Connection: close\r\n"))
     assert data.startswith(b"HTTP/1.1 200 OK")
     assert (b"etcd_server_has_leader 1" in data) == (method != "HEAD")
@@ -457,7 +455,7 @@ async def test_metrics_are_told_whatever_the_method(port: int, method: str) -> N
 # ---------------------------------------------------------------- the format
 
 
-def test_names_labels_and_numbers_are_written_as_the_format_wants_them() -> None:
+def test_names_labels_and_numbers_follow_the_exposition_format() -> None:
     seconds = Histogram(exponential(0.5, 2, 2))
     for value in (0.5, 0.6, 1.0, 7.0):
         seconds.observe(value)
@@ -486,7 +484,7 @@ def test_names_labels_and_numbers_are_written_as_the_format_wants_them() -> None
     ]
 
 
-def test_strangers_can_t_fill_memory_with_ids() -> None:
+def test_unknown_peer_ids_cannot_fill_memory() -> None:
     traffic = Traffic()
     for peer in range(1000):
         traffic.of(peer).received_bytes += 1

@@ -1,4 +1,4 @@
-"""The document at /openapi.json: a valid one, and of all that is there."""
+"""``/openapi.json`` is valid and covers the whole API."""
 
 import json
 from dataclasses import fields
@@ -22,7 +22,7 @@ async def routes(node: FakeNode) -> Routes:
 
 
 async def test_the_document_is_valid_and_has_every_call(routes: Routes, port: int) -> None:
-    from openapi_spec_validator import validate  # loading it takes a third of the time to load all tests
+    from openapi_spec_validator import validate  # importing it would add a third to test collection
 
     reply = await call(port, "/openapi.json", method="GET")
     assert "Content-Type: application/json" in reply.headers
@@ -33,15 +33,15 @@ async def test_the_document_is_valid_and_has_every_call(routes: Routes, port: in
     assert calls == routes.by_path.keys()
 
 
-async def test_every_page_is_in_the_document(node: FakeNode) -> None:
-    gateway = api.Router(node, lambda: 1e9, EventBus(print, lambda: 0.0), live=object())  # type: ignore[arg-type]
-    there = {*gateway._endpoints, *gateway._more}
+async def test_every_endpoint_is_in_the_document(node: FakeNode) -> None:
+    router = api.Router(node, lambda: 1e9, EventBus(print, lambda: 0.0), live=object())  # type: ignore[arg-type]
+    there = {*router._endpoints, *router._more}
     checks = {path for path in there if path.startswith(("/livez/", "/readyz/"))}
     assert there - checks | {"/livez/{check}", "/readyz/{check}"} == ENDPOINTS.keys()
 
 
 async def test_responses_are_what_the_services_return(routes: Routes) -> None:
-    """Where a call says what it returns, that is the class that the document names."""
+    """The document names the class in each service method's return annotation, where there is one."""
     told = 0
     for path, route in routes.by_path.items():
         if isinstance(route, Route):
@@ -52,7 +52,7 @@ async def test_responses_are_what_the_services_return(routes: Routes) -> None:
     assert told > 30
 
 
-async def test_a_field_is_described_as_it_is_written(routes: Routes) -> None:
+async def test_field_schemas_match_the_json_encoding(routes: Routes) -> None:
     told: dict[str, Any] = document(routes.by_path)["components"]["schemas"]
     pair = told[KeyValue.__name__]["properties"]
     assert list(pair) == [field.name for field in fields(KeyValue)]
@@ -65,7 +65,7 @@ async def test_a_field_is_described_as_it_is_written(routes: Routes) -> None:
     assert {"$ref": "#/components/schemas/KeyValue"} in told[PutResponse.__name__]["properties"].values()
 
 
-async def test_what_is_a_stream_is_called_one(routes: Routes) -> None:
+async def test_streaming_calls_are_described_as_streams(routes: Routes) -> None:
     paths = document(routes.by_path)["paths"]
     for path, route in routes.by_path.items():
         told = paths[path]["post"]
@@ -73,7 +73,7 @@ async def test_what_is_a_stream_is_called_one(routes: Routes) -> None:
         assert ("description" in told["requestBody"]) == isinstance(route, DuplexRoute)
 
 
-async def test_every_status_with_which_a_call_fails_is_there(routes: Routes) -> None:
+async def test_every_error_status_is_documented(routes: Routes) -> None:
     from raftkv.server.api.status import status_of
 
     answers = document(routes.by_path)["paths"]["/v3/kv/put"]["post"]["responses"]

@@ -1,4 +1,4 @@
-"""raftkv's own pages, of a real node: what they show, how much at once, and that they can be turned off."""
+"""The debug endpoints of a real node: their content, their limits, and the flag that turns them off."""
 
 import asyncio
 import json
@@ -50,7 +50,7 @@ async def one_member(path: Path, **settings: Any) -> AsyncIterator[tuple[Node, i
             yield node, port
 
 
-async def ask(port: int, path: str, status: int = 200) -> Any:
+async def get_json(port: int, path: str, status: int = 200) -> Any:
     reply = await call(port, f"/raftkv/v1/{path}", method="GET")
     assert reply.status.split()[1] == str(status)
     assert "Content-Type: application/json" in reply.headers
@@ -60,17 +60,17 @@ async def ask(port: int, path: str, status: int = 200) -> Any:
 # ---------------------------------------------------------------- status
 
 
-async def test_the_status_of_a_leader_has_all_it_knows_of_the_others(tmp_path: Path) -> None:
+async def test_leader_status_includes_the_progress_of_its_peers(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
         await cluster.node(leader).propose(PutRequest(b"k", b"v"))
         while not all(member.name for member in cluster.node(leader).members()):
-            await asyncio.sleep(0.001)  # each says its name once, which is an entry
+            await asyncio.sleep(0.001)  # each member publishes its name in one entry
         await cluster.converged()
         term, last = cluster.node(leader).status().term, cluster.node(leader).status().log.last_index
         for member in cluster.ids:
             async with serving(cluster.node(member)) as port:
-                status = await ask(port, "status")
+                status = await get_json(port, "status")
             assert (status["member_id"], status["leader"], status["term"]) == (f"{member}", f"{leader}", term)
             assert status["role"] == ("leader" if member == leader else "follower")
             assert status["durable"] == {"term": term, "vote": status["vote"], "index": last}
@@ -93,10 +93,10 @@ async def test_the_status_of_a_leader_has_all_it_knows_of_the_others(tmp_path: P
 # ---------------------------------------------------------------- the log
 
 
-async def test_the_newest_entries_are_shown_with_what_became_of_them(tmp_path: Path) -> None:
+async def test_log_shows_the_newest_entries_and_their_progress(tmp_path: Path) -> None:
     async with one_member(tmp_path) as (node, port):
         await node.propose(PutRequest(b"greeting", b"hello"))
-        log = await ask(port, "log")
+        log = await get_json(port, "log")
         assert [entry["index"] for entry in log["entries"]] == list(range(1, log["last_index"] + 1))
         assert (log["first_index"], log["snapshot_index"], log["next"]) == (1, 0, 0)
         newest = log["entries"][-1]
@@ -119,7 +119,7 @@ async def test_the_newest_entries_are_shown_with_what_became_of_them(tmp_path: P
         assert first["members"][0]["peer_urls"] == ["http://n1:1"]
 
 
-async def test_an_entry_that_nobody_else_has_is_not_committed(tmp_path: Path) -> None:
+async def test_unreplicated_entry_is_shown_as_uncommitted(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
         node = cluster.node(leader)
@@ -130,22 +130,20 @@ async def test_an_entry_that_nobody_else_has_is_not_committed(tmp_path: Path) ->
             log: dict[str, Any] = {"durable_index": 0, "last_index": -1, "commit_index": -1}
             while not log["durable_index"] == log["last_index"] > log["commit_index"]:
                 await asyncio.sleep(0.001)
-                log = await ask(port, "log")
+                log = await get_json(port, "log")
         reached = [(entry["durable"], entry["committed"], entry["applied"]) for entry in log["entries"]]
         assert reached[-2:] == [(True, True, True), (True, False, False)]
         put.cancel()
 
 
-async def test_a_range_of_entries_is_bounded_and_says_where_to_go_on(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_log_is_paginated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with one_member(tmp_path) as (node, port):
         for i in range(30):
             await node.propose(PutRequest(b"%d" % i))
         last = node.status().log.last_index
 
         async def indexes(query: str) -> tuple[list[int], int]:
-            log = await ask(port, f"log?{query}")
+            log = await get_json(port, f"log?{query}")
             return [entry["index"] for entry in log["entries"]], log["next"]
 
         assert await indexes("from=5&to=8") == ([5, 6, 7, 8], 0)
@@ -162,18 +160,18 @@ async def test_a_range_of_entries_is_bounded_and_says_where_to_go_on(
 
 
 @pytest.mark.parametrize("query", ["from=x", "to=-1", "limit=1.5", f"from={'9' * 20}", "from=%D9%A3"])
-async def test_what_is_no_number_is_refused(tmp_path: Path, query: str) -> None:
+async def test_non_numeric_parameter_is_rejected(tmp_path: Path, query: str) -> None:
     async with one_member(tmp_path) as (_, port):
-        answer = await ask(port, f"log?{query}", status=400)
+        answer = await get_json(port, f"log?{query}", status=400)
         assert answer["error"].endswith("is not a number")
 
 
-async def test_what_is_compacted_is_told_and_not_shown(tmp_path: Path) -> None:
+async def test_log_omits_compacted_entries_and_reports_its_first_index(tmp_path: Path) -> None:
     async with one_member(tmp_path, snapshot_count=10) as (node, port):
         for i in range(40):
             await node.propose(PutRequest(b"%d" % i))
         await node.snapshot_now()
-        while (log := await ask(port, "log?from=1"))["first_index"] == 1:
+        while (log := await get_json(port, "log?from=1"))["first_index"] == 1:
             await asyncio.sleep(0.001)
         assert log["snapshot_index"] >= log["first_index"] - 1
         assert [entry["index"] for entry in log["entries"]][:1] in ([], [log["first_index"]])
@@ -195,11 +193,11 @@ async def test_what_is_compacted_is_told_and_not_shown(tmp_path: Path) -> None:
         (b"\xff" * 300, {"base64": "////" * 85 + "/w==", "size": 300}),
     ],
 )
-def test_bytes_are_text_where_they_can_be_printed(data: bytes, shown: object) -> None:
+def test_printable_bytes_are_shown_as_text(data: bytes, shown: object) -> None:
     assert bytes_json(data) == shown
 
 
-def test_a_message_is_shown_as_etcd_names_it_and_without_zeros() -> None:
+def test_message_uses_etcds_field_names_and_omits_zeros() -> None:
     txn = TxnRequest(
         compare=[Compare(result=3, target=4, key=b"k", lease=2**60), Compare(result=9)],
         success=[RequestOp(request_put=PutRequest(b"a", b"b", lease=5, prev_kv=True))],
@@ -215,7 +213,7 @@ def test_a_message_is_shown_as_etcd_names_it_and_without_zeros() -> None:
     }
 
 
-def test_changes_of_the_members_are_shown() -> None:
+def test_membership_changes_are_shown() -> None:
     member = info(0xAB, is_learner=True)
     context = encode_change(MemberChange(RequestId(1, 1, 1), MemberChangeKind.ADD, member))
     data = encode_configuration(Configuration((1,), (0xAB,), (9,)), context)
@@ -234,7 +232,7 @@ def test_changes_of_the_members_are_shown() -> None:
 
 
 @pytest.mark.parametrize("kind", [*EntryKind, 77])
-def test_an_entry_that_can_t_be_read_is_shown_all_the_same(kind: int) -> None:
+def test_undecodable_entry_is_still_listed(kind: int) -> None:
     for data in (b"", b"\xc1", b"\x93\x01\x02\x03", b"x" * 100):
         shown = entry_json(Entry(1, 2, kind, data))
         assert (shown["index"], shown["term"], shown["bytes"]) == (2, 1, len(data))
@@ -262,15 +260,15 @@ def test_passwords_and_tokens_are_not_shown() -> None:
 # ---------------------------------------------------------------- snapshots
 
 
-async def test_snapshots_are_listed_and_can_be_taken_away(tmp_path: Path) -> None:
+async def test_snapshots_can_be_listed_and_downloaded(tmp_path: Path) -> None:
     async with one_member(tmp_path, snapshot_count=1000) as (node, port):
-        assert await ask(port, "snapshots") == {"snapshots": []}
-        assert "no such" in (await ask(port, "snapshot", status=404))["error"]
+        assert await get_json(port, "snapshots") == {"snapshots": []}
+        assert "no such" in (await get_json(port, "snapshot", status=404))["error"]
         for round_ in range(2):
             for i in range(20):
                 await node.propose(PutRequest(b"%d" % i, bytes(100_000)))
             await node.snapshot_now()
-            listed = (await ask(port, "snapshots"))["snapshots"]
+            listed = (await get_json(port, "snapshots"))["snapshots"]
             assert len(listed) == round_ + 1
         for query, wanted in [("", listed[1]), (f"?index={listed[0]['index']}", listed[0])]:
             reply = await call(port, f"/raftkv/v1/snapshot{query}", method="GET")
@@ -283,11 +281,13 @@ async def test_snapshots_are_listed_and_can_be_taken_away(tmp_path: Path) -> Non
             assert decoder.meta is not None
             assert decoder.meta.snapshot.index == wanted["index"]
         assert wanted["configuration"] == {"voters": ["1"], "learners": [], "removed": []}
-        await ask(port, "snapshot?index=5", status=404)
-        await ask(port, "snapshot?index=x", status=400)
+        await get_json(port, "snapshot?index=5", status=404)
+        await get_json(port, "snapshot?index=x", status=400)
 
 
-async def test_only_some_snapshots_are_sent_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_concurrent_snapshot_downloads_are_limited(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(own_pages, "MAX_DOWNLOADS", 1)
     async with one_member(tmp_path) as (node, port):
         for i in range(60):
@@ -298,7 +298,7 @@ async def test_only_some_snapshots_are_sent_at_once(tmp_path: Path, monkeypatch:
         while (await call(port, "/raftkv/v1/snapshot?index=1", method="GET")).status[9:12] != "404":
             await asyncio.sleep(0)
         await asyncio.sleep(0.05)
-        await ask(port, "snapshot", status=429)
+        await get_json(port, "snapshot", status=429)
         writer.transport.abort()
         while (reply := await call(port, "/raftkv/v1/snapshot", method="GET")).status[9:12] == "429":
             await asyncio.sleep(0.01)
@@ -325,7 +325,7 @@ class Reader:
         return await self.reader.readuntil(b"\r\n\r\n")
 
     async def block(self) -> str:
-        """Return what stands before the next empty line, without what chunked encoding adds."""
+        """Return the text before the next empty line, without the chunked framing."""
         lines = []
         while (line := (await self.reader.readuntil(b"\n")).decode()) != "\n":
             if not line.endswith("\r\n"):
@@ -333,7 +333,7 @@ class Reader:
         return "".join(lines)
 
 
-async def test_events_are_told_as_they_happen(tmp_path: Path) -> None:
+async def test_events_are_streamed_as_they_occur(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         await cluster.node(1).read_barrier()
         first: list[object] = []
@@ -363,7 +363,7 @@ async def test_events_are_told_as_they_happen(tmp_path: Path) -> None:
         assert len(first) == 2
 
 
-async def test_a_client_that_does_not_read_loses_the_oldest_and_is_told(
+async def test_slow_client_loses_the_oldest_events_and_learns_how_many(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(trace_page, "MAX_QUEUED_EVENTS", 3)
@@ -372,14 +372,14 @@ async def test_a_client_that_does_not_read_loses_the_oldest_and_is_told(
         async with serving(cluster.node(1), events) as port:
             client = await Reader.open(port)
             assert await client.block() == ": events of n1\n"
-            for peer in range(10):  # all in one turn of the event loop
+            for peer in range(10):  # all in one loop iteration
                 events.emit(PeerUp(peer))
             assert await client.block() == 'event: Lost\ndata: {"lost": 7}\n'
             assert [f'"peer": "{peer}"' in await client.block() for peer in (7, 8, 9)] == [True] * 3
             client.writer.close()
 
 
-async def test_silence_is_broken_now_and_then_and_the_number_of_clients_is_bounded(
+async def test_idle_trace_sends_keepalives_and_clients_are_limited(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(trace_page, "KEEPALIVE_SECONDS", 0.01)
@@ -388,24 +388,24 @@ async def test_silence_is_broken_now_and_then_and_the_number_of_clients_is_bound
         client = await Reader.open(port)
         await client.head()
         assert [await client.block() for _ in range(3)] == [": events of n1\n", ":\n", ":\n"]
-        await ask(port, "trace", status=429)
+        await get_json(port, "trace", status=429)
         client.writer.close()
 
 
 # ---------------------------------------------------------------- turned off
 
-PAGES = ["counters", "status", "log", "snapshots", "snapshot", "trace"]
+ENDPOINTS = ["counters", "status", "log", "snapshots", "snapshot", "trace"]
 
 
-async def test_all_of_them_can_be_turned_off(tmp_path: Path) -> None:
+async def test_debug_endpoints_can_be_turned_off(tmp_path: Path) -> None:
     async with one_member(tmp_path, enable_raftkv_api=False) as (_, port):
-        for path in PAGES:
+        for path in ENDPOINTS:
             reply = await call(port, f"/raftkv/v1/{path}", method="GET")
             assert reply.body == b"404 page not found\n"
         assert (await call(port, "/health", method="GET")).body == b'{"health":"true","reason":""}'
 
 
-async def test_they_are_read_by_get_only(tmp_path: Path) -> None:
+async def test_debug_endpoints_accept_only_get(tmp_path: Path) -> None:
     async with one_member(tmp_path) as (_, port):
-        for path in PAGES:
+        for path in ENDPOINTS:
             assert "405" in (await call(port, f"/raftkv/v1/{path}")).status

@@ -1,4 +1,4 @@
-"""Paths, methods and pages, as etcd 3.5.1's multiplexer treats them."""
+"""Routing of paths and methods, as in etcd 3.5.1's multiplexer."""
 
 import pytest
 
@@ -13,7 +13,7 @@ TEXT_ERROR = {"Content-Type: text/plain; charset=utf-8", "X-Content-Type-Options
 
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE", "PATCH"])
 @pytest.mark.parametrize("path", ["/v3/kv/range", "/v3beta/kv/range"])
-async def test_a_call_is_made_by_post_only(port: int, method: str, path: str) -> None:
+async def test_calls_accept_only_post(port: int, method: str, path: str) -> None:
     assert await call(port, path, method=method) == (
         "HTTP/1.1 405 Method Not Allowed",
         {*CORS, *TEXT_ERROR, "Content-Length: 19", "Connection: close"},
@@ -21,7 +21,7 @@ async def test_a_call_is_made_by_post_only(port: int, method: str, path: str) ->
     )
 
 
-async def test_a_refused_head_has_no_body(port: int) -> None:
+async def test_rejected_head_request_has_no_body(port: int) -> None:
     reply = await call(port, "/v3/kv/range", method="HEAD")
     assert (reply.status, reply.body) == ("HTTP/1.1 405 Method Not Allowed", b"")
 
@@ -42,7 +42,7 @@ async def test_an_unknown_path_under_v3_is_not_found(port: int, method: str, pat
     "path",
     ["/", "/zzz", "/v3alpha/kv/range", "/v3beta", "/v2/keys", "/V3/kv/range", "/version/", "/health/x"],
 )
-async def test_any_other_unknown_path_is_a_page_not_found(port: int, path: str) -> None:
+async def test_other_unknown_paths_get_gos_404_text(port: int, path: str) -> None:
     assert await call(port, path) == (
         "HTTP/1.1 404 Not Found",
         {*CORS, *TEXT_ERROR, "Content-Length: 19", "Connection: close"},
@@ -62,7 +62,7 @@ async def test_any_other_unknown_path_is_a_page_not_found(port: int, path: str) 
         ("//evil.example/%0d%0aX:y", "/evil.example/%0D%0AX:y"),
     ],
 )
-async def test_an_unclean_path_is_sent_to_its_clean_form(port: int, path: str, location: str) -> None:
+async def test_unclean_path_is_redirected(port: int, path: str, location: str) -> None:
     assert await call(port, path) == (
         "HTTP/1.1 301 Moved Permanently",
         {*CORS, f"Location: {location}", "Content-Length: 0", "Connection: close"},
@@ -70,7 +70,7 @@ async def test_an_unclean_path_is_sent_to_its_clean_form(port: int, path: str, l
     )
 
 
-async def test_a_browser_is_told_so_in_html(port: int) -> None:
+async def test_redirect_of_a_get_has_an_html_body(port: int) -> None:
     reply = await call(port, "//version?x=1&y", method="GET")
     assert "Content-Type: text/html; charset=utf-8" in reply.headers
     assert reply.body == b'<a href="/version?x=1&amp;y">Moved Permanently</a>.\n\n'
@@ -95,7 +95,7 @@ async def test_options_is_answered_with_the_cors_headers(port: int, path: str) -
     )
 
 
-async def test_version_tells_etcds_version_and_raftkvs(port: int) -> None:
+async def test_version_reports_etcds_and_raftkvs_versions(port: int) -> None:
     reply = await call(port, "/version", method="GET")
     assert reply.body == (
         b'{"etcdserver":"3.5.1","etcdcluster":"3.5.0","raftkv":"%s"}' % raftkv.__version__.encode()
@@ -103,7 +103,7 @@ async def test_version_tells_etcds_version_and_raftkvs(port: int) -> None:
     assert "Content-Type: application/json" in reply.headers
 
 
-async def test_a_healthy_member_says_so(port: int, node: FakeNode) -> None:
+async def test_healthy_member_reports_healthy(port: int, node: FakeNode) -> None:
     reply = await call(port, "/health", method="GET")
     assert (reply.status, reply.body) == ("HTTP/1.1 200 OK", b'{"health":"true","reason":""}')
     assert node.barriers == 1
@@ -125,7 +125,7 @@ async def test_a_member_without_leader_or_reads_is_not_healthy(port: int, node: 
 
 
 @pytest.mark.parametrize("path", ["/version", "/health", "/livez", "/readyz/non_learner", "/debug/vars"])
-async def test_a_page_is_read_by_get_only(port: int, path: str) -> None:
+async def test_endpoints_accept_only_get(port: int, path: str) -> None:
     assert await call(port, path) == (
         "HTTP/1.1 405 Method Not Allowed",
         {*CORS, *TEXT_ERROR, "Allow: GET", "Content-Length: 19", "Connection: close"},

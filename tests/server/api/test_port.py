@@ -1,4 +1,4 @@
-"""The client port: protocols, limits, stopping."""
+"""The client listener: protocol detection, limits and shutdown."""
 
 import asyncio
 import socket
@@ -30,7 +30,7 @@ async def read_reply(reader: asyncio.StreamReader) -> bytes:
     return await reader.readuntil(b"}}")
 
 
-async def is_closed_at_once(port: int) -> bool:
+async def is_closed_immediately(port: int) -> bool:
     try:
         async with asyncio.timeout(5):
             return await exchange(port, PUT) == b""
@@ -60,7 +60,7 @@ async def test_http2_is_recognized_wherever_its_preface_is_split(
     await watched.stop()
 
 
-async def test_the_first_bytes_may_come_one_by_one(port: int) -> None:
+async def test_first_bytes_may_arrive_one_by_one(port: int) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     for i in range(len(PUT)):
         writer.write(PUT[i : i + 1])
@@ -81,7 +81,7 @@ async def test_the_first_bytes_may_come_one_by_one(port: int) -> None:
         b"PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n",
     ],
 )
-async def test_what_is_no_proper_http_is_refused_and_closed(port: int, data: bytes) -> None:
+async def test_malformed_http_is_rejected_and_closed(port: int, data: bytes) -> None:
     reply = await exchange(port, data)
     assert reply.split(b"\r\n")[0].endswith(b"400 Bad Request")
     assert reply.endswith(b"400 Bad Request")
@@ -90,7 +90,7 @@ async def test_what_is_no_proper_http_is_refused_and_closed(port: int, data: byt
 
 @pytest.mark.parametrize("piece", [1000, 1 << 20])
 async def test_all_headers_of_a_request_count_together(port: int, node: FakeNode, piece: int) -> None:
-    """Each line was looked at alone, and there may be 128 of them: 8 MiB for each connection."""
+    """A limit per line alone would allow 128 lines, or 8 MiB per connection."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     for lines, status in ((20, b"200 OK"), (20, b"200 OK"), (23, b"400 Bad Request")):
         fields = b"".join(b"X%d: %s\r\n" % (number, b"a" * 3000) for number in range(lines))
@@ -106,10 +106,10 @@ async def test_all_headers_of_a_request_count_together(port: int, node: FakeNode
 
 
 @pytest.mark.parametrize(("allowed", "files"), [(2, 100), (100, 2)])
-async def test_more_connections_than_allowed_are_closed_at_once(
+async def test_connections_over_the_limit_are_closed_immediately(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch, allowed: int, files: int
 ) -> None:
-    """A flag above what files there are let clients take those of the log, which ended the member."""
+    """A flag above the file descriptor limit must not let clients take the descriptors that the WAL needs."""
     monkeypatch.setattr(port_module, "connection_limit", lambda: files)
     handle = api.Router(node, lambda: 1e9).handle  # type: ignore[arg-type]
     clients = ClientListener(handle, limits=ConnectionLimits(allowed))
@@ -118,7 +118,7 @@ async def test_more_connections_than_allowed_are_closed_at_once(
     held = [await asyncio.open_connection("127.0.0.1", port) for _ in range(2)]
     held[0][1].write(PUT)
     await read_reply(held[0][0])
-    assert await is_closed_at_once(port)
+    assert await is_closed_immediately(port)
     for _, writer in held:
         await close(writer)
     while clients.connections:
@@ -127,22 +127,24 @@ async def test_more_connections_than_allowed_are_closed_at_once(
     await clients.stop()
 
 
-async def test_who_watches_can_t_take_all_files(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its port had as many connections for itself as that of clients; both together left none for the log."""
+async def test_metrics_listener_cannot_use_up_the_file_descriptors(
+    node: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """If it allowed as many connections as the client listener, the two would leave none for the WAL."""
     monkeypatch.setattr(api, "MAX_METRICS_CONNECTIONS", 1)
     events = EventBus(discard, lambda: 0.0)
     _, watched = api.build_listeners(node, lambda: 1e9, events, Traffic())  # type: ignore[arg-type]
     await watched.start(["http://127.0.0.1:0"])
     port = watched.addresses[0][1]
     _, writer = await asyncio.open_connection("127.0.0.1", port)
-    assert await is_closed_at_once(port)
+    assert await is_closed_immediately(port)
     await close(writer)
     await watched.stop()
 
 
 @pytest.fixture
-async def impatient(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[int]:
-    """A port that waits a quarter of a second for the end of a head."""
+async def short_timeout_port(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[int]:
+    """A client port with a header timeout of a quarter of a second."""
     node.config = Config(max_header_seconds=0.25)
     monkeypatch.setattr(port_module, "SWEEP_SECONDS", 0.01)
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
@@ -151,23 +153,25 @@ async def impatient(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> AsyncIte
     await clients.stop()
 
 
-async def test_a_head_that_does_not_end_closes_its_connection(impatient: int, node: FakeNode) -> None:
+async def test_incomplete_head_times_out(short_timeout_port: int, node: FakeNode) -> None:
     async with asyncio.timeout(5):
-        assert await exchange(impatient, b"POST /v3/kv/put HTT") == b""
+        assert await exchange(short_timeout_port, b"POST /v3/kv/put HTT") == b""
     assert node.metrics.refused["max-header-seconds"] == 1
 
 
 @pytest.mark.parametrize("begun", [b"", b"PRI * HTT"])
-async def test_who_does_not_say_which_protocol_it_speaks_is_counted(
-    impatient: int, node: FakeNode, begun: bytes
+async def test_timeout_before_protocol_detection_is_counted(
+    short_timeout_port: int, node: FakeNode, begun: bytes
 ) -> None:
     async with asyncio.timeout(5):
-        assert await exchange(impatient, begun) == b""
+        assert await exchange(short_timeout_port, begun) == b""
     assert node.metrics.refused["max-header-seconds"] == 1
 
 
-async def test_an_idle_connection_and_a_long_call_are_left_alone(impatient: int, node: FakeNode) -> None:
-    reader, writer = await asyncio.open_connection("127.0.0.1", impatient)
+async def test_an_idle_connection_and_a_long_call_are_left_alone(
+    short_timeout_port: int, node: FakeNode
+) -> None:
+    reader, writer = await asyncio.open_connection("127.0.0.1", short_timeout_port)
     node.hold.clear()
     writer.write(PUT)
     await node.started.wait()
@@ -182,8 +186,8 @@ async def test_an_idle_connection_and_a_long_call_are_left_alone(impatient: int,
     await close(writer)
 
 
-async def test_a_body_that_nobody_wants_is_no_head(impatient: int, node: FakeNode) -> None:
-    reader, writer = await asyncio.open_connection("127.0.0.1", impatient)
+async def test_unread_body_is_not_mistaken_for_a_head(short_timeout_port: int, node: FakeNode) -> None:
+    reader, writer = await asyncio.open_connection("127.0.0.1", short_timeout_port)
     writer.write(b"POST /nothing HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n")
     assert await reader.readline() == b"HTTP/1.1 404 Not Found\r\n"
     writer.write(b"1\r\na\r\n")
@@ -195,9 +199,7 @@ async def test_a_body_that_nobody_wants_is_no_head(impatient: int, node: FakeNod
 
 
 @pytest.mark.parametrize("config", [Config(max_message_seconds=0.01)])
-async def test_a_body_that_does_not_end_is_given_up(
-    port: int, node: FakeNode, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_incomplete_body_times_out(port: int, node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection, "LINGER_SECONDS", 0.01)
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(b"POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: 20\r\n\r\n{")
@@ -207,7 +209,7 @@ async def test_a_body_that_does_not_end_is_given_up(
     assert node.proposed == []
 
 
-async def test_stopping_lets_a_call_under_way_finish(node: FakeNode) -> None:
+async def test_stop_lets_a_call_in_flight_finish(node: FakeNode) -> None:
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
     port = clients.addresses[0][1]
@@ -245,7 +247,7 @@ async def test_stopping_ends_a_call_that_takes_too_long(node: FakeNode) -> None:
 
 
 @pytest.mark.parametrize("turns", range(5))
-async def test_who_connects_as_the_port_stops_is_let_go(node: FakeNode, turns: int) -> None:
+async def test_client_that_connects_during_stop_is_closed(node: FakeNode, turns: int) -> None:
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
     with socket.create_connection(clients.addresses[0]) as client:
@@ -258,7 +260,7 @@ async def test_who_connects_as_the_port_stops_is_let_go(node: FakeNode, turns: i
         assert clients.connections == 0
 
 
-async def test_a_port_in_use_is_named(port: int, node: FakeNode) -> None:
+async def test_error_names_the_url_of_a_port_in_use(port: int, node: FakeNode) -> None:
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     with pytest.raises(
         ConfigError, match=rf"--listen-client-urls http://127.0.0.1:{port}: .*address already in use"
@@ -283,8 +285,8 @@ async def test_a_bug_in_a_handler_is_logged_and_answered_without_details(
     assert issubclass(HttpConnection, web.RequestHandler)
 
 
-def test_a_turn_of_the_loop_takes_many_new_connections() -> None:
-    """With uvloop a server takes one, and while others read pages a turn lasts some 80 ms."""
+def test_many_connections_are_accepted_per_loop_iteration() -> None:
+    """A uvloop server accepts one per iteration, and an iteration can take 80 ms while others read large ranges."""
 
     async def taken_in_three_turns() -> int:
         clients = api.build(FakeNode(), lambda: 1e9)  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""Locks and elections over HTTP: every error is code 2, and who hangs up waits no more."""
+"""Locks and elections over HTTP: errors have code 2, and a disconnected client leaves the queue."""
 
 import asyncio
 import json
@@ -22,7 +22,7 @@ async def post(port: int, path: str, body: object) -> tuple[int, dict[str, objec
     return int(reply.status.split()[1]), json.loads(reply.body)
 
 
-async def test_a_lock_is_taken_and_given_up(port: int, node: FakeNode) -> None:
+async def test_lock_is_acquired_and_released(port: int, node: FakeNode) -> None:
     await node.propose(LeaseGrantRequest(60, 777))
     status, held = await post(port, "/v3/lock/lock", {"name": b64("L2"), "lease": "777"})
     assert (status, held["key"]) == (200, b64("L2/309"))
@@ -42,12 +42,14 @@ async def test_a_lock_is_taken_and_given_up(port: int, node: FakeNode) -> None:
         ("/v3/election/campaign", {"lease": "9"}, "etcdserver: requested lease not found"),
     ],
 )
-async def test_errors_are_unknown_with_their_text(port: int, path: str, body: object, text: str) -> None:
+async def test_errors_have_code_unknown_and_keep_their_text(
+    port: int, path: str, body: object, text: str
+) -> None:
     status, error = await post(port, path, body)
     assert (status, error) == (500, {"error": text, "code": 2, "message": text})
 
 
-async def test_a_failing_stream_of_leaders_says_so_in_a_stream_s_way(port: int, node: FakeNode) -> None:
+async def test_failing_observe_call_returns_a_stream_error(port: int, node: FakeNode) -> None:
     node.fail_barrier = RequestTimedOut()
     status, body = await post(port, "/v3/election/observe", {"name": "TA=="})
     assert status == 500
@@ -59,7 +61,7 @@ async def test_a_failing_stream_of_leaders_says_so_in_a_stream_s_way(port: int, 
     }
 
 
-async def test_who_hangs_up_while_it_waits_gives_its_place_up(port: int, node: FakeNode) -> None:
+async def test_waiter_that_disconnects_leaves_the_queue(port: int, node: FakeNode) -> None:
     for lease in (1, 2):
         await node.propose(LeaseGrantRequest(60, lease))
     await post(port, "/v3/lock/lock", {"name": b64("L"), "lease": "1"})
@@ -115,7 +117,7 @@ async def test_leases_are_kept_alive_over_a_websocket(port: int, node: FakeNode)
     socket.abort()
 
 
-async def test_a_failing_stream_of_leaders_says_so_over_a_websocket(port: int, node: FakeNode) -> None:
+async def test_failing_observe_call_returns_its_error_over_a_websocket(port: int, node: FakeNode) -> None:
     node.fail_barrier = RequestTimedOut()
     socket = await Socket.open(port, "/v3/election/observe")
     socket.send(json.dumps({"name": b64("E")}).encode(), TEXT)

@@ -50,7 +50,7 @@ async def clients(node):
 @pytest.fixture
 async def client(clients):
     async with connected(clients.addresses[0][1]) as client:
-        # h2 refuses every frame after a GOAWAY; real clients go on with their open streams
+        # h2 refuses every frame after a GOAWAY, whereas real clients keep their open streams
         client.h2._frame_dispatch_table = {
             kind: (lambda _: ([], [])) if kind.type == FrameType.GOAWAY else receive
             for kind, receive in client.h2._frame_dispatch_table.items()
@@ -94,7 +94,7 @@ async def test_a_wait_ends_when_the_member_stops_and_leaves_no_key(client, clien
 
 @pytest.mark.parametrize("method", STREAMS + WAITS)
 async def test_a_stopped_member_does_not_refuse_with_no_leader(client, node, method):
-    """Go clients reopen a stream at once, perhaps at the same member, and give up after "no leader"."""
+    """Go clients reopen a stream immediately, perhaps at the same member, and give up after "no leader"."""
     node.streams.stop()
     node.leader = NO_NODE
     headers = [("hasleader", "true")] if method in STREAMS else []
@@ -171,7 +171,7 @@ async def test_a_member_long_without_a_leader_does_not_wait():
         await asyncio.wait_for(streams.wait_for_leader(lambda: False), 60)
 
 
-async def test_a_timeout_within_a_wait_is_not_taken_for_a_stop():
+async def test_timeout_during_a_wait_is_not_mistaken_for_a_stop():
     streams = OpenStreams(1.0, 1)
     with pytest.raises(TimeoutError):
         async with streams.until_stopped():

@@ -20,7 +20,7 @@ SNAPSHOT = "/v3/maintenance/snapshot"
 
 
 def dechunked(body: bytes) -> bytes:
-    """Return what a chunked body holds; fails unless it is complete."""
+    """Return the content of a chunked body, and fail if it is incomplete."""
     content = b""
     while True:
         length, _, body = body.partition(b"\r\n")
@@ -72,7 +72,7 @@ async def test_a_stream_that_fails_before_its_first_response_has_a_status(port: 
     assert "Content-Type: application/json" in reply.headers
 
 
-async def test_a_stream_without_the_leader_it_asks_for_is_refused(port: int, node: FakeNode) -> None:
+async def test_stream_that_requires_a_leader_is_rejected_without_one(port: int, node: FakeNode) -> None:
     node.leader = NO_NODE
     reply = await snapshot(port, headers="Grpc-Metadata-hasleader: true\r\n")
     assert (reply.status, reply.body) == (
@@ -92,7 +92,7 @@ async def test_a_stream_that_fails_later_ends_with_the_error(port: int, node: Fa
     assert node.backups == 0
 
 
-async def test_a_deadline_that_is_over_at_once_is_told_as_in_a_unary_call(port: int, node: FakeNode) -> None:
+async def test_expired_deadline_is_reported_as_for_a_unary_call(port: int, node: FakeNode) -> None:
     reply = await snapshot(port, headers="Grpc-Timeout: 1n\r\n")
     text = b"context deadline exceeded"
     assert (reply.status, reply.body) == (
@@ -101,7 +101,7 @@ async def test_a_deadline_that_is_over_at_once_is_told_as_in_a_unary_call(port: 
     )
 
 
-async def test_a_body_that_is_no_json_is_refused_as_in_a_unary_call(port: int, node: FakeNode) -> None:
+async def test_invalid_json_is_rejected_as_for_a_unary_call(port: int, node: FakeNode) -> None:
     reply = await snapshot(port, b"{bad")
     assert reply.status == "HTTP/1.1 400 Bad Request"
     assert reply.body.startswith(b'{"error":"invalid character \'b\'')
@@ -114,7 +114,7 @@ async def until_no_backup_is_held(node: FakeNode) -> None:
             await asyncio.sleep(0.001)
 
 
-async def test_a_client_that_goes_away_frees_the_file(port: int, node: FakeNode) -> None:
+async def test_disconnect_releases_the_backup_file(port: int, node: FakeNode) -> None:
     node.backup_file = FakeFile(bytes(2000 * BLOB_BYTES))
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(encode(SNAPSHOT, b"{}"))
@@ -139,7 +139,7 @@ async def test_a_client_that_does_not_read_holds_no_memory_and_is_dropped(port: 
 
 
 async def rest_of(reader: asyncio.StreamReader) -> bytes:
-    """Return what still comes before the connection ends, in whatever way."""
+    """Return everything received until the connection is closed or reset."""
     data = b""
     with suppress(ConnectionError):
         while piece := await reader.read(1 << 20):
@@ -147,7 +147,7 @@ async def rest_of(reader: asyncio.StreamReader) -> bytes:
     return data
 
 
-async def test_maintenance_calls_are_answered_as_etcd_does_it(port: int, node: FakeNode) -> None:
+async def test_maintenance_calls_match_etcd(port: int, node: FakeNode) -> None:
     assert (await call(port, "/v3/maintenance/defragment")).body == b"{}"
     raised = await call(
         port, "/v3/maintenance/alarm", b'{"action":"ACTIVATE","alarm":"NOSPACE","memberID":"5"}'
@@ -176,7 +176,7 @@ async def test_maintenance_calls_are_answered_as_etcd_does_it(port: int, node: F
         (b'{"alarm":"GO"}', r'unknown value "\"GO\"" for enum etcdserverpb.AlarmType'),
     ],
 )
-async def test_an_unknown_alarm_is_named_as_etcd_does_it(port: int, body: bytes, text: str) -> None:
+async def test_unknown_alarm_gets_etcds_error_text(port: int, body: bytes, text: str) -> None:
     reply = await call(port, "/v3/maintenance/alarm", body)
     assert reply.status == "HTTP/1.1 400 Bad Request"
     assert json.loads(reply.body)["error"] == text
@@ -193,7 +193,7 @@ async def test_an_unknown_alarm_is_named_as_etcd_does_it(port: int, body: bytes,
         ("?exclude=nospace&%zz", "ALARM NOSPACE"),
     ],
 )
-async def test_an_alarm_makes_a_member_unhealthy_unless_it_is_left_out(
+async def test_alarm_fails_the_health_check_unless_excluded(
     port: int, node: FakeNode, query: str, reason: str
 ) -> None:
     for alarm in (AlarmType.CORRUPT, AlarmType.NOSPACE):

@@ -1,4 +1,4 @@
-"""The client port with TLS: HTTP/1.1 and gRPC on the same socket, told apart as without it."""
+"""The client listener with TLS, serving HTTP/1.1 and gRPC on the same socket."""
 
 import asyncio
 import ssl
@@ -66,7 +66,7 @@ async def port(node: FakeNode, files: Files) -> AsyncIterator[int]:
 
 
 async def put(port: int, context: ssl.SSLContext, host: str = "127.0.0.1", data: bytes = PUT) -> bytes:
-    """Write a key over HTTP, and return the answer's first line. Raises OSError."""
+    """Put a key over HTTP, and return the response's status line. Raises OSError."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context, server_hostname=host)
     try:
         writer.write(data)
@@ -81,7 +81,7 @@ async def put(port: int, context: ssl.SSLContext, host: str = "127.0.0.1", data:
     ("offered", "chosen"),
     [((), None), (("http/1.1",), "http/1.1"), (("h2", "http/1.1"), "h2"), (("h3",), None)],
 )
-async def test_http_is_served_whatever_the_client_offers(
+async def test_http_is_served_with_any_alpn_offer(
     port: int, authority: Authority, offered: tuple[str, ...], chosen: str | None
 ) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=authority.calling(None, *offered))
@@ -97,8 +97,8 @@ async def test_grpc_is_served_on_the_same_port(port: int, authority: Authority) 
         assert (await call(channel, "etcdserverpb.KV/Put", PutRequest(b"a"))).header.revision == 2
 
 
-async def test_who_never_shakes_hands_counts_as_a_connection(files: Files) -> None:
-    clients = api.ClientListener(nobody, limits=ConnectionLimits(2))
+async def test_pending_handshake_counts_as_a_connection(files: Files) -> None:
+    clients = api.ClientListener(unused_handler, limits=ConnectionLimits(2))
     await clients.start(["https://127.0.0.1:0"], tls=lambda: server_context(files))
     opened = [await asyncio.open_connection(*clients.addresses[0]) for _ in range(3)]
     async with asyncio.timeout(10):
@@ -111,10 +111,10 @@ async def test_who_never_shakes_hands_counts_as_a_connection(files: Files) -> No
         writer.close()
 
 
-async def test_who_does_not_shake_hands_in_time_is_counted(files: Files) -> None:
+async def test_handshake_timeout_is_counted(files: Files) -> None:
     refused: list[str] = []
     clients = api.ClientListener(
-        nobody, limits=ConnectionLimits(header_seconds=0.01, on_reject=refused.append)
+        unused_handler, limits=ConnectionLimits(header_seconds=0.01, on_reject=refused.append)
     )
     await clients.start(["https://127.0.0.1:0"], tls=lambda: server_context(files))
     reader, writer = await asyncio.open_connection(*clients.addresses[0])
@@ -128,11 +128,11 @@ async def test_who_does_not_shake_hands_in_time_is_counted(files: Files) -> None
     await clients.stop()
 
 
-async def nobody(request: web.BaseRequest) -> web.StreamResponse:
+async def unused_handler(request: web.BaseRequest) -> web.StreamResponse:
     raise AssertionError(request)
 
 
-async def test_a_client_without_tls_is_told_to_use_it(port: int, node: FakeNode) -> None:
+async def test_plain_http_client_gets_a_hint_to_use_https(port: int, node: FakeNode) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(PUT)
     assert (await reader.readuntil(b"use https://\n")).startswith(b"HTTP/1.0 400 ")
@@ -142,9 +142,9 @@ async def test_a_client_without_tls_is_told_to_use_it(port: int, node: FakeNode)
 
 
 @pytest.mark.filterwarnings("ignore:ssl.TLSVersion.TLSv1_1 is deprecated")
-async def test_old_versions_of_tls_are_not_spoken(port: int, authority: Authority) -> None:
+async def test_old_tls_versions_are_rejected(port: int, authority: Authority) -> None:
     old = authority.calling()
-    old.set_ciphers("ALL:@SECLEVEL=0")  # else this side would not speak it either
+    old.set_ciphers("ALL:@SECLEVEL=0")  # otherwise the client itself would refuse it
     old.minimum_version = old.maximum_version = ssl.TLSVersion.TLSv1_1
     with pytest.raises(ssl.SSLError) as failure:
         await put(port, old)
@@ -153,17 +153,17 @@ async def test_old_versions_of_tls_are_not_spoken(port: int, authority: Authorit
     assert await put(port, old) == b"HTTP/1.1 200 OK"
 
 
-# ---------------------------------------------------------------- certificates of clients
+# ---------------------------------------------------------------- client certificates
 
 
 async def refused(port: int, context: ssl.SSLContext) -> str:
-    """Return what a client is told that is not let in."""
+    """Return the error that a rejected client gets."""
     with pytest.raises((OSError, asyncio.IncompleteReadError)) as failure:
         await put(port, context)
     return getattr(failure.value, "reason", None) or type(failure.value).__name__
 
 
-async def test_only_who_shows_a_good_certificate_gets_in(
+async def test_only_a_valid_client_certificate_is_accepted(
     node: FakeNode, authority: Authority, files: Files, tmp_path: Path
 ) -> None:
     context = server_context(files, Allowed(names=["alice", "bob"]))
@@ -175,10 +175,10 @@ async def test_only_who_shows_a_good_certificate_gets_in(
         late = authority.issue("bob", days=-1)
         assert await refused(port, authority.calling(late)) == "SSLV3_ALERT_CERTIFICATE_EXPIRED"
         await refused(port, authority.calling(authority.issue("mallory")))
-    assert node.machine.store.revision == 2, "one write, that of alice"
+    assert node.machine.store.revision == 2, "only alice's write was applied"
 
 
-async def test_a_certificate_for_a_host_may_be_asked_for(
+async def test_client_certificate_can_be_restricted_by_host_name(
     node: FakeNode, authority: Authority, files: Files
 ) -> None:
     context = server_context(files, Allowed(hosts=["node7.example.com", "10.0.0.7"]))
@@ -189,7 +189,7 @@ async def test_a_certificate_for_a_host_may_be_asked_for(
             await refused(port, authority.calling(authority.issue("node7.example.com", host)))
 
 
-async def test_a_client_refuses_a_member_that_is_another_one(
+async def test_client_rejects_a_server_with_the_wrong_name_or_ca(
     port: int, authority: Authority, tmp_path: Path
 ) -> None:
     with pytest.raises(ssl.SSLCertVerificationError, match=r"not valid for 'other\.example'"):
@@ -198,26 +198,24 @@ async def test_a_client_refuses_a_member_that_is_another_one(
         await put(port, Authority(tmp_path).calling())
 
 
-async def test_a_renewed_certificate_serves_without_a_restart(node: FakeNode, tmp_path: Path) -> None:
+async def test_renewed_certificate_is_used_without_a_restart(node: FakeNode, tmp_path: Path) -> None:
     authority, told = Authority(tmp_path), list[Event]()
     files = authority.issue("server", "127.0.0.1", days=-1)
     renewed = ReloadingContext(
         lambda: server_context(files._replace(authorities="")), files.paths(), told.append
     )
-    assert [type(event) for event in told] == [CertificateRefused], "it is over, and the member starts"
+    assert [type(event) for event in told] == [CertificateRefused], "it has expired, but the member starts"
     async with serving(node, renewed) as port:
         with pytest.raises(ssl.SSLCertVerificationError, match="expired"):
             await put(port, authority.calling())
         authority.issue("server", "127.0.0.1")
         assert await put(port, authority.calling()) == b"HTTP/1.1 200 OK"
         Path(files.key).write_text("half a ke")
-        assert await put(port, authority.calling()) == b"HTTP/1.1 200 OK", "the old one serves on"
+        assert await put(port, authority.calling()) == b"HTTP/1.1 200 OK", "the old one stays in use"
     assert [type(event) for event in told[1:]] == [CertificatesRead, CertificateRefused]
 
 
-async def test_a_revoked_certificate_is_refused_without_a_restart_and_others_go_on(
-    node: FakeNode, tmp_path: Path
-) -> None:
+async def test_revocation_takes_effect_without_a_restart(node: FakeNode, tmp_path: Path) -> None:
     authority, told = Authority(tmp_path), list[Event]()
     alice, bob = (authority.calling(authority.issue(name)) for name in ("alice", "bob"))
     files = authority.issue("server", "127.0.0.1")._replace(revoked=authority.revoke())
@@ -228,7 +226,7 @@ async def test_a_revoked_certificate_is_refused_without_a_restart_and_others_go_
         assert await refused(port, alice) == "SSLV3_ALERT_CERTIFICATE_REVOKED"
         assert await put(port, bob) == b"HTTP/1.1 200 OK"
         authority.revoke(days=-1)
-        await refused(port, bob)  # a list that is over says nothing of who was revoked since
+        await refused(port, bob)  # an expired list cannot vouch for any certificate
     assert [type(event) for event in told] == [CertificatesRead, CertificatesRead, CertificateRefused]
     assert node.machine.store.revision == 4
 
@@ -241,7 +239,7 @@ async def test_a_revoked_certificate_is_refused_without_a_restart_and_others_go_
         (["TLS_AES_128_GCM_SHA256"], "ALL", None),
     ],
 )
-async def test_only_the_given_ciphers_are_spoken(
+async def test_only_the_configured_cipher_suites_are_accepted(
     authority: Authority, files: Files, suites: list[str], client: str, chosen: str | None
 ) -> None:
     side = TlsConfig("", files._replace(authorities=""), False, Allowed(), auto=False, suites=suites)
@@ -259,11 +257,11 @@ async def test_only_the_given_ciphers_are_spoken(
         await writer.wait_closed()
 
 
-# ---------------------------------------------------------------- who asks
+# ---------------------------------------------------------------- authentication by certificate
 
 
 def with_users(node: FakeNode) -> None:
-    """Let root and alice be known, who may read and write a."""
+    """Add root, and alice, who may read and write the key "a"."""
     changes = (
         *(AuthUserAddRequest("root"), AuthRoleAddRequest("root"), AuthUserGrantRoleRequest("root", "root")),
         *(AuthUserAddRequest("alice"), AuthRoleAddRequest("a"), AuthUserGrantRoleRequest("alice", "a")),
@@ -275,7 +273,7 @@ def with_users(node: FakeNode) -> None:
 
 
 async def read_error(port: int, context: Context | ssl.SSLContext, key: bytes, **metadata: str) -> str:
-    """Read a key over gRPC; return "" or what was wrong."""
+    """Read a key over gRPC, and return the error text or the empty string."""
     async with connected(port, ssl=context) as channel:
         try:
             await call(channel, "etcdserverpb.KV/Range", RangeRequest(key), metadata=metadata)
@@ -284,7 +282,7 @@ async def read_error(port: int, context: Context | ssl.SSLContext, key: bytes, *
     return ""
 
 
-async def test_a_certificate_tells_who_asks(authority: Authority, files: Files) -> None:
+async def test_common_name_authenticates_the_caller(authority: Authority, files: Files) -> None:
     node = FakeNode(Config(cert_file="c", key_file="k", client_cert_auth=True, **AT_HTTPS))
     with_users(node)
     context = server_context(files, client_cert_auth=True)
@@ -309,7 +307,7 @@ async def test_a_certificate_tells_who_asks(authority: Authority, files: Files) 
                 assert (await client.call("/v3/kv/put", b'{"key":"YQ=="}', headers=headers)).status == status
 
 
-async def test_a_certificate_says_nothing_where_only_the_authority_counts(
+async def test_certificate_does_not_authenticate_without_client_cert_auth(
     authority: Authority, files: Files
 ) -> None:
     node = FakeNode(Config(cert_file="c", key_file="k", trusted_ca_file="a", **AT_HTTPS))

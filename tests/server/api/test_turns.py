@@ -1,4 +1,4 @@
-"""Who asks for much waits for turns, in which nothing else is behind it."""
+"""Large requests wait for a time slice of the scheduler, and small ones do not."""
 
 import asyncio
 import gzip
@@ -30,8 +30,8 @@ PUT = b'{"key": "YQ=="}'
 LONG = json.dumps({"success": [{"requestPut": {"key": f"YQ{number:02d}"}} for number in range(60)]}).encode()
 
 
-class Held(Scheduler):
-    """Turns that come when the test says so."""
+class ManualScheduler(Scheduler):
+    """A scheduler that grants time slices only when the test tells it to."""
 
     def __init__(self) -> None:
         super().__init__(asyncio.get_running_loop(), 1000, 60.0)
@@ -46,7 +46,7 @@ class Held(Scheduler):
         return self.waiting[-1]
 
     async def asked(self, count: int) -> None:
-        """Return when so many wait."""
+        """Wait until ``count`` requests are queued."""
         async with asyncio.timeout(60):
             while len(self.waiting) < count:
                 await asyncio.sleep(0.001)
@@ -56,12 +56,12 @@ class Held(Scheduler):
 
 
 @pytest.fixture
-async def held() -> Held:
-    return Held()
+async def held() -> ManualScheduler:
+    return ManualScheduler()
 
 
 @pytest.fixture
-async def port(held: Held) -> AsyncIterator[int]:
+async def port(held: ManualScheduler) -> AsyncIterator[int]:
     node = FakeNode()
     node.scheduler = held
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
@@ -70,8 +70,8 @@ async def port(held: Held) -> AsyncIterator[int]:
     await clients.stop()
 
 
-async def test_long_requests_are_decoded_one_after_the_other_and_short_ones_at_once(
-    held: Held, port: int
+async def test_large_requests_are_queued_and_small_ones_decoded_immediately(
+    held: ManualScheduler, port: int
 ) -> None:
     tasks = [asyncio.create_task(call(port, "/v3/kv/txn", LONG)) for _ in range(3)]
     await held.asked(3)
@@ -83,8 +83,10 @@ async def test_long_requests_are_decoded_one_after_the_other_and_short_ones_at_o
         assert len(tasks) == left
 
 
-async def test_a_page_of_keys_waits_for_nobody_and_is_no_small_call(held: Held, port: int) -> None:
-    """Long work rests while there are small calls: what was one itself would rest for its own sake."""
+async def test_page_of_keys_is_not_queued_and_is_not_foreground_work(
+    held: ManualScheduler, port: int
+) -> None:
+    """Long work backs off for small calls. If it counted as one, it would back off for itself."""
     for number in range(150):
         key = f"YQ{number:02x}"
         assert (await call(port, "/v3/kv/put", b'{"key": "%s"}' % key.encode())).status == "HTTP/1.1 200 OK"
@@ -97,7 +99,9 @@ async def test_a_page_of_keys_waits_for_nobody_and_is_no_small_call(held: Held, 
     assert held.small == 151
 
 
-async def test_what_is_large_by_its_values_only_waits_for_nobody(held: Held, port: int) -> None:
+async def test_response_that_is_large_only_in_its_values_is_not_queued(
+    held: ManualScheduler, port: int
+) -> None:
     body = json.dumps({"key": "YQ==", "value": "QUJD" * (INLINE_DECODE_BYTES // 4 - 100)}).encode()
     assert (await call(port, "/v3/kv/put", body)).status == "HTTP/1.1 200 OK"
     async with raw.connected(port) as connection:
@@ -110,14 +114,18 @@ async def test_what_is_large_by_its_values_only_waits_for_nobody(held: Held, por
 @pytest.mark.parametrize(
     "body", [b"[" * (INLINE_DECODE_PARTS + 1), b'{"key": "' + b"A" * INLINE_DECODE_BYTES], ids=len
 )
-async def test_what_takes_long_to_refuse_waits_too(held: Held, port: int, body: bytes) -> None:
+async def test_request_that_is_costly_to_reject_is_queued_too(
+    held: ManualScheduler, port: int, body: bytes
+) -> None:
     task = asyncio.create_task(call(port, "/v3/kv/put", body))
     await held.asked(1)
     held.give()
     assert (await task).status == "HTTP/1.1 400 Bad Request"
 
 
-async def test_a_compressed_message_is_not_unpacked_before_its_turn(held: Held, port: int) -> None:
+async def test_compressed_message_is_decompressed_only_in_its_time_slice(
+    held: ManualScheduler, port: int
+) -> None:
     data = gzip.compress(protobuf.encode(PutRequest(b"a", bytes(1_000_000))))
     async with raw.connected(port) as connection:
         await connection.begin()
@@ -128,7 +136,7 @@ async def test_a_compressed_message_is_not_unpacked_before_its_turn(held: Held, 
         await held.asked(10)
 
 
-async def test_who_has_a_long_call_over_http_2_sends_no_more_before_its_turn(held: Held, port: int) -> None:
+async def test_http2_reading_pauses_while_a_large_request_is_queued(held: ManualScheduler, port: int) -> None:
     put = RequestOp(request_put=PutRequest(b"a"))
     async with raw.connected(port) as long, raw.connected(port) as short:
         for connection in (long, short):
@@ -148,25 +156,25 @@ async def test_who_has_a_long_call_over_http_2_sends_no_more_before_its_turn(hel
         assert ended == [1, 3]
 
 
-async def test_of_a_large_body_only_so_much_is_read_in_a_turn(held: Held, port: int) -> None:
+async def test_large_body_is_read_a_part_per_time_slice(held: ManualScheduler, port: int) -> None:
     _, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(b"POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000000\r\n\r\n")
     writer.write(bytes(32 << 20))
     for _ in range(3):
         await held.asked(1)
         assert len(held.waiting) == 1
-        assert writer.transport.get_write_buffer_size() > 0, "it was read without turns"
+        assert writer.transport.get_write_buffer_size() > 0, "it was read without pacing"
         held.give()
     writer.transport.abort()
 
 
-async def test_what_waits_is_counted_with_unfinished_requests() -> None:
-    held, budget = Held(), BodyBudget(3 * QUEUED_CALL_BYTES)
+async def test_queued_requests_count_against_the_body_budget() -> None:
+    held, budget = ManualScheduler(), BodyBudget(3 * QUEUED_CALL_BYTES)
     decoding = RequestDecoder(held, budget, 1000)
-    first = asyncio.create_task(decoding.turn(QUEUED_CALL_BYTES, nullcontext))
+    first = asyncio.create_task(decoding.wait_turn(QUEUED_CALL_BYTES, nullcontext))
     await held.asked(1)
     with pytest.raises(TooManyRequests):
-        await decoding.turn(QUEUED_CALL_BYTES, nullcontext)
+        await decoding.wait_turn(QUEUED_CALL_BYTES, nullcontext)
     held.give()
     await first
     assert budget.held == 0

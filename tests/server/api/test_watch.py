@@ -116,7 +116,7 @@ async def whole(port: int, body: bytes, chunks: int, headers: str = "") -> list[
 # ---------------------------------------------------------------- HTTP
 
 
-async def test_a_complete_body_is_answered_and_the_stream_goes_on(port: int, node: FakeNode) -> None:
+async def test_watch_continues_after_its_body_has_ended(port: int, node: FakeNode) -> None:
     await write(node)
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     stream = Stream(reader, writer)
@@ -160,7 +160,7 @@ async def test_requests_are_answered_while_the_body_is_open(port: int, node: Fak
 
 
 @pytest.mark.parametrize("body", [b"", b"{}", b"null", b'{"cancel_request":{}}', PROGRESS])
-async def test_without_a_reply_there_is_no_byte_of_one(port: int, node: FakeNode, body: bytes) -> None:
+async def test_nothing_is_sent_before_the_first_response(port: int, node: FakeNode, body: bytes) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(encode(WATCH, body))
     await until(lambda: len(node.streams) == 1)
@@ -181,21 +181,23 @@ async def test_without_a_reply_there_is_no_byte_of_one(port: int, node: FakeNode
         (b"[]", "json: cannot unmarshal array into Go value of type map[string]json.RawMessage"),
     ],
 )
-async def test_nonsense_at_first_is_an_error_without_a_code(port: int, body: bytes, text: str) -> None:
+async def test_malformed_first_request_fails_with_code_unknown(port: int, body: bytes, text: str) -> None:
     reply = await call(port, WATCH, body)
     assert reply.status == "HTTP/1.1 500 Internal Server Error"
     error = {"error": text, "code": 2, "message": text}
     assert reply.body == json.dumps(error, separators=(",", ":")).encode()
 
 
-async def test_nonsense_is_noticed_before_the_body_ends(port: int) -> None:
+async def test_malformed_request_is_detected_before_the_body_ends(port: int) -> None:
     stream = await Stream.open(port)
     stream.send(b'{"create_request":{key')
     assert (await stream.head()).startswith("HTTP/1.1 500 ")
     await stream.close()
 
 
-async def test_nonsense_later_ends_the_requests_and_no_watch(port: int, node: FakeNode) -> None:
+async def test_malformed_later_request_ends_the_requests_but_not_the_watches(
+    port: int, node: FakeNode
+) -> None:
     stream = await Stream.open(port)
     stream.send(NOW, b"{bad", NOW)
     await stream.head()
@@ -205,7 +207,9 @@ async def test_nonsense_later_ends_the_requests_and_no_watch(port: int, node: Fa
     await stream.close()
 
 
-async def test_a_request_is_bounded_and_what_is_unfinished_is_counted(port: int, node: FakeNode) -> None:
+async def test_request_size_is_limited_and_incomplete_requests_use_the_budget(
+    port: int, node: FakeNode
+) -> None:
     stream = await Stream.open(port)
     limit = 2 * (node.config.max_request_bytes + 512 * 1024)
     stream.send(b'{"create_request":{"key":"')
@@ -216,7 +220,7 @@ async def test_a_request_is_bounded_and_what_is_unfinished_is_counted(port: int,
 
 
 @pytest.mark.parametrize("config", [Config(max_message_seconds=0.05)])
-async def test_a_value_that_was_begun_must_come_in_time(port: int, node: FakeNode) -> None:
+async def test_incomplete_request_times_out(port: int, node: FakeNode) -> None:
     stream = await Stream.open(port)
     await asyncio.sleep(0.1)
     stream.send(b'{"create_')
@@ -226,14 +230,16 @@ async def test_a_value_that_was_begun_must_come_in_time(port: int, node: FakeNod
 
 
 @pytest.mark.parametrize("config", [Config(max_message_seconds=0.05)])
-async def test_a_later_value_that_does_not_come_in_time_is_counted_too(port: int, node: FakeNode) -> None:
+async def test_timeout_of_a_later_request_is_counted_too(port: int, node: FakeNode) -> None:
     stream = await Stream.open(port)
     stream.send(NOW + b'{"create_')
     await until(lambda: node.metrics.refused["max-message-seconds"] == 1)
     await stream.close()
 
 
-async def test_a_compacted_start_is_told_without_a_revision(port: int, node: FakeNode) -> None:
+async def test_compacted_start_revision_is_reported_without_a_header_revision(
+    port: int, node: FakeNode
+) -> None:
     for _ in range(2):
         await write(node)
     await node.propose(CompactionRequest(3))
@@ -243,7 +249,7 @@ async def test_a_compacted_start_is_told_without_a_revision(port: int, node: Fak
     ]
 
 
-async def test_a_deletion_and_the_pair_before(port: int, node: FakeNode) -> None:
+async def test_delete_event_includes_the_previous_pair(port: int, node: FakeNode) -> None:
     await write(node)
     stream = await Stream.open(port)
     stream.send(b'{"create_request":{"key":"aw==","prevKv":true}}')
@@ -282,7 +288,7 @@ async def test_a_watch_that_needs_a_leader_is_refused_or_ended(port: int, node: 
     assert (reply.status, reply.body) == ("HTTP/1.1 503 Service Unavailable", error)
 
 
-async def test_a_learner_refuses(port: int, node: FakeNode) -> None:
+async def test_learner_rejects_watches(port: int, node: FakeNode) -> None:
     node.learners = (MEMBER,)
     reply = await call(port, WATCH, NOW)
     error = stream_error(14, 503, "etcdserver: rpc not supported for learner", "Service Unavailable")
@@ -314,8 +320,8 @@ async def test_a_revision_of_many_changes_is_one_line_and_one_chunk(port: int, n
 
 
 @pytest.mark.parametrize("kind", ["prevKv", "fragment"])
-async def test_large_values_are_not_written_all_at_once(kind: str, node: FakeNode) -> None:
-    """A deletion of few keys can bring very much with it: the pairs before."""
+async def test_large_values_are_encoded_in_pieces(kind: str, node: FakeNode) -> None:
+    """Deleting a few keys can produce a very large response, because of the previous values."""
     size = 100_000
     for number in range(60):
         await write(node, b"%d" % number, bytes(size))
@@ -334,12 +340,12 @@ async def test_large_values_are_not_written_all_at_once(kind: str, node: FakeNod
         event for text in b"".join(pieces).splitlines() for event in json.loads(text)["result"]["events"]
     ]
     assert [len(base64.b64decode(event["prev_kv"]["value"])) for event in events] == [size] * 60
-    texts = b"\0".join(pieces).split(b"\0\0")  # what is written before others run
+    texts = b"\0".join(pieces).split(b"\0\0")  # the text encoded between two yields to the event loop
     limit = 2 * (PIECE_BYTES + size)
     assert max(map(len, texts)) < (limit if kind == "prevKv" else 4 << 20)
 
 
-async def test_a_reply_in_pieces_for_who_can_take_them() -> None:
+async def test_large_response_is_fragmented_on_request() -> None:
     node = FakeNode(Config(max_request_bytes=1000))
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
@@ -367,7 +373,7 @@ async def test_many_watchers_of_one_change_get_the_same_text(port: int, node: Fa
         await stream.close()
 
 
-async def test_lines_that_go_out_together_are_chunks_and_messages_each(port: int, node: FakeNode) -> None:
+async def test_batched_lines_are_still_separate_chunks_and_messages(port: int, node: FakeNode) -> None:
     stream = await Stream.open(port)
     stream.send(NOW)
     await stream.head()
@@ -406,7 +412,7 @@ async def test_a_client_that_does_not_read_is_not_dropped_and_loses_nothing(
     await stream.close()
 
 
-async def test_only_a_post_is_a_call(port: int) -> None:
+async def test_watch_accepts_only_post(port: int) -> None:
     assert (await call(port, WATCH, NOW, method="GET")).status == "HTTP/1.1 405 Method Not Allowed"
 
 
@@ -438,15 +444,15 @@ async def test_a_websocket_carries_requests_and_responses_as_messages(socket: So
     assert await socket.text() == line(2, b',"watch_id":"1","created":true')[:-1]
 
 
-async def test_a_request_may_come_in_several_messages(socket: Socket) -> None:
+async def test_request_may_span_several_messages(socket: Socket) -> None:
     socket.send(b'{"create_request":')
     socket.send(b'{"key":"aw=="}}')
     assert await socket.text() == created(1)[:-1]
 
 
 @pytest.mark.parametrize("kind", [TEXT, PING, PONG])
-async def test_a_flood_of_messages_lets_others_run(kind: int, node: FakeNode) -> None:
-    """What came in one piece is handed out by aiohttp without a pause, pings included."""
+async def test_flood_of_messages_yields_to_the_event_loop(kind: int, node: FakeNode) -> None:
+    """aiohttp returns buffered messages, including pings, without suspending."""
     handed_out, turns = 0, 0
 
     class Flooded:
@@ -465,10 +471,10 @@ async def test_a_flood_of_messages_lets_others_run(kind: int, node: FakeNode) ->
             turns += 1
             await asyncio.sleep(0)
 
-    gateway = api.Router(node, lambda: 1e9)  # type: ignore[arg-type]
+    router = api.Router(node, lambda: 1e9)  # type: ignore[arg-type]
     running = asyncio.create_task(others())
     ended: list[Exception] = []
-    messages = gateway._json._duplex._messages(Flooded(), ended.append)  # type: ignore[arg-type]
+    messages = router._json._duplex._messages(Flooded(), ended.append)  # type: ignore[arg-type]
     assert [message async for message in messages] == []
     running.cancel()
     assert len(ended) == 1
@@ -476,7 +482,7 @@ async def test_a_flood_of_messages_lets_others_run(kind: int, node: FakeNode) ->
 
 
 @pytest.mark.parametrize("config", [Config(max_message_seconds=0.1)])
-async def test_what_is_unfinished_over_websockets_is_bounded_too(port: int, node: FakeNode) -> None:
+async def test_incomplete_websocket_request_is_limited_too(port: int, node: FakeNode) -> None:
     slow = await Socket.open(port, WATCH)
     slow.send(NOW + b'{"create_request":')
     assert await slow.text() == created(1)[:-1]
@@ -486,10 +492,10 @@ async def test_what_is_unfinished_over_websockets_is_bounded_too(port: int, node
     slow.abort()
 
 
-async def test_all_that_is_unfinished_over_websockets_is_counted(node: FakeNode) -> None:
-    gateway = api.Router(node, lambda: 1e9)  # type: ignore[arg-type]
-    gateway._json._duplex._budget.limit = 1000  # beside what each stream may hold anyway
-    clients = api.ClientListener(gateway.handle)
+async def test_incomplete_websocket_requests_share_the_budget(node: FakeNode) -> None:
+    router = api.Router(node, lambda: 1e9)  # type: ignore[arg-type]
+    router._json._duplex._budget.limit = 1000  # in addition to each stream's free bytes
+    clients = api.ClientListener(router.handle)
     await clients.start(["http://127.0.0.1:0"])
     port = clients.addresses[0][1]
     first, second = [await Socket.open(port, WATCH) for _ in range(2)]
@@ -497,23 +503,23 @@ async def test_all_that_is_unfinished_over_websockets_is_counted(node: FakeNode)
         socket.send(NOW)
         await socket.text()
     first.send(b'{"create_request":{"key":"' + b"a" * 4700 + b'",')
-    await until(lambda: gateway._json._duplex._budget.held > 600)
+    await until(lambda: router._json._duplex._budget.held > 600)
     second.send(b'{"create_request":{"key":"' + b"a" * 4700 + b'",')
     assert json.loads(await second.text())["error"]["message"] == "etcdserver: too many requests"
     first.abort()
-    await until(lambda: gateway._json._duplex._budget.held == 0)
+    await until(lambda: router._json._duplex._budget.held == 0)
     second.abort()
     await clients.stop()
 
 
-async def test_a_token_comes_as_a_second_subprotocol(port: int) -> None:
+async def test_token_can_be_sent_as_the_second_subprotocol(port: int) -> None:
     for headers, chosen in (("Bearer, token", True), ("other, token", False)):
         socket = await Socket.open(port, WATCH, f"Sec-WebSocket-Protocol: {headers}\r\n")
         assert ("Sec-WebSocket-Protocol: Bearer\r\n" in socket.head) == chosen
         socket.abort()
 
 
-async def test_nonsense_at_first_is_told_and_the_socket_closed(socket: Socket) -> None:
+async def test_malformed_first_request_is_reported_and_the_socket_closed(socket: Socket) -> None:
     text = "invalid character 'b' looking for beginning of object key string"
     socket.send(b"{bad")
     error = {"error": text, "code": 2, "message": text}
@@ -530,9 +536,7 @@ async def test_an_error_of_the_stream_is_its_last_message(socket: Socket, node: 
 
 
 @pytest.mark.parametrize("polite", [True, False])
-async def test_a_websocket_client_that_goes_frees_its_watches(
-    socket: Socket, node: FakeNode, polite: bool
-) -> None:
+async def test_websocket_disconnect_frees_its_watches(socket: Socket, node: FakeNode, polite: bool) -> None:
     socket.send(NOW)
     await socket.text()
     assert node.watches.synced == 1
@@ -545,9 +549,7 @@ async def test_a_websocket_client_that_goes_frees_its_watches(
 
 
 @pytest.mark.parametrize("upgraded", [True, False])
-async def test_a_stream_that_is_over_does_not_wait_for_ever_for_who_does_not_read(
-    node: FakeNode, upgraded: bool
-) -> None:
+async def test_ended_stream_drops_a_client_that_does_not_read(node: FakeNode, upgraded: bool) -> None:
     node.config = Config(max_write_seconds=0.05)
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
@@ -566,7 +568,7 @@ async def test_a_stream_that_is_over_does_not_wait_for_ever_for_who_does_not_rea
     await clients.stop()
 
 
-async def test_a_handshake_that_is_none_is_refused(port: int) -> None:
+async def test_invalid_websocket_handshake_is_rejected(port: int) -> None:
     head = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
     assert (await call(port, WATCH, method="GET", headers=head)).status == "HTTP/1.1 400 Bad Request"
     socket = await Socket.open(port, WATCH, method="POST")
@@ -577,7 +579,7 @@ async def test_a_handshake_that_is_none_is_refused(port: int) -> None:
     socket.abort()
 
 
-async def test_a_large_message_is_refused_as_such(socket: Socket, node: FakeNode) -> None:
+async def test_oversized_websocket_message_is_rejected(socket: Socket, node: FakeNode) -> None:
     socket.send(NOW)
     await socket.text()
     limit = 2 * (node.config.max_request_bytes + 512 * 1024)
@@ -588,7 +590,7 @@ async def test_a_large_message_is_refused_as_such(socket: Socket, node: FakeNode
     assert json.loads(await socket.text())["error"]["grpc_code"] == 8
 
 
-async def test_errors_of_a_call_that_is_refused_come_over_a_websocket_too(port: int, node: FakeNode) -> None:
+async def test_rejected_call_returns_its_error_over_a_websocket(port: int, node: FakeNode) -> None:
     node.learners = (MEMBER,)
     socket = await Socket.open(port, WATCH)
     socket.send(NOW)

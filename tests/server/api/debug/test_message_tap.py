@@ -1,4 +1,4 @@
-"""A transport that shows its messages: to whoever looks, and as long as it looks."""
+"""The message tap shows messages to its observers, for as long as they are registered."""
 
 from collections.abc import Sequence
 from typing import Any, cast
@@ -9,8 +9,8 @@ from raftkv.server.api.debug.message_tap import MessageTap
 from raftkv.server.node.transport import Receiver, Standing, Transport
 
 
-class Behind:
-    """The transport behind, and the node in front of it."""
+class FakeTransportAndNode:
+    """Plays both the wrapped transport and the node."""
 
     def __init__(self) -> None:
         self.sent: list[Message] = []
@@ -41,8 +41,8 @@ class Behind:
         return question[::-1]
 
 
-async def test_messages_are_shown_as_long_as_somebody_looks_and_always_pass() -> None:
-    behind = Behind()
+async def test_messages_always_pass_and_are_shown_while_observed() -> None:
+    behind = FakeTransportAndNode()
     transport = MessageTap(cast("Transport", behind))
     transport.start(cast("Receiver", behind))
     leaves, arrives = TimeoutNow(1, 2, 3), TimeoutNow(2, 1, 3)

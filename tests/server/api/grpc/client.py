@@ -1,4 +1,4 @@
-"""A gRPC client made by others (grpclib), with messages in raftkv's own codec."""
+"""An independent gRPC client (grpclib) that uses raftkv's protobuf codec."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -36,7 +36,7 @@ STREAMED = {
 
 
 class Codec(CodecBase):
-    """raftkv's messages; bytes go as they are."""
+    """Encodes raftkv's messages, and passes bytes through unchanged."""
 
     __content_subtype__ = "proto"
 

@@ -1,4 +1,4 @@
-"""HTTP/2 by hand: ``h2`` for who keeps the rules, bytes for who does not."""
+"""A low-level HTTP/2 client: ``h2`` for valid frames, and raw bytes for protocol violations."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -29,7 +29,7 @@ def framed(message: object) -> bytes:
 
 
 class RawConnection:
-    """A connection whose every frame the test decides."""
+    """A connection on which the test controls every frame."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader = reader
@@ -50,7 +50,7 @@ class RawConnection:
         await self.flush()
 
     async def events(self) -> AsyncIterator[Event]:
-        """Yield what comes until the server closes."""
+        """Yield events until the server closes the connection."""
         while data := await self.reader.read(65536):
             for event in self.h2.receive_data(data):
                 yield event
@@ -76,7 +76,7 @@ async def connected(port: int) -> AsyncIterator[RawConnection]:
 
 
 async def answer_to(port: int, data: bytes) -> tuple[int, str]:
-    """Send bytes after the preface and SETTINGS; return code and text with which the server closes."""
+    """Send bytes after the preface and SETTINGS, and return the code and text of the server's GOAWAY."""
     async with connected(port) as connection:
         connection.writer.write(PREFACE + frames.settings({}) + data)
         connection.h2.initiate_connection()

@@ -1,4 +1,4 @@
-"""Calls over gRPC: the same answers as over JSON, and errors as grpc-go tells them."""
+"""gRPC calls give the same responses as the JSON gateway, and grpc-go's errors."""
 
 import asyncio
 
@@ -47,7 +47,7 @@ async def failure(
     return caught.value.status, caught.value.message
 
 
-async def test_what_is_put_is_found(channel: Channel) -> None:
+async def test_range_returns_what_was_put(channel: Channel) -> None:
     assert (await call(channel, PUT, PutRequest(b"a", b"1"))).header == ResponseHeader(CLUSTER, MEMBER, 2, 2)
     found = await call(channel, RANGE, RangeRequest(b"a"))
     assert (found.kvs[0].value, found.count) == (b"1", 1)
@@ -64,9 +64,7 @@ async def test_calls_of_one_connection_do_not_wait_for_each_other(channel: Chann
 
 
 @pytest.mark.parametrize("count", [SMALL_RESPONSE_ITEMS + 1, 3000])
-async def test_a_long_answer_comes_whole_though_the_client_takes_it_in_parts(
-    channel: Channel, count: int
-) -> None:
+async def test_large_response_arrives_complete_under_flow_control(channel: Channel, count: int) -> None:
     for first in range(0, count, 100):
         puts = [
             RequestOp(request_put=PutRequest(b"%05d" % i, b"v" * 100))
@@ -94,18 +92,18 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("method", "message", "status", "text"), REFUSED)
-async def test_a_refusal_has_etcds_code_and_text(
+async def test_errors_have_etcds_code_and_text(
     channel: Channel, method: str, message: object, status: Status, text: str
 ) -> None:
     assert await failure(channel, method, message) == (status, text)
-    assert (await call(channel, PUT, PutRequest(b"a"))).header.revision == 2, "the connection goes on"
+    assert (await call(channel, PUT, PutRequest(b"a"))).header.revision == 2, "the connection is still usable"
 
 
-async def test_a_text_with_other_characters_arrives_whole(channel: Channel, node: FakeNode) -> None:
+async def test_non_ascii_error_text_arrives_intact(channel: Channel, node: FakeNode) -> None:
     assert await failure(channel, "é%/x", b"") == (Status.UNIMPLEMENTED, "unknown service é%")
 
 
-async def test_a_txn_may_have_as_many_operations_as_the_member_was_told() -> None:
+async def test_txn_may_have_the_configured_number_of_operations() -> None:
     node = FakeNode(Config(max_txn_ops=6000))
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
@@ -122,13 +120,13 @@ async def test_a_deadline_ends_a_call(channel: Channel, node: FakeNode) -> None:
     await node.cancelled.wait()
 
 
-async def test_an_unknown_outcome_is_told_as_unavailable(channel: Channel, node: FakeNode) -> None:
+async def test_unknown_outcome_is_reported_as_unavailable(channel: Channel, node: FakeNode) -> None:
     node.fail_propose = RequestTimedOut("no quorum")
     expected = Status.UNAVAILABLE, "etcdserver: request timed out"
     assert await failure(channel, PUT, PutRequest(b"a")) == expected
 
 
-async def test_a_call_may_ask_for_a_leader(channel: Channel, node: FakeNode) -> None:
+async def test_call_can_require_a_leader(channel: Channel, node: FakeNode) -> None:
     node.leader = 0
     serializable = RangeRequest(b"a", serializable=True)
     assert (await call(channel, RANGE, serializable)).count == 0
@@ -136,7 +134,7 @@ async def test_a_call_may_ask_for_a_leader(channel: Channel, node: FakeNode) -> 
     assert refused == (Status.UNAVAILABLE, "etcdserver: no leader")
 
 
-async def test_a_client_that_goes_ends_its_calls(node: FakeNode, port: int) -> None:
+async def test_disconnect_cancels_the_clients_calls(node: FakeNode, port: int) -> None:
     node.hold.clear()
     async with connected(port) as channel:
         put = asyncio.create_task(call(channel, PUT, PutRequest(b"a")))
@@ -184,7 +182,7 @@ async def test_a_watch_stream_has_many_watches(channel: Channel) -> None:
         await stream.cancel()
 
 
-async def test_a_large_reply_comes_in_fragments_to_who_takes_them(channel: Channel, node: FakeNode) -> None:
+async def test_large_watch_response_is_fragmented_on_request(channel: Channel, node: FakeNode) -> None:
     async with duplex(channel, "etcdserverpb.Watch/Watch") as stream:
         for fragment in (False, True):
             create = WatchCreateRequest(b"a", b"b", start_revision=2, fragment=fragment)
@@ -200,7 +198,7 @@ async def test_a_large_reply_comes_in_fragments_to_who_takes_them(channel: Chann
         await stream.cancel()
 
 
-async def test_a_stream_of_nonsense_ends_with_an_error(channel: Channel) -> None:
+async def test_malformed_message_ends_a_stream_with_an_error(channel: Channel) -> None:
     with pytest.raises(GRPCError) as caught:
         async with duplex(channel, "etcdserverpb.Watch/Watch") as stream:
             await stream.send_message(b"\x0a")
@@ -219,16 +217,16 @@ async def test_keepalives_are_answered_one_by_one_until_the_client_ends(channel:
         assert await stream.recv_message() is None
 
 
-async def test_a_backup_comes_in_pieces(channel: Channel, node: FakeNode) -> None:
+async def test_backup_is_streamed_in_pieces(channel: Channel, node: FakeNode) -> None:
     node.backup_file = FakeFile(b"x" * 300_000)
     async with streamed(channel, "etcdserverpb.Maintenance/Snapshot") as stream:
         await stream.send_message(SnapshotRequest(), end=True)
         pieces = [message.blob async for message in stream]
-    assert b"".join(pieces[:-1]).rstrip(b"\0") == b"x" * 300_000, "zeros make it as long as etcdctl wants it"
+    assert b"".join(pieces[:-1]).rstrip(b"\0") == b"x" * 300_000, "it is padded with zeros for etcdctl"
     assert len(pieces[-1]) == 32
 
 
-async def test_calls_are_counted_as_those_over_json(channel: Channel, clients: api.ClientListener) -> None:
+async def test_grpc_calls_are_counted_like_json_calls(channel: Channel, clients: api.ClientListener) -> None:
     await call(channel, PUT, PutRequest(b"a"), metadata={"client-api-version": "3.5"})
     await failure(channel, PUT, PutRequest())
     page = (await exchange(clients.addresses[0][1], b"GET /metrics HTTP/1.0\r\n\r\n")).decode()

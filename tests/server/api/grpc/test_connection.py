@@ -1,4 +1,4 @@
-"""HTTP/2 from clients that keep its rules in unusual ways, and from those that break them."""
+"""HTTP/2 connections with unusual but valid clients, and with clients that violate the protocol."""
 
 import asyncio
 import gzip
@@ -38,16 +38,19 @@ from tests.server.service.fake_node import FakeNode
 
 RANGE = [(name, "/etcdserverpb.KV/Range" if name == ":path" else value) for name, value in HEADERS]
 STREAM = Flag.END_HEADERS
-# :method POST, and then nothing: a head that is whole, of a request that is none
-HEAD = b"\x83"
+# only ":method: POST": a complete header block, but not a valid request
+BLOCK = b"\x83"
 
 
-def head_of(path: str) -> bytes:
-    """Return a head of gRPC that is the same on every connection."""
+def header_block_of(path: str) -> bytes:
+    """Return a gRPC header block that does not depend on the connection's HPACK state."""
     return b"\x83\x86" + frames.header("content-type", "application/grpc") + frames.header(":path", path)
 
 
-HEADS = {"put": head_of("/etcdserverpb.KV/Put"), "health": head_of("/grpc.health.v1.Health/Watch")}
+BLOCKS = {
+    "put": header_block_of("/etcdserverpb.KV/Put"),
+    "health": header_block_of("/grpc.health.v1.Health/Watch"),
+}
 
 
 async def put(connection: RawConnection, number: int, message: object) -> PutResponse:
@@ -73,7 +76,7 @@ async def response_of(connection: RawConnection, number: int) -> PutResponse:
     raise AssertionError("no response")
 
 
-async def test_a_request_may_come_byte_by_byte(port: int) -> None:
+async def test_request_may_arrive_byte_by_byte(port: int) -> None:
     async with connected(port) as connection:
         connection.h2.initiate_connection()
         connection.h2.send_headers(1, HEADERS)
@@ -86,7 +89,7 @@ async def test_a_request_may_come_byte_by_byte(port: int) -> None:
         assert response.header.revision == 2
 
 
-async def test_a_message_may_come_in_many_padded_frames_and_headers_behind_it(port: int) -> None:
+async def test_message_may_span_padded_frames_and_have_trailers(port: int) -> None:
     async with connected(port) as connection:
         await connection.begin()
         connection.h2.send_headers(1, HEADERS, priority_weight=3)
@@ -97,8 +100,8 @@ async def test_a_message_may_come_in_many_padded_frames_and_headers_behind_it(po
         assert (await response_of(connection, 1)).header is not None
 
 
-async def test_names_said_before_are_understood(port: int) -> None:
-    """The second and third head are a few bytes that name the first, and are looked up."""
+async def test_indexed_header_fields_are_decoded(port: int) -> None:
+    """The second and third header blocks refer to the first by index, and are served from the cache."""
     async with connected(port) as connection:
         await connection.begin()
         for number in range(1, 10, 2):
@@ -115,7 +118,7 @@ async def test_names_said_before_are_understood(port: int) -> None:
         assert (await put(connection, 13, PutRequest(b"a"))).header is not None
 
 
-async def test_a_small_window_is_kept_and_a_shrunk_one_too(port: int, node: FakeNode) -> None:
+async def test_small_and_shrinking_windows_are_respected(port: int, node: FakeNode) -> None:
     await node.propose(PutRequest(b"a", b"v" * 1000))
     async with connected(port) as connection:
         await connection.begin()
@@ -135,7 +138,7 @@ async def test_a_small_window_is_kept_and_a_shrunk_one_too(port: int, node: Fake
 
 
 @pytest.mark.parametrize("config", [Config(max_write_seconds=0.05)])
-async def test_who_takes_no_bytes_is_given_up(port: int, node: FakeNode) -> None:
+async def test_stream_that_is_not_read_is_reset(port: int, node: FakeNode) -> None:
     await node.propose(PutRequest(b"a", b"v" * 100_000))
     async with connected(port) as connection:
         await connection.begin()
@@ -143,13 +146,13 @@ async def test_who_takes_no_bytes_is_given_up(port: int, node: FakeNode) -> None
         reset = await connection.until(StreamReset)
         assert isinstance(reset, StreamReset)
         assert reset.error_code == ErrorCode.CANCEL
-        connection.h2.increment_flow_control_window(65_535)  # what was sent before counts for all streams
-        assert (await put(connection, 3, PutRequest(b"b"))).header is not None, "others go on"
+        connection.h2.increment_flow_control_window(65_535)  # earlier data used up the connection window
+        assert (await put(connection, 3, PutRequest(b"b"))).header is not None, "other streams still work"
     assert node.metrics.refused["max-write-seconds"] == 1
 
 
 class FakeTransport(asyncio.Transport):
-    """Takes what is written, and tells how much of it the client has not read."""
+    """Accepts writes, and reports how many bytes the client has not read."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -174,7 +177,7 @@ class FakeTransport(asyncio.Transport):
 
 
 def connection_to(transport: FakeTransport, begin: StartCall) -> Http2Connection:
-    """Return a connection on which ``begin`` begins all calls, with the largest windows."""
+    """Return a connection with the largest windows, on which ``begin`` starts every call."""
     connection = Http2Connection(lambda _: begin, lambda _: None, asyncio.get_running_loop().time)
     connection.connection_made(transport)
     largest = frames.MAX_WINDOW
@@ -183,23 +186,21 @@ def connection_to(transport: FakeTransport, begin: StartCall) -> Http2Connection
     return connection
 
 
-async def test_a_long_answer_leaves_little_by_little_though_the_client_would_take_all() -> None:
+async def test_large_response_yields_to_the_event_loop_despite_large_windows() -> None:
     transport, streams = FakeTransport(), list[Stream]()
 
     def begin(stream: Stream) -> DiscardReceiver:
         streams.append(stream)
         return DiscardReceiver()
 
-    connection_to(transport, begin).data_received(frame(FrameType.HEADERS, STREAM, 1, HEAD))
+    connection_to(transport, begin).data_received(frame(FrameType.HEADERS, STREAM, 1, BLOCK))
     await streams[0].send([b"x" * 1_000_000, b"y" * 1_000_000])
     assert sum(transport.written) > 1_900_000
     assert max(transport.written) < 100_000
 
 
 @pytest.mark.parametrize("config", [Config(max_write_seconds=0.5)])
-async def test_who_takes_no_bytes_of_one_answer_is_given_up_though_others_go_on(
-    port: int, node: FakeNode
-) -> None:
+async def test_stalled_stream_times_out_while_others_progress(port: int, node: FakeNode) -> None:
     await node.propose(PutRequest(b"a", b"v" * 100_000))
     async with connected(port) as connection:
         await connection.begin()
@@ -216,11 +217,11 @@ async def test_who_takes_no_bytes_of_one_answer_is_given_up_though_others_go_on(
         widening.cancel()
 
 
-async def test_what_many_frames_change_for_all_streams_is_done_once(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_streams_are_woken_once_per_batch_of_frames(monkeypatch: pytest.MonkeyPatch) -> None:
     woken: list[int] = []
     monkeypatch.setattr(Stream, "wake", lambda stream: woken.append(stream.id))
     connection = connection_to(FakeTransport(), lambda _: DiscardReceiver())
-    heads = [frame(FrameType.HEADERS, STREAM, number, HEAD) for number in (1, 3)]
+    heads = [frame(FrameType.HEADERS, STREAM, number, BLOCK) for number in (1, 3)]
     smaller, wider = frames.settings({Setting.INITIAL_WINDOW_SIZE: 1}), frames.window_update(0, 1)
     await asyncio.sleep(0)
     connection.window = 0
@@ -229,11 +230,11 @@ async def test_what_many_frames_change_for_all_streams_is_done_once(monkeypatch:
     assert woken == [1, 3]
 
 
-async def test_many_frames_that_come_together_let_others_run() -> None:
+async def test_burst_of_frames_yields_to_the_event_loop() -> None:
     transport = FakeTransport()
     connection = connection_to(transport, lambda _: DiscardReceiver())
     numbers = range(1, 2001, 2)
-    connection.data_received(b"".join(frame(FrameType.HEADERS, STREAM, number, HEAD) for number in numbers))
+    connection.data_received(b"".join(frame(FrameType.HEADERS, STREAM, number, BLOCK) for number in numbers))
     opened = [connection.streams]
     while not transport.reads:
         await asyncio.sleep(0)
@@ -241,12 +242,12 @@ async def test_many_frames_that_come_together_let_others_run() -> None:
     assert opened == [200, 400, 600, 800, 1000]
 
 
-async def test_of_who_does_not_read_nothing_more_is_taken() -> None:
+async def test_reading_pauses_for_a_client_that_does_not_read() -> None:
     transport = FakeTransport()
     connection = connection_to(transport, lambda _: DiscardReceiver())
     connection.pause_writing()
     connection.data_received(frames.settings({}))
-    assert transport.reads, "it may be a little late"
+    assert transport.reads, "a small backlog is tolerated"
     transport.unread = 2 << 20
     connection.data_received(frames.settings({}))
     assert not transport.reads
@@ -254,7 +255,7 @@ async def test_of_who_does_not_read_nothing_more_is_taken() -> None:
     assert transport.reads
 
 
-async def test_a_stop_lets_calls_end_and_takes_no_more(
+async def test_stop_lets_calls_finish_and_accepts_no_new_ones(
     clients: api.ClientListener, port: int, node: FakeNode
 ) -> None:
     node.hold.clear()
@@ -278,7 +279,7 @@ async def test_a_stop_lets_calls_end_and_takes_no_more(
 
 @pytest.mark.parametrize("config", [Config(max_message_seconds=0.05)])
 @pytest.mark.parametrize("path", ["/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"])
-async def test_a_message_that_is_begun_and_not_ended_ends_its_call(port: int, path: str) -> None:
+async def test_incomplete_message_times_out(port: int, path: str) -> None:
     async with connected(port) as connection:
         await connection.begin()
         connection.h2.send_headers(1, [*HEADERS[:2], (":path", path), *HEADERS[3:]])
@@ -294,7 +295,9 @@ CUT = [("KV/Put", HALF, "2"), ("KV/Put", b"\0", "2"), ("Lease/LeaseKeepAlive", H
 
 
 @pytest.mark.parametrize(("method", "data", "status"), CUT)
-async def test_half_a_message_is_no_end(port: int, method: str, data: bytes, status: str) -> None:
+async def test_stream_that_ends_within_a_message_fails(
+    port: int, method: str, data: bytes, status: str
+) -> None:
     async with connected(port) as connection:
         await connection.begin()
         connection.h2.send_headers(1, [*HEADERS[:2], (":path", f"/etcdserverpb.{method}"), *HEADERS[3:]])
@@ -306,7 +309,7 @@ async def test_half_a_message_is_no_end(port: int, method: str, data: bytes, sta
         assert (headers["grpc-status"], headers["grpc-message"]) == (status, "unexpected EOF")
 
 
-async def test_a_call_whose_time_is_over_is_not_begun(port: int, node: FakeNode) -> None:
+async def test_call_with_an_expired_deadline_is_not_started(port: int, node: FakeNode) -> None:
     """Go's client sends ``0n`` when the deadline passed on the way out."""
     async with connected(port) as connection:
         await connection.begin()
@@ -317,23 +320,23 @@ async def test_a_call_whose_time_is_over_is_not_begun(port: int, node: FakeNode)
         assert not node.proposed
 
 
-async def test_short_heads_are_remembered_and_long_ones_not() -> None:
-    looked_at: list[int] = []
+async def test_only_short_header_blocks_are_cached() -> None:
+    parsed: list[int] = []
 
     def calls(headers: dict[str, str]) -> StartCall:
-        looked_at.append(len(headers[":path"]))
+        parsed.append(len(headers[":path"]))
         return lambda _: DiscardReceiver()
 
     connection = Http2Connection(calls, lambda _: None, asyncio.get_running_loop().time)
     connection.connection_made(FakeTransport())
     connection.data_received(frames.PREFACE + frames.settings({}))
     for number, size in enumerate((10, 10, 10_000, 10_000)):
-        head = head_of("/" * size)
+        head = header_block_of("/" * size)
         connection.data_received(frame(FrameType.HEADERS, STREAM, 2 * number + 1, head))
-    assert looked_at == [10, 10_000, 10_000], "what a client says is not to be kept for as long as it stays"
+    assert parsed == [10, 10_000, 10_000], "a long header block must not be kept in memory"
 
 
-async def test_a_refusal_does_not_say_all_that_the_client_said(port: int) -> None:
+async def test_error_text_truncates_quoted_client_input(port: int) -> None:
     async with connected(port) as connection:
         await connection.begin()
         for number in (1, 3):
@@ -345,28 +348,28 @@ async def test_a_refusal_does_not_say_all_that_the_client_said(port: int) -> Non
             assert dict(answer.headers)["grpc-message"].startswith("unknown service %E2%98%83%E2")
 
 
-def packed(message: bytes) -> bytes:
+def compressed(message: bytes) -> bytes:
     data = gzip.compress(message)
     return b"\1" + len(data).to_bytes(4) + data
 
 
-PACKED = {
-    "gzip": ("gzip", packed(protobuf.encode(PutRequest(b"a"))), ("0", "")),
+COMPRESSED = {
+    "gzip": ("gzip", compressed(protobuf.encode(PutRequest(b"a"))), ("0", "")),
     "too large": (
         "gzip",
-        packed(bytes(10_000_000)),
+        compressed(bytes(10_000_000)),
         ("8", "grpc: received message after decompression larger"),
     ),
     "none": ("gzip", b"\1\0\0\0\1x", ("13", "grpc: failed to decompress the received message")),
     "half": ("gzip", b"\1\0\0\0\x0a" + gzip.compress(b"a")[:10], ("13", "grpc: failed to decompress")),
-    "not said": ("identity", packed(b""), ("13", "grpc: compressed flag set with identity")),
+    "not said": ("identity", compressed(b""), ("13", "grpc: compressed flag set with identity")),
     "unknown": ("br", b"", ("12", 'grpc: Decompressor is not installed for grpc-encoding "br"')),
 }
 
 
-@pytest.mark.parametrize("name", PACKED)
+@pytest.mark.parametrize("name", COMPRESSED)
 async def test_requests_may_be_compressed_and_bombs_are_refused(port: int, name: str) -> None:
-    encoding, data, (status, text) = PACKED[name]
+    encoding, data, (status, text) = COMPRESSED[name]
     async with connected(port) as connection:
         await connection.begin()
         connection.h2.send_headers(1, [*HEADERS, ("grpc-encoding", encoding)])
@@ -382,64 +385,68 @@ async def test_requests_may_be_compressed_and_bombs_are_refused(port: int, name:
 
 BAD = {
     "an oversized frame": (frames.frame_header(16385, 0, 0, 1), ErrorCode.FRAME_SIZE_ERROR),
-    "data of no stream": (frame(FrameType.DATA, 0, 1, b"x"), ErrorCode.PROTOCOL_ERROR),
-    "data of the connection": (frame(FrameType.DATA, 0, 0, b"x"), ErrorCode.PROTOCOL_ERROR),
-    "a server's stream": (frame(FrameType.HEADERS, STREAM, 2, HEAD), ErrorCode.PROTOCOL_ERROR),
-    "headers that are none": (frame(FrameType.HEADERS, STREAM, 1, b"\xff\xff"), ErrorCode.COMPRESSION_ERROR),
-    "padding without an end": (
-        frame(FrameType.HEADERS, STREAM | Flag.PADDED, 1, b"\xff" + HEAD),
+    "DATA on an idle stream": (frame(FrameType.DATA, 0, 1, b"x"), ErrorCode.PROTOCOL_ERROR),
+    "DATA on stream 0": (frame(FrameType.DATA, 0, 0, b"x"), ErrorCode.PROTOCOL_ERROR),
+    "a server's stream": (frame(FrameType.HEADERS, STREAM, 2, BLOCK), ErrorCode.PROTOCOL_ERROR),
+    "invalid HPACK data": (frame(FrameType.HEADERS, STREAM, 1, b"\xff\xff"), ErrorCode.COMPRESSION_ERROR),
+    "padding longer than the payload": (
+        frame(FrameType.HEADERS, STREAM | Flag.PADDED, 1, b"\xff" + BLOCK),
         ErrorCode.PROTOCOL_ERROR,
     ),
-    "a continuation of nothing": (frame(FrameType.CONTINUATION, STREAM, 1, HEAD), ErrorCode.PROTOCOL_ERROR),
+    "CONTINUATION without HEADERS": (
+        frame(FrameType.CONTINUATION, STREAM, 1, BLOCK),
+        ErrorCode.PROTOCOL_ERROR,
+    ),
     "another frame within headers": (
-        frame(FrameType.HEADERS, 0, 1, HEAD) + frame(FrameType.PING, 0, 0, b"12345678"),
+        frame(FrameType.HEADERS, 0, 1, BLOCK) + frame(FrameType.PING, 0, 0, b"12345678"),
         ErrorCode.PROTOCOL_ERROR,
     ),
-    "headers without an end": (
-        frame(FrameType.HEADERS, 0, 1, HEAD) + frame(FrameType.CONTINUATION, 0, 1, b"\x83" * 16_000) * 5,
+    "oversized header block": (
+        frame(FrameType.HEADERS, 0, 1, BLOCK) + frame(FrameType.CONTINUATION, 0, 1, b"\x83" * 16_000) * 5,
         ErrorCode.ENHANCE_YOUR_CALM,
     ),
-    "headers in crumbs": (
-        frame(FrameType.HEADERS, 0, 1, HEAD) + frame(FrameType.CONTINUATION, 0, 1, b"\x83") * 20,
+    "too many header frames": (
+        frame(FrameType.HEADERS, 0, 1, BLOCK) + frame(FrameType.CONTINUATION, 0, 1, b"\x83") * 20,
         ErrorCode.ENHANCE_YOUR_CALM,
     ),
-    "a stream begun twice": (frame(FrameType.HEADERS, STREAM, 1, HEADS["put"]) * 2, ErrorCode.PROTOCOL_ERROR),
+    "a stream opened twice": (
+        frame(FrameType.HEADERS, STREAM, 1, BLOCKS["put"]) * 2,
+        ErrorCode.PROTOCOL_ERROR,
+    ),
     "a push": (frame(FrameType.PUSH_PROMISE, 0, 1, b"\0\0\0\2"), ErrorCode.PROTOCOL_ERROR),
-    "a reset of no stream": (frames.reset(1, ErrorCode.CANCEL), ErrorCode.PROTOCOL_ERROR),
+    "reset of an idle stream": (frames.reset(1, ErrorCode.CANCEL), ErrorCode.PROTOCOL_ERROR),
     "a short reset": (frame(FrameType.RST_STREAM, 0, 1, b"x"), ErrorCode.FRAME_SIZE_ERROR),
     "a short ping": (frame(FrameType.PING, 0, 0, b"x"), ErrorCode.FRAME_SIZE_ERROR),
     "half a setting": (frame(FrameType.SETTINGS, 0, 0, b"x"), ErrorCode.FRAME_SIZE_ERROR),
-    "settings of a stream": (frame(FrameType.SETTINGS, 0, 1), ErrorCode.PROTOCOL_ERROR),
+    "SETTINGS on a stream": (frame(FrameType.SETTINGS, 0, 1), ErrorCode.PROTOCOL_ERROR),
     "frames too small": (frames.settings({Setting.MAX_FRAME_SIZE: 1}), ErrorCode.PROTOCOL_ERROR),
     "a window too large": (
         frames.settings({Setting.INITIAL_WINDOW_SIZE: 1 << 31}),
         ErrorCode.FLOW_CONTROL_ERROR,
     ),
-    "a wider window too large": (frames.window_update(0, (1 << 31) - 1), ErrorCode.FLOW_CONTROL_ERROR),
-    "a wider window by nothing": (frames.window_update(0, 0), ErrorCode.PROTOCOL_ERROR),
-    "a window of no stream": (frames.window_update(1, 5), ErrorCode.PROTOCOL_ERROR),
-    "pings without a pause": (frame(FrameType.PING, 0, 0, b"12345678") * 9, ErrorCode.ENHANCE_YOUR_CALM),
+    "window overflow": (frames.window_update(0, (1 << 31) - 1), ErrorCode.FLOW_CONTROL_ERROR),
+    "window update of 0": (frames.window_update(0, 0), ErrorCode.PROTOCOL_ERROR),
+    "window update on an idle stream": (frames.window_update(1, 5), ErrorCode.PROTOCOL_ERROR),
+    "too many pings": (frame(FrameType.PING, 0, 0, b"12345678") * 9, ErrorCode.ENHANCE_YOUR_CALM),
 }
 
 
 @pytest.mark.parametrize("name", BAD)
-async def test_who_breaks_the_rules_is_told_which_and_closed(port: int, name: str) -> None:
+async def test_protocol_violation_gets_a_goaway_with_its_error_code(port: int, name: str) -> None:
     data, code = BAD[name]
     assert (await answer_to(port, data))[0] == code
 
 
 async def test_more_data_than_the_window_allows_ends_the_connection(port: int) -> None:
-    head = HEADS["health"]
+    head = BLOCKS["health"]
     data = frame(FrameType.HEADERS, STREAM, 1, head) + frame(FrameType.DATA, 0, 1, b"\0" * 5 * 3000) * 20
     code, _ = await answer_to(port, data)
     assert code == ErrorCode.FLOW_CONTROL_ERROR
 
 
-async def test_calls_begun_and_taken_back_without_end_are_too_many(
-    port: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_rapid_resets_close_the_connection(port: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection_module, "MAX_RESETS_PER_SECOND", 20)
-    head = HEADS["put"]
+    head = BLOCKS["put"]
     calls = b"".join(
         frame(FrameType.HEADERS, STREAM, number, head) + frames.reset(number, ErrorCode.CANCEL)
         for number in range(1, 60, 2)
@@ -448,7 +455,7 @@ async def test_calls_begun_and_taken_back_without_end_are_too_many(
 
 
 @pytest.mark.parametrize("method", ["KV/Put", "Watch/Watch"])
-async def test_a_call_taken_back_at_once_leaves_nothing(
+async def test_immediately_reset_call_leaves_no_warning(
     port: int, node: FakeNode, method: str, recwarn: pytest.WarningsRecorder
 ) -> None:
     async with connected(port) as connection:
@@ -459,23 +466,23 @@ async def test_a_call_taken_back_at_once_leaves_nothing(
         await connection.call(3, PutRequest(b"b"))
         await response_of(connection, 3)
     assert [put.key for put in node.proposed] == [b"b"]
-    assert not [str(warning.message) for warning in recwarn], "as of a coroutine that nobody awaited"
+    assert not [str(warning.message) for warning in recwarn], "such as an unawaited coroutine"
 
 
-async def test_many_calls_that_went_on_for_long_may_be_taken_back_together(
+async def test_many_long_running_calls_may_be_reset_together(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(connection_module, "MAX_RESETS_PER_SECOND", 20)
     connection = connection_to(FakeTransport(), lambda _: DiscardReceiver())
     numbers = range(1, 100, 2)
-    connection.data_received(b"".join(frame(FrameType.HEADERS, STREAM, number, HEAD) for number in numbers))
+    connection.data_received(b"".join(frame(FrameType.HEADERS, STREAM, number, BLOCK) for number in numbers))
     assert connection.streams == 50
     connection.sweep()
     connection.data_received(b"".join(frames.reset(number, ErrorCode.CANCEL) for number in numbers))
     assert connection.streams == 0, "a client that closes its watches keeps its other calls"
 
 
-async def test_more_calls_than_allowed_are_refused_and_may_be_repeated() -> None:
+async def test_streams_over_the_limit_are_refused_and_can_be_retried() -> None:
     node = FakeNode(Config(max_concurrent_streams=2))
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
@@ -493,15 +500,15 @@ async def test_more_calls_than_allowed_are_refused_and_may_be_repeated() -> None
 
 
 async def begin_calls(connection: RawConnection, count: int) -> None:
-    """Send heads of calls, and nothing more."""
+    """Open ``count`` streams without sending any message."""
     await connection.begin()
     for number in range(1, 2 * count, 2):
         connection.h2.send_headers(number, HEADERS)
     await connection.flush()
 
 
-async def test_calls_that_say_nothing_are_bounded_on_all_connections_together() -> None:
-    """They were on each, and who came with a hundred connections had a million of them."""
+async def test_idle_calls_are_limited_across_all_connections() -> None:
+    """With only a per-connection limit, a hundred connections could hold a million calls."""
     node = FakeNode(Config(max_calls=40))
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
@@ -521,47 +528,53 @@ async def test_calls_that_say_nothing_are_bounded_on_all_connections_together() 
         await begin_calls(later, 20)
         later.h2.reset_stream(1)
         assert (await put(later, 41, PutRequest(b"a"))).header.revision == 3
-    assert node.metrics.refused["max-calls"] == 50, "calls that are over count no more"
+    assert node.metrics.refused["max-calls"] == 50, "finished calls return their quota"
     await clients.stop()
 
 
-async def test_who_takes_what_is_left_again_and_again_keeps_nobody_out() -> None:
-    """Each connection may have half of the rest, so a dozen could have all calls there are."""
-    room = StreamQuota(1000)
+async def test_greedy_connections_cannot_lock_out_others() -> None:
+    """Each connection may take half of the remaining quota, so a dozen could take all of it."""
+    quota = StreamQuota(1000)
     for _ in range(20):
         connection = Http2Connection(
-            lambda _: lambda _: DiscardReceiver(), lambda _: None, asyncio.get_running_loop().time, room=room
+            lambda _: lambda _: DiscardReceiver(),
+            lambda _: None,
+            asyncio.get_running_loop().time,
+            quota=quota,
         )
         connection.connection_made(FakeTransport())
         connection.data_received(frames.PREFACE + frames.settings({}))
         for number in range(1, 1201, 2):
-            connection.data_received(frame(FrameType.HEADERS, STREAM, number, head_of("/")))
+            connection.data_received(frame(FrameType.HEADERS, STREAM, number, header_block_of("/")))
         assert connection.streams >= connection_module.GUARANTEED_CALLS
 
 
-async def test_a_call_counts_for_what_its_head_makes_a_member_keep() -> None:
-    """Ten thousand calls that showed long tokens, and said nothing more, took 600 MB."""
-    room = StreamQuota(100)
+async def test_large_headers_use_more_of_the_stream_quota() -> None:
+    """Without this, 10,000 idle calls with long tokens use 600 MB."""
+    quota = StreamQuota(100)
     connections = []
     for _ in range(2):
         connection = Http2Connection(
-            lambda _: lambda _: DiscardReceiver(), lambda _: None, asyncio.get_running_loop().time, room=room
+            lambda _: lambda _: DiscardReceiver(),
+            lambda _: None,
+            asyncio.get_running_loop().time,
+            quota=quota,
         )
         connection.connection_made(FakeTransport())
         connection.data_received(frames.PREFACE + frames.settings({}))
         connections.append(connection)
-    long, short = head_of("/" * 10 * HEADER_BYTES_PER_CALL), head_of("/")
+    long, short = header_block_of("/" * 10 * HEADER_BYTES_PER_CALL), header_block_of("/")
     for number in range(1, 21, 2):
         connections[0].data_received(frame(FrameType.HEADERS, STREAM, number, long))
-    assert (connections[0].streams, room.left) == (5, 45)
+    assert (connections[0].streams, quota.left) == (5, 45)
     for number in range(1, 21, 2):
         connections[1].data_received(frame(FrameType.HEADERS, STREAM, number, short))
-    assert (connections[1].streams, room.left) == (10, 35)
+    assert (connections[1].streams, quota.left) == (10, 35)
     connections[0].data_received(frames.reset(1, ErrorCode.CANCEL))
-    assert room.left == 46
+    assert quota.left == 46
     for connection in connections:
         connection.connection_lost(None)
-    assert room.left == 100
+    assert quota.left == 100
 
 
 async def test_pings_are_answered(port: int) -> None:
@@ -574,19 +587,19 @@ async def test_pings_are_answered(port: int) -> None:
         assert answer.ping_data == b"12345678"
 
 
-def test_a_client_is_asked_when_it_is_silent_and_dropped_when_it_stays_so() -> None:
+def test_silent_client_is_pinged_and_then_dropped() -> None:
     now = [0.0]
     rules = Keepalive(lambda: now[0])
     assert not rules.is_due()
-    now[0] = DEFAULT_KEEPALIVE.idle
+    now[0] = DEFAULT_KEEPALIVE.interval
     assert [rules.is_due(), rules.is_due(), rules.is_dead()] == [True, False, False]
-    now[0] += DEFAULT_KEEPALIVE.answer + 1
+    now[0] += DEFAULT_KEEPALIVE.timeout + 1
     assert rules.is_dead()
     rules.answered()
     assert not rules.is_dead()
 
 
-def test_pings_are_fair_after_something_was_sent_or_with_a_pause() -> None:
+def test_pings_are_allowed_after_data_or_a_pause() -> None:
     now = [0.0]
     rules = Keepalive(lambda: now[0])
 
@@ -597,7 +610,7 @@ def test_pings_are_fair_after_something_was_sent_or_with_a_pause() -> None:
             answers.append(rules.are_too_many(calls=1))
         return answers
 
-    assert not any(pings(20, DEFAULT_KEEPALIVE.least))
+    assert not any(pings(20, DEFAULT_KEEPALIVE.min_time))
     assert pings(MAX_STRIKES + 1, 1) == [False] * MAX_STRIKES + [True]
     rules.sent()
     assert pings(1, 0) == [False]
@@ -612,12 +625,14 @@ def test_pings_are_fair_after_something_was_sent_or_with_a_pause() -> None:
             st.sampled_from(FrameType),
             st.integers(0, 255),
             st.sampled_from([0, 1, 2, 3]),
-            st.binary(max_size=40) | st.just(HEAD) | st.just(framed(PutRequest(b"a"))),
+            st.binary(max_size=40) | st.just(BLOCK) | st.just(framed(PutRequest(b"a"))),
         ),
         max_size=8,
     )
 )
-async def test_any_bytes_leave_others_unharmed(clients: api.ClientListener, pieces: Sequence[bytes]) -> None:
+async def test_random_bytes_do_not_affect_other_connections(
+    clients: api.ClientListener, pieces: Sequence[bytes]
+) -> None:
     port = clients.addresses[0][1]
     async with connected(port) as connection:
         connection.writer.write(frames.PREFACE + frames.settings({}) + b"".join(pieces))
@@ -629,13 +644,13 @@ async def test_any_bytes_leave_others_unharmed(clients: api.ClientListener, piec
         assert (await put(connection, 1, PutRequest(b"a"))).header is not None
 
 
-MUCH = 12
-"""Values of a megabyte: more than the buffers of the system take in."""
+LARGE_VALUES = 12
+"""Number of 1 MB values: more than the kernel's socket buffers hold."""
 
 
-async def ask_for_much(connection: RawConnection, node: FakeNode) -> None:
-    """Ask for all values, with room for them, and let them wait to be read."""
-    for number in range(MUCH):
+async def request_large_values(connection: RawConnection, node: FakeNode) -> None:
+    """Request all values with large windows, and leave the response unread."""
+    for number in range(LARGE_VALUES):
         await node.propose(PutRequest(b"%d" % number, bytes(1 << 20)))
     connection.h2.initiate_connection()
     connection.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 64 << 20})
@@ -644,10 +659,12 @@ async def ask_for_much(connection: RawConnection, node: FakeNode) -> None:
     await connection.until(ResponseReceived)
 
 
-async def test_a_client_may_ask_for_little_while_it_reads_much(port: int, node: FakeNode) -> None:
-    """The usual clients do: they measure the line with pings, and change their windows by it."""
+async def test_client_may_send_control_frames_while_reading_a_large_response(
+    port: int, node: FakeNode
+) -> None:
+    """Common clients do this: they measure the bandwidth with pings, and adjust their windows."""
     async with connected(port) as connection:
-        await ask_for_much(connection, node)
+        await request_large_values(connection, node)
         connection.h2.ping(b"12345678")
         connection.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 65 << 20})
         await connection.flush()
@@ -658,12 +675,12 @@ async def test_a_client_may_ask_for_little_while_it_reads_much(port: int, node: 
                 answered |= isinstance(event, PingAckReceived)
                 if isinstance(event, StreamEnded):
                     break
-        assert size > (MUCH - 1) << 20  # the beginning was read before
+        assert size > (LARGE_VALUES - 1) << 20  # the start was read earlier
         assert answered
 
 
 class FullTransport(asyncio.Transport):
-    """Has enough after the first bytes."""
+    """A transport that pauses writing after the first write."""
 
     def __init__(self, connection: Http2Connection) -> None:
         super().__init__()
@@ -675,13 +692,13 @@ class FullTransport(asyncio.Transport):
         self._connection.pause_writing()
 
     def resume_reading(self) -> None:
-        """Nothing comes."""
+        """Do nothing: no data arrives."""
 
     def get_write_buffer_size(self) -> int:
         return 0
 
 
-async def test_an_answer_waits_here_while_the_transport_has_enough() -> None:
+async def test_response_waits_while_the_transport_is_paused() -> None:
     loop = asyncio.get_running_loop()
     connection = Http2Connection(lambda _: None, lambda _: None, loop.time)  # type: ignore[arg-type,return-value]
     transport = FullTransport(connection)
