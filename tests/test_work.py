@@ -18,7 +18,7 @@ from raftkv.raft import Role
 from raftkv.server.config import Config
 from raftkv.server.main import EventLog, Server, build
 from raftkv.server.node import notices, thrift
-from tests.server.api.http import encode
+from tests.server.api.http.client import encode
 from tests.server.test_main import free_port
 
 MEMBERS = 3

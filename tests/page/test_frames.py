@@ -14,7 +14,7 @@ from raftkv.server.api.debug import live as live_page
 from raftkv.server.api.debug.live import sources_of
 from raftkv.server.config import Config
 from tests.lab.faults.running import SECONDS, Member, configs, leader_of, running, until
-from tests.server.api.http import call
+from tests.server.api.http.client import call
 
 Frame = dict[str, Any]
 

@@ -35,10 +35,10 @@ from raftkv.server.api.routes import DuplexRoute, Route, StreamRoute
 from raftkv.trace import OpenToAll
 from tests.docs.security import MATRIX, write_part
 from tests.schema.declared import message_classes
-from tests.server.api import http2
 from tests.server.api.auth_member import FAULTS, GRPC_NAMES, SIGNED, SIMPLE, Member, member
+from tests.server.api.grpc import http2_client
 from tests.server.api.grpc.client import connected
-from tests.server.api.socket import Socket
+from tests.server.api.http.websocket import Socket
 
 OPEN, USER, ROOT, KEYS = "nothing", "a valid token", "the root role", "permission for its keys"
 CHAOS_TOKEN = "the token that the member was started with"
@@ -150,7 +150,7 @@ CARDINALITY: Final = {
 
 
 class Cell(NamedTuple):
-    """One cell: the ``wanted`` and ``seen`` errors (empty for success), or the reason why it does not apply."""
+    """One cell: the ``wanted`` and ``seen`` errors (empty for success), or why it does not apply."""
 
     path: str
     protocol: str
@@ -253,7 +253,7 @@ async def rest_of(socket: Socket) -> str:
     return "" if length is None else (await socket._reader.readexactly(int(length[1]))).decode()
 
 
-async def open_http2(here: Member, client: http2.Client, path: str, token: str) -> int:
+async def open_http2(here: Member, client: http2_client.Client, path: str, token: str) -> int:
     """Send a request and return its stream; that of a duplex call stays open for more."""
     route = here.calls.get(path)
     method = "GET" if route is None and path != POSTED else "POST"
@@ -265,7 +265,7 @@ async def open_http2(here: Member, client: http2.Client, path: str, token: str) 
 
 async def over_http2(here: Member, path: str, token: str) -> str:
     """Send a request, and return the first response."""
-    async with http2.connected(here.port) as client:
+    async with http2_client.connected(here.port) as client:
         stream = await open_http2(here, client, path, token)
         return (await client.line(stream)).decode()
 
@@ -347,7 +347,7 @@ async def revoked_endpoint(here: Member, path: str, token: str) -> str:
 
 async def revoked_over_http2(here: Member, path: str, token: str) -> str:
     """See ``revoked_over_http`` and ``revoked_endpoint``."""
-    async with http2.connected(here.port) as client:
+    async with http2_client.connected(here.port) as client:
         stream = await open_http2(here, client, path, token)
         first = (await client.line(stream)).decode()
         assert not auth_errors_in(first), first
@@ -457,9 +457,9 @@ def summary(found: list[Cell]) -> Iterator[str]:
     """Yield the lines of the summary for the documentation."""
     holes = sum(cell.is_hole for cell in found)
     reasons = Counter(cell.reason for cell in found if cell.reason)
-    yield "Every call and endpoint is requested over HTTP/1.1, HTTP/2 and gRPC, with simple tokens and JWTs, by"
-    yield f"these callers: {', '.join(CALLERS[:-1])}, and one whose"
-    yield "permission is revoked during a stream. A hole is access that is wrongly granted or wrongly denied.\n"
+    yield "Each call and endpoint is tried over HTTP/1.1, HTTP/2 and gRPC, with simple tokens and JWTs,"
+    yield f"by these callers: {', '.join(CALLERS[:-1])}, and one whose"
+    yield "permission is revoked during a stream. A hole is access that is wrongly granted or denied.\n"
     yield f"**{len(found) - reasons.total():,} cells, {holes} holes.** {reasons.total():,} do not apply:\n"
     yield from (f"- {count}: {reason}" for reason, count in reasons.most_common())
     yield "\n| needed | for |\n|---|---|"

@@ -42,8 +42,8 @@ from raftkv.server.state.auth.store import MEMBER, Principal
 from raftkv.server.state.commands import GrantToken
 from raftkv.trace import discard
 from tests.server.api.grpc.client import connected, streamed
-from tests.server.api.http import call
-from tests.server.api.socket import Socket
+from tests.server.api.http.client import call
+from tests.server.api.http.websocket import Socket
 from tests.server.node.loopback import LoopbackCluster
 from tests.server.service.fake_node import FakeNode
 

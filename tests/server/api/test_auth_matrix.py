@@ -13,9 +13,10 @@ from raftkv.server.api.router import METRICS_PATH
 from raftkv.server.api.routes import Route
 from tests.docs.security import MATRIX, PAGE, parts_of
 from tests.lab.faults.running import configs, running
-from tests.server.api import auth_matrix, http
+from tests.server.api import auth_matrix
 from tests.server.api.auth_matrix import CALLERS, DENIED, GRPC, NEEDS, OPEN, PROTOCOLS, UNARY_REASON, needs_of
 from tests.server.api.auth_member import SIGNED, SIMPLE, member, served
+from tests.server.api.http import client
 
 PATHS = asyncio.run(auth_matrix.all_paths())
 
@@ -67,7 +68,7 @@ async def test_each_form_of_a_request_needs_the_right_permission(path, body, eno
             for permission in (Permission(kind, b"a", b"b"), Permission(RW, b"z")):
                 await here.apply(AuthRoleGrantPermissionRequest("a", permission))
             token = f"Authorization: {here.token_of('ann')}\r\n"
-            reply = await http.call(here.port, f"/v3/{path}", json.dumps(body).encode(), headers=token)
+            reply = await client.call(here.port, f"/v3/{path}", json.dumps(body).encode(), headers=token)
         if " 200 " in reply.status:
             allowed.add(kind)
         else:
@@ -91,7 +92,7 @@ async def test_a_permission_needs_a_key_and_a_range_that_is_not_empty(keys, is_v
     async with member() as here:
         token = f"Authorization: {here.token_of('root')}\r\n"
         body = json.dumps({"name": "a", "perm": keys}).encode()
-        reply = await http.call(here.port, "/v3/auth/role/grant", body, headers=token)
+        reply = await client.call(here.port, "/v3/auth/role/grant", body, headers=token)
         assert len(here.node.machine.auth.roles["a"]) == 1 + is_valid
     assert json.loads(reply.body).get("error") == (
         None if is_valid else "etcdserver: invalid auth management"

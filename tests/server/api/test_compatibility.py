@@ -13,7 +13,7 @@ from raftkv.server import api
 from raftkv.server.api.http.body import BodyBudget, Budgets
 from raftkv.server.api.http.gateway import JsonGateway
 from raftkv.server.api.routes import Routes
-from tests.server.api.http import call
+from tests.server.api.http.client import call
 from tests.server.service.fake_node import FakeNode
 
 PAGE = Path(__file__).parents[3] / "docs" / "compatibility.md"

@@ -30,7 +30,7 @@ from raftkv.server.service import LeaseService
 from tests.cli.command import ROOT
 from tests.server.api.grpc import client
 from tests.server.api.grpc.raw import HEADERS, RawConnection, connected, framed
-from tests.server.api.http import call
+from tests.server.api.http.client import call
 from tests.server.service.fake_node import FakeNode
 
 BUDGET = 300_000

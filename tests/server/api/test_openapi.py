@@ -12,7 +12,7 @@ from raftkv.server import api
 from raftkv.server.api.openapi import ENDPOINTS, document, response_of
 from raftkv.server.api.routes import DuplexRoute, Route, Routes
 from raftkv.server.runtime.event_bus import EventBus
-from tests.server.api.http import call
+from tests.server.api.http.client import call
 from tests.server.service.fake_node import FakeNode
 
 
@@ -26,10 +26,10 @@ async def test_the_document_is_valid_and_has_every_call(routes: Routes, port: in
 
     reply = await call(port, "/openapi.json", method="GET")
     assert "Content-Type: application/json" in reply.headers
-    told = json.loads(reply.body)
-    assert told == document(routes.by_path)
-    validate(told)
-    calls = {path for path, methods in told["paths"].items() if "post" in methods}
+    found = json.loads(reply.body)
+    assert found == document(routes.by_path)
+    validate(found)
+    calls = {path for path, methods in found["paths"].items() if "post" in methods}
     assert calls == routes.by_path.keys()
 
 
@@ -42,35 +42,35 @@ async def test_every_endpoint_is_in_the_document(node: FakeNode) -> None:
 
 async def test_responses_are_what_the_services_return(routes: Routes) -> None:
     """The document names the class in each service method's return annotation, where there is one."""
-    told = 0
+    found = 0
     for path, route in routes.by_path.items():
         if isinstance(route, Route):
             returned = get_type_hints(getattr(route.call, "__func__", route.call)).get("return")
-            if isinstance(returned, type) and returned is not Any:
+            if isinstance(returned, type) and returned not in (Any, object):
                 assert returned is response_of(route.request), path
-                told += 1
-    assert told > 30
+                found += 1
+    assert found > 30
 
 
 async def test_field_schemas_match_the_json_encoding(routes: Routes) -> None:
-    told: dict[str, Any] = document(routes.by_path)["components"]["schemas"]
-    pair = told[KeyValue.__name__]["properties"]
+    found: dict[str, Any] = document(routes.by_path)["components"]["schemas"]
+    pair = found[KeyValue.__name__]["properties"]
     assert list(pair) == [field.name for field in fields(KeyValue)]
     assert pair["key"] == {"type": "string", "format": "byte"}
     assert pair["lease"] == {"type": "string", "format": "int64"}
-    assert told[RequestOp.__name__]["maxProperties"] == 1
-    assert "maxProperties" not in told[ResponseHeader.__name__]
-    response = told[RangeResponse.__name__]["properties"]["kvs"]
+    assert found[RequestOp.__name__]["maxProperties"] == 1
+    assert "maxProperties" not in found[ResponseHeader.__name__]
+    response = found[RangeResponse.__name__]["properties"]["kvs"]
     assert response == {"type": "array", "items": {"$ref": "#/components/schemas/KeyValue"}}
-    assert {"$ref": "#/components/schemas/KeyValue"} in told[PutResponse.__name__]["properties"].values()
+    assert {"$ref": "#/components/schemas/KeyValue"} in found[PutResponse.__name__]["properties"].values()
 
 
 async def test_streaming_calls_are_described_as_streams(routes: Routes) -> None:
     paths = document(routes.by_path)["paths"]
     for path, route in routes.by_path.items():
-        told = paths[path]["post"]
-        assert told["responses"]["200"]["description"].startswith("A stream") != isinstance(route, Route)
-        assert ("description" in told["requestBody"]) == isinstance(route, DuplexRoute)
+        found = paths[path]["post"]
+        assert found["responses"]["200"]["description"].startswith("A stream") != isinstance(route, Route)
+        assert ("description" in found["requestBody"]) == isinstance(route, DuplexRoute)
 
 
 async def test_every_error_status_is_documented(routes: Routes) -> None:

@@ -29,9 +29,9 @@ from raftkv.tls.contexts import Allowed, Context, Files, server_context
 from raftkv.tls.reload import ReloadingContext
 from raftkv.trace import CertificateRefused, CertificatesRead, Event
 from tests.authority import Authority
-from tests.server.api import http2
+from tests.server.api.grpc import http2_client
 from tests.server.api.grpc.client import call, connected
-from tests.server.api.http import encode
+from tests.server.api.http.client import encode
 from tests.server.service.fake_node import FakeNode
 
 PUT = encode("/v3/kv/put", b'{"key":"YQ=="}')
@@ -303,7 +303,7 @@ async def test_common_name_authenticates_the_caller(authority: Authority, files:
         assert await put(port, shown("alice"), data=page) == b"HTTP/1.1 400 Bad Request", "shown unasked"
         origin = [("origin", "http://localhost")]
         for name, headers, status in (("alice", [], "200"), ("nobody", [], "403"), ("alice", origin, "400")):
-            async with http2.connected(port, shown(name)) as client:
+            async with http2_client.connected(port, shown(name)) as client:
                 assert (await client.call("/v3/kv/put", b'{"key":"YQ=="}', headers=headers)).status == status
 
 

@@ -32,7 +32,7 @@ from raftkv.server import api
 from raftkv.server.api.routes import SMALL_RESPONSE_ITEMS
 from raftkv.server.config import Config
 from tests.server.api.grpc.client import call, connected, duplex, streamed
-from tests.server.api.http import exchange
+from tests.server.api.http.client import exchange
 from tests.server.service.fake_node import CLUSTER, MEMBER, FakeFile, FakeNode
 
 PUT, RANGE = "etcdserverpb.KV/Put", "etcdserverpb.KV/Range"

@@ -9,7 +9,7 @@ from h2.connection import H2Connection
 from h2.events import DataReceived, ResponseReceived, StreamEnded, StreamReset
 from h2.exceptions import StreamClosedError
 
-from tests.server.api.http import Reply
+from tests.server.api.http.client import Reply
 
 SECONDS = 20
 
@@ -90,7 +90,7 @@ class Client:
         return data
 
     async def reply(self, stream):
-        """Return a whole response in the form of ``tests.server.api.http``, with lower-case header names."""
+        """Return a whole response as an HTTP/1.1 ``Reply``, with lower-case header names."""
         headers, body = await self.head(stream), b""
         while isinstance(event := await self.next(stream, DataReceived, StreamEnded), DataReceived):
             body += event.data

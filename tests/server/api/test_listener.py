@@ -10,7 +10,7 @@ from aiohttp import web
 
 from raftkv.errors import ConfigError
 from raftkv.server import api
-from raftkv.server.api import listener as port_module
+from raftkv.server.api import listener
 from raftkv.server.api.grpc.frames import PREFACE, FrameType, read_frame_header
 from raftkv.server.api.http import connection
 from raftkv.server.api.limits import ConnectionLimits
@@ -20,7 +20,7 @@ from raftkv.server.main import loop_factory
 from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.metrics import Traffic
 from raftkv.trace import discard
-from tests.server.api.http import call, encode, exchange
+from tests.server.api.http.client import call, encode, exchange
 from tests.server.service.fake_node import FakeNode
 
 PUT = encode("/v3/kv/put", b'{"key":"YQ=="}')
@@ -110,7 +110,7 @@ async def test_connections_over_the_limit_are_closed_immediately(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch, allowed: int, files: int
 ) -> None:
     """A flag above the file descriptor limit must not let clients take the descriptors that the WAL needs."""
-    monkeypatch.setattr(port_module, "connection_limit", lambda: files)
+    monkeypatch.setattr(listener, "connection_limit", lambda: files)
     handle = api.Router(node, lambda: 1e9).handle  # type: ignore[arg-type]
     clients = ClientListener(handle, limits=ConnectionLimits(allowed))
     await clients.start(["http://127.0.0.1:0"])
@@ -146,7 +146,7 @@ async def test_metrics_listener_cannot_use_up_the_file_descriptors(
 async def short_timeout_port(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[int]:
     """A client port with a header timeout of a quarter of a second."""
     node.config = Config(max_header_seconds=0.25)
-    monkeypatch.setattr(port_module, "SWEEP_SECONDS", 0.01)
+    monkeypatch.setattr(listener, "SWEEP_SECONDS", 0.01)
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     await clients.start(["http://127.0.0.1:0"])
     yield clients.addresses[0][1]
@@ -286,7 +286,7 @@ async def test_a_bug_in_a_handler_is_logged_and_answered_without_details(
 
 
 def test_many_connections_are_accepted_per_loop_iteration() -> None:
-    """A uvloop server accepts one per iteration, and an iteration can take 80 ms while others read large ranges."""
+    """A uvloop server accepts one per iteration, which can take 80 ms while others read large ranges."""
 
     async def taken_in_three_turns() -> int:
         clients = api.build(FakeNode(), lambda: 1e9)  # type: ignore[arg-type]

@@ -19,7 +19,7 @@ from raftkv.server.config import Config
 from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.metrics import Histogram, Traffic, exponential
 from raftkv.trace import discard
-from tests.server.api.http import CORS, call, encode, exchange
+from tests.server.api.http.client import CORS, call, encode, exchange
 from tests.server.node.loopback import LoopbackCluster
 from tests.server.service.fake_node import MEMBER, FakeFile, FakeNode
 

@@ -8,8 +8,8 @@ import pytest
 
 from raftkv.errors import RequestTimedOut
 from raftkv.schema.lease import LeaseGrantRequest
-from tests.server.api.http import call, encode
-from tests.server.api.socket import TEXT, Socket
+from tests.server.api.http.client import call, encode
+from tests.server.api.http.websocket import TEXT, Socket
 from tests.server.service.fake_node import FakeNode
 
 

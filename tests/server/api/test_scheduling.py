@@ -22,7 +22,7 @@ from raftkv.server.api.http.body import (
 )
 from raftkv.server.runtime.scheduler import Scheduler
 from tests.server.api.grpc import raw
-from tests.server.api.http import call
+from tests.server.api.http.client import call
 from tests.server.service.fake_node import FakeNode
 
 TXN = [*raw.HEADERS[:2], (":path", "/etcdserverpb.KV/Txn"), *raw.HEADERS[3:]]

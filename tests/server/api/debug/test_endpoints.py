@@ -14,8 +14,8 @@ from raftkv.raft import Configuration, Entry, EntryKind
 from raftkv.raft.membership import encode_configuration
 from raftkv.schema.kv import Compare, PutRequest, RequestOp, TxnRequest
 from raftkv.server import api
-from raftkv.server.api.debug import endpoints as own_pages
-from raftkv.server.api.debug import trace as trace_page
+from raftkv.server.api.debug import endpoints
+from raftkv.server.api.debug import trace as trace_module
 from raftkv.server.api.debug.format import bytes_json, entry_json, message_json
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus
@@ -23,7 +23,7 @@ from raftkv.server.state.commands import GrantToken, RequestId
 from raftkv.server.state.membership import MemberChange, MemberChangeKind, encode_change
 from raftkv.server.storage.snapshot_format import SnapshotDecoder
 from raftkv.trace import LeaderChanged, PeerUp, RoleChanged, discard
-from tests.server.api.http import call, encode
+from tests.server.api.http.client import call, encode
 from tests.server.node.loopback import LoopbackCluster, info
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, 678_000, tzinfo=UTC)
@@ -153,9 +153,9 @@ async def test_log_is_paginated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
         assert await indexes(f"from={last}") == ([last], 0)
         assert await indexes(f"from={last + 1}") == ([], 0)
         assert await indexes("from=9&to=3") == ([], 0)
-        monkeypatch.setattr(own_pages, "MAX_ENTRIES", 4)
+        monkeypatch.setattr(endpoints, "MAX_ENTRIES", 4)
         assert await indexes("from=1&limit=1000") == ([1, 2, 3, 4], 5)
-        monkeypatch.setattr(own_pages, "MAX_ENTRY_BYTES", 1)
+        monkeypatch.setattr(endpoints, "MAX_ENTRY_BYTES", 1)
         assert await indexes("from=7") == ([7], 8)
 
 
@@ -288,7 +288,7 @@ async def test_snapshots_can_be_listed_and_downloaded(tmp_path: Path) -> None:
 async def test_concurrent_snapshot_downloads_are_limited(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(own_pages, "MAX_DOWNLOADS", 1)
+    monkeypatch.setattr(endpoints, "MAX_DOWNLOADS", 1)
     async with one_member(tmp_path) as (node, port):
         for i in range(60):
             await node.propose(PutRequest(b"%d" % i, bytes(1_000_000)))
@@ -366,7 +366,7 @@ async def test_events_are_streamed_as_they_occur(tmp_path: Path) -> None:
 async def test_slow_client_loses_the_oldest_events_and_learns_how_many(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(trace_page, "MAX_QUEUED_EVENTS", 3)
+    monkeypatch.setattr(trace_module, "MAX_QUEUED_EVENTS", 3)
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         events = EventBus(discard, lambda: NOW)
         async with serving(cluster.node(1), events) as port:
@@ -382,8 +382,8 @@ async def test_slow_client_loses_the_oldest_events_and_learns_how_many(
 async def test_idle_trace_sends_keepalives_and_clients_are_limited(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(trace_page, "KEEPALIVE_SECONDS", 0.01)
-    monkeypatch.setattr(trace_page, "MAX_CLIENTS", 1)
+    monkeypatch.setattr(trace_module, "KEEPALIVE_SECONDS", 0.01)
+    monkeypatch.setattr(trace_module, "MAX_CLIENTS", 1)
     async with LoopbackCluster(tmp_path, size=1) as cluster, serving(cluster.node(1)) as port:
         client = await Reader.open(port)
         await client.head()

@@ -17,9 +17,9 @@ from raftkv.server import api
 from raftkv.server.api.http.watch_json import PIECE_BYTES, PIECE_EVENTS, WatchJson
 from raftkv.server.config import Config
 from raftkv.server.service import WatchService
-from tests.server.api.http import CORS, call, encode
-from tests.server.api.socket import ACCEPT, BINARY, CLOSE, PING, PONG, TEXT, Socket
-from tests.server.api.test_streams import stream_error
+from tests.server.api.http.client import CORS, call, encode
+from tests.server.api.http.test_streams import stream_error
+from tests.server.api.http.websocket import ACCEPT, BINARY, CLOSE, PING, PONG, TEXT, Socket
 from tests.server.service.fake_node import CLUSTER, MEMBER, FakeNode
 from tests.server.state.requests import put
 
@@ -452,7 +452,7 @@ async def test_request_may_span_several_messages(socket: Socket) -> None:
 
 @pytest.mark.parametrize("kind", [TEXT, PING, PONG])
 async def test_flood_of_messages_yields_to_the_event_loop(kind: int, node: FakeNode) -> None:
-    """aiohttp returns buffered messages, including pings, without suspending."""
+    """Buffered messages, including pings, are returned by aiohttp without suspending."""
     handed_out, turns = 0, 0
 
     class Flooded:

@@ -13,7 +13,7 @@ from raftkv.raft import NO_NODE
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server.config import Config
 from raftkv.server.service.maintenance import BLOB_BYTES
-from tests.server.api.http import CORS, Reply, call, encode
+from tests.server.api.http.client import CORS, Reply, call, encode
 from tests.server.service.fake_node import FakeFile, FakeNode
 
 SNAPSHOT = "/v3/maintenance/snapshot"

@@ -7,7 +7,7 @@ import pytest
 
 from raftkv import errors
 from raftkv.server.api.status import status_of
-from tests.server.api.http import call
+from tests.server.api.http.client import call
 from tests.server.service.fake_node import CLUSTER, MEMBER, FakeNode
 
 URL = "http://127.0.0.1:22380"

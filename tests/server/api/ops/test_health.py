@@ -8,7 +8,7 @@ import pytest
 from raftkv import errors
 from raftkv.raft import NO_NODE
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
-from tests.server.api.http import CORS, Reply, call
+from tests.server.api.http.client import CORS, Reply, call
 from tests.server.service.fake_node import MEMBER, FakeNode
 
 OK, UNAVAILABLE = "HTTP/1.1 200 OK", "HTTP/1.1 503 Service Unavailable"

@@ -9,8 +9,8 @@ from raftkv.errors import ConfigError
 from raftkv.schema.kv import PutRequest
 from raftkv.server import api
 from raftkv.server.config import Config
-from tests.server.api.http import CORS, encode, exchange, parse
-from tests.server.api.socket import Socket
+from tests.server.api.http.client import CORS, encode, exchange, parse
+from tests.server.api.http.websocket import Socket
 from tests.server.service.fake_node import FakeFile, FakeNode
 
 ORIGIN = "http://a.example:80"
@@ -122,7 +122,7 @@ async def test_streamed_responses_have_the_cors_origin_too(path: str) -> None:
     "text", ["http://a.example", "a.example:80", "http://a.example:80/", "http://a:x", "ftp://a:1"]
 )
 def test_an_origin_needs_scheme_and_port(text: str) -> None:
-    """etcd also refuses to start with such an origin."""
+    """As in etcd, such an origin prevents startup."""
     with pytest.raises(ConfigError, match="--cors"):
         Config.from_flags({"cors": f"{ORIGIN},{text}"})
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from raftkv.errors import InvalidRequest
 from raftkv.schema.go_errors import stream_error
-from raftkv.server.api.http import json_stream as json_values
+from raftkv.server.api.http import json_stream
 from raftkv.server.api.http.json_stream import CHECKED_BYTES, MAX_BRACKETS, JsonSplitter
 
 VALUES = st.recursive(
@@ -85,7 +85,7 @@ def test_syntax_checking_is_bounded_however_a_value_is_chunked(
         looked += len(data)
         return stream_error(data)
 
-    monkeypatch.setattr(json_values, "stream_error", look)
+    monkeypatch.setattr(json_stream, "stream_error", look)
     values = JsonSplitter()
     for _ in range(2000):
         values.feed(piece)

@@ -8,7 +8,7 @@ import pytest
 from raftkv import errors
 from raftkv.raft import NO_NODE
 from raftkv.schema.kv import PutRequest
-from tests.server.api.http import CORS, call, encode, exchange
+from tests.server.api.http.client import CORS, call, encode, exchange
 from tests.server.service.fake_node import CLUSTER, MEMBER, FakeNode
 
 

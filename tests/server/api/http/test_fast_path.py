@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator
 import pytest
 
 from raftkv.server import api
-from raftkv.server.api.http import fast_path as known_heads
+from raftkv.server.api.http import fast_path
 from raftkv.server.api.http.connection import RequestHead
 from raftkv.server.api.http.fast_path import MAX_BODY_BYTES, MAX_HEAD_BYTES, FastPathConnection, HeaderCache
 from raftkv.server.api.listener import ClientListener
 from raftkv.server.config import Config
-from tests.server.api.http import encode, parse
+from tests.server.api.http.client import encode, parse
 from tests.server.service.fake_node import FakeNode
 
 PUT = encode("/v3/kv/put", b'{"key":"YQ=="}')
@@ -109,7 +109,7 @@ async def test_unusual_requests_take_the_plain_path(data: bytes) -> None:
 
 
 async def test_cache_evicts_its_oldest_head(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(known_heads, "MAX_CACHED_HEADS", 3)
+    monkeypatch.setattr(fast_path, "MAX_CACHED_HEADS", 3)
     parsed: list[str] = []
     known = heads(parsed)
     for number in (1, 2, 3, 4, 4, 3, 2, 1):

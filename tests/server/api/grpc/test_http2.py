@@ -18,9 +18,9 @@ from raftkv.server.api.grpc import frames
 from raftkv.server.api.grpc.frames import ErrorCode, Flag, FrameType, Setting
 from raftkv.server.api.grpc.http2 import MAX_ENDPOINT_REQUESTS, MAX_FIELDS
 from raftkv.server.config import Config
-from tests.server.api import http
+from tests.server.api.grpc.http2_client import SECONDS, connected, until
 from tests.server.api.grpc.raw import HEADERS, framed
-from tests.server.api.http2 import SECONDS, connected, until
+from tests.server.api.http import client as http_client
 
 KEY = b'{"key":"YQ=="}'
 WATCH = b'{"create_request":{"key":"YQ=="}}'
@@ -77,7 +77,7 @@ async def client(port):
 )
 async def test_the_response_equals_that_over_http1(port, client, *, method, path, body, headers, status):
     lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
-    old = await http.call(port, path, body, method, lines)
+    old = await http_client.call(port, path, body, method, lines)
     new = await client.call(path, body, method, headers.items())
     assert (new.status, new.body) == (status, old.body)
     assert old.status.split()[1] == status

@@ -5,7 +5,7 @@ import pytest
 import raftkv
 from raftkv import errors
 from raftkv.raft import NO_NODE
-from tests.server.api.http import CORS, call
+from tests.server.api.http.client import CORS, call
 from tests.server.service.fake_node import FakeNode
 
 TEXT_ERROR = {"Content-Type: text/plain; charset=utf-8", "X-Content-Type-Options: nosniff"}
