@@ -121,8 +121,8 @@ async def test_nothing_is_watched_while_nobody_looks(tmp_path: Path) -> None:
         for _ in range(2):
             async with looking(member) as look, looking(member) as second:
                 assert (await look.next())["about"] == (await second.next())["about"]
-                assert len(frames._looking) == 1  # type: ignore[attr-defined]
-            await until(lambda: not frames._looking)  # type: ignore[attr-defined]
+                assert len(frames._observers) == 1  # type: ignore[attr-defined]
+            await until(lambda: not frames._observers)  # type: ignore[attr-defined]
 
 
 async def test_a_viewer_who_is_too_slow_may_begin_anew(

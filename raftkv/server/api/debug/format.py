@@ -344,10 +344,10 @@ def _content_json(entry: DecodedEntry) -> dict[str, Any]:
         return {}
     shown: dict[str, Any] = {"configuration": configuration_json(entry.configuration)}
     match entry.context:
-        case MemberChange(_, kind, member):
-            shown["change"] = {"kind": str(kind), "member": member_json(member)}
+        case MemberChange(_, kind, changed):
+            shown["change"] = {"kind": str(kind), "member": member_json(changed)}
         case members:
-            shown["members"] = [member_json(member) for member in members]
+            shown["members"] = [member_json(info) for info in members]
     return shown
 
 

@@ -589,30 +589,30 @@ async def test_pings_are_answered(port: int) -> None:
 
 def test_silent_client_is_pinged_and_then_dropped() -> None:
     now = [0.0]
-    rules = Keepalive(lambda: now[0])
-    assert not rules.is_due()
+    keepalive = Keepalive(lambda: now[0])
+    assert not keepalive.is_due()
     now[0] = DEFAULT_KEEPALIVE.interval
-    assert [rules.is_due(), rules.is_due(), rules.is_dead()] == [True, False, False]
+    assert [keepalive.is_due(), keepalive.is_due(), keepalive.is_dead()] == [True, False, False]
     now[0] += DEFAULT_KEEPALIVE.timeout + 1
-    assert rules.is_dead()
-    rules.answered()
-    assert not rules.is_dead()
+    assert keepalive.is_dead()
+    keepalive.acknowledged()
+    assert not keepalive.is_dead()
 
 
 def test_pings_are_allowed_after_data_or_a_pause() -> None:
     now = [0.0]
-    rules = Keepalive(lambda: now[0])
+    keepalive = Keepalive(lambda: now[0])
 
     def pings(count: int, pause: float) -> list[bool]:
         answers = []
         for _ in range(count):
             now[0] += pause
-            answers.append(rules.are_too_many(calls=1))
+            answers.append(keepalive.are_too_many(calls=1))
         return answers
 
     assert not any(pings(20, DEFAULT_KEEPALIVE.min_time))
     assert pings(MAX_STRIKES + 1, 1) == [False] * MAX_STRIKES + [True]
-    rules.sent()
+    keepalive.sent()
     assert pings(1, 0) == [False]
 
 
