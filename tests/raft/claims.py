@@ -112,8 +112,8 @@ ALSO_FOUND_BY = {
 """Bugs that scenarios and schedules rarely trigger -> a test of another kind that also catches them."""
 
 CRASH = "tests/server/storage/test_crash.py: test_power_loss_at_any_io_call_recovers_what_was_acknowledged"
-REPLAYED = "tests/server/state/test_snapshot_view.py: test_random_runs_load_as_a_replay_makes_them"
-TRUE_EVENTS = "tests/server/state/watch/test_model.py: test_every_watcher_is_told_the_true_changes_in_order"
+REPLAYED = "tests/server/state/test_snapshot_view.py: test_snapshots_of_random_runs_equal_a_replay"
+TRUE_EVENTS = "tests/server/state/watch/test_model.py: test_every_watcher_receives_its_changes_in_order"
 
 ELSEWHERE = [
     ("E4", "term and vote are stored by two separate writes", CRASH),
@@ -148,12 +148,12 @@ ELSEWHERE = [
         "S5",
         "a snapshot omits the deduplication table",
         "tests/server/state/test_snapshot_view.py: "
-        "test_a_request_that_was_applied_before_the_snapshot_is_a_duplicate_after_it",
+        "test_a_request_applied_before_a_snapshot_is_a_duplicate_after_it",
     ),
     (
         "S6",
         "a snapshot omits leases or the compact revision",
-        "tests/server/state/test_snapshot_view.py: test_what_was_compacted_stays_forbidden_after_a_load",
+        "tests/server/state/test_snapshot_view.py: test_the_compact_revision_survives_a_snapshot",
     ),
     (
         "S7",
@@ -175,7 +175,7 @@ ELSEWHERE = [
     (
         "A4",
         "a retried request is applied twice",
-        "tests/server/state/test_machine.py: test_a_duplicate_has_no_effect_and_no_answer",
+        "tests/server/state/test_machine.py: test_a_duplicate_has_no_effect_and_no_response",
     ),
     (
         "A5",
@@ -195,14 +195,13 @@ ELSEWHERE = [
     (
         "K3",
         "deletions miscount revisions or versions",
-        "tests/server/state/mvcc/test_write_txn.py: "
-        "test_a_deletion_ends_a_life_and_the_next_put_starts_at_version_1",
+        "tests/server/state/mvcc/test_write_txn.py: test_a_put_after_a_delete_starts_at_version_1",
     ),
     (
         "K4",
         "an old revision shows newer data",
         "tests/server/state/mvcc/test_range.py: "
-        "test_an_old_revision_shows_the_state_then_and_the_header_the_revision_now",
+        "test_a_read_at_an_old_revision_has_the_current_revision_in_its_header",
     ),
     (
         "K5",
@@ -219,7 +218,7 @@ ELSEWHERE = [
     (
         "T4",
         "a progress notification overtakes events",
-        "tests/server/service/test_watch.py: test_progress_comes_after_all_that_it_speaks_of",
+        "tests/server/service/test_watch.py: test_progress_follows_the_events_that_it_covers",
     ),
     (
         "T5",
@@ -229,8 +228,7 @@ ELSEWHERE = [
     (
         "T7",
         "a watch from a compacted revision gets no error",
-        "tests/server/service/test_watch.py: "
-        "test_a_compacted_start_is_told_after_the_watch_was_made_and_keeps_its_id",
+        "tests/server/service/test_watch.py: test_a_compacted_start_creates_the_watch_and_then_cancels_it",
     ),
     (
         "T8",
@@ -256,7 +254,7 @@ ELSEWHERE = [
     (
         "Z5",
         "a lock is granted to a client whose lease has expired",
-        "tests/server/service/test_concurrency.py: test_a_lease_that_ends_while_it_waits_has_no_lock",
+        "tests/server/service/test_concurrency.py: test_a_waiter_whose_lease_ends_does_not_acquire",
     ),
     (
         "N2",

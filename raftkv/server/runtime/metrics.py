@@ -16,7 +16,7 @@ LATENCY_BUCKETS_SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1
 """Upper bounds of the latency histogram; one more bucket counts longer steps."""
 
 WARN_SECONDS = 0.1
-"""A step that takes this long is logged. Twenty in a row would cost a leader its leadership."""
+"""A step that takes this long is logged. Twenty in a row would make a leader lose its followers."""
 
 WARN_INTERVAL_SECONDS = 1.0
 """Minimum time between two such warnings."""

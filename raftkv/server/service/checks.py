@@ -59,6 +59,7 @@ NEEDS_USER: Final = (
     StatusRequest,
     AlarmRequest,
 )
+
 SERVED_BY_LEARNERS = (StatusRequest, SnapshotRequest)
 """Requests that a learner serves like any other member."""
 

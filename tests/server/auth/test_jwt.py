@@ -1,4 +1,4 @@
-"""Signed tokens: which are taken, and what their keys may be."""
+"""JWT tokens: which are accepted, and validation of their options and keys."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -29,16 +29,16 @@ MAKERS: dict[str, Callable[[], Any]] = {
 
 @pytest.fixture(scope="module")
 def keys(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """A folder with a key pair of each kind, and a secret."""
-    folder = tmp_path_factory.mktemp("keys")
+    """A directory with a key pair of each kind, and a shared secret."""
+    directory = tmp_path_factory.mktemp("keys")
     for name, make in MAKERS.items():
         key = make()
         private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
         public = key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
-        (folder / f"{name}.key").write_bytes(private)
-        (folder / f"{name}.pub").write_bytes(public)
-    (folder / "secret").write_bytes(b"s" * 64 + b"\n")
-    return folder
+        (directory / f"{name}.key").write_bytes(private)
+        (directory / f"{name}.pub").write_bytes(public)
+    (directory / "secret").write_bytes(b"s" * 64 + b"\n")
+    return directory
 
 
 def tokens(flag: str, now: Callable[[], float] = lambda: NOW) -> JwtTokens:
@@ -47,23 +47,23 @@ def tokens(flag: str, now: Callable[[], float] = lambda: NOW) -> JwtTokens:
     return JwtTokens(options, now)
 
 
-async def nobody(principal: Principal) -> str:
-    raise AssertionError("signed tokens are in no log")
+async def no_grant(principal: Principal) -> str:
+    raise AssertionError("a JWT is not replicated")
 
 
 @pytest.mark.parametrize(
     ("method", "name"),
     [("RS256", "rsa"), ("PS512", "rsa"), ("ES256", "ec"), ("EdDSA", "ed"), ("HS256", "")],
 )
-async def test_a_token_is_taken_by_all_who_have_the_key_until_it_ends(
+async def test_a_token_is_accepted_by_every_key_holder_until_it_expires(
     keys: Path, method: str, name: str
 ) -> None:
     time = [NOW]
     private = keys / (f"{name}.key" if name else "secret")
     flag = f"jwt,sign-method={method},priv-key={private},ttl=1m"
-    token = await tokens(flag).make("ann", 7, nobody)
-    looks = f"jwt,sign-method={method},pub-key={keys / name}.pub" if name else flag
-    other = tokens(looks, lambda: time[0])
+    token = await tokens(flag).make("ann", 7, no_grant)
+    verify_flag = f"jwt,sign-method={method},pub-key={keys / name}.pub" if name else flag
+    other = tokens(verify_flag, lambda: time[0])
     assert other.principal_of(token, 9) == Principal("ann", 7)
     time[0] += 59
     assert other.principal_of(token, 9) == Principal("ann", 7)
@@ -73,7 +73,7 @@ async def test_a_token_is_taken_by_all_who_have_the_key_until_it_ends(
             other.principal_of(token, 9)
     if name:
         with pytest.raises(TokensNotMadeHere):
-            await other.make("ann", 7, nobody)
+            await other.make("ann", 7, no_grant)
 
 
 GOOD = {"username": "root", "revision": 7, "exp": NOW + 1}
@@ -88,29 +88,29 @@ GOOD = {"username": "root", "revision": 7, "exp": NOW + 1}
         GOOD | {"nbf": NOW + 1},
         GOOD | {"username": 1},
         GOOD | {"revision": "7"},
-        GOOD | {"username": "\0member", "revision": 0},  # as which members ask
+        GOOD | {"username": "\0member", "revision": 0},  # the members' own principal
     ],
     ids=str,
 )
-def test_claims_that_do_not_hold_are_refused(keys: Path, claims: dict[str, Any]) -> None:
+def test_invalid_claims_are_rejected(keys: Path, claims: dict[str, Any]) -> None:
     secret = (keys / "secret").read_bytes()
-    here = tokens(f"jwt,sign-method=HS256,priv-key={keys / 'secret'}")
-    assert here.principal_of(jwt.encode(GOOD, secret, "HS256"), 7) == Principal("root", 7)
+    provider = tokens(f"jwt,sign-method=HS256,priv-key={keys / 'secret'}")
+    assert provider.principal_of(jwt.encode(GOOD, secret, "HS256"), 7) == Principal("root", 7)
     with pytest.raises(InvalidAuthToken):
-        here.principal_of(jwt.encode(claims, secret, "HS256"), 7)
+        provider.principal_of(jwt.encode(claims, secret, "HS256"), 7)
 
 
-def test_long_tokens_are_taken_and_not_kept(keys: Path) -> None:
-    """Ten thousand of them, as long as a header may be, took 600 MB."""
-    here = tokens(f"jwt,sign-method=HS256,priv-key={keys / 'secret'}")
+def test_long_tokens_are_accepted_but_not_cached(keys: Path) -> None:
+    """Caching 10,000 tokens of the maximum header size took 600 MB."""
+    provider = tokens(f"jwt,sign-method=HS256,priv-key={keys / 'secret'}")
     secret = (keys / "secret").read_bytes()
     for claims in (GOOD, GOOD | {"more": "x" * 40_000}):
-        assert here.principal_of(jwt.encode(claims, secret, "HS256"), 7) == Principal("root", 7)
-    assert len(here._cache) == 1
+        assert provider.principal_of(jwt.encode(claims, secret, "HS256"), 7) == Principal("root", 7)
+    assert len(provider._cache) == 1
 
 
-def test_no_other_method_and_no_other_key_signs(keys: Path) -> None:
-    here = tokens(f"jwt,sign-method=RS256,priv-key={keys / 'rsa.key'}")
+def test_tokens_with_another_method_or_key_are_rejected(keys: Path) -> None:
+    provider = tokens(f"jwt,sign-method=RS256,priv-key={keys / 'rsa.key'}")
     pss = (keys / "rsa.key").read_bytes()
     brackets = jwt.utils.base64url_encode(b"[" * 40_000).decode()
     for token in (
@@ -124,7 +124,7 @@ def test_no_other_method_and_no_other_key_signs(keys: Path) -> None:
         "é.é.é",
     ):
         with pytest.raises(InvalidAuthToken):
-            here.principal_of(token, 7)
+            provider.principal_of(token, 7)
 
 
 @pytest.mark.parametrize(
@@ -139,7 +139,7 @@ def test_no_other_method_and_no_other_key_signs(keys: Path) -> None:
         ("jwt,key=x", "'key=x' is not"),
     ],
 )
-def test_options_that_cant_work_are_refused_at_once(flag: str, reason: str) -> None:
+def test_invalid_options_are_rejected_by_the_configuration(flag: str, reason: str) -> None:
     with pytest.raises(ConfigError, match=reason):
         Config(auth_token=flag)
 
@@ -154,7 +154,7 @@ def test_options_that_cant_work_are_refused_at_once(flag: str, reason: str) -> N
         ("jwt,sign-method=RS256,priv-key={keys}/rsa.key,pub-key={keys}/other.pub", "does not match priv-key"),
     ],
 )
-def test_keys_that_do_not_fit_are_refused(keys: Path, flag: str, reason: str) -> None:
+def test_missing_or_mismatched_keys_are_rejected(keys: Path, flag: str, reason: str) -> None:
     other = MAKERS["rsa"]().public_key()
     (keys / "other.pub").write_bytes(other.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo))
     with pytest.raises(ConfigError, match=reason):

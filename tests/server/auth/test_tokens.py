@@ -1,4 +1,4 @@
-"""Tokens and rights on a member that runs."""
+"""Tokens and permissions on a running member."""
 
 from pathlib import Path
 
@@ -14,7 +14,7 @@ from tests.server.node.loopback import LoopbackCluster
 
 
 async def with_auth(cluster: LoopbackCluster) -> Node:
-    """Return the only member, which wants tokens: of root and of ann, who may do nothing."""
+    """Enable auth on the only member and return it. The users are root, and ann, who has no roles."""
     node = cluster.node(1)
     await node.read_barrier()
     for request in (
@@ -27,7 +27,7 @@ async def with_auth(cluster: LoopbackCluster) -> Node:
     return node
 
 
-async def test_a_token_that_was_over_stays_so_when_a_member_starts_again(tmp_path: Path) -> None:
+async def test_a_restart_expires_all_earlier_tokens(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = await with_auth(cluster)
         root = Principal("root", node.machine.auth.revision)
@@ -45,7 +45,7 @@ async def test_a_token_that_was_over_stays_so_when_a_member_starts_again(tmp_pat
         assert list(node.machine.auth.tokens) == [new]
 
 
-async def test_who_may_not_write_makes_no_entries_either(tmp_path: Path) -> None:
+async def test_an_unauthorized_write_does_not_reach_the_log(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = await with_auth(cluster)
         last = node.status().log.last_index

@@ -1,4 +1,4 @@
-"""Who listens hears every event in order, or how many it missed."""
+"""The event bus: a subscriber gets every event in order, or the number that it missed."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -8,30 +8,30 @@ from raftkv.trace import Event, PeerUp
 BEGIN = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-def made() -> tuple[EventBus, list[Event]]:
+def new_bus() -> tuple[EventBus, list[Event]]:
     first: list[Event] = []
     moments = (BEGIN + timedelta(seconds=number) for number in range(1000))
     return EventBus(first.append, lambda: next(moments)), first
 
 
-def heard(*numbers: int, begin: int = 1) -> list[TimedEvent]:
+def timed(*numbers: int, begin: int = 1) -> list[TimedEvent]:
     times = (BEGIN + timedelta(seconds=number - begin) for number in numbers)
     return [TimedEvent(at, PeerUp(number)) for at, number in zip(times, numbers, strict=True)]
 
 
-def test_everybody_hears_what_happens_while_they_listen() -> None:
-    events, first = made()
+def test_a_subscriber_gets_the_events_emitted_while_it_is_subscribed() -> None:
+    events, first = new_bus()
     woken: list[int] = []
     events.emit(PeerUp(0))
     with events.subscribe(10, lambda: woken.append(1)) as one:
         events.emit(PeerUp(1))
         with events.subscribe(10, lambda: woken.append(2)) as other:
             events.emit(PeerUp(2))
-            assert other.take() == (0, heard(2))
+            assert other.take() == (0, timed(2))
             assert other.take() == (0, [])
         events.emit(PeerUp(3))
         assert other.take() == (0, [])
-        assert one.take() == (0, heard(1, 2, 3))
+        assert one.take() == (0, timed(1, 2, 3))
         assert events.count == 1
     events.emit(PeerUp(4))
     assert events.count == 0
@@ -39,11 +39,11 @@ def test_everybody_hears_what_happens_while_they_listen() -> None:
     assert first == [PeerUp(number) for number in range(5)]
 
 
-def test_who_is_slow_loses_the_oldest_and_is_told_how_many() -> None:
-    events, _ = made()
+def test_a_slow_subscriber_loses_the_oldest_events_and_gets_their_count() -> None:
+    events, _ = new_bus()
     with events.subscribe(3, lambda: None) as listener:
         for number in range(1, 8):
             events.emit(PeerUp(number))
-        assert listener.take() == (4, heard(5, 6, 7))
+        assert listener.take() == (4, timed(5, 6, 7))
         events.emit(PeerUp(8))
-        assert listener.take() == (0, heard(8))
+        assert listener.take() == (0, timed(8))

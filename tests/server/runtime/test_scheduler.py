@@ -1,6 +1,6 @@
-"""Long work has its turns, and whoever has little to do is not behind all of it.
+"""The scheduler: sliced work and large txns back off for small requests.
 
-The loop's clock is moved by what runs, so that nothing here depends on how fast this machine is.
+The tests advance the loop's clock themselves, so they do not depend on the speed of the machine.
 """
 
 import asyncio
@@ -46,7 +46,7 @@ async def work(loop: Clock, scheduler: Scheduler, done: list[int], number: int) 
         done.append(number)
 
 
-def test_one_slice_runs_in_a_turn_of_the_loop_however_many_wait() -> None:
+def test_one_slice_runs_per_loop_iteration_however_many_wait() -> None:
     async def main(loop: Clock) -> None:
         scheduler, done = scheduler_on(loop), list[int]()
         tasks = [loop.create_task(work(loop, scheduler, done, number)) for number in range(50)]
@@ -56,14 +56,14 @@ def test_one_slice_runs_in_a_turn_of_the_loop_however_many_wait() -> None:
             before = len(done)
             await asyncio.sleep(0)
             assert len(done) <= before + 1
-        assert sorted(done[:50]) == list(range(50))  # each has its turn before one has two
+        assert sorted(done[:50]) == list(range(50))  # round-robin
         for task in tasks:
             task.cancel()
 
     run(main)
 
 
-def test_who_has_little_to_do_has_the_loop_three_times_as_long_as_long_work() -> None:
+def test_small_requests_get_three_times_as_much_time_as_sliced_work() -> None:
     async def main(loop: Clock) -> None:
         scheduler, done, small = scheduler_on(loop), list[int](), 0
         tasks = [loop.create_task(work(loop, scheduler, done, number)) for number in range(50)]
@@ -80,7 +80,7 @@ def test_who_has_little_to_do_has_the_loop_three_times_as_long_as_long_work() ->
     run(main)
 
 
-def test_long_work_rests_for_small_calls_only() -> None:
+def test_sliced_work_backs_off_only_for_small_requests() -> None:
     async def main(loop: Clock) -> None:
         scheduler, done, turns = scheduler_on(loop), list[int](), 0
         task = loop.create_task(work(loop, scheduler, done, 0))
@@ -94,7 +94,7 @@ def test_long_work_rests_for_small_calls_only() -> None:
     run(main)
 
 
-def test_a_turn_of_a_call_that_was_ended_is_the_next_ones() -> None:
+def test_a_cancelled_turn_goes_to_the_next_waiter() -> None:
     async def main(loop: Clock) -> None:
         scheduler = scheduler_on(loop)
         first, second = scheduler.turn(), scheduler.turn()
@@ -105,7 +105,7 @@ def test_a_turn_of_a_call_that_was_ended_is_the_next_ones() -> None:
     run(main)
 
 
-def test_short_ones_have_their_turns_together_until_one_takes_long() -> None:
+def test_short_slices_are_batched_until_one_takes_long() -> None:
     async def main(loop: Clock) -> None:
         scheduler = scheduler_on(loop)
         scheduler.record_small_request()
@@ -116,7 +116,7 @@ def test_short_ones_have_their_turns_together_until_one_takes_long() -> None:
     run(main)
 
 
-def test_without_small_calls_turns_are_given_together_for_some_milliseconds() -> None:
+def test_without_small_requests_batches_grow_to_several_milliseconds() -> None:
     async def main(loop: Clock) -> None:
         scheduler = scheduler_on(loop)
         turns = [scheduler.turn() for _ in range(40)]
@@ -128,7 +128,7 @@ def test_without_small_calls_turns_are_given_together_for_some_milliseconds() ->
 
 
 async def given(loop: Clock, turns: list[asyncio.Future[None]]) -> list[int]:
-    """Return how many turns were given after each turn of the loop that gave some."""
+    """Return the running count of completed turns after each loop iteration that completed any."""
     counts = [0]
     while not turns[-1].done():
         loop.now += SMALL / 100
@@ -140,7 +140,7 @@ async def given(loop: Clock, turns: list[asyncio.Future[None]]) -> list[int]:
 
 
 class Txn:
-    """One that is under way from its turn until ``end``."""
+    """A txn that is in flight from its admission until ``end``."""
 
     def __init__(self, scheduler: Scheduler, cost: int) -> None:
         self.begun, self._end = asyncio.Event(), asyncio.Event()
@@ -162,7 +162,7 @@ async def begun(txns: list[Txn]) -> list[bool]:
     return [txn.begun.is_set() for txn in txns]
 
 
-def test_few_are_under_way_together_and_the_largest_alone() -> None:
+def test_cost_in_flight_is_limited_and_an_oversized_txn_runs_alone() -> None:
     async def main(loop: Clock) -> None:
         scheduler = scheduler_on(loop)
         each = MAX_IN_FLIGHT_COST // 2
@@ -181,7 +181,7 @@ def test_few_are_under_way_together_and_the_largest_alone() -> None:
 
 @pytest.mark.parametrize("others", [0, 1])
 @pytest.mark.parametrize(("took", "rest"), [(0.02, 0.02), (10.0, MAX_IN_FLIGHT_COST * SECONDS_PER_OPERATION)])
-def test_whoever_asked_meanwhile_has_the_member_as_long_again(others: int, took: float, rest: float) -> None:
+def test_backoff_equals_the_txns_duration_capped_by_its_cost(others: int, took: float, rest: float) -> None:
     async def main(loop: Clock) -> None:
         scheduler = scheduler_on(loop)
         first, second = Txn(scheduler, MAX_IN_FLIGHT_COST), Txn(scheduler, MAX_IN_FLIGHT_COST)
@@ -198,7 +198,7 @@ def test_whoever_asked_meanwhile_has_the_member_as_long_again(others: int, took:
     run(main)
 
 
-def test_who_goes_away_takes_nobodys_turn() -> None:
+def test_a_cancelled_txn_does_not_block_the_queue() -> None:
     async def main(loop: Clock) -> None:
         scheduler = scheduler_on(loop)
         async with scheduler.admit(MAX_IN_FLIGHT_COST):
@@ -206,14 +206,14 @@ def test_who_goes_away_takes_nobodys_turn() -> None:
             assert await begun(all_) == [False, False, False]
             all_[0].task.cancel()
             await asyncio.sleep(0)
-        all_[1].task.cancel()  # its turn has just come
+        all_[1].task.cancel()  # it has just been admitted
         assert await begun(all_) == [False, False, True]
         await all_[2].end()
 
     run(main)
 
 
-def test_what_waits_is_bounded() -> None:
+def test_queued_cost_is_bounded() -> None:
     async def main(loop: Clock) -> None:
         scheduler = scheduler_on(loop)
         all_ = [
@@ -229,7 +229,7 @@ def test_what_waits_is_bounded() -> None:
     run(main)
 
 
-def test_a_turn_that_does_not_come_is_not_waited_for_for_ever() -> None:
+def test_waiting_for_admission_times_out() -> None:
     async def main(loop: Clock) -> None:
         scheduler = scheduler_on(loop, timeout=7.0)
         first, second = Txn(scheduler, MAX_IN_FLIGHT_COST), Txn(scheduler, MAX_IN_FLIGHT_COST)

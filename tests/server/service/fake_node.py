@@ -1,4 +1,4 @@
-"""A node without a cluster: the real state machine, and consensus that agrees at once."""
+"""A fake node: the real state machine, with proposals that commit immediately."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -37,7 +37,7 @@ CLUSTER = 0xCDF818194E3A8C32
 
 
 class FakeFile:
-    """A file of a backup in memory, which can turn out to be unreadable."""
+    """An in-memory backup file that can be made to fail."""
 
     def __init__(self, data: bytes) -> None:
         self.data = data
@@ -52,7 +52,7 @@ class FakeFile:
 
 
 class FakeNode:
-    """Stands in for ``raftkv.server.node.node.Node`` towards services and API."""
+    """Replaces ``Node`` in the tests of the services and the API."""
 
     def __init__(self, config: Config | None = None) -> None:
         self.config = config or Config()
@@ -119,7 +119,7 @@ class FakeNode:
                 return await self.expiry.keep_alive(lease)
             case TimeToLive(lease):
                 return await self.expiry.time_to_live(lease)
-        raise AssertionError(f"nobody asks {question}")
+        raise AssertionError(f"unexpected leader request {question}")
 
     def new_lease_id(self) -> int:
         return 1000 + len(self.machine.leases)
@@ -200,7 +200,7 @@ class FakeNode:
         return applied.response
 
     def add(self, member: MemberInfo, connected: float | None = None) -> None:
-        """Let a member be there, and connected for some seconds."""
+        """Add a member that has been connected for ``connected`` seconds, or is unreachable."""
         members = [*self.machine.membership.members(), member]
         self.machine.apply_configuration(self.applied_index + 1, encode_bootstrap(members))
         if connected is not None:

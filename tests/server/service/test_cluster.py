@@ -1,4 +1,4 @@
-"""Changes of the members: what etcd refuses, in its order, and what is answered."""
+"""The Cluster service: etcd's responses, and its errors in its order."""
 
 import asyncio
 from hashlib import sha1
@@ -37,7 +37,7 @@ SHORT = HEALTHY_SECONDS - 1
 
 
 def id_of(*urls: str) -> int:
-    """What etcd 3.5.1 gives a member that is added: the cluster's token has no part in it."""
+    """Return the id that etcd 3.5.1 gives an added member. It does not depend on the cluster token."""
     return int.from_bytes(sha1("".join([*urls, str(int(NOW))]).encode()).digest()[:8], "big")
 
 
@@ -47,7 +47,7 @@ def info(number: int, *, name: str = "", is_learner: bool = False) -> MemberInfo
 
 @pytest.fixture
 async def cluster(node: FakeNode) -> ClusterService:
-    """The service of a cluster of one, which has been started."""
+    """The service of a started single-member cluster."""
     await node.publish()
     return service(node)
 
@@ -56,7 +56,7 @@ def service(node: FakeNode) -> ClusterService:
     return ClusterService(node, lambda: NOW)  # type: ignore[arg-type]
 
 
-async def test_a_member_is_added_unnamed_under_an_id_of_its_urls_and_the_time(
+async def test_added_member_has_no_name_and_an_id_from_its_urls_and_the_time(
     cluster: ClusterService,
 ) -> None:
     other = "http://127.0.0.1:32380"
@@ -80,7 +80,7 @@ async def test_a_member_is_added_unnamed_under_an_id_of_its_urls_and_the_time(
         [URL, "nonsense"],
     ],
 )
-async def test_urls_that_can_not_be_used_are_refused_and_an_update_has_to_have_some(
+async def test_add_and_update_reject_invalid_or_missing_urls(
     cluster: ClusterService, urls: list[str]
 ) -> None:
     with pytest.raises(errors.MemberBadURLs):
@@ -89,7 +89,7 @@ async def test_urls_that_can_not_be_used_are_refused_and_an_update_has_to_have_s
         await cluster.member_update(MemberUpdateRequest(MEMBER, urls))
 
 
-async def test_a_url_or_an_id_of_another_member_is_refused(cluster: ClusterService, node: FakeNode) -> None:
+async def test_duplicate_url_or_id_is_rejected(cluster: ClusterService, node: FakeNode) -> None:
     with pytest.raises(errors.PeerURLExist):
         await cluster.member_add(MemberAddRequest([URL, OWN_URL]))
     node.add(info(5), connected=LONG)
@@ -100,7 +100,7 @@ async def test_a_url_or_an_id_of_another_member_is_refused(cluster: ClusterServi
         await cluster.member_add(MemberAddRequest([URL], isLearner=True))
 
 
-async def test_an_update_replaces_the_urls_and_leaves_a_learner_a_learner(
+async def test_update_replaces_the_urls_and_keeps_the_learner_flag(
     cluster: ClusterService, node: FakeNode
 ) -> None:
     node.add(info(5, is_learner=True))
@@ -111,7 +111,7 @@ async def test_an_update_replaces_the_urls_and_leaves_a_learner_a_learner(
     assert same.members[0].peerURLs == ["http://b:1"]
 
 
-async def test_who_is_not_there_can_not_be_changed(cluster: ClusterService) -> None:
+async def test_changing_an_unknown_member_fails(cluster: ClusterService) -> None:
     with pytest.raises(errors.MemberNotFound):
         await cluster.member_remove(MemberRemoveRequest(5))
     with pytest.raises(errors.MemberNotFound):
@@ -120,7 +120,9 @@ async def test_who_is_not_there_can_not_be_changed(cluster: ClusterService) -> N
         await cluster.member_promote(MemberPromoteRequest(5))
 
 
-async def test_one_learner_is_the_limit_and_only_a_learner_is_promoted(cluster: ClusterService) -> None:
+async def test_only_one_learner_is_allowed_and_only_a_learner_can_be_promoted(
+    cluster: ClusterService,
+) -> None:
     learner = (await cluster.member_add(MemberAddRequest([URL], isLearner=True))).member
     assert learner == Member(id_of(URL), "", [URL], isLearner=True)
     with pytest.raises(errors.TooManyLearners):
@@ -142,7 +144,7 @@ async def test_a_removed_member_is_gone(cluster: ClusterService, node: FakeNode)
 # ---------------------------------------------------------------- strict checks
 
 
-async def test_a_second_voter_may_come_to_one_but_not_a_third_to_one_started_of_two(
+async def test_third_voter_is_rejected_until_the_second_has_started(
     cluster: ClusterService, node: FakeNode
 ) -> None:
     await cluster.member_add(MemberAddRequest([URL]))
@@ -151,10 +153,10 @@ async def test_a_second_voter_may_come_to_one_but_not_a_third_to_one_started_of_
     node.connected[id_of(URL)] = LONG
     with pytest.raises(errors.MemberNotEnoughStarted):
         await cluster.member_add(MemberAddRequest(["http://h:1"]))
-    await cluster.member_add(MemberAddRequest(["http://h:1"], isLearner=True))  # who has no say
+    await cluster.member_add(MemberAddRequest(["http://h:1"], isLearner=True))  # does not vote
 
 
-async def test_a_voter_is_added_only_while_all_have_been_connected_for_five_seconds(
+async def test_add_requires_all_voters_connected_for_five_seconds(
     cluster: ClusterService, node: FakeNode
 ) -> None:
     node.add(info(5, name="n5"))
@@ -169,9 +171,7 @@ async def test_a_voter_is_added_only_while_all_have_been_connected_for_five_seco
     assert len((await cluster.member_add(MemberAddRequest([URL]))).members) == 4
 
 
-async def test_the_only_voter_and_one_that_a_majority_of_started_ones_needs_stay(
-    cluster: ClusterService, node: FakeNode
-) -> None:
+async def test_removal_must_leave_a_quorum_of_started_voters(cluster: ClusterService, node: FakeNode) -> None:
     with pytest.raises(errors.MemberNotEnoughStarted):
         await cluster.member_remove(MemberRemoveRequest(MEMBER))
     node.add(info(5))
@@ -180,7 +180,7 @@ async def test_the_only_voter_and_one_that_a_majority_of_started_ones_needs_stay
     assert len((await cluster.member_remove(MemberRemoveRequest(5))).members) == 1
 
 
-async def test_a_removal_must_leave_a_majority_of_active_voters_unless_the_one_is_away(
+async def test_removal_must_leave_an_active_quorum_unless_the_member_is_unreachable(
     cluster: ClusterService, node: FakeNode
 ) -> None:
     node.add(info(5, name="n5"), connected=LONG)
@@ -193,7 +193,7 @@ async def test_a_removal_must_leave_a_majority_of_active_voters_unless_the_one_i
     assert len((await cluster.member_remove(MemberRemoveRequest(5))).members) == 1
 
 
-async def test_a_learner_may_always_go(cluster: ClusterService, node: FakeNode) -> None:
+async def test_a_learner_can_always_be_removed(cluster: ClusterService, node: FakeNode) -> None:
     node.add(info(5, name="n5"))
     node.add(info(6, is_learner=True))
     node.add(info(7))
@@ -210,7 +210,7 @@ async def test_a_promotion_counts_the_learner_as_started(cluster: ClusterService
         await cluster.member_promote(MemberPromoteRequest(7))
 
 
-async def test_without_strict_reconfig_check_nothing_of_this_is_asked() -> None:
+async def test_strict_reconfig_check_can_be_disabled() -> None:
     node = FakeNode(Config(strict_reconfig_check=False))
     node.add(info(5, is_learner=True))
     node.add(info(6))
@@ -220,19 +220,19 @@ async def test_without_strict_reconfig_check_nothing_of_this_is_asked() -> None:
     await cluster.member_remove(MemberRemoveRequest(MEMBER))
 
 
-# ---------------------------------------------------------------- what the node refuses
+# ---------------------------------------------------------------- errors from the node
 
 
-async def test_a_change_waits_for_the_one_before(cluster: ClusterService, node: FakeNode) -> None:
-    node.refusals = [errors.ChangeRefused("another change of the members is under way")] * 3
+async def test_a_change_waits_for_the_previous_one(cluster: ClusterService, node: FakeNode) -> None:
+    node.refusals = [errors.ChangeRefused("another membership change is in flight")] * 3
     assert len((await cluster.member_add(MemberAddRequest([URL]))).members) == 2
     assert node.refusals == []
 
 
-async def test_a_change_that_never_has_its_turn_times_out() -> None:
+async def test_a_change_that_stays_blocked_times_out() -> None:
     node = FakeNode(Config(election_timeout=500))
     await node.publish()
-    node.refusals = [errors.ChangeRefused("another change of the members is under way")] * 100_000
+    node.refusals = [errors.ChangeRefused("another membership change is in flight")] * 100_000
     loop = asyncio.get_running_loop()
     begin, time = loop.time(), loop.time
     loop.time = lambda: begin + 1000 * (time() - begin)  # type: ignore[method-assign]
@@ -240,13 +240,15 @@ async def test_a_change_that_never_has_its_turn_times_out() -> None:
         await service(node).member_add(MemberAddRequest([URL]))
 
 
-async def test_a_learner_that_is_not_ready_is_told_at_once(cluster: ClusterService, node: FakeNode) -> None:
+async def test_promoting_a_lagging_learner_fails_immediately(cluster: ClusterService, node: FakeNode) -> None:
     node.refusals = [errors.LearnerNotReady("learner 5 is at 3")]
     with pytest.raises(errors.LearnerNotReady):
         await cluster.member_promote(MemberPromoteRequest(5))
 
 
-async def test_without_a_leader_only_a_promotion_says_so(cluster: ClusterService, node: FakeNode) -> None:
+async def test_without_a_leader_promote_fails_and_add_times_out(
+    cluster: ClusterService, node: FakeNode
+) -> None:
     node.refusals = [errors.NoLeader("none"), errors.NoLeader("none")]
     with pytest.raises(errors.NoLeader):
         await cluster.member_promote(MemberPromoteRequest(5))
@@ -272,7 +274,9 @@ async def test_without_a_leader_only_a_promotion_says_so(cluster: ClusterService
         (MemberAddRequest(), False),
     ],
 )
-async def test_a_learner_answers_three_calls(node: FakeNode, request_: object, answered: bool) -> None:
+async def test_a_learner_serves_only_status_snapshot_and_serializable_range(
+    node: FakeNode, request_: object, answered: bool
+) -> None:
     check_learner(node, request_)  # type: ignore[arg-type]
     node.learners = (MEMBER,)
     if answered:

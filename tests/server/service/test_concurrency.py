@@ -1,4 +1,4 @@
-"""Locks and elections over a node: who is first owns, and who waits is woken in turn."""
+"""Locks and elections: the oldest key owns, and waiters acquire in order."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 
 class Services:
-    """All that a lock needs, on one node, with leases 1, 2, 3 ... as they are asked for."""
+    """The services that locks and elections need, on one node."""
 
     def __init__(self, node: Any) -> None:
         self.node = node
@@ -46,12 +46,12 @@ class Services:
 
 
 @pytest.fixture
-async def on(node: FakeNode) -> Services:
+async def services(node: FakeNode) -> Services:
     return Services(node)
 
 
 async def waiting(call: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
-    """Start a call and let it come to where it waits."""
+    """Start a call and run it until it blocks."""
     task = asyncio.create_task(call)
     for _ in range(50):
         await asyncio.sleep(0)
@@ -59,7 +59,7 @@ async def waiting(call: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
     return task
 
 
-async def given_up(task: "asyncio.Task[Any]") -> None:
+async def cancel(task: "asyncio.Task[Any]") -> None:
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
@@ -68,267 +68,267 @@ async def given_up(task: "asyncio.Task[Any]") -> None:
 # ---------------------------------------------------------------- lock
 
 
-async def test_the_key_of_a_lock_is_its_name_and_the_lease_in_hexadecimal(on: Services) -> None:
-    await on.grant(777, -5)
-    held = await on.lock.lock(LockRequest(b"L2", 777))
+async def test_the_key_of_a_lock_is_its_name_and_the_lease_in_hexadecimal(services: Services) -> None:
+    await services.grant(777, -5)
+    held = await services.lock.lock(LockRequest(b"L2", 777))
     assert held.key == b"L2/309"
     assert held.header is not None and held.header.revision == 2
-    found = (await on.kv.range(RangeRequest(b"L2/309"))).kvs[0]
+    found = (await services.kv.range(RangeRequest(b"L2/309"))).kvs[0]
     assert (found.value, found.lease) == (b"", 777)
-    assert (await on.lock.lock(LockRequest(b"other", -5))).key == b"other/-5"
+    assert (await services.lock.lock(LockRequest(b"other", -5))).key == b"other/-5"
 
 
-async def test_without_a_lease_one_of_a_minute_is_granted(on: Services) -> None:
-    held = await on.lock.lock(LockRequest(b"L"))
-    lease = (await on.kv.range(RangeRequest(held.key))).kvs[0].lease
+async def test_lock_without_a_lease_gets_a_60_second_lease(services: Services) -> None:
+    held = await services.lock.lock(LockRequest(b"L"))
+    lease = (await services.kv.range(RangeRequest(held.key))).kvs[0].lease
     assert held.key == b"L/%x" % lease
-    assert on.node.machine.leases.granted(lease) == 60
+    assert services.node.machine.leases.granted(lease) == 60
 
 
-async def test_the_same_lease_takes_a_lock_again_at_once(on: Services) -> None:
-    await on.grant(1)
-    first = await on.lock.lock(LockRequest(b"L", 1))
-    assert (await on.lock.lock(LockRequest(b"L", 1))).key == first.key
-    assert await on.keys(b"L/") == [b"L/1"]
+async def test_the_holding_lease_reacquires_immediately(services: Services) -> None:
+    await services.grant(1)
+    first = await services.lock.lock(LockRequest(b"L", 1))
+    assert (await services.lock.lock(LockRequest(b"L", 1))).key == first.key
+    assert await services.keys(b"L/") == [b"L/1"]
 
 
-async def test_who_waits_gets_the_lock_in_turn(on: Services) -> None:
-    await on.grant(3, 2, 1)
-    await on.lock.lock(LockRequest(b"L", 3))
-    second = await waiting(on.lock.lock(LockRequest(b"L", 2)))
-    third = await waiting(on.lock.lock(LockRequest(b"L", 1)))
-    await on.kv.put(PutRequest(b"L/3", b"still there"))
-    await on.lock.unlock(UnlockRequest(b"L/3"))
+async def test_waiters_acquire_in_order(services: Services) -> None:
+    await services.grant(3, 2, 1)
+    await services.lock.lock(LockRequest(b"L", 3))
+    second = await waiting(services.lock.lock(LockRequest(b"L", 2)))
+    third = await waiting(services.lock.lock(LockRequest(b"L", 1)))
+    await services.kv.put(PutRequest(b"L/3", b"still there"))
+    await services.lock.unlock(UnlockRequest(b"L/3"))
     held = await second
     assert held.key == b"L/2"
-    assert held.header is not None and held.header.revision == on.node.machine.store.revision
+    assert held.header is not None and held.header.revision == services.node.machine.store.revision
     for _ in range(50):
         await asyncio.sleep(0)
-    assert not third.done(), "the second one holds it"
-    await on.leases.revoke(LeaseRevokeRequest(2))
+    assert not third.done(), "the second waiter holds the lock"
+    await services.leases.revoke(LeaseRevokeRequest(2))
     assert (await third).key == b"L/1"
 
 
-async def test_one_in_the_middle_that_goes_wakes_nobody_too_early(on: Services) -> None:
-    await on.grant(1, 2, 3)
-    await on.lock.lock(LockRequest(b"L", 1))
-    second = await waiting(on.lock.lock(LockRequest(b"L", 2)))
-    third = await waiting(on.lock.lock(LockRequest(b"L", 3)))
-    await given_up(second)
-    assert await on.keys(b"L/") == [b"L/1", b"L/3"], "who waits no more takes its key back"
+async def test_a_cancelled_waiter_does_not_let_its_successor_acquire_early(services: Services) -> None:
+    await services.grant(1, 2, 3)
+    await services.lock.lock(LockRequest(b"L", 1))
+    second = await waiting(services.lock.lock(LockRequest(b"L", 2)))
+    third = await waiting(services.lock.lock(LockRequest(b"L", 3)))
+    await cancel(second)
+    assert await services.keys(b"L/") == [b"L/1", b"L/3"], "a cancelled waiter deletes its key"
     for _ in range(50):
         await asyncio.sleep(0)
     assert not third.done()
-    await on.lock.unlock(UnlockRequest(b"L/1"))
+    await services.lock.unlock(UnlockRequest(b"L/1"))
     assert (await third).key == b"L/3"
 
 
-async def test_a_lease_that_ends_while_it_waits_has_no_lock(on: Services) -> None:
-    await on.grant(1, 2)
-    await on.lock.lock(LockRequest(b"L", 1))
-    second = await waiting(on.lock.lock(LockRequest(b"L", 2)))
-    await on.leases.revoke(LeaseRevokeRequest(2))
-    await on.lock.unlock(UnlockRequest(b"L/1"))
+async def test_a_waiter_whose_lease_ends_does_not_acquire(services: Services) -> None:
+    await services.grant(1, 2)
+    await services.lock.lock(LockRequest(b"L", 1))
+    second = await waiting(services.lock.lock(LockRequest(b"L", 2)))
+    await services.leases.revoke(LeaseRevokeRequest(2))
+    await services.lock.unlock(UnlockRequest(b"L/1"))
     with pytest.raises(errors.SessionExpired):
         await second
 
 
-async def test_a_lock_is_held_from_when_the_last_older_key_went(on: Services) -> None:
-    """That may be between the put of one's own key and the look at who is before it."""
-    await on.grant(1, 2)
-    await on.lock.lock(LockRequest(b"L", 1))
-    txn_of = on.kv.txn
+async def test_lock_header_has_the_revision_at_which_the_predecessor_left(services: Services) -> None:
+    """The predecessor may leave between the waiter's put and its first read of the queue."""
+    await services.grant(1, 2)
+    await services.lock.lock(LockRequest(b"L", 1))
+    txn_of = services.kv.txn
 
     async def late(request: TxnRequest) -> Any:
         response = await txn_of(request)
-        on.kv.txn = txn_of  # type: ignore[method-assign]
-        await on.lock.unlock(UnlockRequest(b"L/1"))
+        services.kv.txn = txn_of  # type: ignore[method-assign]
+        await services.lock.unlock(UnlockRequest(b"L/1"))
         return response
 
-    on.kv.txn = late  # type: ignore[method-assign]
-    held = await on.lock.lock(LockRequest(b"L", 2))
-    gone = on.node.machine.store.revision
+    services.kv.txn = late  # type: ignore[method-assign]
+    held = await services.lock.lock(LockRequest(b"L", 2))
+    gone = services.node.machine.store.revision
     assert held.header is not None and held.header.revision == gone
 
 
-def after_the_look(on: Services, happen: Callable[[], Awaitable[None]]) -> None:
-    """Let something happen once, between a waiter's look at who is before it and its watch of that key."""
-    txn_of = on.kv.txn
+def after_first_read(services: Services, happen: Callable[[], Awaitable[None]]) -> None:
+    """Run ``happen`` once, between a waiter's read of the queue and its watch on the predecessor."""
+    txn_of = services.kv.txn
 
     async def late(request: TxnRequest) -> Any:
         found = await txn_of(request)
-        if not request.compare:  # one with a guard puts the key, and does not look yet
-            on.kv.txn = txn_of  # type: ignore[method-assign]
+        if not request.compare:  # the txn with a compare is the put, not the read
+            services.kv.txn = txn_of  # type: ignore[method-assign]
             await happen()
         return found
 
-    on.kv.txn = late  # type: ignore[method-assign]
+    services.kv.txn = late  # type: ignore[method-assign]
 
 
-async def test_who_waits_rests_though_the_history_of_the_older_key_is_compacted(
-    on: Services, monkeypatch: pytest.MonkeyPatch
+async def test_a_waiter_does_not_spin_when_its_predecessors_history_is_compacted(
+    services: Services, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A watch from where the older key was put would be refused at once, again and again."""
-    await on.grant(1, 2)
-    await on.lock.lock(LockRequest(b"L", 1))
+    """A watch from the predecessor's create revision would fail immediately, again and again."""
+    await services.grant(1, 2)
+    await services.lock.lock(LockRequest(b"L", 1))
     for _ in range(5):
-        await on.kv.put(PutRequest(b"other"))
-    revision = on.node.machine.store.revision
-    await on.kv.compact(CompactionRequest(revision))
-    looks: list[TxnRequest] = []
-    txn = on.kv.txn
+        await services.kv.put(PutRequest(b"other"))
+    revision = services.node.machine.store.revision
+    await services.kv.compact(CompactionRequest(revision))
+    txns: list[TxnRequest] = []
+    txn = services.kv.txn
 
     async def counted(request: TxnRequest) -> Any:
-        looks.append(request)
+        txns.append(request)
         return await txn(request)
 
-    monkeypatch.setattr(on.kv, "txn", counted)
-    second = await waiting(on.lock.lock(LockRequest(b"L", 2)))
-    assert len(looks) == 2, "its key was put, and it looked once"
-    await on.leases.revoke(LeaseRevokeRequest(1))
+    monkeypatch.setattr(services.kv, "txn", counted)
+    second = await waiting(services.lock.lock(LockRequest(b"L", 2)))
+    assert len(txns) == 2, "one put and one read"
+    await services.leases.revoke(LeaseRevokeRequest(1))
     assert (await second).key == b"L/2"
 
 
-async def test_a_key_deleted_before_it_is_watched_is_not_waited_for(on: Services) -> None:
+async def test_a_key_deleted_before_it_is_watched_is_not_waited_for(services: Services) -> None:
     async def unlock() -> None:
-        await on.kv.delete_range(DeleteRangeRequest(b"L/1"))
+        await services.kv.delete_range(DeleteRangeRequest(b"L/1"))
 
-    await on.grant(1, 2)
-    await on.lock.lock(LockRequest(b"L", 1))
-    after_the_look(on, unlock)
-    assert (await on.lock.lock(LockRequest(b"L", 2))).key == b"L/2"
+    await services.grant(1, 2)
+    await services.lock.lock(LockRequest(b"L", 1))
+    after_first_read(services, unlock)
+    assert (await services.lock.lock(LockRequest(b"L", 2))).key == b"L/2"
 
 
-async def test_a_wait_outlasts_a_compaction_of_what_it_waits_for(on: Services) -> None:
+async def test_a_wait_survives_compaction_of_the_deletion_it_waits_for(services: Services) -> None:
     async def unlock_and_compact() -> None:
-        await on.kv.delete_range(DeleteRangeRequest(b"L/1"))
-        await on.kv.put(PutRequest(b"x", b"x"))
-        await on.kv.compact(CompactionRequest(on.node.machine.store.revision))
+        await services.kv.delete_range(DeleteRangeRequest(b"L/1"))
+        await services.kv.put(PutRequest(b"x", b"x"))
+        await services.kv.compact(CompactionRequest(services.node.machine.store.revision))
 
-    await on.grant(1, 2)
-    await on.lock.lock(LockRequest(b"L", 1))
-    after_the_look(on, unlock_and_compact)
-    assert (await on.lock.lock(LockRequest(b"L", 2))).key == b"L/2"
+    await services.grant(1, 2)
+    await services.lock.lock(LockRequest(b"L", 1))
+    after_first_read(services, unlock_and_compact)
+    assert (await services.lock.lock(LockRequest(b"L", 2))).key == b"L/2"
 
 
-async def test_a_lease_that_ends_before_the_first_look_has_no_lock(on: Services) -> None:
-    await on.grant(1, 2, 3)
-    await on.lock.lock(LockRequest(b"L", 1))
-    txn_of = on.kv.txn
+async def test_a_lease_that_ends_before_the_first_read_does_not_acquire(services: Services) -> None:
+    await services.grant(1, 2, 3)
+    await services.lock.lock(LockRequest(b"L", 1))
+    txn_of = services.kv.txn
 
     async def late(request: TxnRequest) -> Any:
         found = await txn_of(request)
-        on.kv.txn = txn_of  # type: ignore[method-assign]
-        await on.leases.revoke(LeaseRevokeRequest(2))
-        await on.lock.unlock(UnlockRequest(b"L/1"))
-        await on.lock.lock(LockRequest(b"L", 3))
+        services.kv.txn = txn_of  # type: ignore[method-assign]
+        await services.leases.revoke(LeaseRevokeRequest(2))
+        await services.lock.unlock(UnlockRequest(b"L/1"))
+        await services.lock.lock(LockRequest(b"L", 3))
         return found
 
-    on.kv.txn = late  # type: ignore[method-assign]
+    services.kv.txn = late  # type: ignore[method-assign]
     with pytest.raises(errors.SessionExpired):
-        await on.lock.lock(LockRequest(b"L", 2))
+        await services.lock.lock(LockRequest(b"L", 2))
 
 
-async def test_a_place_that_was_lost_is_not_made_good_by_a_later_one_of_the_same_lease(on: Services) -> None:
-    await on.grant(1, 2, 3)
-    await on.lock.lock(LockRequest(b"L", 1))
-    first = await waiting(on.lock.lock(LockRequest(b"L", 2)))
-    other = await waiting(on.lock.lock(LockRequest(b"L", 2)))
-    third = await waiting(on.lock.lock(LockRequest(b"L", 3)))
-    await given_up(other)
-    later = await waiting(on.lock.lock(LockRequest(b"L", 2)))
-    await on.lock.unlock(UnlockRequest(b"L/1"))
+async def test_a_lost_ticket_is_not_revived_by_a_new_key_of_the_same_lease(services: Services) -> None:
+    await services.grant(1, 2, 3)
+    await services.lock.lock(LockRequest(b"L", 1))
+    first = await waiting(services.lock.lock(LockRequest(b"L", 2)))
+    other = await waiting(services.lock.lock(LockRequest(b"L", 2)))
+    third = await waiting(services.lock.lock(LockRequest(b"L", 3)))
+    await cancel(other)
+    later = await waiting(services.lock.lock(LockRequest(b"L", 2)))
+    await services.lock.unlock(UnlockRequest(b"L/1"))
     assert (await third).key == b"L/3"
     with pytest.raises(errors.SessionExpired):
         await first
-    assert not later.done(), "the third one holds it"
-    await on.lock.unlock(UnlockRequest(b"L/3"))
+    assert not later.done(), "the third waiter holds the lock"
+    await services.lock.unlock(UnlockRequest(b"L/3"))
     assert (await later).key == b"L/2"
 
 
-async def test_a_wait_that_is_given_up_does_not_delete_a_later_key_of_the_same_lease(on: Services) -> None:
-    await on.grant(1, 2)
-    await on.lock.lock(LockRequest(b"L", 1))
-    given_up_late = await waiting(on.lock.lock(LockRequest(b"L", 2)))
-    await on.lock.unlock(UnlockRequest(b"L/2"))
-    other = await waiting(on.lock.lock(LockRequest(b"L", 2)))
-    await given_up(given_up_late)
-    assert await on.keys(b"L/") == [b"L/1", b"L/2"]
-    await on.lock.unlock(UnlockRequest(b"L/1"))
+async def test_a_cancelled_wait_does_not_delete_a_newer_key_of_the_same_lease(services: Services) -> None:
+    await services.grant(1, 2)
+    await services.lock.lock(LockRequest(b"L", 1))
+    cancelled_late = await waiting(services.lock.lock(LockRequest(b"L", 2)))
+    await services.lock.unlock(UnlockRequest(b"L/2"))
+    other = await waiting(services.lock.lock(LockRequest(b"L", 2)))
+    await cancel(cancelled_late)
+    assert await services.keys(b"L/") == [b"L/1", b"L/2"]
+    await services.lock.unlock(UnlockRequest(b"L/1"))
     assert (await other).key == b"L/2"
 
 
-async def test_a_lock_needs_a_lease_that_is_there(on: Services) -> None:
+async def test_lock_rejects_an_unknown_lease(services: Services) -> None:
     with pytest.raises(errors.LeaseNotFound):
-        await on.lock.lock(LockRequest(b"L", 9))
-    assert await on.keys(b"L/") == []
+        await services.lock.lock(LockRequest(b"L", 9))
+    assert await services.keys(b"L/") == []
 
 
-async def test_unlocking_what_is_not_there_is_no_error_and_no_key_is_one(on: Services) -> None:
-    unlocked = await on.lock.unlock(UnlockRequest(b"nothing"))
+async def test_unlock_accepts_a_missing_key_and_rejects_an_empty_one(services: Services) -> None:
+    unlocked = await services.lock.unlock(UnlockRequest(b"nothing"))
     assert unlocked.header is not None and unlocked.header.revision == 1
     with pytest.raises(errors.EmptyKey):
-        await on.lock.unlock(UnlockRequest())
+        await services.lock.unlock(UnlockRequest())
 
 
 # ---------------------------------------------------------------- election
 
 
-async def test_the_first_candidate_is_elected_and_the_next_one_waits(on: Services) -> None:
-    await on.grant(1, 2)
-    won = await on.election.campaign(CampaignRequest(b"E", 1, b"one"))
+async def test_the_first_candidate_is_elected_and_the_next_one_waits(services: Services) -> None:
+    await services.grant(1, 2)
+    won = await services.election.campaign(CampaignRequest(b"E", 1, b"one"))
     assert won.leader == LeaderKey(b"E", b"E/1", 2, 1)
-    second = await waiting(on.election.campaign(CampaignRequest(b"E", 2, b"two")))
-    leader = await on.election.leader(LeaderRequest(b"E"))
+    second = await waiting(services.election.campaign(CampaignRequest(b"E", 2, b"two")))
+    leader = await services.election.leader(LeaderRequest(b"E"))
     assert leader.kv is not None and (leader.kv.key, leader.kv.value) == (b"E/1", b"one")
-    await on.election.resign(ResignRequest(won.leader))
+    await services.election.resign(ResignRequest(won.leader))
     assert (await second).leader == LeaderKey(b"E", b"E/2", 3, 2)
 
 
-async def test_who_stands_already_replaces_its_proposal_and_keeps_its_place(on: Services) -> None:
-    await on.grant(1)
-    first = await on.election.campaign(CampaignRequest(b"E", 1, b"one"))
-    again = await on.election.campaign(CampaignRequest(b"E", 1, b"another"))
+async def test_campaigning_again_updates_the_value_and_keeps_the_position(services: Services) -> None:
+    await services.grant(1)
+    first = await services.election.campaign(CampaignRequest(b"E", 1, b"one"))
+    again = await services.election.campaign(CampaignRequest(b"E", 1, b"another"))
     assert again.leader == first.leader
-    leader = await on.election.leader(LeaderRequest(b"E"))
+    leader = await services.election.leader(LeaderRequest(b"E"))
     assert leader.kv is not None and leader.kv.value == b"another"
-    before = on.node.machine.store.revision
-    await on.election.campaign(CampaignRequest(b"E", 1, b"another"))
-    assert on.node.machine.store.revision == before, "the same proposal writes nothing"
+    before = services.node.machine.store.revision
+    await services.election.campaign(CampaignRequest(b"E", 1, b"another"))
+    assert services.node.machine.store.revision == before, "an unchanged value writes nothing"
 
 
-async def test_only_the_leader_s_key_of_that_revision_proclaims_and_resigns(on: Services) -> None:
-    await on.grant(1)
-    won = (await on.election.campaign(CampaignRequest(b"E", 1, b"one"))).leader
+async def test_proclaim_and_resign_need_the_leader_key_with_its_revision(services: Services) -> None:
+    await services.grant(1)
+    won = (await services.election.campaign(CampaignRequest(b"E", 1, b"one"))).leader
     assert won is not None
-    await on.election.proclaim(ProclaimRequest(won, b"two"))
-    leader = await on.election.leader(LeaderRequest(b"E"))
+    await services.election.proclaim(ProclaimRequest(won, b"two"))
+    leader = await services.election.leader(LeaderRequest(b"E"))
     assert leader.kv is not None and leader.kv.value == b"two"
     stale = LeaderKey(b"E", won.key, won.rev - 1, 1)
     with pytest.raises(errors.ElectionNotLeader):
-        await on.election.proclaim(ProclaimRequest(stale, b"three"))
-    await on.election.resign(ResignRequest(stale))
-    assert await on.keys(b"E/") == [b"E/1"]
-    await on.election.resign(ResignRequest(won))
+        await services.election.proclaim(ProclaimRequest(stale, b"three"))
+    await services.election.resign(ResignRequest(stale))
+    assert await services.keys(b"E/") == [b"E/1"]
+    await services.election.resign(ResignRequest(won))
     with pytest.raises(errors.ElectionNoLeader):
-        await on.election.leader(LeaderRequest(b"E"))
+        await services.election.leader(LeaderRequest(b"E"))
     with pytest.raises(errors.ElectionNotLeader):
-        await on.election.proclaim(ProclaimRequest(won, b"four"))
+        await services.election.proclaim(ProclaimRequest(won, b"four"))
 
 
-async def test_a_call_for_a_leader_names_it(on: Services) -> None:
+async def test_proclaim_and_resign_reject_a_missing_leader_key(services: Services) -> None:
     with pytest.raises(errors.LeaderKeyMissing):
-        await on.election.proclaim(ProclaimRequest())
+        await services.election.proclaim(ProclaimRequest())
     with pytest.raises(errors.LeaderKeyMissing):
-        await on.election.resign(ResignRequest())
+        await services.election.resign(ResignRequest())
 
 
-async def test_an_observer_hears_of_every_leader_and_every_proposal(on: Services) -> None:
-    await on.grant(1, 2)
+async def test_observe_yields_every_leader_and_every_value(services: Services) -> None:
+    await services.grant(1, 2)
     seen: list[tuple[int, bytes, bytes]] = []
 
     async def observe() -> None:
-        async with aclosing(on.election.observe(LeaderRequest(b"E"))) as leaders:
+        async with aclosing(services.election.observe(LeaderRequest(b"E"))) as leaders:
             async for response in leaders:
                 assert isinstance(response, LeaderResponse)
                 assert response.kv is not None and response.header is not None
@@ -336,29 +336,29 @@ async def test_an_observer_hears_of_every_leader_and_every_proposal(on: Services
 
     observer = await waiting(observe())
     assert seen == []
-    won = (await on.election.campaign(CampaignRequest(b"E", 1, b"one"))).leader
+    won = (await services.election.campaign(CampaignRequest(b"E", 1, b"one"))).leader
     assert won is not None
-    second = await waiting(on.election.campaign(CampaignRequest(b"E", 2, b"two")))
-    await on.election.proclaim(ProclaimRequest(won, b"three"))
-    await on.election.resign(ResignRequest(won))
+    second = await waiting(services.election.campaign(CampaignRequest(b"E", 2, b"two")))
+    await services.election.proclaim(ProclaimRequest(won, b"three"))
+    await services.election.resign(ResignRequest(won))
     await second
     for _ in range(50):
         await asyncio.sleep(0)
     assert seen == [(2, b"E/1", b"one"), (4, b"E/1", b"three"), (5, b"E/2", b"two")]
     late = []
-    async with aclosing(on.election.observe(LeaderRequest(b"E"))) as leaders:
+    async with aclosing(services.election.observe(LeaderRequest(b"E"))) as leaders:
         async for response in leaders:
             late.append(response.kv)
             break
     assert [kv.value for kv in late if kv is not None] == [b"two"]
-    await given_up(observer)
-    assert len(on.node.streams) == 0 and on.node.watches.synced == 0
+    await cancel(observer)
+    assert len(services.node.streams) == 0 and services.node.watches.synced == 0
 
 
-async def test_a_candidate_that_goes_takes_its_key_with_it(on: Services) -> None:
-    await on.grant(1, 2)
-    await on.election.campaign(CampaignRequest(b"E", 1, b"one"))
-    second = await waiting(on.election.campaign(CampaignRequest(b"E", 2, b"two")))
-    assert await on.keys(b"E/") == [b"E/1", b"E/2"]
-    await given_up(second)
-    assert await on.keys(b"E/") == [b"E/1"]
+async def test_a_cancelled_campaign_deletes_its_key(services: Services) -> None:
+    await services.grant(1, 2)
+    await services.election.campaign(CampaignRequest(b"E", 1, b"one"))
+    second = await waiting(services.election.campaign(CampaignRequest(b"E", 2, b"two")))
+    assert await services.keys(b"E/") == [b"E/1", b"E/2"]
+    await cancel(second)
+    assert await services.keys(b"E/") == [b"E/1"]

@@ -1,4 +1,4 @@
-"""Checksums and the transfer of leadership over real nodes."""
+"""Checksums and leadership transfer on real nodes."""
 
 from pathlib import Path
 
@@ -16,8 +16,8 @@ def service(cluster: LoopbackCluster, member: int) -> MaintenanceService:
     return MaintenanceService(cluster.node(member))
 
 
-async def test_leadership_goes_round_and_each_move_is_answered_when_it_is_done(tmp_path: Path) -> None:
-    # A move is given up after an election time-out, and two disks have to write meanwhile.
+async def test_move_leader_returns_once_the_target_leads(tmp_path: Path) -> None:
+    # A transfer is aborted after one election timeout, and two disks have to sync within it.
     async with LoopbackCluster(tmp_path, election_timeout=1000) as cluster:
         leader = await cluster.leader()
         for target in [member for member in cluster.ids if member != leader] + [leader]:
@@ -39,24 +39,26 @@ async def test_leadership_stays_when_the_target_is_down(tmp_path: Path) -> None:
         await cluster.node(leader).propose(PutRequest(b"k"))
 
 
-async def test_members_have_the_same_checksum_whatever_befell_them(tmp_path: Path) -> None:
-    """One was sent a snapshot, one started anew, and they removed at different times what was compacted."""
+async def test_checksums_agree_after_snapshot_install_restart_and_compaction(tmp_path: Path) -> None:
+    """One member installed a snapshot, one restarted, and each compacted at its own pace."""
     async with LoopbackCluster(tmp_path, snapshot_count=20) as cluster:
         leader = await cluster.leader()
-        away, other = (member for member in cluster.ids if member != leader)
-        await cluster.stop(away)
+        lagging, other = (member for member in cluster.ids if member != leader)
+        await cluster.stop(lagging)
         for i in range(60):
             await cluster.node(leader).propose(PutRequest(b"%d" % (i % 9), b"v"))
         await cluster.node(leader).propose(DeleteRangeRequest(b"1", b"3"))
         await cluster.node(leader).propose(CompactionRequest(50))
         await cluster.node(leader).snapshot_now()
-        await cluster.start(away)
+        await cluster.start(lagging)
         await cluster.stop(other)
         await cluster.start(other)
         await cluster.node(leader).propose(PutRequest(b"last"))
         await cluster.converged()
-        assert {link[0] for link in cluster.network.fetched} == {away}
+        assert {link[0] for link in cluster.network.fetched} == {lagging}
         for revision in (0, 51, 60):
-            told = [await service(cluster, member).hash_kv(HashKVRequest(revision)) for member in cluster.ids]
-            assert len({(one.hash, one.compact_revision) for one in told}) == 1
-            assert told[0].compact_revision == 50
+            hashes = [
+                await service(cluster, member).hash_kv(HashKVRequest(revision)) for member in cluster.ids
+            ]
+            assert len({(one.hash, one.compact_revision) for one in hashes}) == 1
+            assert hashes[0].compact_revision == 50

@@ -1,4 +1,4 @@
-"""The lease service over a node that leads, or asks a leader that does not answer."""
+"""The Lease service, on a leader and on a member whose leader does not respond."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -31,7 +31,7 @@ def header(revision: int) -> ResponseHeader:
     return ResponseHeader(CLUSTER, MEMBER, revision, 2)
 
 
-async def kept(lease: LeaseService, *ids: int) -> LeaseKeepAliveResponse:
+async def keep_alive(lease: LeaseService, *ids: int) -> LeaseKeepAliveResponse:
     """Keep leases alive; return the last response."""
 
     async def requests() -> AsyncIterator[LeaseKeepAliveRequest]:
@@ -48,18 +48,18 @@ async def lease(node: FakeNode) -> LeaseService:
     return LeaseService(node)  # type: ignore[arg-type]
 
 
-async def test_a_lease_is_granted_as_asked(lease: LeaseService, node: FakeNode) -> None:
+async def test_grant_uses_the_requested_id_and_ttl(lease: LeaseService, node: FakeNode) -> None:
     assert await lease.grant(LeaseGrantRequest(60, -7)) == LeaseGrantResponse(header(1), -7, 60)
     assert node.machine.leases.granted(-7) == 60
     with pytest.raises(errors.LeaseExists):
         await lease.grant(LeaseGrantRequest(60, -7))
 
 
-@pytest.mark.parametrize("wished", [0, 1, -5])
-async def test_a_lease_has_the_least_seconds_at_least(
-    lease: LeaseService, node: FakeNode, wished: int
+@pytest.mark.parametrize("requested", [0, 1, -5])
+async def test_a_short_ttl_is_raised_to_the_minimum(
+    lease: LeaseService, node: FakeNode, requested: int
 ) -> None:
-    assert (await lease.grant(LeaseGrantRequest(wished, 7))).TTL == 2
+    assert (await lease.grant(LeaseGrantRequest(requested, 7))).TTL == 2
     assert node.machine.leases.granted(7) == 2
 
 
@@ -70,7 +70,7 @@ async def test_a_lease_without_an_id_gets_one(lease: LeaseService, node: FakeNod
     assert min(ids) > 0
 
 
-async def test_too_many_seconds_never_reach_the_log(lease: LeaseService, node: FakeNode) -> None:
+async def test_an_oversized_ttl_is_rejected_before_the_log(lease: LeaseService, node: FakeNode) -> None:
     assert (await lease.grant(LeaseGrantRequest(9_000_000_000, 7))).TTL == 9_000_000_000
     node.proposed.clear()
     with pytest.raises(errors.LeaseTtlTooLarge):
@@ -78,7 +78,7 @@ async def test_too_many_seconds_never_reach_the_log(lease: LeaseService, node: F
     assert node.proposed == []
 
 
-async def test_a_grant_that_passes_the_quota_raises_the_alarm() -> None:
+async def test_a_grant_over_the_quota_raises_the_alarm() -> None:
     node = FakeNode(Config(quota_backend_bytes=150))
     lease = LeaseService(node)  # type: ignore[arg-type]
     await lease.grant(LeaseGrantRequest(60, 7))
@@ -91,17 +91,17 @@ async def test_a_grant_that_passes_the_quota_raises_the_alarm() -> None:
         await lease.grant(LeaseGrantRequest(60, 9))
 
 
-async def test_under_corrupt_nothing_is_granted_or_revoked(lease: LeaseService, node: FakeNode) -> None:
+async def test_corrupt_alarm_blocks_grant_and_revoke(lease: LeaseService, node: FakeNode) -> None:
     await lease.grant(LeaseGrantRequest(60, 7))
     await node.propose(AlarmRequest(AlarmAction.ACTIVATE, 1, AlarmType.CORRUPT))
     with pytest.raises(errors.ClusterCorrupt):
         await lease.grant(LeaseGrantRequest(60, 8))
     with pytest.raises(errors.ClusterCorrupt):
         await lease.revoke(LeaseRevokeRequest(7))
-    assert (await kept(lease, 7)).TTL == 60
+    assert (await keep_alive(lease, 7)).TTL == 60
 
 
-async def test_a_revoke_tells_the_revision_after_it(lease: LeaseService, node: FakeNode) -> None:
+async def test_revoke_returns_the_revision_of_its_deletions(lease: LeaseService, node: FakeNode) -> None:
     await lease.grant(LeaseGrantRequest(60, 7))
     await node.propose(PutRequest(b"a", b"1", 7))
     assert await lease.revoke(LeaseRevokeRequest(7)) == LeaseRevokeResponse(header(3))
@@ -109,24 +109,26 @@ async def test_a_revoke_tells_the_revision_after_it(lease: LeaseService, node: F
         await lease.revoke(LeaseRevokeRequest(7))
 
 
-async def test_a_keepalive_carries_the_header_from_before(lease: LeaseService, node: FakeNode) -> None:
+async def test_keepalive_header_is_taken_before_the_renewal(lease: LeaseService, node: FakeNode) -> None:
     await lease.grant(LeaseGrantRequest(60, 7))
     node.hold.clear()
     node.started.clear()
-    asked = asyncio.create_task(kept(lease, 7))
+    asked = asyncio.create_task(keep_alive(lease, 7))
     await node.started.wait()
     node.machine.store.put(PutRequest(b"a"))
     node.hold.set()
     assert await asked == LeaseKeepAliveResponse(header(1), 7, 60)
 
 
-async def test_what_is_no_lease_has_no_seconds(lease: LeaseService) -> None:
-    assert await kept(lease, 9) == LeaseKeepAliveResponse(header(1), 9, 0)
+async def test_an_unknown_lease_has_no_ttl(lease: LeaseService) -> None:
+    assert await keep_alive(lease, 9) == LeaseKeepAliveResponse(header(1), 9, 0)
     response = await lease.time_to_live(LeaseTimeToLiveRequest(9, keys=True))
     assert response == LeaseTimeToLiveResponse(header(1), 9, -1)
 
 
-async def test_the_time_left_and_the_keys_are_told(lease: LeaseService, node: FakeNode) -> None:
+async def test_time_to_live_returns_the_remaining_ttl_and_the_keys(
+    lease: LeaseService, node: FakeNode
+) -> None:
     await lease.grant(LeaseGrantRequest(60, 7))
     for key in (b"b", b"a"):
         await node.propose(PutRequest(key, b"1", 7))
@@ -137,7 +139,7 @@ async def test_the_time_left_and_the_keys_are_told(lease: LeaseService, node: Fa
     assert sorted(response.keys) == [b"a", b"b"]
 
 
-async def test_leases_are_listed_without_asking_anybody(lease: LeaseService, node: FakeNode) -> None:
+async def test_leases_are_listed_without_the_leader(lease: LeaseService, node: FakeNode) -> None:
     for number, seconds in ((7, 60), (8, 30), (9, 90)):
         await lease.grant(LeaseGrantRequest(seconds, number))
     node.fail_question = node.fail_barrier = errors.NoLeader()
@@ -146,10 +148,10 @@ async def test_leases_are_listed_without_asking_anybody(lease: LeaseService, nod
     )
 
 
-async def test_without_a_leader_nobody_knows(lease: LeaseService, node: FakeNode) -> None:
+async def test_keepalive_and_time_to_live_fail_without_a_leader(lease: LeaseService, node: FakeNode) -> None:
     node.fail_question = errors.NoLeader()
     with pytest.raises(errors.NoLeader):
-        await kept(lease, 7)
+        await keep_alive(lease, 7)
     with pytest.raises(errors.NoLeader):
         await lease.time_to_live(LeaseTimeToLiveRequest(7))
 
@@ -157,13 +159,13 @@ async def test_without_a_leader_nobody_knows(lease: LeaseService, node: FakeNode
 async def test_keepalives_are_answered_one_by_one(lease: LeaseService) -> None:
     await lease.grant(LeaseGrantRequest(60, 7))
     await lease.grant(LeaseGrantRequest(30, 8))
-    assert (await kept(lease, 7, 9, 8)).TTL == 30
+    assert (await keep_alive(lease, 7, 9, 8)).TTL == 30
 
 
-async def test_a_learner_keeps_nothing_alive(lease: LeaseService, node: FakeNode) -> None:
+async def test_a_learner_rejects_keepalives(lease: LeaseService, node: FakeNode) -> None:
     node.learners = (MEMBER,)
     with pytest.raises(errors.NotSupportedForLearner):
-        await kept(lease, 7)
+        await keep_alive(lease, 7)
 
 
 async def test_many_leases_are_listed_in_slices(
@@ -172,7 +174,7 @@ async def test_many_leases_are_listed_in_slices(
     monkeypatch.setattr(lease_module, "LIST_SLICE_LEASES", 2)
     for number in range(1, 8):
         await lease.grant(LeaseGrantRequest(60, number))
-    node.expiry.lead(0)  # then they are not sorted, which takes turns of its own
+    node.expiry.lead(0)  # a follower does not sort them, which would yield too
     asked = asyncio.create_task(lease.leases(LeaseLeasesRequest()))
     for _ in range(3):
         await asyncio.sleep(0)

@@ -10,7 +10,7 @@ from raftkv.schema.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnReque
 from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest
 from raftkv.server.auth.principal import acting_as
 from raftkv.server.service import LeaseService
-from raftkv.server.service import lease as lease_permissions
+from raftkv.server.service import lease as lease_module
 from raftkv.server.state.auth.store import MEMBER, Principal
 from raftkv.server.state.mvcc.bounds import BoundsSet
 from tests.server.api.auth_member import users
@@ -43,7 +43,7 @@ def renew(node):
 def checked(monkeypatch):
     """The keys that were looked up in a user's permissions."""
     keys, contains = [], BoundsSet.__contains__
-    monkeypatch.setattr(lease_permissions, "KEYS_PER_SLICE", SLICE)
+    monkeypatch.setattr(lease_module, "KEYS_PER_SLICE", SLICE)
     monkeypatch.setattr(BoundsSet, "__contains__", lambda self, key: keys.append(key) or contains(self, key))
     return keys
 

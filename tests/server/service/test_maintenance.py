@@ -1,4 +1,4 @@
-"""Alarms, quota, backups and defragmentation as a member serves them."""
+"""The Maintenance service: alarms, quota, backups, defragmentation, checksums, transfer and downgrade."""
 
 import asyncio
 from contextlib import aclosing
@@ -87,7 +87,7 @@ async def test_alarms_are_raised_and_cleared_through_the_log_and_listed_by_a_rea
 
 
 @pytest.mark.parametrize("request_", [AlarmRequest(7, 5, 1), AlarmRequest(AlarmAction.ACTIVATE, 5, 3)])
-async def test_what_crashes_etcd_is_refused_before_the_log(
+async def test_alarm_requests_that_crash_etcd_are_rejected_before_the_log(
     maintenance: MaintenanceService, node: FakeNode, request_: AlarmRequest
 ) -> None:
     with pytest.raises(errors.InvalidRequest, match="unknown alarm"):
@@ -95,7 +95,7 @@ async def test_what_crashes_etcd_is_refused_before_the_log(
     assert node.proposed == []
 
 
-async def test_alarms_are_in_the_status_as_etcd_writes_them(maintenance: MaintenanceService) -> None:
+async def test_status_lists_alarms_in_etcds_format(maintenance: MaintenanceService) -> None:
     await maintenance.alarm(AlarmRequest(AlarmAction.ACTIVATE, 5, AlarmType.NOSPACE))
     await maintenance.alarm(AlarmRequest(AlarmAction.ACTIVATE, 0, AlarmType.CORRUPT))
     status = await maintenance.status(StatusRequest())
@@ -128,7 +128,7 @@ async def test_a_txn_beyond_the_quota_raises_the_alarm_as_well(small: FakeNode) 
     assert (small.machine.alarms.raised(), small.machine.store.revision) == ([OWN_ALARM], 1)
 
 
-async def test_what_does_not_grow_passes_in_spite_of_the_quota(small: FakeNode) -> None:
+async def test_requests_that_add_no_data_pass_a_full_quota(small: FakeNode) -> None:
     kv = await fill(small)
     with pytest.raises(errors.QuotaExceeded):
         await kv.txn(TxnRequest(failure=[RequestOp(request_put=PutRequest(b"b"))]))
@@ -140,8 +140,8 @@ async def test_what_does_not_grow_passes_in_spite_of_the_quota(small: FakeNode) 
     await kv.compact(CompactionRequest(small.machine.store.revision, physical=True))
 
 
-async def test_room_comes_back_by_compaction_defragmentation_and_disarming(small: FakeNode) -> None:
-    """Etcd's way out, in which no step can be left out."""
+async def test_recovery_from_nospace_needs_compact_defragment_and_disarm(small: FakeNode) -> None:
+    """This is etcd's procedure, and no step can be skipped."""
     kv, maintenance = await fill(small), MaintenanceService(small)  # type: ignore[arg-type]
     disarm = AlarmRequest(AlarmAction.DEACTIVATE, MEMBER, AlarmType.NOSPACE)
     await kv.delete_range(DeleteRangeRequest(b"a"))
@@ -160,7 +160,7 @@ async def test_room_comes_back_by_compaction_defragmentation_and_disarming(small
     await kv.put(BIG)
 
 
-async def test_without_a_leader_the_write_is_refused_all_the_same(small: FakeNode) -> None:
+async def test_a_write_over_the_quota_is_rejected_even_without_a_leader(small: FakeNode) -> None:
     kv = KvService(small)  # type: ignore[arg-type]
     for _ in range(4):
         await kv.put(BIG)
@@ -197,7 +197,7 @@ async def test_the_quota_is_two_gibibytes_by_default_and_can_be_off(node: FakeNo
 
 
 @pytest.mark.parametrize("size", [0, 1, BLOB_BYTES, BLOB_BYTES + 1, 20 * BLOB_BYTES])
-async def test_a_backup_comes_in_pieces_and_their_checksum(
+async def test_a_backup_is_streamed_in_chunks_followed_by_its_checksum(
     maintenance: MaintenanceService, node: FakeNode, size: int
 ) -> None:
     data = bytes(i * 7 % 251 for i in range(size))
@@ -214,16 +214,18 @@ async def test_a_backup_comes_in_pieces_and_their_checksum(
     assert node.backups == 0
 
 
-async def test_who_goes_away_frees_the_file(maintenance: MaintenanceService, node: FakeNode) -> None:
+async def test_a_closed_backup_stream_deletes_its_file(
+    maintenance: MaintenanceService, node: FakeNode
+) -> None:
     node.backup_file = FakeFile(bytes(100 * BLOB_BYTES))
     async with aclosing(maintenance.snapshot(SnapshotRequest())) as pieces:
         await anext(pieces)
         assert node.backups == 1
     assert node.backups == 0
-    assert node.backup_file.reads == 1, "a reader that does not read on must not fill memory"
+    assert node.backup_file.reads == 1, "a stalled reader must not fill memory"
 
 
-async def test_only_some_backups_are_sent_at_once(maintenance: MaintenanceService, node: FakeNode) -> None:
+async def test_concurrent_backups_are_limited(maintenance: MaintenanceService, node: FakeNode) -> None:
     node.backup_file = FakeFile(bytes(BLOB_BYTES))
     held = [maintenance.snapshot(SnapshotRequest()) for _ in range(Config().max_backups)]
     for pieces in held:
@@ -236,7 +238,7 @@ async def test_only_some_backups_are_sent_at_once(maintenance: MaintenanceServic
         await pieces.aclose()
 
 
-async def test_a_backup_without_room_is_refused_and_counts_no_more(
+async def test_a_backup_that_fails_for_space_frees_its_slot(
     maintenance: MaintenanceService, node: FakeNode
 ) -> None:
     node.fail_backup = errors.NoSpace("no room")
@@ -248,7 +250,7 @@ async def test_a_backup_without_room_is_refused_and_counts_no_more(
 # ---------------------------------------------------------------- defragmentation
 
 
-async def test_defragmentation_waits_for_compaction_takes_a_snapshot_and_changes_no_answer(
+async def test_defragment_waits_for_compaction_snapshots_and_keeps_the_data(
     maintenance: MaintenanceService, node: FakeNode
 ) -> None:
     store = node.machine.store
@@ -276,7 +278,7 @@ async def test_defragmentation_waits_for_compaction_takes_a_snapshot_and_changes
 # ---------------------------------------------------------------- checksums
 
 
-async def test_a_checksum_of_the_keys_tells_what_it_was_taken_of(
+async def test_hash_kv_reports_its_revision_and_compact_revision(
     maintenance: MaintenanceService, node: FakeNode
 ) -> None:
     kv = KvService(node)  # type: ignore[arg-type]
@@ -298,7 +300,7 @@ async def test_a_checksum_of_the_keys_tells_what_it_was_taken_of(
 
 
 @pytest.mark.parametrize("call", ["hash", "hash_kv"])
-async def test_a_checksum_gives_others_a_turn_and_sees_one_moment(
+async def test_hashing_yields_to_the_loop_and_sees_one_revision(
     maintenance: MaintenanceService, node: FakeNode, call: str
 ) -> None:
     ask = {"hash": (maintenance.hash, HashRequest()), "hash_kv": (maintenance.hash_kv, HashKVRequest())}[call]
@@ -319,7 +321,7 @@ async def test_a_checksum_gives_others_a_turn_and_sees_one_moment(
 
 
 @pytest.mark.parametrize("call", ["hash", "hash_kv"])
-async def test_who_does_not_wait_for_a_checksum_keeps_no_compaction_waiting(
+async def test_a_cancelled_hash_unblocks_compaction(
     maintenance: MaintenanceService, node: FakeNode, call: str
 ) -> None:
     store = node.machine.store
@@ -338,7 +340,7 @@ async def test_who_does_not_wait_for_a_checksum_keeps_no_compaction_waiting(
     assert store.compacted_physically() == store.revision
 
 
-async def test_the_hash_of_all_that_a_member_stores_counts_more_than_keys(
+async def test_hash_covers_alarms_and_hash_kv_does_not(
     maintenance: MaintenanceService,
 ) -> None:
     before = await maintenance.hash(HashRequest())
@@ -354,7 +356,7 @@ async def test_the_hash_of_all_that_a_member_stores_counts_more_than_keys(
 OTHER = 0x1234
 
 
-async def test_leadership_moves_to_a_voter_and_the_answer_comes_when_it_leads(
+async def test_move_leader_waits_until_the_target_leads(
     maintenance: MaintenanceService, node: FakeNode
 ) -> None:
     node.other_voters = (OTHER,)
@@ -365,7 +367,7 @@ async def test_leadership_moves_to_a_voter_and_the_answer_comes_when_it_leads(
     assert await moving == MoveLeaderResponse()
 
 
-async def test_leadership_moves_nowhere_from_a_follower_or_to_who_does_not_vote(
+async def test_move_leader_fails_on_a_follower_or_for_a_non_voter(
     maintenance: MaintenanceService, node: FakeNode
 ) -> None:
     node.other_voters, node.learners = (OTHER,), (OTHER + 1,)
@@ -379,7 +381,7 @@ async def test_leadership_moves_nowhere_from_a_follower_or_to_who_does_not_vote(
             await maintenance.move_leader(MoveLeaderRequest(target))
 
 
-async def test_a_transfer_that_the_leader_gives_up_is_told_at_once(
+async def test_an_aborted_transfer_is_reported_immediately(
     maintenance: MaintenanceService, node: FakeNode
 ) -> None:
     node.other_voters = (OTHER,)
@@ -390,7 +392,7 @@ async def test_a_transfer_that_the_leader_gives_up_is_told_at_once(
         await moving
 
 
-async def test_a_transfer_ends_with_the_request_time_out_at_the_latest(
+async def test_a_transfer_is_bounded_by_the_request_timeout(
     maintenance: MaintenanceService, node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Config, "request_timeout", 0.05)
@@ -408,11 +410,11 @@ VERSIONS = {
     **dict.fromkeys(["", "3", "v3.4", "3.4.0.0", "3.4-x", "abc", " 3.4", ".4", "3.4."], BAD_FORMAT),
     **dict.fromkeys(["3.18446744073709551620", "9" * 5000 + ".4", "3.4\n", "٣.٤", "3.-4"], BAD_FORMAT),
 }
-"""Version -> what etcd 3.5.1 said of it as the target of a downgrade."""
+"""Maps each downgrade target to the error that etcd 3.5.1 returned for it, if any."""
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-async def test_whether_a_downgrade_is_possible_is_answered_as_etcd_does(
+async def test_downgrade_validation_matches_etcd(
     maintenance: MaintenanceService, node: FakeNode, version: str
 ) -> None:
     request, refused = DowngradeRequest(DowngradeAction.VALIDATE, version), VERSIONS[version]
@@ -422,10 +424,10 @@ async def test_whether_a_downgrade_is_possible_is_answered_as_etcd_does(
     else:
         with pytest.raises(refused):
             await maintenance.downgrade(request)
-    assert node.barriers == (0 if refused is BAD_FORMAT else 1), "the format is looked at first"
+    assert node.barriers == (0 if refused is BAD_FORMAT else 1), "the format is checked first"
 
 
-async def test_no_downgrade_begins_and_none_can_be_given_up(maintenance: MaintenanceService) -> None:
+async def test_a_downgrade_cannot_be_enabled_or_cancelled(maintenance: MaintenanceService) -> None:
     for version, refused in VERSIONS.items():
         with pytest.raises(refused or errors.DowngradeImpossible):
             await maintenance.downgrade(DowngradeRequest(DowngradeAction.ENABLE, version))

@@ -1,4 +1,4 @@
-"""The services over a node whose consensus agrees at once."""
+"""The KV service, member list and status, on a fake node."""
 
 import asyncio
 from typing import Any
@@ -56,7 +56,7 @@ async def test_a_range_waits_for_the_barrier_unless_it_is_serializable(kv: KvSer
     assert (response.header, response.count, response.kvs[0].value) == (header(2), 1, b"1")
 
 
-async def test_a_serializable_range_is_answered_when_no_barrier_passes(kv: KvService, node: FakeNode) -> None:
+async def test_a_serializable_range_succeeds_when_the_barrier_fails(kv: KvService, node: FakeNode) -> None:
     node.fail_barrier = errors.RequestTimedOut()
     assert (await kv.range(RangeRequest(b"a", serializable=True))).header == header(1)
     with pytest.raises(errors.RequestTimedOut):
@@ -72,7 +72,7 @@ async def test_a_range_reads_the_store_only_after_the_barrier(kv: KvService, nod
     assert (await reading).kvs[0].value == b"late"
 
 
-async def test_a_long_range_gives_others_a_turn_and_sees_one_revision(kv: KvService, node: FakeNode) -> None:
+async def test_a_long_range_yields_to_the_loop_and_sees_one_revision(kv: KvService, node: FakeNode) -> None:
     for i in range(5000):
         node.machine.store.put(PutRequest(b"%05d" % i, b"old"))
     reading = asyncio.create_task(kv.range(RangeRequest(b"\0", b"\0", serializable=True)))
@@ -84,7 +84,7 @@ async def test_a_long_range_gives_others_a_turn_and_sees_one_revision(kv: KvServ
     assert {kv.value for kv in response.kvs} == {b"old"}
 
 
-async def test_what_a_txn_that_writes_reads_gives_others_a_turn(kv: KvService, node: FakeNode) -> None:
+async def test_a_long_range_in_a_writing_txn_yields_to_the_loop(kv: KvService, node: FakeNode) -> None:
     for i in range(5000):
         node.machine.store.put(PutRequest(b"%05d" % i, b"old"))
     txn = reads(RangeRequest(b"\0", b"\0"))
@@ -103,7 +103,7 @@ async def test_what_a_txn_that_writes_reads_gives_others_a_turn(kv: KvService, n
     assert node.machine.store.readers == 0
 
 
-async def test_a_txn_of_ranges_stays_out_of_the_log(kv: KvService, node: FakeNode) -> None:
+async def test_a_read_only_txn_bypasses_the_log(kv: KvService, node: FakeNode) -> None:
     await kv.put(PutRequest(b"a", b"1"))
     node.proposed.clear()
     response = await kv.txn(reads(RangeRequest(b"a"), RangeRequest(b"b")))
@@ -143,7 +143,9 @@ async def test_a_read_only_txn_takes_its_branch_and_fails_as_a_whole(kv: KvServi
         await kv.txn(reads(RangeRequest(b"a"), RangeRequest(b"a", revision=99)))
 
 
-async def test_a_read_only_txn_answers_as_the_store_does(kv: KvService, node: FakeNode) -> None:
+async def test_a_read_only_txn_gives_the_same_response_as_an_applied_one(
+    kv: KvService, node: FakeNode
+) -> None:
     for key in (b"a", b"b", b"c"):
         await kv.put(PutRequest(key, key))
     txn = reads(
@@ -165,7 +167,7 @@ async def test_a_read_only_txn_answers_as_the_store_does(kv: KvService, node: Fa
         RequestOp(request_txn=TxnRequest()),
     ],
 )
-async def test_a_txn_with_anything_else_goes_through_the_log(
+async def test_a_txn_with_a_write_or_a_nested_txn_goes_through_the_log(
     kv: KvService, node: FakeNode, op: RequestOp
 ) -> None:
     txn = TxnRequest(failure=[op])
@@ -197,7 +199,7 @@ async def test_a_bad_request_leaves_the_store_unchanged(
     assert (node.machine.store.revision, node.machine.store.compact_revision) == (before, -1)
 
 
-async def test_sizes_are_limited_as_etcd_does_it(kv: KvService, node: FakeNode) -> None:
+async def test_size_limits_match_etcd(kv: KvService, node: FakeNode) -> None:
     await kv.put(PutRequest(b"a", b"v" * 1_572_834))
     with pytest.raises(errors.RequestTooLarge):
         await kv.put(PutRequest(b"a", b"v" * 1_572_864))
@@ -211,7 +213,7 @@ async def test_sizes_are_limited_as_etcd_does_it(kv: KvService, node: FakeNode) 
     assert len(node.proposed) == 1
 
 
-async def test_the_limits_are_those_of_the_configuration() -> None:
+async def test_limits_come_from_the_configuration() -> None:
     kv = KvService(FakeNode(Config(max_request_bytes=1000, max_txn_ops=1)))  # type: ignore[arg-type]
     with pytest.raises(errors.RequestTooLarge):
         await kv.put(PutRequest(b"a", b"v" * 1000))
@@ -245,7 +247,7 @@ async def test_the_members_are_listed_without_a_revision(node: FakeNode) -> None
     assert node.barriers == 1
 
 
-async def test_status_tells_this_members_state_and_a_missing_leader(node: FakeNode) -> None:
+async def test_status_reports_the_members_state_and_a_missing_leader(node: FakeNode) -> None:
     maintenance = MaintenanceService(node)  # type: ignore[arg-type]
     node.machine.store.put(PutRequest(b"a", b"1"))
     status = await maintenance.status(StatusRequest())

@@ -31,7 +31,7 @@ def keys(count: int) -> Store:
         ([delete(b"2", b"4"), nested([read(b"8", b"\0")])], Cost(2, 3)),
     ],
 )
-def test_what_a_txn_costs(operations: list[RequestOp], cost: Cost) -> None:
+def test_cost_counts_operations_and_scanned_keys(operations: list[RequestOp], cost: Cost) -> None:
     def cost_of(request: TxnRequest) -> Cost:
         return Cost(count_operations(request), count_keys(request, keys(9).table))
 
@@ -43,7 +43,7 @@ def test_what_a_txn_costs(operations: list[RequestOp], cost: Cost) -> None:
     assert cost_of(TxnRequest([compare], other, operations)) == expected
 
 
-async def test_a_txn_whose_ranges_have_each_key_thrice_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_txn_that_scans_the_store_three_times_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(txn_cost, "MIN_KEY_LIMIT", 10)
     node = FakeNode()
     for number in range(20):
@@ -55,7 +55,7 @@ async def test_a_txn_whose_ranges_have_each_key_thrice_is_refused(monkeypatch: p
             await kv.txn(TxnRequest(success=[*first, *[read(**EVERYTHING)] * 3]))
 
 
-async def test_txns_inside_one_another_are_counted_together() -> None:
+async def test_nested_txns_share_one_operation_limit() -> None:
     kv = KvService(FakeNode())  # type: ignore[arg-type]
     inner = [nested([read(b"a")] * 64) for _ in range(15)]
     assert (await kv.txn(TxnRequest(success=inner))).succeeded
@@ -64,10 +64,10 @@ async def test_txns_inside_one_another_are_counted_together() -> None:
 
 
 @pytest.mark.parametrize("inner", [[read(b"a", b"b")], [nested([read(b"a", b"b")] * 64)] * 16])
-async def test_what_has_too_many_operations_is_refused_before_its_keys_are_counted(
+async def test_too_many_operations_are_rejected_before_keys_are_counted(
     inner: list[RequestOp], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """To count those of 5,000 ranges, which 50 kB hold, took half a second with 400,000 keys."""
+    """Counting the keys of 5,000 ranges, a 50 kB request, took half a second with 400,000 keys."""
     node = FakeNode()
     kv = KvService(node)  # type: ignore[arg-type]
     monkeypatch.delattr(node.machine.store.table, "entries")
@@ -75,7 +75,7 @@ async def test_what_has_too_many_operations_is_refused_before_its_keys_are_count
         await kv.txn(TxnRequest(success=inner * (129 if len(inner) == 1 else 2)))
 
 
-async def test_who_needs_no_leader_does_not_wait_for_who_does() -> None:
+async def test_a_serializable_txn_does_not_queue_behind_writes() -> None:
     node = FakeNode()
     for number in range(600):
         node.machine.store.put(put(b"%d" % number).request_put)  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""Watch streams as a member serves them; the answers are those seen on etcd 3.5.1."""
+"""Watch streams. The expected replies were observed on etcd 3.5.1."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -50,7 +50,7 @@ def cancel(watch_id: int) -> WatchRequest:
 
 
 class Client:
-    """One stream: requests in, replies out, taken one at a time."""
+    """The client side of one stream, which reads replies one at a time."""
 
     def __init__(self, node: FakeNode, service: WatchService | None = None) -> None:
         self._node = node
@@ -82,7 +82,7 @@ class Client:
         return [await self.reply() for _ in range(count)]
 
     async def is_silent(self) -> bool:
-        """Whether nothing more comes: a mark that is sent last is answered first."""
+        """Return whether no reply is pending, by checking that a marker request is answered next."""
         self.send(create(b"mark", watch_id=999), cancel(999))
         reply = await self.reply()
         return reply.watch_id == 999 and (await self.reply()).canceled
@@ -122,25 +122,28 @@ def delete_event(revision: int, key: bytes = b"k") -> Event:
     return Event(EventType.DELETE, KeyValue(key, mod_revision=revision))
 
 
-def told(revision: int, *events: Event, watch_id: int = 0) -> WatchResponse:
+def with_events(revision: int, *events: Event, watch_id: int = 0) -> WatchResponse:
     return WatchResponse(header(revision), watch_id, events=list(events))
 
 
 # ---------------------------------------------------------------- creating and cancelling
 
 
-async def test_a_watch_tells_what_happens_after_it_was_made(client: Client, node: FakeNode) -> None:
+async def test_a_watch_delivers_the_changes_after_its_creation(client: Client, node: FakeNode) -> None:
     await write(node)
     client.send(create())
     assert await client.reply() == created(2)
     await write(node)
     await node.propose(DeleteRangeRequest(b"k"))
     await write(node, b"other")
-    assert await client.replies(2) == [told(3, put_event(3, version=2)), told(4, delete_event(4))]
+    assert await client.replies(2) == [
+        with_events(3, put_event(3, version=2)),
+        with_events(4, delete_event(4)),
+    ]
     assert await client.is_silent()
 
 
-async def test_ids_count_from_zero_and_pass_over_wished_ones(client: Client) -> None:
+async def test_ids_count_from_zero_and_skip_client_chosen_ones(client: Client) -> None:
     wished = [0, 1, 0, -7, 0, 4]
     client.send(*(create(watch_id=number) for number in wished))
     assert [reply.watch_id for reply in await client.replies(6)] == [0, 1, 2, -7, 3, 4]
@@ -175,19 +178,19 @@ async def test_an_empty_key_is_the_smallest_key(client: Client, node: FakeNode) 
     assert [(reply.watch_id, reply.header.revision) for reply in replies] == [(1, 2), (0, 2), (1, 3)]
 
 
-async def test_a_cancelled_watch_is_over(client: Client, node: FakeNode) -> None:
+async def test_a_cancelled_watch_gets_no_more_events(client: Client, node: FakeNode) -> None:
     client.send(create(), cancel(0), cancel(0), cancel(77), WatchRequest())
     assert await client.replies(2) == [created(1), WatchResponse(header(1), canceled=True)]
     await write(node)
     assert await client.is_silent()
 
 
-async def test_a_stream_goes_on_without_requests_and_ends_with_what_they_fail_with(node: FakeNode) -> None:
+async def test_a_stream_outlives_its_requests_but_fails_with_their_error(node: FakeNode) -> None:
     client = Client(node)
     client.send(create(), None)
     await client.reply()
     await write(node)
-    assert await client.reply() == told(2, put_event(2))
+    assert await client.reply() == with_events(2, put_event(2))
     await client.close()
     failing = Client(node)
     failing.send(create(), errors.MessageTooLarge(3, 2))
@@ -206,17 +209,17 @@ async def test_a_learner_serves_no_watch(client: Client, node: FakeNode) -> None
 # ---------------------------------------------------------------- history
 
 
-async def test_history_comes_first_in_one_reply_and_then_what_is_new(client: Client, node: FakeNode) -> None:
+async def test_history_comes_in_one_reply_before_new_events(client: Client, node: FakeNode) -> None:
     for _ in range(3):
         await write(node)
     client.send(create(start=2))
     events = [put_event(revision, version=revision - 1) for revision in (2, 3, 4)]
-    assert await client.replies(2) == [created(4), told(4, *events)]
+    assert await client.replies(2) == [created(4), with_events(4, *events)]
     await write(node)
-    assert await client.reply() == told(5, put_event(5, version=4))
+    assert await client.reply() == with_events(5, put_event(5, version=4))
 
 
-async def test_more_history_than_one_reply_holds(client: Client, node: FakeNode) -> None:
+async def test_long_history_is_split_into_replies(client: Client, node: FakeNode) -> None:
     for _ in range(1100):
         node.machine.store.put(PutRequest(b"k"))
     client.send(create(start=1))
@@ -225,7 +228,7 @@ async def test_more_history_than_one_reply_holds(client: Client, node: FakeNode)
     assert {reply.header.revision for reply in replies} == {1101}
 
 
-async def test_a_compacted_start_is_told_after_the_watch_was_made_and_keeps_its_id(
+async def test_a_compacted_start_creates_the_watch_and_then_cancels_it(
     client: Client, node: FakeNode
 ) -> None:
     for _ in range(3):
@@ -237,7 +240,7 @@ async def test_a_compacted_start_is_told_after_the_watch_was_made_and_keeps_its_
     client.send(create(start=2))
     assert await client.replies(2) == [created(4), lost]
     client.send(create(start=3))
-    assert (await client.replies(2))[1] == told(
+    assert (await client.replies(2))[1] == with_events(
         4, put_event(3, version=2), put_event(4, version=3), watch_id=1
     )
     client.send(cancel(0), cancel(0))
@@ -258,7 +261,7 @@ async def test_a_negative_start_is_now_and_a_future_one_is_waited_for(client: Cl
 # ---------------------------------------------------------------- options
 
 
-async def test_filters_leave_out_kinds_of_events_and_empty_replies(client: Client, node: FakeNode) -> None:
+async def test_filters_drop_events_and_empty_replies(client: Client, node: FakeNode) -> None:
     client.send(
         create(filters=[FilterType.NOPUT, 7]),
         create(filters=[FilterType.NODELETE]),
@@ -267,11 +270,16 @@ async def test_filters_leave_out_kinds_of_events_and_empty_replies(client: Clien
     await client.replies(3)
     await write(node)
     await node.propose(DeleteRangeRequest(b"k"))
-    assert await client.replies(2) == [told(2, put_event(2), watch_id=1), told(3, delete_event(3))]
+    assert await client.replies(2) == [
+        with_events(2, put_event(2), watch_id=1),
+        with_events(3, delete_event(3)),
+    ]
     assert await client.is_silent()
 
 
-async def test_the_pair_before_is_there_unless_created_or_compacted(client: Client, node: FakeNode) -> None:
+async def test_prev_kv_is_set_unless_the_key_is_new_or_its_history_compacted(
+    client: Client, node: FakeNode
+) -> None:
     await write(node)
     await write(node)
     await node.propose(DeleteRangeRequest(b"k"))
@@ -286,22 +294,22 @@ async def test_one_revision_is_one_reply(client: Client, node: FakeNode) -> None
     client.send(create(b"\x00", b"\x00"))
     await client.reply()
     await node.propose(TxnRequest(success=[put(b"c"), put(b"a"), put(b"b")]))
-    assert await client.reply() == told(2, *(put_event(2, key) for key in (b"c", b"a", b"b")))
+    assert await client.reply() == with_events(2, *(put_event(2, key) for key in (b"c", b"a", b"b")))
 
 
-def test_a_reply_is_cut_between_events_so_that_no_piece_reaches_the_limit() -> None:
+def test_fragments_split_between_events_and_stay_below_the_limit() -> None:
     event = put_event(5, value=bytes(100))
     response = WatchResponse(header(5), 7)
     sizes = FragmentSizes(response, 400)
     assert [sizes.fits(event) for _ in range(6)] == [True, True, True, False, True, True]
     alone = FragmentSizes(response, 10)
-    assert [alone.fits(event) for _ in range(3)] == [True, False, False], "an event is never cut"
+    assert [alone.fits(event) for _ in range(3)] == [True, False, False], "an event is never split"
 
 
 # ---------------------------------------------------------------- progress
 
 
-async def test_progress_is_told_only_when_all_watches_are_at_the_present(
+async def test_progress_is_reported_only_when_all_watches_are_up_to_date(
     client: Client, node: FakeNode
 ) -> None:
     client.send(PROGRESS)
@@ -311,14 +319,14 @@ async def test_progress_is_told_only_when_all_watches_are_at_the_present(
     assert (await client.replies(3))[2] == WatchResponse(header(2), -1)
     client.send(create(start=5), PROGRESS)
     assert await client.reply() == created(2, 2)
-    assert await client.is_silent(), "one begins in the future"
+    assert await client.is_silent(), "one watch starts in the future"
     client.send(cancel(2), create(start=2), PROGRESS)
-    assert (await client.replies(3))[2] == told(2, put_event(2), watch_id=3)
+    assert (await client.replies(3))[2] == with_events(2, put_event(2), watch_id=3)
     client.send(PROGRESS)
     assert await client.reply() == WatchResponse(header(2), -1)
 
 
-async def test_progress_comes_after_all_that_it_speaks_of(client: Client, node: FakeNode) -> None:
+async def test_progress_follows_the_events_that_it_covers(client: Client, node: FakeNode) -> None:
     client.send(create())
     await client.reply()
     node.machine.store.put(PutRequest(b"k"))
@@ -327,21 +335,21 @@ async def test_progress_comes_after_all_that_it_speaks_of(client: Client, node: 
     assert [(reply.watch_id, reply.header.revision) for reply in replies] == [(0, 2), (-1, 2)]
 
 
-async def test_a_quiet_watch_that_asked_for_it_is_told_now_and_then() -> None:
+async def test_a_quiet_watch_gets_periodic_progress_notifications() -> None:
     node = FakeNode(Config(experimental_watch_progress_notify_interval="100ms"))
     client = Client(node)
     client.send(create(progress_notify=True), create(b"x"))
     await client.replies(2)
     assert await client.replies(2) == [WatchResponse(header(1))] * 2
     await write(node)
-    assert await client.reply() == told(2, put_event(2))
+    assert await client.reply() == with_events(2, put_event(2))
     begin = asyncio.get_running_loop().time()
     assert await client.reply() == WatchResponse(header(2))
     assert asyncio.get_running_loop().time() - begin > 0.1, "not at the tick after an event"
     await client.close()
 
 
-async def test_of_very_many_watches_each_is_notified_in_turn() -> None:
+async def test_progress_notifications_rotate_when_the_queue_is_too_small() -> None:
     node = FakeNode()
     client = Client(node)
     count = 2 * MAX_QUEUED_REPLIES + 1
@@ -351,14 +359,14 @@ async def test_of_very_many_watches_each_is_notified_in_turn() -> None:
     (stream,) = node.metrics.watch_streams
     notified: list[int] = []
     while len(notified) < count:
-        stream._tick()  # type: ignore[attr-defined]  # by hand: by the clock one may come before all are there
+        stream._tick()  # type: ignore[attr-defined]  # a real tick could fire before all watches exist
         room = min(MAX_QUEUED_REPLIES, count - len(notified))
         notified += [(await client.reply()).watch_id for _ in range(room)]
     assert sorted(notified) == list(range(count))
     await client.close()
 
 
-async def test_streams_do_not_all_notify_at_once() -> None:
+async def test_progress_intervals_have_jitter() -> None:
     service = WatchService(FakeNode())  # type: ignore[arg-type]
     intervals = [service.next_interval() for _ in range(100)]
     assert all(600 <= interval <= 660 for interval in intervals)
@@ -406,7 +414,7 @@ async def test_the_queue_is_bounded_in_bytes_too_but_takes_one_large_reply(
     assert [len(reply.events) for reply in await client.replies(2)] == [1, 1]
 
 
-async def test_who_takes_no_answers_is_asked_no_more(client: Client, node: FakeNode) -> None:
+async def test_requests_are_not_read_while_replies_are_unread(client: Client, node: FakeNode) -> None:
     client.send(create(), *[PROGRESS] * 1000)
     await client.reply()
     for _ in range(100):
@@ -415,9 +423,7 @@ async def test_who_takes_no_answers_is_asked_no_more(client: Client, node: FakeN
     assert len(await client.replies(1000)) == 1000
 
 
-async def test_a_watch_lost_to_a_compaction_does_not_take_the_others_along(
-    client: Client, node: FakeNode
-) -> None:
+async def test_a_compacted_watch_does_not_affect_the_others(client: Client, node: FakeNode) -> None:
     client.send(create(), create(b"x"))
     await client.replies(2)
     for _ in range(MAX_QUEUED_REPLIES + 2):
@@ -428,7 +434,7 @@ async def test_a_watch_lost_to_a_compaction_does_not_take_the_others_along(
     await write(node, b"x")
     assert (await client.reply()).watch_id == 1
     client.send(PROGRESS)
-    assert (await client.reply()).watch_id == -1, "a watch that is over is not waited for"
+    assert (await client.reply()).watch_id == -1, "a compacted watch does not delay progress"
 
 
 async def test_a_change_in_between_two_slices_of_history_is_not_lost(client: Client, node: FakeNode) -> None:
@@ -444,7 +450,7 @@ async def test_a_change_in_between_two_slices_of_history_is_not_lost(client: Cli
     assert [version[MOD] for version in reply.changes.versions] == [2, 1002, 2002, 3002, 4002, 5002]
 
 
-def test_a_snapshot_amid_a_large_reply_takes_no_pair_before_from_it() -> None:
+def test_prev_kv_survives_a_snapshot_restore_during_a_large_reply() -> None:
     machine = Machine()
     machine.apply_configuration(1, MEMBERS)
     for number in range(1000):
@@ -469,7 +475,7 @@ def test_a_snapshot_amid_a_large_reply_takes_no_pair_before_from_it() -> None:
     assert len(found) == 1000
 
 
-async def test_very_many_watches_end_in_slices_and_all_at_once_when_it_must_be(node: FakeNode) -> None:
+async def test_many_watches_close_in_slices_or_in_one_step_when_cancelled(node: FakeNode) -> None:
     for impatient in (False, True):
         client = Client(node)
         for number in range(3 * CLOSE_SLICE_WATCHES):
@@ -485,10 +491,10 @@ async def test_very_many_watches_end_in_slices_and_all_at_once_when_it_must_be(n
         assert (node.watches.synced, len(node.metrics.watch_streams)) == (0, 0)
 
 
-# ---------------------------------------------------------------- what ends a stream
+# ---------------------------------------------------------------- ending streams
 
 
-def test_a_stream_that_needs_a_leader_ends_after_three_election_timeouts_without_one() -> None:
+def test_a_stream_that_needs_a_leader_ends_after_three_election_timeouts() -> None:
     streams, ended = OpenStreams(1.0, 10), []
     streams.add(lambda error: ended.append(("needs", type(error))), needs_leader=True)
     gone = lambda error: ended.append(("gone", type(error)))  # noqa: E731

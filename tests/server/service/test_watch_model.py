@@ -1,7 +1,8 @@
-"""Watch streams through everything that can happen to a member at once, held against what was written.
+"""Randomized test of watch streams against the list of all writes.
 
-Whatever comes in between (compactions, snapshots, slow clients, cancellations), each watch is told every
-change of its range once, in order and by whole revisions, and no progress is told of what is still to come.
+Through compactions, snapshots, slow clients and cancellations, each watch must receive every change in its
+range exactly once, in order and in whole revisions. No progress notification may cover an event that is still
+to come.
 """
 
 import asyncio
@@ -19,7 +20,7 @@ from raftkv.server.state.machine import Machine
 from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.mvcc.versions import KEY, MOD, VERSION
 from raftkv.server.state.snapshot import SnapshotLoader
-from raftkv.server.state.watch import unsynced as watch_past
+from raftkv.server.state.watch import unsynced
 from raftkv.server.state.watch.watchers import Watches
 from tests.server.service.fake_node import FakeNode
 from tests.server.service.test_watch import PROGRESS, Client, cancel, create
@@ -31,28 +32,28 @@ RANGES = [(b"a", b""), (b"b", b""), (b"a", b"b"), (b"\0", b"\0"), (b"a", b"c"), 
 FILTERS: list[list[FilterType]] = [[], [], [], [FilterType.NOPUT], [FilterType.NODELETE]]
 
 Write = Callable[[Machine], object]
-Told = tuple[int, bytes, bool]
+Change = tuple[int, bytes, bool]
 
 
-class Seen:
-    """What a client knows of one watch; ``claimed`` is the revision of which it was told that it is over."""
+class WatchView:
+    """A client's view of one watch. ``claimed`` is the highest revision of a progress notification."""
 
     def __init__(self, key: bytes, end: bytes, start: int, filters: list[FilterType]) -> None:
         self.start, self._end = bounds(key, end)
         self.next = start
         self._filters = filters
         self.is_created = False
-        self.is_over = False
+        self.is_cancelled = False
         self.claimed = 0
 
-    def wants(self, change: Told) -> bool:
+    def wants(self, change: Change) -> bool:
         _, key, is_put = change
         hidden = FilterType.NOPUT if is_put else FilterType.NODELETE
         return self.start <= key and (self._end is None or key < self._end) and hidden not in self._filters
 
 
-class Story:
-    """A leader that writes, a member that follows it, and one stream on that."""
+class Scenario:
+    """A leader that writes, a follower, and one watch stream on the follower."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
@@ -64,19 +65,19 @@ class Story:
         self.client = Client(self.node)
         self.log: list[Write] = []
         self.applied = 0
-        self.history: list[Told] = []
-        self.watches: dict[int, Seen] = {}
+        self.history: list[Change] = []
+        self.watches: dict[int, WatchView] = {}
 
-    # ---------------------------------------------------------------- what happens
+    # ---------------------------------------------------------------- actions
 
     def write(self) -> None:
-        write, revision = self._draw(), self.leader.store.revision
+        write, revision = self._random_write(), self.leader.store.revision
         self.log.append(write)
         attempt(write, self.leader)
         changes = self.leader.store.table.changes.read((revision + 1, 0), revision + 1, 100)
         self.history += [(version[MOD], version[KEY], version[VERSION] > 0) for version in changes]
 
-    def _draw(self) -> Write:
+    def _random_write(self) -> Write:
         random, store = self.random, self.leader.store
         match random.randrange(8):
             case 0 | 1 | 2:
@@ -116,26 +117,26 @@ class Story:
         near = store.revision + self.random.randint(-8, 6)
         start = self.random.choice([0, 0, max(1, near), max(1, store.compact_revision)])
         filters, number = self.random.choice(FILTERS), len(self.watches) + 1
-        self.watches[number] = Seen(key, end, start, filters)
+        self.watches[number] = WatchView(key, end, start, filters)
         notify = self.random.random() < 0.5
         self.client.send(create(key, end, start, watch_id=number, filters=filters, progress_notify=notify))
 
-    def give_up(self) -> None:
+    def cancel_watch(self) -> None:
         self.client.send(cancel(self.random.randint(1, len(self.watches) + 1)))
 
-    def tidy(self) -> None:
+    def compact_step(self) -> None:
         self.node.machine.store.compact_step(self.random.randint(1, 5))
 
-    def tell(self) -> None:
+    def deliver(self) -> None:
         self.node.watches.step(self.random.randint(1, 4))
 
     def ask_for_progress(self) -> None:
         self.client.send(PROGRESS)
 
-    # ---------------------------------------------------------------- what is told
+    # ---------------------------------------------------------------- checks
 
     async def take(self) -> None:
-        """Take all that comes; raises AssertionError."""
+        """Read and check replies until cancelled."""
         while True:
             self.check((await self.client.take()).message(self.node.machine.store))
 
@@ -143,7 +144,7 @@ class Story:
         assert reply.header is not None
         if reply.watch_id == -1:
             for seen in self.watches.values():
-                if seen.is_created and not seen.is_over:
+                if seen.is_created and not seen.is_cancelled:
                     seen.claimed = max(seen.claimed, reply.header.revision)
             return
         seen = self.watches[reply.watch_id]
@@ -151,18 +152,18 @@ class Story:
             seen.is_created = True
             seen.next = seen.next or reply.header.revision + 1
         elif reply.canceled:
-            seen.is_over = True
+            seen.is_cancelled = True
         elif not reply.events:
             seen.claimed = max(seen.claimed, reply.header.revision)
         else:
             found = [(e.kv.mod_revision, e.kv.key, e.type == EventType.PUT) for e in reply.events if e.kv]
             last = found[-1][0]
-            assert not seen.is_over, "told behind its end"
-            assert found[0][0] > seen.claimed, "told of what was claimed to be over"
+            assert not seen.is_cancelled, "an event after the cancellation"
+            assert found[0][0] > seen.claimed, "an event that a progress notification had covered"
             assert found == self.missing(seen, last)
             seen.next = last + 1
 
-    def missing(self, seen: Seen, last: int) -> list[Told]:
+    def missing(self, seen: WatchView, last: int) -> list[Change]:
         return [each for each in self.history if seen.next <= each[0] <= last and seen.wants(each)]
 
 
@@ -170,35 +171,40 @@ def attempt(write: Write, machine: Machine) -> None:
     try:
         write(machine)
     except RequestError:
-        return  # the same on both
+        return  # it fails on both machines
 
 
 @pytest.mark.parametrize("seed", range(60))
-async def test_every_watch_is_told_everything_once_whatever_happens(
+async def test_every_watch_receives_every_event_exactly_once(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name, value in (("MAX_QUEUED_REPLIES", 4), ("CATCH_UP_WATCHES", 2), ("CATCH_UP_CHANGES", 3)):
         monkeypatch.setattr(watch_module, name, value)
-    monkeypatch.setattr(watch_past, "MAX_REVISIONS", 4)
-    story = Story(seed)
-    steps = [story.write] * 9 + [story.watch, story.tidy, story.tell, story.follow] * 2
-    steps += [story.install, story.give_up, story.ask_for_progress, story.follow]
-    taking = asyncio.create_task(story.take())
-    for _ in range(story.random.randint(50, 200)):
-        story.random.choice(steps)()
-        if story.random.random() < 0.2:
-            for _ in range(story.random.randint(1, 30)):
+    monkeypatch.setattr(unsynced, "MAX_REVISIONS", 4)
+    scenario = Scenario(seed)
+    steps = [scenario.write] * 9 + [
+        scenario.watch,
+        scenario.compact_step,
+        scenario.deliver,
+        scenario.follow,
+    ] * 2
+    steps += [scenario.install, scenario.cancel_watch, scenario.ask_for_progress, scenario.follow]
+    taking = asyncio.create_task(scenario.take())
+    for _ in range(scenario.random.randint(50, 200)):
+        scenario.random.choice(steps)()
+        if scenario.random.random() < 0.2:
+            for _ in range(scenario.random.randint(1, 30)):
                 await asyncio.sleep(0)
-    while story.applied < len(story.log):
-        story.follow()
+    while scenario.applied < len(scenario.log):
+        scenario.follow()
     for _ in range(300):
-        story.tell()
-        await story.node.scheduler.next()  # who reads the past has a turn as well
+        scenario.deliver()
+        await scenario.node.scheduler.next()  # lets unsynced watches catch up
     assert not taking.done() or taking.result()
-    for seen in story.watches.values():
+    for seen in scenario.watches.values():
         assert seen.is_created
-        assert seen.is_over or story.missing(seen, story.leader.store.revision) == []
+        assert seen.is_cancelled or scenario.missing(seen, scenario.leader.store.revision) == []
     taking.cancel()
     await asyncio.wait({taking})
-    await story.client.close()
-    assert story.node.watches.synced == 0
+    await scenario.client.close()
+    assert scenario.node.watches.synced == 0

@@ -1,6 +1,6 @@
-"""The store as one would write it without caring for cost: a full copy of everything per revision.
+"""A naive model of the store that keeps a full copy of the data per revision.
 
-Written from the API's rules alone; it shares no code with raftkv.server.state.
+It was written from the API's rules alone and shares no code with ``raftkv.server.state``.
 """
 
 from dataclasses import dataclass, replace
@@ -165,7 +165,7 @@ class Model:
 
 
 class Attempt:
-    """A revision in the making on a copy, thrown away if anything is refused."""
+    """A write in progress on a copy of the state, which is discarded if any operation fails."""
 
     def __init__(self, model: Model) -> None:
         self.model = model

@@ -1,4 +1,4 @@
-"""Short ways to write requests down."""
+"""Shorthands for building requests and stores."""
 
 from raftkv.schema.kv import (
     CompactionRequest,
@@ -48,7 +48,7 @@ def keys_of(response: RangeResponse) -> list[bytes]:
 
 
 def compact(store: Store, revision: int) -> None:
-    """Compact and remove at once."""
+    """Compact, and finish the physical compaction."""
     store.compact(CompactionRequest(revision))
     while store.compact_step(100):
         pass

@@ -1,4 +1,4 @@
-"""What the tests of cuts share: a machine under random work, and the comparison with a replay."""
+"""Helpers for the snapshot tests: a machine under random load, and comparison with a replay."""
 
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
@@ -30,7 +30,7 @@ MEMBERS = encode_bootstrap([MemberInfo(5, "", ("http://a",), (), is_learner=Fals
 
 @contextmanager
 def small_slices(versions: int, block_bytes: int = 64) -> Iterator[None]:
-    """Make every slice of a dump so small that much can happen between two."""
+    """Make dump blocks tiny, so that many operations interleave with a dump."""
     before = dump._BLOCK_VERSIONS, dump._BLOCK_BYTES
     dump._BLOCK_VERSIONS, dump._BLOCK_BYTES = versions, block_bytes  # type: ignore[misc]
     try:
@@ -40,7 +40,7 @@ def small_slices(versions: int, block_bytes: int = 64) -> Iterator[None]:
 
 
 class Recorded:
-    """A machine and every entry that was applied to it, so that any moment can be replayed."""
+    """A machine with the log of its entries, so that it can be replayed to any index."""
 
     def __init__(self) -> None:
         self.machine = Machine()
@@ -69,7 +69,7 @@ class Recorded:
 
 
 def written(machine: Machine) -> list[Block]:
-    """Return a dump of a machine."""
+    """Return the blocks of a snapshot of a machine."""
     view = machine.view()
     blocks = list(view.blocks())
     view.close()
@@ -77,7 +77,7 @@ def written(machine: Machine) -> list[Block]:
 
 
 def load(blocks: Iterable[Block]) -> Machine:
-    """Return a new machine with what was loaded."""
+    """Return a new machine restored from snapshot blocks."""
     loader = SnapshotLoader()
     for part, version, data in blocks:
         loader.add(part, version, data)
@@ -117,7 +117,7 @@ def check_equal(loaded: Machine, replayed: Machine) -> None:
 
 
 def check_loaded(view: SnapshotView, blocks: list[Block], run: Recorded) -> None:
-    """Compare what was loaded with a replay: at the cut, and after both went on to the present."""
+    """Compare a loaded snapshot with a replay: at its index, and after both have applied the rest."""
     replayed, loaded = run.replayed(view.index), load(blocks)
     assert (view.revision, view.compact_revision) == (
         replayed.store.revision,
@@ -136,7 +136,7 @@ def check_loaded(view: SnapshotView, blocks: list[Block], run: Recorded) -> None
 
 
 def some_request(random: Random, machine: Machine) -> CommandRequest:
-    """Return one of everything that can be asked for."""
+    """Return a random request."""
     key, revision = random.choice(KEYS), machine.store.revision
     match random.randrange(12):
         case 0 | 1 | 2 | 3:
@@ -170,12 +170,12 @@ def some_lease_request(random: Random, machine: Machine, key: bytes) -> CommandR
 
 
 def check_random_run(seed: int) -> int:
-    """Cut a machine at a random place and go on with it between the slices; return how many there were."""
+    """Snapshot a machine at a random index while applying more entries. Return the number of blocks."""
     random, run = Random(seed), Recorded()
     for _ in range(random.randrange(25)):
         run.apply(some_request(random, run.machine), boot=random.randrange(1, 7))
         run.machine.store.compact_step(random.randrange(1, 4))
-    if random.random() < 0.3:  # the newest revision is then one of which nothing can be read
+    if random.random() < 0.3:  # no readable version has the newest revision
         run.apply(DeleteRangeRequest(**EVERYTHING))
         run.apply(CompactionRequest(run.machine.store.revision))
     with small_slices(random.choice([1, 2, 500])):

@@ -1,4 +1,4 @@
-"""Alarms: what they forbid, how they are raised and cleared, and that they are part of the content."""
+"""Alarms: what they block, activating and clearing them, and their place in snapshots."""
 
 import pytest
 
@@ -31,7 +31,7 @@ def outcome(feeder: Feeder, request: CommandRequest) -> type[RequestError] | Non
 
 
 def reloaded(machine: Machine) -> Machine:
-    """The machine's content as a snapshot brings it to another member."""
+    """Return a machine restored from a snapshot of ``machine``."""
     loader = SnapshotLoader()
     view = machine.view()
     for block in view.blocks():
@@ -58,9 +58,7 @@ def reloaded(machine: Machine) -> Machine:
         (TxnRequest(success=[nested(failure=[put(b"c", b"33")])]), 259),
     ],
 )
-def test_growth_is_counted_as_etcd_does_and_inside_nested_txns_too(
-    request_: CommandRequest, bytes_: int
-) -> None:
+def test_growth_is_counted_as_in_etcd_and_includes_nested_txns(request_: CommandRequest, bytes_: int) -> None:
     assert growth_of(request_) == bytes_
 
 
@@ -84,7 +82,7 @@ def test_alarms_do_not_move_the_revision() -> None:
 
 
 def test_only_the_alarm_of_the_member_named_is_cleared() -> None:
-    """Member 0 is a member, and not all of them."""
+    """Member 0 is an ordinary id, not a wildcard."""
     feeder = Feeder()
     for member in (9, 5):
         changed(feeder, ACTIVATE, member, NOSPACE)
@@ -108,8 +106,8 @@ def test_alarms_are_listed_by_kind_and_member() -> None:
 
 
 @pytest.mark.parametrize(("action", "alarm"), [(ACTIVATE, 0), (ACTIVATE, 3), (7, 1), (0, 1), (DEACTIVATE, 9)])
-def test_what_makes_no_sense_changes_nothing(action: int, alarm: int) -> None:
-    """On some of this etcd 3.5.1 panics, and again at each start, because it is in its log."""
+def test_a_meaningless_alarm_request_changes_nothing(action: int, alarm: int) -> None:
+    """Some of these make etcd 3.5.1 panic, and again at each start, because the entry is in its log."""
     feeder = Feeder()
     assert changed(feeder, action, 5, alarm) == []
     assert feeder.machine.alarms.raised() == []
@@ -127,11 +125,11 @@ REQUESTS: list[tuple[CommandRequest, bool]] = [
     (LeaseRevokeRequest(7), False),
     (ExpireLease(0, 7, 0), False),
 ]
-"""Each with whether it may make the data grow."""
+"""Each request, and whether it may grow the data."""
 
 
 @pytest.mark.parametrize(("request_", "grows"), REQUESTS)
-def test_under_nospace_what_grows_is_refused(request_: CommandRequest, grows: bool) -> None:
+def test_nospace_rejects_only_requests_that_grow_the_data(request_: CommandRequest, grows: bool) -> None:
     feeder = Feeder()
     feeder.apply(LeaseGrantRequest(60, 7))
     feeder.apply(PutRequest(b"a", b"1"))
@@ -142,7 +140,7 @@ def test_under_nospace_what_grows_is_refused(request_: CommandRequest, grows: bo
 
 
 @pytest.mark.parametrize("request_", [request for request, _ in REQUESTS])
-def test_under_corrupt_every_write_is_refused(request_: CommandRequest) -> None:
+def test_corrupt_rejects_every_write(request_: CommandRequest) -> None:
     feeder = Feeder()
     feeder.apply(LeaseGrantRequest(60, 7))
     feeder.apply(PutRequest(b"a", b"1"))
@@ -176,6 +174,6 @@ def test_alarms_are_in_the_digest_and_in_snapshots() -> None:
 
 
 @pytest.mark.parametrize("block", [[(3, 5)], [(1, 5, 6)], [7], [("1", 5)]])
-def test_a_dump_that_holds_no_alarms_is_refused(block: list[object]) -> None:
+def test_a_malformed_alarm_section_is_rejected(block: list[object]) -> None:
     with pytest.raises(PeerProtocolError, match="an alarm"):
         Alarms().load(pack_block(*block))

@@ -1,4 +1,4 @@
-"""The cluster's level: what is newer is neither proposed nor in a snapshot, and what is too new stops."""
+"""The feature level: newer features stay out of logs and snapshots, and an unknown level stops a member."""
 
 import msgpack
 import pytest
@@ -31,7 +31,7 @@ def raising(level: int, term: int = TERM, sequence: int = 1) -> bytes:
 
 
 def old_machine() -> Machine:
-    """A machine whose log was begun by the first version."""
+    """Return a machine whose log was started by the first version."""
     machine = Machine()
     machine.apply_configuration(1, encode_members([ONE]))
     return machine
@@ -52,7 +52,7 @@ def test_a_new_cluster_begins_at_the_same_level_in_every_release() -> None:
     assert old_machine().level.number == FIRST_LEVEL
 
 
-def test_the_leader_raises_the_level_in_its_own_term_and_it_never_goes_down() -> None:
+def test_the_level_is_raised_only_in_the_proposers_term_and_never_lowered() -> None:
     machine = old_machine()
     assert machine.apply_command(2, raising(SUPPORTED_LEVEL), TERM + 1).error is None
     assert machine.level.number == FIRST_LEVEL
@@ -62,7 +62,7 @@ def test_the_leader_raises_the_level_in_its_own_term_and_it_never_goes_down() ->
     assert machine.level.number == SUPPORTED_LEVEL
 
 
-def test_a_level_that_is_not_known_here_changes_nothing_and_stops() -> None:
+def test_an_unsupported_level_raises_and_changes_nothing() -> None:
     machine = old_machine()
     before = machine.digest()
     with pytest.raises(FormatTooNew, match=f"at level {SUPPORTED_LEVEL + 1}"):
@@ -72,14 +72,14 @@ def test_a_level_that_is_not_known_here_changes_nothing_and_stops() -> None:
     assert (machine.digest(), machine.applied_index) == (before, 1)
 
 
-def test_a_snapshot_of_an_old_cluster_is_one_that_old_members_read() -> None:
+def test_a_snapshot_at_the_first_level_has_only_the_first_sections() -> None:
     machine = old_machine()
     assert parts(machine) == ["machine", "store", "members", "sessions", "alarms"]
     machine.apply_command(2, raising(SUPPORTED_LEVEL), TERM)
     assert "level" in parts(machine)
 
 
-def test_the_level_outlives_a_snapshot() -> None:
+def test_the_level_survives_a_snapshot() -> None:
     machine = old_machine()
     machine.apply_command(2, raising(SUPPORTED_LEVEL), TERM)
     machine.apply_command(3, encode_command(RequestId(5, 1, 2), LeaseGrantRequest(60, 7)), TERM)
@@ -106,12 +106,12 @@ def test_the_level_outlives_a_snapshot() -> None:
         (RaiseLevel(TERM, 2), 2),
     ],
 )
-def test_what_came_later_needs_a_higher_level(request_: object, level: int) -> None:
+def test_newer_commands_require_a_higher_level(request_: object, level: int) -> None:
     assert required_level(request_) == level  # type: ignore[arg-type]
 
 
-def test_the_first_version_knew_these_numbers_and_no_others() -> None:
-    """Its own decoder, at commit 225a90b, stops at any other."""
+def test_the_command_tags_of_the_first_version_are_unchanged() -> None:
+    """The decoder at commit 225a90b stops at any other tag."""
     first = {kind for kind in CommandKind if kind in (1, 2, 3, 4, 5, 16)}
     assert {kind.name for kind in first} == {
         "PUT",
@@ -124,7 +124,7 @@ def test_the_first_version_knew_these_numbers_and_no_others() -> None:
 
 
 @pytest.mark.parametrize("fields", [[], [1], [1, "2"], ["1", 2], [1, 2, 3], 7])
-def test_what_is_no_level_is_refused(fields: object) -> None:
+def test_a_malformed_raise_level_command_is_rejected(fields: object) -> None:
     data = msgpack.packb([1, 5, 1, 1, int(CommandKind.RAISE_LEVEL), "", 0, fields])
     with pytest.raises(PeerProtocolError):
         old_machine().apply_command(2, data, TERM)

@@ -1,4 +1,4 @@
-"""Commands and members as bytes."""
+"""Encoding and decoding commands and member lists."""
 
 import msgpack
 import pytest
@@ -64,7 +64,7 @@ REQUESTS: list[tuple[CommandKind, CommandRequest]] = [
 
 
 @pytest.mark.parametrize(("kind", "request_"), REQUESTS)
-def test_a_command_survives_its_bytes(kind: CommandKind, request_: CommandRequest) -> None:
+def test_a_command_round_trips(kind: CommandKind, request_: CommandRequest) -> None:
     data = encode_command(ID, request_, Principal("alice", 9))
     assert decode_command(data) == Command(ID, Principal("alice", 9), request_)
     assert msgpack.unpackb(data)[4] == kind
@@ -109,7 +109,7 @@ def test_an_unknown_version_or_kind_is_too_new(values: list[object]) -> None:
         msgpack.packb([1, 1, 2, 3, 1, "", 0, [b"k"]])[:-1],
     ],
 )
-def test_bytes_that_no_proposer_writes_are_refused(data: bytes) -> None:
+def test_malformed_commands_are_rejected(data: bytes) -> None:
     with pytest.raises(PeerProtocolError):
         decode_command(data)
 
@@ -118,7 +118,7 @@ ONE = MemberInfo(7, "", ("http://a",), (), is_learner=False)
 TWO = MemberInfo(3, "n2", ("http://b", "http://c"), ("http://d",), is_learner=True)
 
 
-def test_members_survive_their_bytes_in_one_order() -> None:
+def test_members_round_trip_in_a_canonical_order() -> None:
     assert decode_members(encode_members([ONE, TWO])) == [TWO, ONE]
     assert encode_members([ONE, TWO]) == encode_members([TWO, ONE])
 
@@ -133,7 +133,7 @@ def test_members_survive_their_bytes_in_one_order() -> None:
         msgpack.packb([1, [[1, "n", [2], [], True]]]),
     ],
 )
-def test_bytes_that_are_no_members_are_refused(data: bytes) -> None:
+def test_malformed_member_lists_are_rejected(data: bytes) -> None:
     with pytest.raises(PeerProtocolError):
         decode_members(data)
 
@@ -153,7 +153,7 @@ def test_a_member_publishes_its_name_and_urls() -> None:
     ]
 
 
-def test_publishing_for_no_member_is_ignored() -> None:
+def test_publishing_for_an_unknown_member_is_ignored() -> None:
     membership = Membership()
     membership.apply_bootstrap(encode_members([ONE]))
     membership.publish(PublishMember(8, "n8", []))
@@ -163,23 +163,23 @@ def test_publishing_for_no_member_is_ignored() -> None:
 @pytest.mark.parametrize(
     "request_", [PutRequest(), TxnRequest(success=[RequestOp()]), TxnRequest(success=[put(b"k"), put(b"k")])]
 )
-def test_what_no_service_proposes_enters_no_log(request_: CommandRequest) -> None:
-    """The second one ended every member that applied it, at each start again."""
+def test_an_invalid_request_is_not_a_command(request_: CommandRequest) -> None:
+    """The second one used to crash every member that applied it, at every restart."""
     assert not is_command(encode_command(ID, request_))
     assert is_command(encode_command(ID, TxnRequest(success=[put(b"k")])))
 
 
 @pytest.mark.parametrize("levels", [64, 335, 400])
-def test_a_txn_too_deep_to_be_decoded_enters_no_log(levels: int) -> None:
-    """One of 335 levels, which msgpack still takes, ended the leader that it was sent to."""
+def test_a_txn_too_deep_to_decode_is_not_a_command(levels: int) -> None:
+    """A txn with 335 levels, which msgpack still accepts, used to crash the leader that received it."""
     head = msgpack.packb([1, 1, 2, 3, int(CommandKind.TXN), "", 0, []])[:-1]
     level = b"\x92\x90\x91\x94\xc0\xc0\xc0"  # no compares, and one operation, whose fourth field is a txn
     assert is_command(head + level + b"\x90")
     assert not is_command(head + level * levels + b"\x90")
 
 
-def test_a_request_of_which_no_snapshot_could_tell_is_refused() -> None:
-    """It was applied, and from then on no snapshot could be loaded."""
+def test_a_negative_request_id_is_rejected() -> None:
+    """Once such a command was applied, no later snapshot could be loaded."""
     for place in (1, 2, 3):
         values = [1, 1, 2, 3, 1, "", 0, [b"k"]]
         values[place] = -1
@@ -187,15 +187,15 @@ def test_a_request_of_which_no_snapshot_could_tell_is_refused() -> None:
             decode_command(msgpack.packb(values))
 
 
-def test_a_member_has_a_number_that_every_part_of_the_log_can_hold() -> None:
-    """A member could ask the leader to add a negative one, which no header of a snapshot can hold."""
+def test_a_member_id_must_be_positive() -> None:
+    """A peer could ask the leader to add a negative id, which a snapshot header cannot store."""
     for number in (0, -1):
         with pytest.raises(PeerProtocolError, match="not a member"):
             decode_members(encode_members([MemberInfo(number, "", ("http://a:1",), (), is_learner=False)]))
 
 
-def test_a_change_may_name_nobody_but_not_add_it() -> None:
-    """A client may ask to remove the member 0: it is not found, and that is no fault of a peer."""
+def test_member_0_may_be_removed_but_not_added() -> None:
+    """A client may ask to remove member 0. That is "not found", not a peer's protocol error."""
     nobody = MemberInfo(0, "", (), (), is_learner=False)
     remove, add = (
         encode_change(MemberChange(RequestId(1, 1, 1), kind, nobody))
@@ -206,7 +206,7 @@ def test_a_change_may_name_nobody_but_not_add_it() -> None:
         decode_context(add)
 
 
-def test_a_change_of_the_members_that_is_none_is_a_peers_fault() -> None:
+def test_a_malformed_configuration_entry_is_a_protocol_error() -> None:
     machine = Machine()
     for data in (b"", b"\xc1", b"\x92\x01"):
         with pytest.raises(PeerProtocolError):

@@ -24,7 +24,7 @@ def test_numbers_may_come_out_of_order_and_with_gaps() -> None:
     assert admit(Sessions(), 10, 3, 7, 3, 10, 9) == [True, True, True, False, False, True]
 
 
-def test_members_and_boots_are_told_apart() -> None:
+def test_members_and_boots_have_separate_sequences() -> None:
     table = Sessions()
     assert admit(table, 5) == [True]
     assert admit(table, 5, boot=2) == [True]
@@ -32,13 +32,13 @@ def test_members_and_boots_are_told_apart() -> None:
     assert admit(table, 5, boot=2) == [False]
 
 
-def test_what_is_below_the_window_is_a_duplicate() -> None:
+def test_a_number_below_the_window_is_a_duplicate() -> None:
     table = Sessions()
     assert admit(table, WINDOW + 10) == [True]
     assert admit(table, 10, 11, 11) == [False, True, False]
 
 
-def test_a_jump_beyond_the_window_forgets_nothing_it_should_know() -> None:
+def test_a_jump_beyond_the_window_still_detects_duplicates() -> None:
     table = Sessions()
     admit(table, 0, 1, 2)
     assert admit(table, 10 * WINDOW) == [True]
@@ -55,13 +55,13 @@ def test_the_newest_boots_are_kept_and_older_ones_are_duplicates() -> None:
     assert len(table.content()) == MAX_BOOTS
 
 
-def test_an_older_boot_is_taken_while_there_is_room() -> None:
+def test_an_older_boot_is_admitted_while_the_table_has_space() -> None:
     table = Sessions()
     admit(table, 1, boot=9)
     assert admit(table, 1, 1, boot=3) == [True, False]
 
 
-def test_content_depends_on_what_was_admitted_only() -> None:
+def test_content_depends_only_on_the_admitted_requests() -> None:
     one, other = Sessions(), Sessions()
     admit(one, 1, 2, 3)
     admit(one, 1, member=7)
@@ -72,7 +72,7 @@ def test_content_depends_on_what_was_admitted_only() -> None:
 
 @pytest.mark.parametrize("start", [0, WINDOW - 10, WINDOW + 7])
 def test_numbers_skipped_after_a_full_window_are_admitted_when_they_arrive(start: int) -> None:
-    """The places of the skipped numbers held other numbers one window before."""
+    """The ring slots of the skipped numbers were in use one window earlier."""
     table = Sessions()
     assert all(admit(table, *range(start, start + WINDOW)))
     last = start + WINDOW - 1
@@ -83,8 +83,8 @@ def test_numbers_skipped_after_a_full_window_are_admitted_when_they_arrive(start
 
 @settings(max_examples=300, deadline=None)
 @given(st.lists(st.tuples(st.integers(1, 3), st.integers(-9, 9)), max_size=60), st.integers(0, 9))
-def test_any_arrival_order_follows_the_rule(arrivals: list[tuple[int, int]], start: int) -> None:
-    """The rule said again with plain sets, for windows of 8 numbers and 2 boots."""
+def test_any_arrival_order_matches_a_model(arrivals: list[tuple[int, int]], start: int) -> None:
+    """The model uses plain sets, with a window of 8 numbers and 2 boots."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(sessions, "WINDOW", 8)
         patch.setattr(sessions, "MAX_BOOTS", 2)
@@ -106,8 +106,8 @@ def test_any_arrival_order_follows_the_rule(arrivals: list[tuple[int, int]], sta
 
 
 @pytest.mark.parametrize("highest", [0, 300, WINDOW - 2, WINDOW - 1, WINDOW, 3 * WINDOW + 5])
-def test_a_dump_has_the_whole_window_however_little_of_it_is_used(highest: int) -> None:
-    """Members of other versions load it, and take no shorter one."""
+def test_a_dump_always_has_the_full_window(highest: int) -> None:
+    """Members of other versions load it, and reject a shorter one."""
     table, loaded = Sessions(), Sessions()
     admit(table, highest // 2, highest)
     blocks = list(table.dump().blocks())

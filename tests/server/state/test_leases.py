@@ -1,4 +1,4 @@
-"""Leases in the state machine: which there are, which keys they hold, and what ends them."""
+"""Leases in the state machine: grants, attached keys, revocation, expiry and checkpoints."""
 
 import pytest
 
@@ -31,7 +31,7 @@ from tests.server.state.test_machine import Feeder
 TERM = 4
 
 LATEST = 99
-"""An index above all there are here."""
+"""An index above any in these tests."""
 
 
 class Cluster(Feeder):
@@ -76,7 +76,7 @@ def test_an_id_in_use_is_refused_and_free_again_after_a_revoke() -> None:
     assert cluster.machine.leases.granted(7) == 99
 
 
-def test_no_lease_has_the_id_that_stands_for_none() -> None:
+def test_lease_id_0_cannot_be_granted() -> None:
     cluster = Cluster()
     assert isinstance(cluster.apply(grant(0)).error, errors.LeaseNotFound)
     assert cluster.machine.leases.ids() == []
@@ -106,13 +106,13 @@ def test_a_put_attaches_moves_keeps_and_detaches() -> None:
         assert (cluster.attached(7), cluster.attached(8)) == (seven, eight)
 
 
-def test_a_txn_attaches_what_its_last_operation_on_a_key_says() -> None:
+def test_a_txn_attaches_each_key_by_its_last_operation() -> None:
     cluster = Cluster(grant(7), attach(b"b"))
     cluster.apply(TxnRequest(success=[delete(b"b"), nested([put(b"a", lease=7)]), put(b"c", lease=7)]))
     assert cluster.attached(7) == [b"a", b"c"]
 
 
-def test_a_revoke_deletes_its_keys_by_key_in_one_revision() -> None:
+def test_a_revoke_deletes_its_keys_in_key_order_in_one_revision() -> None:
     cluster = Cluster(grant(7), grant(8), attach(b"c"), attach(b"a"), attach(b"x", 8), attach(b"b"))
     applied = cluster.apply(LeaseRevokeRequest(7))
     assert applied.response == LeaseRevokeResponse(ResponseHeader(revision=6))
@@ -123,7 +123,7 @@ def test_a_revoke_deletes_its_keys_by_key_in_one_revision() -> None:
     assert (cluster.attached(7), cluster.attached(8)) == ([], [b"x"])
 
 
-def test_a_revoke_without_keys_leaves_the_revision() -> None:
+def test_a_revoke_without_keys_keeps_the_revision() -> None:
     cluster = Cluster(grant(7), attach(b"a"), PutRequest(b"a"))
     applied = cluster.apply(LeaseRevokeRequest(7))
     assert applied.response == LeaseRevokeResponse(ResponseHeader(revision=3))
@@ -132,7 +132,7 @@ def test_a_revoke_without_keys_leaves_the_revision() -> None:
         assert isinstance(cluster.apply(LeaseRevokeRequest(lease)).error, errors.LeaseNotFound)
 
 
-def test_an_expiry_counts_in_its_own_term_only() -> None:
+def test_expiry_and_checkpoint_apply_only_in_their_own_term() -> None:
     cluster = Cluster(grant(7), attach(b"a"))
     for term in (TERM - 1, TERM + 1):
         applied = cluster.apply(ExpireLease(term, 7, LATEST))
@@ -145,7 +145,7 @@ def test_an_expiry_counts_in_its_own_term_only() -> None:
     assert isinstance(cluster.apply(ExpireLease(TERM, 7, LATEST)).error, errors.LeaseNotFound)
 
 
-def test_what_was_decided_about_a_lease_does_not_concern_a_later_one_of_the_same_id() -> None:
+def test_expiry_and_checkpoint_ignore_a_lease_granted_again() -> None:
     cluster = Cluster(grant(7, 600), attach(b"a"))
     seen = cluster.machine.applied_index
     for request in (LeaseRevokeRequest(7), grant(7, 500), attach(b"b")):
@@ -156,7 +156,7 @@ def test_what_was_decided_about_a_lease_does_not_concern_a_later_one_of_the_same
     assert (cluster.attached(7), cluster.machine.leases.remaining(7)) == ([b"b"], 500)
 
 
-def test_a_checkpoint_is_kept_until_it_is_cleared_or_the_lease_is_over() -> None:
+def test_a_checkpoint_is_kept_until_it_is_cleared_or_the_lease_is_revoked() -> None:
     cluster = Cluster(grant(7, 600), grant(8, 600))
     leases = cluster.machine.leases
     applied = cluster.apply(CheckpointLeases(TERM, [LeaseCheckpoint(7, 301), LeaseCheckpoint(9, 5)], LATEST))
@@ -174,7 +174,7 @@ def test_a_checkpoint_is_kept_until_it_is_cleared_or_the_lease_is_over() -> None
     assert leases.remaining(8) == 600
 
 
-def test_what_was_granted_and_revoked_is_told_once() -> None:
+def test_take_changed_reports_each_grant_and_revoke_once() -> None:
     cluster = Cluster(grant(7), grant(8), LeaseRevokeRequest(7))
     cluster.apply(grant(8))
     cluster.apply(LeaseRevokeRequest(9))
@@ -208,7 +208,7 @@ def test_a_loaded_machine_knows_the_keys_of_its_leases() -> None:
     assert keys_of(copy.store.range(RangeRequest(b"a", b"z"))) == [b"c", b"e"]
 
 
-def test_a_dump_of_many_leases_is_of_one_moment(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lease_dump_is_not_affected_by_later_changes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(leases_module, "_LEASES_PER_BLOCK", 3)
     leases = Leases()
     for number in range(1, 8):
@@ -234,7 +234,7 @@ def test_leases_count_in_the_size_of_the_data() -> None:
     assert Machine().size_bytes == 0
 
 
-def test_attachments_are_freed_bit_by_bit(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_attachments_are_freed_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftkv.server.state.mvcc.version_table._FREE_SLICE_KEYS", 4)
     attachments = Attachments()
     for number in range(9):

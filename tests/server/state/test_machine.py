@@ -1,4 +1,4 @@
-"""The machine: the same entries give the same content, whatever else differs."""
+"""The state machine: the same entries give the same state, and a duplicate has no effect."""
 
 import pytest
 
@@ -57,7 +57,7 @@ def test_every_kind_of_command_is_applied() -> None:
     assert feeder.machine.applied_index == 10
 
 
-def test_a_duplicate_has_no_effect_and_no_answer() -> None:
+def test_a_duplicate_has_no_effect_and_no_response() -> None:
     feeder = Feeder()
     feeder.apply(PutRequest(b"a", b"1"), sequence=1)
     before = feeder.machine.digest()
@@ -85,7 +85,7 @@ def test_the_same_entries_give_the_same_digest() -> None:
         assert one.machine.digest() == other.machine.digest()
 
 
-def test_the_digest_is_blind_to_how_far_the_removal_is() -> None:
+def test_the_digest_does_not_depend_on_physical_compaction() -> None:
     one, other = Feeder(), Feeder()
     for request in WORK:
         one.apply(request)
@@ -107,7 +107,7 @@ def test_the_digest_is_blind_to_how_far_the_removal_is() -> None:
         DeleteRangeRequest(b"nothing"),
     ],
 )
-def test_the_digest_sees_every_part(request_: CommandRequest) -> None:
+def test_the_digest_covers_every_section(request_: CommandRequest) -> None:
     """The last one changes nothing but the table of request ids."""
     feeder = Feeder()
     feeder.machine.apply_configuration(
@@ -120,7 +120,7 @@ def test_the_digest_sees_every_part(request_: CommandRequest) -> None:
     assert feeder.machine.digest() != before
 
 
-def test_what_can_not_be_understood_changes_nothing() -> None:
+def test_an_undecodable_command_changes_nothing() -> None:
     feeder = Feeder()
     feeder.apply(PutRequest(b"a", b"1"))
     before = feeder.machine.digest()

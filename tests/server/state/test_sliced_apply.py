@@ -1,4 +1,4 @@
-"""A command applied in slices: invisible until its last slice, and then the same as one applied at once."""
+"""A command applied in slices is invisible until its last slice, and then equals one applied in one step."""
 
 import pytest
 from hypothesis import HealthCheck, example, given, settings
@@ -137,7 +137,7 @@ def observed(machine):
     ),
     slice_keys=1,
 )
-def test_slices_show_nothing_and_end_as_one_step_does(history, request, slice_keys):
+def test_sliced_apply_is_invisible_until_done_and_equals_a_plain_apply(history, request, slice_keys):
     machine, reference = machine_with(KEYS, history), machine_with(KEYS, history)
     before = observed(machine)
     work = in_slices(machine, request, slice_keys)
@@ -169,7 +169,7 @@ LARGE = [
 
 
 @pytest.mark.parametrize("request_", LARGE)
-def test_a_large_command_is_recognized_and_no_slice_changes_more_than_its_keys(request_):
+def test_a_large_command_is_recognized_and_each_slice_is_bounded(request_):
     machine = machine_with(MANY)
     assert machine.is_large(request_, 100)
     assert not machine.is_large(request_, 500)

@@ -1,4 +1,4 @@
-"""What no machine dumps is refused with a typed error, whoever sent it."""
+"""Loading snapshots: malformed blocks raise a typed error."""
 
 import tracemalloc
 import zlib
@@ -51,18 +51,18 @@ def blocks(
     ]
 
 
-def test_the_blocks_of_these_tests_are_right_as_they_are() -> None:
+def test_the_unmodified_test_blocks_load() -> None:
     machine = load(blocks())
     assert (machine.applied_index, machine.store.revision, machine.store.live_keys) == (9, 5, 2)
 
 
-def test_an_unknown_part_was_written_by_a_newer_version() -> None:
+def test_an_unknown_section_is_too_new() -> None:
     with pytest.raises(FormatTooNew, match="'locks' of format 1"):
         load([*blocks(), Block("locks", 1, b"")])
 
 
 @pytest.mark.parametrize("part", ["machine", "store", "members", "sessions", "alarms", "leases"])
-def test_a_newer_format_of_a_part_is_named(part: str) -> None:
+def test_a_newer_section_format_is_named_in_the_error(part: str) -> None:
     with pytest.raises(FormatTooNew, match=f"'{part}' of format 2"):
         load([Block(part, 2, b"")])
     with pytest.raises(PeerProtocolError):
@@ -70,12 +70,12 @@ def test_a_newer_format_of_a_part_is_named(part: str) -> None:
 
 
 @pytest.mark.parametrize("part", ["machine", "store", "members", "sessions", "alarms"])
-def test_a_part_that_is_missing_is_noticed(part: str) -> None:
+def test_a_missing_section_is_detected(part: str) -> None:
     with pytest.raises(PeerProtocolError, match=f"{part} missing"):
         load(block for block in blocks() if block.part != part)
 
 
-def test_a_level_that_is_not_known_here_is_refused() -> None:
+def test_an_unsupported_or_malformed_level_is_rejected() -> None:
     assert load(block for block in blocks() if block.part != "level").level.number == FIRST_LEVEL
     with pytest.raises(FormatTooNew, match=f"level {SUPPORTED_LEVEL + 1}"):
         load(blocks(level=pack_block(SUPPORTED_LEVEL + 1)))
@@ -84,7 +84,7 @@ def test_a_level_that_is_not_known_here_is_refused() -> None:
             load(blocks(level=wrong))
 
 
-def test_a_dump_of_before_there_were_leases_has_none() -> None:
+def test_a_snapshot_without_a_lease_section_has_no_leases() -> None:
     machine = load(block for block in blocks() if block.part != "leases")
     assert list(machine.leases.content()) == []
     assert machine.store.live_keys == 2
@@ -159,24 +159,24 @@ def test_leases_are_left_out_of_a_dump_until_there_is_one() -> None:
     ],
     ids=repr,
 )
-def test_nonsense_is_refused(wrong: dict[str, Any]) -> None:
+def test_malformed_blocks_are_rejected(wrong: dict[str, Any]) -> None:
     with pytest.raises(PeerProtocolError):
         load(blocks(**wrong))
 
 
-def test_keys_go_on_in_order_from_block_to_block() -> None:
+def test_key_order_is_checked_across_blocks() -> None:
     first, second, third, *rest = blocks()
     with pytest.raises(PeerProtocolError, match="order"):
         load([first, second, third, Block("store", 1, pack_block(VERSIONS, (A, C))), *rest])
 
 
-def test_changes_are_in_their_order_whatever_that_of_their_keys() -> None:
+def test_the_change_log_is_rebuilt_in_revision_order() -> None:
     versions = [(3, 1, 3, 1, 0, b"a", b""), (3, 0, 3, 1, 0, b"b", b""), (2, 2, 2, 1, 0, b"c", b"")]
     machine = load(blocks(header=(HEADER, 5, 1, 3), versions=versions))
     assert machine.store.table.changes.read((0, 0), 5, 10) == versions[::-1]
 
 
-def test_a_member_has_each_boot_once_and_four_at_most() -> None:
+def test_duplicate_or_more_than_four_boots_are_rejected() -> None:
     sessions = [Block("sessions", 1, pack_block(7, boot, 3, RING)) for boot in range(5)]
     load([*blocks(), *sessions[:4]])
     with pytest.raises(PeerProtocolError, match="too many sessions"):
@@ -185,7 +185,7 @@ def test_a_member_has_each_boot_once_and_four_at_most() -> None:
         load([*blocks(), sessions[0], sessions[0]])
 
 
-def test_a_window_that_unpacks_to_gigabytes_takes_no_memory() -> None:
+def test_a_decompression_bomb_in_a_window_is_rejected_without_allocating() -> None:
     bomb = blocks(sessions=pack_block(1, 2, 3, zlib.compress(bytes(64 << 20))))
     tracemalloc.start()
     try:
@@ -220,14 +220,14 @@ LOOKALIKES = st.tuples(st.integers(-1, 3), st.lists(FIELDS | FIELDS.map(tuple), 
 
 @settings(max_examples=400, deadline=None)
 @given(st.data())
-def test_any_bytes_in_the_place_of_a_block_are_loaded_or_refused(data: st.DataObject) -> None:
-    """Nothing but the two typed errors comes out, and what does load can be read."""
+def test_arbitrary_block_bytes_are_loaded_or_rejected(data: st.DataObject) -> None:
+    """Only the two typed errors may be raised, and whatever loads must be readable."""
     place = data.draw(st.integers(0, len(DUMPED) - 1))
     content = data.draw(
         st.binary(max_size=60)
         | VALUES.map(msgpack.packb)
         | LOOKALIKES.map(msgpack.packb)
-        | bent(DUMPED[place].data)
+        | corrupted(DUMPED[place].data)
     )
     changed = [*DUMPED]
     changed[place] = DUMPED[place]._replace(data=content)
@@ -243,14 +243,14 @@ def test_any_bytes_in_the_place_of_a_block_are_loaded_or_refused(data: st.DataOb
     assert loader.state.applied_index > 0
 
 
-def bent(content: bytes) -> st.SearchStrategy[bytes]:
+def corrupted(content: bytes) -> st.SearchStrategy[bytes]:
     """Return ``content`` with some bytes replaced."""
     changes = st.lists(st.tuples(st.integers(0, len(content) - 1), st.integers(0, 255)), max_size=3)
 
-    def bend(places: list[tuple[int, int]]) -> bytes:
+    def corrupt(places: list[tuple[int, int]]) -> bytes:
         result = bytearray(content)
         for place, value in places:
             result[place] = value
         return bytes(result)
 
-    return changes.map(bend)
+    return changes.map(corrupt)

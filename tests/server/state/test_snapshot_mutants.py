@@ -1,4 +1,4 @@
-"""Bugs with a history, put into cuts and loading one at a time: the comparison must find each of them."""
+"""Mutation test of snapshots: the comparison with a replay must detect each of these known kinds of bug."""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -46,7 +46,7 @@ def s5_sessions_lose_their_window(patch: Patch) -> None:
 
 
 def s4_members_as_the_cluster_began(patch: Patch) -> None:
-    """S4: the members are those of the first entry, not what was published since."""
+    """S4: the members are those of the first entry, without later changes."""
     dump = Membership.dump
 
     def stale(self: Membership) -> CopiedDump:
@@ -58,7 +58,7 @@ def s4_members_as_the_cluster_began(patch: Patch) -> None:
 
 
 def s6_compact_revision_left_out(patch: Patch) -> None:
-    """S6: after the load nothing was ever compacted."""
+    """S6: the loaded store has no compact revision."""
     patch.setattr(Compactor, "restore", lambda *_: None)
 
 
@@ -100,7 +100,7 @@ def as_list(entry: IndexEntry) -> list[Version]:
 
 
 def s9_later_versions_slip_in(patch: Patch) -> None:
-    """S9: what was written after the cut is dumped as well."""
+    """S9: versions written after the view was taken are dumped too."""
     blocks = StoreDump.blocks
 
     def late(self: StoreDump) -> Iterator[bytes]:
@@ -127,7 +127,7 @@ def s9_nothing_is_pinned(patch: Patch) -> None:
 
 
 def s9_place_kept_by_number(patch: Patch) -> None:
-    """S9: the dump counts keys to know where it is, and insertions shift them."""
+    """S9: the dump's cursor is a count of keys, which insertions shift."""
 
     def by_number(self: StoreDump) -> list[Version] | None:
         done = getattr(self, "_done", 0)
@@ -192,7 +192,7 @@ def deleted_keys_not_noted(patch: Patch) -> None:
 
 
 def sizes_not_counted(patch: Patch) -> None:
-    """The loaded store takes itself for empty."""
+    """The loaded store has size 0."""
     patch.setattr(StoreLoader, "_load_versions", forget_sizes(StoreLoader._load_versions))
 
 
@@ -210,12 +210,12 @@ def leases_left_out(patch: Patch) -> None:
 
 
 def checkpoints_left_out(patch: Patch) -> None:
-    """The snapshot does not tell how long leases have left."""
+    """The snapshot has no lease checkpoints."""
     patch.setattr(Leases, "dump", lambda self: LeasesDump(self._granted.copy(), self._granted_at.copy(), {}))
 
 
 def grants_of_now(patch: Patch) -> None:
-    """The snapshot does not tell a lease from an earlier one of the same id."""
+    """The snapshot cannot distinguish two grants of the same lease id."""
 
     def dump(self: Leases) -> LeasesDump:
         return LeasesDump(self._granted.copy(), dict.fromkeys(self._granted, 1), self._remaining.copy())
@@ -265,7 +265,7 @@ MUTANTS: list[Callable[[Patch], None]] = [
 ]
 
 
-def test_cuts_as_they_are_pass_the_check() -> None:
+def test_the_unmodified_code_passes_the_check() -> None:
     check()
 
 

@@ -1,4 +1,4 @@
-"""A loaded snapshot is the machine as a replay to its index makes it, whatever happened meanwhile."""
+"""A loaded snapshot equals a replay to its index, whatever was applied while it was written."""
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -43,10 +43,10 @@ REQUESTS = st.one_of(
 )
 
 
-class CutsOfALiveMachine(RuleBasedStateMachine):
-    """Cuts are taken, written out and loaded while entries are applied and versions removed."""
+class SnapshotsOfALiveMachine(RuleBasedStateMachine):
+    """Opens, writes and loads snapshot views while entries are applied and versions compacted."""
 
-    cuts: Bundle[tuple[SnapshotView, object, list[Block]]] = Bundle("cuts")
+    views: Bundle[tuple[SnapshotView, object, list[Block]]] = Bundle("views")
 
     def __init__(self) -> None:
         super().__init__()
@@ -75,32 +75,32 @@ class CutsOfALiveMachine(RuleBasedStateMachine):
     def remove(self, budget: int) -> None:
         self.run_.machine.store.compact_step(budget)
 
-    @rule(target=cuts)
+    @rule(target=views)
     def view(self) -> tuple[SnapshotView, object, list[Block]]:
         view = self.run_.machine.view()
         return view, view.blocks(), []
 
-    @rule(opened=cuts, slices=st.integers(1, 3))
+    @rule(opened=views, slices=st.integers(1, 3))
     def write_out(self, opened: tuple[SnapshotView, object, list[Block]], slices: int) -> None:
         _, iterator, blocks = opened
         for _ in range(slices):
             if (block := next(iterator, None)) is not None:  # type: ignore[call-overload]
                 blocks.append(block)
 
-    @rule(opened=consumes(cuts))
+    @rule(opened=consumes(views))
     def finish(self, opened: tuple[SnapshotView, object, list[Block]]) -> None:
         view, iterator, blocks = opened
         blocks += iterator  # type: ignore[arg-type]
         view.close()
         check_loaded(view, blocks, self.run_)
 
-    @rule(opened=consumes(cuts))
+    @rule(opened=consumes(views))
     def give_up(self, opened: tuple[SnapshotView, object, list[Block]]) -> None:
         opened[0].close()
 
-    @rule(opened=consumes(cuts))
+    @rule(opened=consumes(views))
     def install_here(self, opened: tuple[SnapshotView, object, list[Block]]) -> None:
-        """The machine goes back to the cut, as a member that got it from another one begins there."""
+        """Replace the machine with one restored from the snapshot, as a follower would."""
         view, iterator, blocks = opened
         blocks += iterator  # type: ignore[arg-type]
         view.close()
@@ -113,17 +113,17 @@ class CutsOfALiveMachine(RuleBasedStateMachine):
             self.slices.__exit__(None, None, None)
 
 
-CutsOfALiveMachine.TestCase.settings = settings(
+SnapshotsOfALiveMachine.TestCase.settings = settings(
     max_examples=150,
     stateful_step_count=40,
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.filter_too_much],
 )
-TestCutsOfALiveMachine = CutsOfALiveMachine.TestCase
+TestSnapshotsOfALiveMachine = SnapshotsOfALiveMachine.TestCase
 
 
 @pytest.mark.parametrize("first", range(0, 200, 50))
-def test_random_runs_load_as_a_replay_makes_them(first: int) -> None:
+def test_snapshots_of_random_runs_equal_a_replay(first: int) -> None:
     slices = [check_random_run(seed) for seed in range(first, first + 50)]
     assert max(slices) > 15
 
@@ -134,12 +134,12 @@ def test_an_empty_machine_is_dumped_and_loaded() -> None:
     check_loaded(view, list(view.blocks()), run)
 
 
-def test_blocks_come_by_part_and_each_part_has_one() -> None:
+def test_every_section_has_at_least_one_block() -> None:
     parts = [block.part for block in written(Recorded().machine)]
     assert list(dict.fromkeys(parts)) == ["machine", "level", "store", "members", "sessions", "alarms"]
 
 
-def test_a_request_that_was_applied_before_the_snapshot_is_a_duplicate_after_it() -> None:
+def test_a_request_applied_before_a_snapshot_is_a_duplicate_after_it() -> None:
     run = Recorded()
     run.apply(PutRequest(b"a", b"1"))
     loaded = load(written(run.machine))
@@ -148,7 +148,7 @@ def test_a_request_that_was_applied_before_the_snapshot_is_a_duplicate_after_it(
 
 
 @pytest.mark.parametrize("sequence", [0, WINDOW - 1, WINDOW, 3 * WINDOW + 7])
-def test_the_window_of_request_ids_comes_back_as_it_was(sequence: int) -> None:
+def test_the_deduplication_window_survives_a_snapshot(sequence: int) -> None:
     machine = Machine()
     machine.apply_command(7, encode_command(RequestId(9, 3, sequence), PutRequest(b"a", b"1")))
     machine.sessions.admit(RequestId(9, 3, sequence + 5))
@@ -166,7 +166,7 @@ def test_the_next_write_after_a_load_gets_the_next_revision() -> None:
     assert loaded.store.put(PutRequest(b"b", b"1")).header.revision == 7
 
 
-def test_what_was_compacted_stays_forbidden_after_a_load() -> None:
+def test_the_compact_revision_survives_a_snapshot() -> None:
     run = Recorded()
     for _ in range(5):
         run.apply(PutRequest(b"a", b"1"))
@@ -177,8 +177,8 @@ def test_what_was_compacted_stays_forbidden_after_a_load() -> None:
     assert loaded.store.range(RangeRequest(b"a", revision=4)).kvs[0].mod_revision == 4
 
 
-def test_a_deletion_at_the_compact_revision_is_told_to_those_who_watch_from_it() -> None:
-    """No read can see it any more, but an event of that very revision is still owed."""
+def test_a_deletion_at_the_compact_revision_survives_a_snapshot() -> None:
+    """No read can see it, but a watch from that revision must still get its event."""
     run = Recorded()
     run.apply(PutRequest(b"a", b"1"))
     run.apply(DeleteRangeRequest(b"a"))
@@ -188,7 +188,7 @@ def test_a_deletion_at_the_compact_revision_is_told_to_those_who_watch_from_it()
     assert [(change[MOD], change[KEY]) for change in changes] == [(3, b"a")]
 
 
-def test_compaction_waits_for_an_open_cut_and_goes_on_after_it() -> None:
+def test_compaction_waits_for_an_open_view() -> None:
     run = Recorded()
     for _ in range(3):
         run.apply(PutRequest(b"a", b"1"))
@@ -203,8 +203,8 @@ def test_compaction_waits_for_an_open_cut_and_goes_on_after_it() -> None:
     assert run.machine.store.compacted_physically() == 4
 
 
-def test_a_closed_cut_can_not_be_read_on() -> None:
-    """What it needs may be gone."""
+def test_a_closed_view_cannot_be_read() -> None:
+    """The versions that it needs may have been removed."""
     view = Recorded().machine.view()
     blocks = view.blocks()
     while next(blocks).part != "store":
@@ -231,21 +231,21 @@ def test_a_slice_is_bounded_in_keys_versions_and_bytes() -> None:
 
 
 @pytest.mark.parametrize("history", [1, 2, 7, 30])
-@pytest.mark.parametrize(("most", "most_bytes"), [(14, 10_000), (500, 140), (500, 141)])
-def test_a_block_ends_with_the_version_that_fills_it(history: int, most: int, most_bytes: int) -> None:
-    """Whether that is the last one of its key or not."""
+@pytest.mark.parametrize(("max_versions", "max_bytes"), [(14, 10_000), (500, 140), (500, 141)])
+def test_a_block_ends_with_the_version_that_fills_it(history: int, max_versions: int, max_bytes: int) -> None:
+    """This holds whether or not that version is the last one of its key."""
     run = Recorded()
     for number in range(40 * history):
         run.apply(PutRequest(b"key %02d" % (number % 40), b"four"))
-    full = min(most, -(-most_bytes // 10))
-    with small_slices(most, most_bytes):
+    full = min(max_versions, -(-max_bytes // 10))
+    with small_slices(max_versions, max_bytes):
         dump = run.machine.store.dump()
         sizes = [len(versions) for versions in dump.versions()]
     assert sum(sizes) == 40 * history
     assert max(sizes) == sizes[0] == full
 
 
-def test_a_long_history_of_one_key_is_cut_into_blocks_and_joined_again() -> None:
+def test_a_long_history_of_one_key_is_split_into_blocks_and_rejoined() -> None:
     run = Recorded()
     for number in range(1300):
         run.apply(PutRequest(b"hot", b"%d" % number))
@@ -259,7 +259,7 @@ def test_a_long_history_of_one_key_is_cut_into_blocks_and_joined_again() -> None
     assert len(run.machine.store.dump()._unwritten(history)) <= 500
 
 
-def test_adopting_swaps_everything_a_machine_has() -> None:
+def test_restore_swaps_every_attribute() -> None:
     run = Recorded()
     run.apply(PutRequest(b"a", b"1"))
     loader = SnapshotLoader()
@@ -274,14 +274,14 @@ def test_adopting_swaps_everything_a_machine_has() -> None:
     assert vars(loader.state) == before
 
 
-def test_every_attribute_of_the_content_but_the_index_is_a_part() -> None:
-    """So nothing is replicated that a snapshot leaves out."""
+def test_every_attribute_of_the_state_but_the_index_is_a_section() -> None:
+    """So no replicated state can be missing from a snapshot."""
     content = State()
     attributes = {name: value for name, value in vars(content).items() if name != "applied_index"}
     assert list(attributes.values()) == list(content.sections())
 
 
-def test_half_a_snapshot_can_not_be_adopted_and_none_twice() -> None:
+def test_restore_rejects_an_unfinished_or_already_used_loader() -> None:
     loader = SnapshotLoader()
     for block in written(Recorded().machine):
         loader.add(*block)
@@ -294,7 +294,7 @@ def test_half_a_snapshot_can_not_be_adopted_and_none_twice() -> None:
         Machine().restore(loader)
 
 
-def test_replaced_content_is_freed_in_steps_once_nothing_reads_it() -> None:
+def test_replaced_state_is_freed_in_steps_once_nothing_reads_it() -> None:
     run = Recorded()
     for number in range(3000):
         run.apply(PutRequest(b"key %d" % number, b"v"))

@@ -1,4 +1,4 @@
-"""A watcher that writes down what it is told."""
+"""A watcher that records its events."""
 
 from raftkv import errors
 from raftkv.server.state.mvcc.bounds import Bounds
@@ -7,7 +7,7 @@ from raftkv.server.state.watch.watchers import EventBatch, Watcher, Watches
 
 
 class Recorder(Watcher):
-    """Has room for ``room`` live replies until ``drain`` is called; ``received`` is what it was told in order."""
+    """Buffers up to ``room`` synced replies until ``drain``. ``received`` lists its events in order."""
 
     def __init__(self, bounds: Bounds, start: int, *, room: int = 1000, **hides: bool) -> None:
         super().__init__(bounds, start, **hides)
@@ -19,7 +19,7 @@ class Recorder(Watcher):
         self.compacted = False
 
     def take(self, changes: EventBatch) -> bool:
-        assert not self.is_behind, "told while it reads the past"
+        assert not self.is_behind, "an unsynced watcher got a synced reply"
         if len(self.waiting) >= self.room:
             return False
         self.waiting.append(changes)
@@ -35,7 +35,7 @@ class Recorder(Watcher):
         self.waiting = []
 
     def catch_up(self, watches: Watches, budget: int = 1000) -> None:
-        """Take what waits, then read one slice of the past."""
+        """Drain the buffer, then read one slice of history."""
         self.drain()
         if not self.is_behind or self.compacted:
             return
@@ -59,7 +59,7 @@ class Recorder(Watcher):
 
 
 def settle(watches: Watches, *watchers: Recorder, budget: int = 1000) -> None:
-    """Deliver everything there is to everybody."""
+    """Deliver all pending events to all watchers."""
     while watches.step(budget) or any(w.waiting or (w.is_behind and not w.compacted) for w in watchers):
         for watcher in watchers:
             watcher.catch_up(watches, budget)

@@ -1,4 +1,4 @@
-"""Users, roles and permissions in the state machine: what entries do, and who may make them."""
+"""The auth store: applying changes to users and roles, and authorizing commands."""
 
 from collections.abc import Callable
 from typing import Any
@@ -38,7 +38,7 @@ from tests.server.state.snapshots import load, written
 
 
 class Applier:
-    """A machine, and who tells it what."""
+    """Applies requests to a machine as a given principal. Calling it returns the error class, if any."""
 
     def __init__(self) -> None:
         self.machine = Machine()
@@ -57,7 +57,7 @@ class Applier:
 
 @pytest.fixture
 def applier() -> Applier:
-    """Root, and ann, who reads from a on and writes in [c, e)."""
+    """A machine with root and ann, who may read [a, e) and write [c, e)."""
     applier = Applier()
     for request in (
         AuthUserAddRequest("root", hashedPassword="r"),
@@ -112,7 +112,7 @@ def test_a_user_may_do_what_its_roles_allow(applier: Applier, request_: CommandR
 
 
 @pytest.mark.parametrize("request_", DENIED, ids=str)
-def test_a_user_may_do_no_more_and_nothing_is_changed(applier: Applier, request_: CommandRequest) -> None:
+def test_a_denied_request_changes_nothing(applier: Applier, request_: CommandRequest) -> None:
     digest = applier.machine.store.revision, applier.machine.auth.revision, dict(applier.machine.auth.users)
     assert applier(request_, applier.as_("ann")) is errors.PermissionDenied
     assert (
@@ -123,11 +123,11 @@ def test_a_user_may_do_no_more_and_nothing_is_changed(applier: Applier, request_
 
 
 @pytest.mark.parametrize("request_", [*ALLOWED, *DENIED], ids=str)
-def test_without_a_token_nothing_is_done_and_root_and_members_may_do_everything(
+def test_anonymous_requests_fail_and_root_and_member_requests_succeed(
     applier: Applier, request_: CommandRequest
 ) -> None:
     assert applier(request_) is errors.UserEmpty
-    assert applier(request_, applier.as_("gone")) is not None, "a user that is not there"
+    assert applier(request_, applier.as_("gone")) is not None, "an unknown user"
     assert applier(request_, MEMBER) is None
     if not isinstance(
         request_, AuthUserAddRequest | LeaseGrantRequest | LeaseRevokeRequest | CompactionRequest
@@ -135,14 +135,14 @@ def test_without_a_token_nothing_is_done_and_root_and_members_may_do_everything(
         assert applier(request_, applier.as_("root")) is None
 
 
-def test_who_was_let_in_before_a_change_is_refused_after_it(applier: Applier) -> None:
+def test_a_principal_from_before_an_auth_change_is_rejected(applier: Applier) -> None:
     before = applier.as_("ann")
     assert applier(AuthRoleDeleteRequest("some"), applier.as_("root")) is None
     assert applier(PutRequest(b"c"), before) is errors.AuthOldRevision
     assert applier(PutRequest(b"c"), applier.as_("ann")) is errors.PermissionDenied
 
 
-def test_tokens_end_with_their_user_its_password_and_with_auth(applier: Applier) -> None:
+def test_user_deletion_password_change_and_disable_revoke_tokens(applier: Applier) -> None:
     auth, root = applier.machine.auth, applier.as_("root")
     for user in ("ann", "ann", "root"):
         applier(GrantToken(user, "abc"), applier.as_(user))
@@ -168,11 +168,11 @@ def test_a_snapshot_has_users_and_roles_and_no_tokens(applier: Applier) -> None:
     assert copy.auth.tokens == {}
 
 
-def test_while_nobody_uses_it_older_versions_can_read_the_snapshot() -> None:
+def test_an_unused_auth_store_is_left_out_of_snapshots() -> None:
     assert "auth" not in {block.part for block in written(Machine())}
 
 
-def test_a_key_of_others_bars_its_lease_as_long_as_it_is_there(applier: Applier) -> None:
+def test_a_lease_is_off_limits_while_it_holds_an_unwritable_key(applier: Applier) -> None:
     ann, root = applier.as_("ann"), applier.as_("root")
     applier(LeaseGrantRequest(100, 8), ann)
     for put in (PutRequest(b"c", b"", 8), PutRequest(b"d", b"", 8), PutRequest(b"c", b"again", 8)):
@@ -186,16 +186,16 @@ def test_a_key_of_others_bars_its_lease_as_long_as_it_is_there(applier: Applier)
     assert applier(LeaseRevokeRequest(8), ann) is None
 
 
-def test_what_a_put_costs_does_not_grow_with_the_keys_of_its_lease(
+def test_the_cost_of_a_put_does_not_grow_with_the_keys_of_its_lease(
     applier: Applier, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ann, looks = applier.as_("ann"), 0
+    ann, lookups = applier.as_("ann"), 0
 
-    def counted(look: Callable[..., bool]) -> Callable[..., bool]:
+    def counted(lookup: Callable[..., bool]) -> Callable[..., bool]:
         def count(*arguments: Any) -> bool:
-            nonlocal looks
-            looks += 1
-            return look(*arguments)
+            nonlocal lookups
+            lookups += 1
+            return lookup(*arguments)
 
         return count
 
@@ -204,4 +204,4 @@ def test_what_a_put_costs_does_not_grow_with_the_keys_of_its_lease(
     applier(LeaseGrantRequest(100, 8), ann)
     for number in range(100):
         assert applier(PutRequest(b"c%d" % number, b"", 8), ann) is None
-    assert looks <= 2 * 100
+    assert lookups <= 2 * 100

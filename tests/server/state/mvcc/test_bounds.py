@@ -15,14 +15,14 @@ def inside(key: bytes, start: bytes, end: bytes | None) -> bool:
     return key >= start and (end is None or key < end)
 
 
-def test_the_three_forms() -> None:
+def test_the_three_forms_of_range_end() -> None:
     assert bounds(b"a", b"") == (b"a", b"a\x00")
     assert bounds(b"a", b"\x00") == (b"a", None)
     assert bounds(b"a", b"c") == (b"a", b"c")
 
 
 @given(st.lists(RANGES, max_size=8), st.lists(RANGES, max_size=8), KEYS)
-def test_a_union_holds_what_any_of_its_ranges_holds(
+def test_a_set_contains_exactly_the_keys_of_its_ranges(
     ranges: list[tuple[bytes, bytes | None]], more: list[tuple[bytes, bytes | None]], key: bytes
 ) -> None:
     union, other = BoundsSet(), BoundsSet()

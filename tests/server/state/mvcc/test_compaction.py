@@ -1,4 +1,4 @@
-"""Compaction: what it forbids at once, and what it removes with time."""
+"""Compaction: reads fail immediately, and old versions are removed in slices."""
 
 from unittest.mock import Mock
 
@@ -12,12 +12,12 @@ from tests.server.state.requests import EVERYTHING, compact, delete, keys_of, ne
 
 
 def kept(store: Store) -> int:
-    """Return how many versions the store holds, by the bytes they are counted with."""
+    """Return the number of versions in the store."""
     total = sum(len(entry) if isinstance(entry, list) else 1 for entry in store.table.walk(b"", None))
     return total
 
 
-def test_a_never_compacted_store_stands_at_minus_1_and_can_be_compacted_to_0_once() -> None:
+def test_compact_revision_starts_at_minus_1_and_can_move_to_0_once() -> None:
     store = Store()
     assert store.compact_revision == -1
     with pytest.raises(errors.Compacted):
@@ -65,7 +65,7 @@ def test_the_newest_version_at_or_below_the_revision_is_kept_and_all_above() -> 
     assert store.range(RangeRequest(b"b", revision=4)).kvs[0].mod_revision == 4
 
 
-def test_a_version_alone_is_kept_however_old() -> None:
+def test_the_only_version_of_a_key_is_kept_however_old() -> None:
     store = store_with(b"old", *[b"hot"] * 50)
     for revision in (10, 20, store.revision):
         compact(store, revision)
@@ -73,7 +73,7 @@ def test_a_version_alone_is_kept_however_old() -> None:
     assert kept(store) == 2
 
 
-def test_a_deletion_at_or_below_the_revision_goes_with_its_key() -> None:
+def test_a_tombstone_at_or_below_the_revision_is_removed_with_its_key() -> None:
     store = store_with(b"a", b"b")
     store.delete_range(DeleteRangeRequest(b"a"))
     compact(store, 4)
@@ -82,7 +82,7 @@ def test_a_deletion_at_or_below_the_revision_goes_with_its_key() -> None:
     assert store.range(RangeRequest(**EVERYTHING, count_only=True)).count == 1
 
 
-def test_a_deletion_followed_by_a_new_life_goes_and_the_new_life_stays() -> None:
+def test_a_recreated_key_loses_its_tombstone_and_keeps_its_new_version() -> None:
     store = store_with(b"a")
     store.delete_range(DeleteRangeRequest(b"a"))
     store.put(PutRequest(b"a", b"again"))
@@ -92,7 +92,7 @@ def test_a_deletion_followed_by_a_new_life_goes_and_the_new_life_stays() -> None
     assert store.range(RangeRequest(b"a", revision=4)).kvs[0].version == 1
 
 
-def test_a_deletion_above_the_revision_stays_with_what_it_deleted() -> None:
+def test_a_tombstone_above_the_revision_is_kept_with_the_version_it_deleted() -> None:
     store = store_with(b"a", b"b")
     store.delete_range(DeleteRangeRequest(b"a"))
     compact(store, 3)
@@ -109,8 +109,8 @@ def test_a_key_changed_twice_in_one_revision_is_compacted_to_its_last_state() ->
     assert kept(store) == 1
 
 
-def test_who_reads_on_from_the_compacted_revision_misses_no_change_of_it() -> None:
-    """A deletion at that very revision is no state worth keeping, but a watcher from there must see it."""
+def test_the_change_log_keeps_all_changes_at_the_compact_revision() -> None:
+    """No read needs a tombstone at that revision, but a watch that starts there must see it."""
     store = store_with(b"a", b"b")
     store.delete_range(DeleteRangeRequest(b"a", b"c"))
     store.put(PutRequest(b"c"))
@@ -156,7 +156,7 @@ def test_writes_between_the_slices_are_not_touched() -> None:
     assert kept(store) == 2 + writes
 
 
-def test_a_compaction_during_a_removal_is_carried_out_too() -> None:
+def test_a_second_compaction_during_a_removal_is_completed_too() -> None:
     store = store_with(*[b"a", b"b"] * 50)
     store.compact(CompactionRequest(50))
     store.compact_step(10)
@@ -179,7 +179,7 @@ def test_a_very_long_history_of_one_key_is_removed_over_several_steps(
     assert store.range(RangeRequest(b"hot")).kvs[0].version == 95
 
 
-def test_long_histories_of_many_keys_share_what_one_step_may_drop(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_drop_limit_of_a_step_is_shared_by_all_keys(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftkv.server.state.mvcc.compaction._MAX_DROPPED_VERSIONS", 10)
     store = store_with(*[b"a", b"b", b"c", b"d"] * 8)
     store.delete_range(DeleteRangeRequest(b"d"))
@@ -194,7 +194,7 @@ def test_long_histories_of_many_keys_share_what_one_step_may_drop(monkeypatch: p
 @pytest.mark.parametrize(
     ("remembered", "length", "looks"), [(3, 512, 3), (2, 1, 2 + 20), (3, 513, 2 + 20), (0, 1, 60)]
 )
-def test_a_key_is_looked_up_once_for_all_its_changes_while_there_is_room_to_remember_it(
+def test_a_key_is_pruned_once_while_it_fits_in_the_cache(
     monkeypatch: pytest.MonkeyPatch, remembered: int, length: int, looks: int
 ) -> None:
     monkeypatch.setattr("raftkv.server.state.mvcc.compaction._MAX_CACHED_KEYS", remembered)
@@ -207,7 +207,7 @@ def test_a_key_is_looked_up_once_for_all_its_changes_while_there_is_room_to_reme
     assert (prune.call_count, kept(store)) == (looks, 3)
 
 
-def test_keys_that_were_pruned_as_far_as_a_reader_allowed_are_pruned_again_when_it_has_left() -> None:
+def test_keys_are_pruned_again_after_a_pin_is_released() -> None:
     store = store_with(*[b"a", b"b"] * 50)
     unpin = store.pin(51)
     store.compact(CompactionRequest(101))
@@ -219,7 +219,7 @@ def test_keys_that_were_pruned_as_far_as_a_reader_allowed_are_pruned_again_when_
     assert kept(store) == 2
 
 
-def test_what_is_removed_is_no_longer_counted_in_the_size() -> None:
+def test_removed_versions_do_not_count_in_the_size() -> None:
     store = store_with(b"a")
     alone = store.size_in_use_bytes
     for _ in range(10):

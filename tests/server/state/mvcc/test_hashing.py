@@ -1,4 +1,4 @@
-"""The checksum to compare members with: what it depends on, and what it does not."""
+"""HashKV: what the checksum depends on, and what it does not."""
 
 from itertools import pairwise
 from random import Random
@@ -15,15 +15,15 @@ from tests.server.state.snapshots import Recorded, load, small_slices, some_requ
 
 
 def hash_of(store: Store, revision: int = 0) -> tuple[int, int, int]:
-    """Return the checksum, and the revision and compact revision that are told with it."""
+    """Return the checksum with its revision and compact revision."""
     with store.open_hash(revision) as hashing:
         while hashing.step():
             pass
         return hashing.value, hashing.current, hashing.compact_revision
 
 
-def sent(machine: Machine) -> Machine:
-    """Return a machine that was sent the content of ``machine``."""
+def restored(machine: Machine) -> Machine:
+    """Return a machine restored from a snapshot of ``machine``."""
     view = machine.view()
     try:
         return load(view.blocks())
@@ -31,8 +31,8 @@ def sent(machine: Machine) -> Machine:
         view.close()
 
 
-def test_every_change_of_the_history_shows() -> None:
-    """Also one that leaves the keys as they are: members must have come the same way."""
+def test_different_histories_give_different_checksums() -> None:
+    """This holds even if the resulting keys are equal: members must have the same history."""
     stores = [store_with(b"a", b"b") for _ in range(6)]
     stores[1].put(PutRequest(b"c"))
     stores[2].put(PutRequest(b"a", b"a"))
@@ -42,7 +42,7 @@ def test_every_change_of_the_history_shows() -> None:
     assert len({hash_of(store)[0] for store in stores}) == len(stores)
 
 
-def test_an_older_revision_gives_what_it_gave_when_it_was_the_newest() -> None:
+def test_the_checksum_of_a_revision_does_not_change_with_later_writes() -> None:
     store, hashes = Store(), []
     for key in (b"b", b"a", b"b", b"c"):
         store.put(PutRequest(key, b"v"))
@@ -58,7 +58,7 @@ def test_an_empty_store_has_a_checksum_too() -> None:
 
 
 @pytest.mark.parametrize("physically", [False, True])
-def test_revisions_up_to_the_compacted_one_and_after_the_current_one_are_refused(physically: bool) -> None:
+def test_compacted_and_future_revisions_are_rejected(physically: bool) -> None:
     store = store_with(b"a", b"a", b"a")
     store.compact(CompactionRequest(3))
     while physically and store.compact_step(10):
@@ -71,7 +71,7 @@ def test_revisions_up_to_the_compacted_one_and_after_the_current_one_are_refused
     assert hash_of(store)[1:] == (4, 3)
 
 
-def test_how_far_a_compaction_was_carried_out_does_not_show() -> None:
+def test_the_checksum_does_not_depend_on_physical_compaction() -> None:
     store = store_with(*(b"%d" % (i % 7) for i in range(60)))
     store.txn(TxnRequest(success=[delete(b"3"), delete(b"4"), put(b"5", b"v")]))
     before = hash_of(store)
@@ -86,7 +86,7 @@ def test_how_far_a_compaction_was_carried_out_does_not_show() -> None:
     assert hash_of(store) == compacted
 
 
-def test_writes_and_compactions_while_it_is_taken_do_not_show() -> None:
+def test_concurrent_writes_and_compactions_do_not_affect_the_checksum() -> None:
     store = store_with(*(b"%02d" % (i * 7 % 50) for i in range(200)))
     store.compact(CompactionRequest(60))
     wanted = hash_of(store)
@@ -102,7 +102,7 @@ def test_writes_and_compactions_while_it_is_taken_do_not_show() -> None:
     assert (hashing.value, hashing.current, hashing.compact_revision) == wanted
 
 
-def test_who_has_gone_leaves_nothing_to_wait_for() -> None:
+def test_closing_a_checksum_unblocks_compaction() -> None:
     store = store_with(b"a", b"a", b"a")
     with store.open_hash(0) as hashing:
         hashing.step()
@@ -113,13 +113,13 @@ def test_who_has_gone_leaves_nothing_to_wait_for() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_members_that_were_sent_a_snapshot_have_the_same(seed: int) -> None:
+def test_members_restored_from_a_snapshot_have_the_same_checksum(seed: int) -> None:
     random, run = Random(seed), Recorded()
     others: list[Machine] = []
     for number in range(120):
         run.apply(some_request(random, run.machine))
         if number % 40 == 20:
-            others.append(sent(run.machine))
+            others.append(restored(run.machine))
         for other in others:
             run.catch_up(other, run.machine.applied_index)
         if random.random() < 0.3:

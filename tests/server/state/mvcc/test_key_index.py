@@ -1,4 +1,4 @@
-"""The ordered map of keys against a sorted list, and the log of changes."""
+"""The key index against a sorted list, and the change log."""
 
 import pytest
 from hypothesis import given, settings
@@ -13,7 +13,7 @@ KEYS = st.binary(max_size=2)
 
 @pytest.fixture
 def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Blocks of few, so that a few keys split and empty them."""
+    """Use tiny blocks, so that a few keys split and empty them."""
     monkeypatch.setattr(key_index, "_BLOCK_KEYS", 3)
     monkeypatch.setattr(versions, "_BLOCK_CHANGES", 3)
 
@@ -34,7 +34,7 @@ def same(index: KeyIndex[int], model: dict[bytes, int], start: bytes, end: bytes
     end=st.none() | KEYS,
     limit=st.integers(1, 12),
 )
-def test_any_order_of_adding_and_removing(
+def test_random_adds_and_removes_match_a_dict(
     bulk: set[bytes], steps: list[tuple[bytes, bool]], start: bytes, end: bytes | None, limit: int
 ) -> None:
     with pytest.MonkeyPatch.context() as patch:
@@ -69,7 +69,7 @@ def test_ascending_and_descending_loads(step: int) -> None:
 
 
 @pytest.mark.usefixtures("small_blocks")
-def test_misuse_is_noticed() -> None:
+def test_misuse_fails_an_assertion() -> None:
     index = KeyIndex((b"%d" % number, number) for number in range(8))
     for call in (lambda: index.remove(b"11"), lambda: index.replace(b"11", 0), lambda: index.add(b"3", 0)):
         with pytest.raises(AssertionError):
@@ -96,7 +96,7 @@ def test_changes_are_read_from_a_position_up_to_a_revision() -> None:
 
 
 @pytest.mark.usefixtures("small_blocks")
-def test_old_changes_are_dropped_in_bounded_portions() -> None:
+def test_old_changes_are_dropped_in_bounded_steps() -> None:
     log = ChangeLog()
     for revision in range(2, 22):
         log.append(deletion(revision, 0, b"k"))
@@ -115,10 +115,10 @@ def test_old_changes_are_dropped_in_bounded_portions() -> None:
     between=st.lists(st.tuples(KEYS, st.booleans()), max_size=30),
     blocks=st.integers(2, 5),
 )
-def test_repacking_fills_the_blocks_and_changes_no_answer(
+def test_repacking_fills_the_blocks_and_keeps_the_contents(
     before: list[tuple[bytes, bool]], between: list[tuple[bytes, bool]], blocks: int
 ) -> None:
-    """Also with keys added and removed between two steps; blocks that nobody touched since are full."""
+    """Keys may be added and removed between steps. An undisturbed pass leaves full blocks."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(key_index, "_BLOCK_KEYS", 3)
         index: KeyIndex[int] = KeyIndex()
@@ -150,7 +150,7 @@ def change(index: KeyIndex[int], model: dict[bytes, int], steps: list[tuple[byte
             del model[key]
 
 
-def test_an_estimate_is_exact_of_all_keys_and_of_few_and_near_in_between() -> None:
+def test_estimate_is_exact_for_small_and_full_ranges_and_close_otherwise() -> None:
     index: KeyIndex[int] = KeyIndex((b"%05d" % number, number) for number in range(0, 50_000, 2))
     for number in range(1, 9_999, 2):
         index.add(b"%05d" % number, number)  # blocks of different lengths

@@ -1,4 +1,4 @@
-"""What a txn reads is read later, and yet as it was then. The store's model has all of it at random."""
+"""A txn's ranges are read later but see the state at the txn. The model test covers this randomly too."""
 
 import pytest
 
@@ -23,7 +23,7 @@ def finished(txn: OpenTxn, budget: int = 1) -> list[dict[bytes, bytes]]:
         return [{kv.key: kv.value for kv in one.kvs} for one in ranges if one is not None]
 
 
-def test_a_range_sees_its_place_in_the_txn_whatever_follows() -> None:
+def test_a_range_sees_the_state_at_its_position_in_the_txn() -> None:
     store = store_with(b"a", b"b")
     txn = opened(store, TxnRequest(success=[put(b"x"), read(**EVERYTHING), put(b"a", b"2"), read(b"a")]))
     store.put(PutRequest(b"a", b"3"))
@@ -32,18 +32,18 @@ def test_a_range_sees_its_place_in_the_txn_whatever_follows() -> None:
     for _ in range(100):
         store.compact_step(100)
     assert finished(txn) == [{b"a": b"a", b"b": b"b", b"x": b"v"}, {b"a": b"2"}]
-    assert not store.compact_step(100), "it is still kept"
+    assert not store.compact_step(100), "the revision is still pinned"
 
 
 @pytest.mark.parametrize(
     "operation", [put(b"a"), delete(b"a"), nested([put(b"a")])], ids=["put", "delete", "txn"]
 )
-def test_a_txn_without_ranges_is_answered_at_once(operation: RequestOp) -> None:
+def test_a_txn_without_ranges_returns_its_response_directly(operation: RequestOp) -> None:
     store = store_with(b"a")
     assert not isinstance(store.open_txn(TxnRequest(success=[operation])), OpenTxn)
 
 
-def test_nothing_is_kept_for_a_txn_that_nobody_waits_for() -> None:
+def test_a_txn_that_is_not_awaited_pins_nothing() -> None:
     store = store_with(b"a")
     response = store.open_txn(TxnRequest(success=[put(b"b"), read(**EVERYTHING)]), is_awaited=False)
     assert not isinstance(response, OpenTxn)
@@ -51,7 +51,7 @@ def test_nothing_is_kept_for_a_txn_that_nobody_waits_for() -> None:
     assert response.responses == [ResponseOp(), ResponseOp()]
 
 
-def test_a_txn_does_the_same_whether_or_not_somebody_waits() -> None:
+def test_a_txn_has_the_same_effect_whether_or_not_it_is_awaited() -> None:
     request = TxnRequest(success=[put(b"z"), delete(b"a"), put(b"b", b"2"), read(b"b"), put(b"c")])
     asked, other = store_with(b"a", b"b"), store_with(b"a", b"b")
     asked.txn(request)
@@ -63,7 +63,7 @@ def test_a_txn_does_the_same_whether_or_not_somebody_waits() -> None:
 @pytest.mark.parametrize(
     "options", [{}, {"sort_target": 4, "sort_order": 2}, {"min_mod_revision": 500}], ids=str
 )
-def test_a_step_looks_at_no_more_keys_than_it_may(options: dict[str, int]) -> None:
+def test_a_step_stays_within_its_budget(options: dict[str, int]) -> None:
     store = store_with(*(b"%04d" % number for number in range(300)))
     txn = opened(store, TxnRequest(success=[put(b"x"), *(read(**EVERYTHING, **options) for _ in range(9))]))
     steps = 1

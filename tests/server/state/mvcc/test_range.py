@@ -26,7 +26,7 @@ def four() -> Store:
     return store
 
 
-def test_an_empty_end_is_the_one_key() -> None:
+def test_an_empty_range_end_reads_one_key() -> None:
     store = store_with(b"a", b"a\x00", b"b")
     response = store.range(RangeRequest(b"a"))
     assert (keys_of(response), response.count, response.more) == ([b"a"], 1, False)
@@ -37,24 +37,24 @@ def test_an_end_is_exclusive_and_keys_come_in_byte_order() -> None:
     assert keys_of(store.range(RangeRequest(b"a", b"c"))) == [b"a", b"a\x00", b"b"]
 
 
-def test_an_end_of_one_zero_byte_is_from_the_key_on() -> None:
+def test_a_range_end_of_one_zero_byte_has_no_upper_bound() -> None:
     store = store_with(b"a", b"b", b"\xff\xff")
     assert keys_of(store.range(RangeRequest(b"b", b"\x00"))) == [b"b", b"\xff\xff"]
     assert keys_of(store.range(RangeRequest(b"\x00", b"\x00"))) == [b"a", b"b", b"\xff\xff"]
 
 
 @pytest.mark.parametrize("end", [b"a", b"b"])
-def test_an_end_at_or_below_the_key_is_empty_and_no_error(end: bytes) -> None:
+def test_a_range_end_at_or_below_the_key_gives_an_empty_result(end: bytes) -> None:
     response = store_with(b"a", b"b").range(RangeRequest(b"b", end))
     assert (response.kvs, response.count) == ([], 0)
 
 
-def test_a_missing_key_is_an_empty_answer_at_the_current_revision() -> None:
+def test_a_missing_key_gives_an_empty_result_at_the_current_revision() -> None:
     response = store_with(b"a").range(RangeRequest(b"x"))
     assert (response.kvs, response.count, response.header.revision) == ([], 0, 2)
 
 
-def test_an_old_revision_shows_the_state_then_and_the_header_the_revision_now() -> None:
+def test_a_read_at_an_old_revision_has_the_current_revision_in_its_header() -> None:
     store = store_with(b"a", b"b", b"a")
     store.delete_range(DeleteRangeRequest(b"b"))
     store.put(PutRequest(b"c"))
@@ -77,7 +77,7 @@ def test_a_future_revision_is_refused() -> None:
         store_with(b"a").range(RangeRequest(b"a", revision=3))
 
 
-def test_below_the_compact_revision_is_refused_and_at_it_served() -> None:
+def test_reads_fail_below_the_compact_revision_and_succeed_at_it() -> None:
     store = store_with(b"a", b"a", b"a")
     store.compact(CompactionRequest(3))
     with pytest.raises(errors.Compacted):
@@ -96,7 +96,7 @@ def test_count_of_an_old_revision_ignores_the_limit(four: Store) -> None:
     assert (keys_of(response), response.count, response.more) == ([b"sw"], 3, True)
 
 
-def test_count_only_has_no_pairs_and_no_more(four: Store) -> None:
+def test_count_only_returns_no_pairs_and_more_is_false(four: Store) -> None:
     response = four.range(RangeRequest(**S, count_only=True, limit=1, min_mod_revision=5))
     assert (response.kvs, response.count, response.more) == ([], 4, False)
 
@@ -122,7 +122,7 @@ def test_keys_only_still_sorts_by_value(four: Store) -> None:
 
 
 @pytest.mark.parametrize("limit", [0, -3, 4, 5])
-def test_more_is_false_when_the_limit_cuts_nothing(four: Store, limit: int) -> None:
+def test_more_is_false_when_the_limit_truncates_nothing(four: Store, limit: int) -> None:
     response = four.range(RangeRequest(**S, limit=limit))
     assert (len(response.kvs), response.more) == (4, False)
 
@@ -144,10 +144,10 @@ LIMIT_2 = {
 
 
 @pytest.mark.parametrize(("order", "target"), LIMIT_2)
-def test_limit_after_sort_and_before_it_where_no_order_is_given(
+def test_limit_applies_after_sorting_unless_no_order_is_given(
     four: Store, order: SortOrder, target: SortTarget
 ) -> None:
-    """All twelve seen on etcd; without an order, three (limit and one) are fetched, sorted and cut."""
+    """All twelve were observed on etcd. Without an order, limit + 1 pairs are read, sorted and truncated."""
     response = four.range(RangeRequest(**S, limit=2, sort_order=order, sort_target=target))
     assert keys_of(response) == LIMIT_2[order, target]
     assert (response.more, response.count) == (True, 4)
@@ -184,7 +184,7 @@ def test_a_filter_is_applied_before_the_limit(four: Store) -> None:
     assert (keys_of(response), response.more, response.count) == ([b"sy"], True, 4)
 
 
-def test_a_filter_on_creation_differs_from_one_on_change(four: Store) -> None:
+def test_create_and_mod_revision_filters_differ(four: Store) -> None:
     four.put(PutRequest(b"sw"))
     assert keys_of(four.range(RangeRequest(**S, min_mod_revision=7))) == [b"sw"]
     assert keys_of(four.range(RangeRequest(**S, min_create_revision=6))) == [b"sz"]

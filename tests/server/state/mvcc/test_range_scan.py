@@ -30,7 +30,7 @@ def finish(scan: RangeScan, budget: int) -> RangeResponse:
 
 
 @pytest.mark.parametrize("budget", [1, 7, 1000, 100_000])
-def test_any_slice_size_gives_the_same_answer(budget: int) -> None:
+def test_any_slice_size_gives_the_same_response(budget: int) -> None:
     store = numbered(2500)
     with store.open_range(RangeRequest(**EVERYTHING)) as scan:
         response = finish(scan, budget)
@@ -38,7 +38,7 @@ def test_any_slice_size_gives_the_same_answer(budget: int) -> None:
     assert response.count == 2500
 
 
-def test_a_scan_shows_the_moment_it_was_opened() -> None:
+def test_a_scan_sees_the_revision_at_which_it_was_opened() -> None:
     store = numbered(100)
     with store.open_range(RangeRequest(**EVERYTHING)) as scan:
         scan.step(10)
@@ -50,7 +50,7 @@ def test_a_scan_shows_the_moment_it_was_opened() -> None:
     assert (response.count, response.header.revision) == (100, 101)
 
 
-def test_compaction_waits_for_an_open_scan_and_goes_on_when_it_closes() -> None:
+def test_compaction_waits_for_an_open_scan() -> None:
     store = numbered(50)
     scan = store.open_range(RangeRequest(**EVERYTHING))
     scan.step(5)
@@ -82,7 +82,7 @@ def test_closing_a_scan_twice_keeps_another_ones_pin() -> None:
 
 @pytest.mark.parametrize("budget", [3, 500, 10_000])
 @pytest.mark.parametrize("order", [SortOrder.ASCEND, SortOrder.DESCEND])
-def test_a_sort_over_many_slices_is_the_sort_of_the_whole(budget: int, order: SortOrder) -> None:
+def test_sorting_in_slices_equals_sorting_the_whole_range(budget: int, order: SortOrder) -> None:
     store = Store()
     for number in range(1200):
         store.put(PutRequest(b"%06d" % number, b"%d" % (number * 7919 % 100)))
@@ -118,13 +118,13 @@ def test_a_limit_is_reached_past_many_deleted_keys() -> None:
 
 
 @pytest.mark.parametrize("order", [SortOrder.NONE, SortOrder.ASCEND, 9])
-def test_a_limited_range_in_key_order_looks_at_few_keys(order: int) -> None:
+def test_a_limited_range_in_key_order_scans_few_keys(order: int) -> None:
     with numbered(5000).open_range(RangeRequest(**EVERYTHING, limit=10, sort_order=order)) as scan:
         assert scan.step(50)
         assert (len(scan.response().kvs), scan.response().count) == (10, 5000)
 
 
-def test_a_limited_range_of_an_old_revision_still_counts_the_whole() -> None:
+def test_a_limited_range_at_an_old_revision_counts_all_keys() -> None:
     store = numbered(500)
     with store.open_range(RangeRequest(**EVERYTHING, limit=3, revision=401)) as scan:
         response = finish(scan, 10)

@@ -1,4 +1,4 @@
-"""The store against the naive model, under everything that may happen to it in any order."""
+"""Stateful property test of the store against the naive model."""
 
 from collections.abc import Callable
 from typing import Any
@@ -102,7 +102,7 @@ def outcome(call: Callable[[Any], Any], request: Any) -> Any:
 
 
 class StoreAgainstModel(RuleBasedStateMachine):
-    """Every answer of the store equals the model's; scans answer as of the moment they were opened."""
+    """Every response of the store equals the model's, and scans see the revision at which they opened."""
 
     scans = Bundle("scans")
     txns = Bundle("txns")
@@ -128,7 +128,7 @@ class StoreAgainstModel(RuleBasedStateMachine):
         except errors.DuplicateKey:
             return
         if isinstance(got := outcome(self.store.txn, request), type):
-            # which of several errors of a txn comes first is fixed by tests of their own
+            # Other tests check which of a txn's errors takes precedence.
             assert isinstance(outcome(self.model.txn, request), type)
         else:
             assert got == outcome(self.model.txn, request)
@@ -250,7 +250,7 @@ class StoreAgainstModel(RuleBasedStateMachine):
         assert got == wanted
 
     def teardown(self) -> None:
-        """Every revision that may be read reads as the model says, before and after the removal is done."""
+        """Check every readable revision against the model, before and after physical compaction."""
         for _ in range(2):
             for revision in range(max(1, self.model.compact_revision), self.model.revision + 1):
                 request = RangeRequest(**EVERYTHING, revision=revision)

@@ -35,7 +35,7 @@ def succeed(*ops: RequestOp) -> TxnRequest:
     return request
 
 
-def test_an_empty_txn_succeeds_without_answers_or_a_revision() -> None:
+def test_an_empty_txn_succeeds_and_keeps_the_revision() -> None:
     store = store_with(b"a")
     response = store.txn(TxnRequest())
     assert (response.succeeded, response.responses, response.header.revision) == (True, [], 2)
@@ -64,20 +64,20 @@ def test_all_changes_share_one_revision_and_are_ordered_in_it() -> None:
     ]
 
 
-def test_a_txn_that_writes_nothing_leaves_the_revision() -> None:
+def test_a_txn_that_writes_nothing_keeps_the_revision() -> None:
     store = store_with(b"a")
     response = store.txn(succeed(delete(b"zz"), read(b"a")))
     assert (store.revision, response.header.revision) == (2, 2)
 
 
-def test_operations_see_what_the_ones_before_them_wrote() -> None:
+def test_operations_see_the_writes_of_earlier_ones() -> None:
     store = store_with(b"a")
     response = store.txn(succeed(put(b"a", b"new"), read(b"a"), delete(b"b", b"\x00"), read(b"a")))
     inside = response.responses[1].response_range.kvs
     assert inside == [KeyValue(b"a", create_revision=2, mod_revision=3, version=2, value=b"new")]
 
 
-def test_headers_inside_show_the_revision_as_far_as_it_got() -> None:
+def test_inner_headers_advance_with_the_first_write() -> None:
     """etcd: 2 before the txn's first write, 3 after it; a range at an older revision shows the same."""
     store = store_with(b"a")
     response = store.txn(succeed(read(b"a"), delete(b"zz"), put(b"a"), read(b"a"), read(b"a", revision=2)))
@@ -99,7 +99,7 @@ def test_a_nested_txn_has_an_empty_header() -> None:
     assert inner.responses[0].response_put.header.revision == 2
 
 
-def test_nested_compares_look_at_the_state_before_the_outer_txn() -> None:
+def test_nested_compares_see_the_state_before_the_outer_txn() -> None:
     store = Store()
     missing = Compare(EQUAL, VERSION, b"a", version=0)
     inner = nested([put(b"inner", b"then")], [put(b"inner", b"else")], [missing])
@@ -176,7 +176,7 @@ def test_a_range_compare_holds_for_every_key_or_for_one_missing_key(compare: Com
     ],
 )
 def test_unknown_targets_are_equal_and_unknown_results_hold(compare: Compare, expected: bool) -> None:
-    """etcd: an unknown target compares nothing with 0; a field that fits not the target counts as zero."""
+    """etcd: an unknown target compares as equal; a field that is not the target's counts as zero."""
     assert holds(store_with(b"a"), compare) is expected
 
 
@@ -192,7 +192,7 @@ def test_unknown_targets_are_equal_and_unknown_results_hold(compare: Compare, ex
         (nested([nested([read(b"a", revision=100)])]), errors.FutureRevision),
     ],
 )
-def test_one_operation_that_is_refused_refuses_the_whole_txn(op: RequestOp, error: type[Exception]) -> None:
+def test_one_failing_operation_fails_the_whole_txn(op: RequestOp, error: type[Exception]) -> None:
     store = store_with(b"a", b"b", b"a")
     store.compact(CompactionRequest(3))
     size = store.size_bytes
@@ -216,7 +216,7 @@ def test_puts_are_checked_before_ranges_and_keys_before_leases() -> None:
         store.txn(succeed(put(b"missing", b"", ignore_value=True, lease=77)))
 
 
-def test_a_negative_revision_inside_a_txn_is_compared_with_the_compact_revision() -> None:
+def test_a_negative_revision_in_a_txn_is_checked_against_the_compact_revision() -> None:
     """etcd: -1 reads the newest in a never compacted store, -5 is refused; after a compaction -1 too."""
     store = store_with(b"a", b"a")
     assert store.txn(succeed(read(b"a", revision=-1))).responses[0].response_range.count == 1
@@ -227,8 +227,8 @@ def test_a_negative_revision_inside_a_txn_is_compared_with_the_compact_revision(
         store.txn(succeed(read(b"a", revision=-1)))
 
 
-def test_everything_from_a_key_on_may_be_deleted_and_put_anew() -> None:
-    """etcd: the duplicate rule does not see a delete that has no end."""
+def test_a_txn_may_delete_an_unbounded_range_and_put_a_key_in_it() -> None:
+    """etcd: the duplicate check ignores a delete without an upper bound."""
     store = store_with(b"a", b"b", b"c")
     response = store.txn(succeed(delete(b"b", b"\x00"), put(b"b", b"new", prev_kv=True)))
     assert response.responses[0].response_delete_range.deleted == 2
@@ -238,7 +238,7 @@ def test_everything_from_a_key_on_may_be_deleted_and_put_anew() -> None:
     assert keys_of(store.range(RangeRequest(**EVERYTHING, revision=4))) == [b"a", b"b", b"c"]
 
 
-def test_keeping_the_value_of_a_key_deleted_by_the_same_txn_is_refused_before_anything_runs() -> None:
+def test_ignore_value_on_a_key_deleted_in_the_same_txn_fails_before_any_write() -> None:
     store = store_with(b"a", b"b")
     with pytest.raises(errors.KeyNotFound):
         store.txn(succeed(delete(b"a", b"\x00"), put(b"b", b"", ignore_value=True)))
@@ -267,7 +267,7 @@ def test_a_read_only_txn_is_serializable_if_every_range_is() -> None:
     assert not is_serializable(TxnRequest([], [local], [read(b"a")]))
 
 
-def test_nesting_as_deep_as_the_limit_allows_works_and_deeper_is_refused() -> None:
+def test_nesting_works_up_to_the_depth_limit() -> None:
     request = TxnRequest(success=[put(b"deep")])
     for _ in range(validate.MAX_TXN_DEPTH - 1):
         request = TxnRequest(success=[RequestOp(request_txn=request)])
@@ -279,7 +279,7 @@ def test_nesting_as_deep_as_the_limit_allows_works_and_deeper_is_refused() -> No
         validate.check_txn(TxnRequest(success=[RequestOp(request_txn=request)]))
 
 
-def test_a_put_inside_a_txn_counts_versions_on() -> None:
+def test_a_put_in_a_txn_increments_the_version() -> None:
     store = Store()
     store.put(PutRequest(b"a"))
     store.txn(succeed(put(b"a", b"2")))

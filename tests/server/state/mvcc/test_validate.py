@@ -1,4 +1,4 @@
-"""What is refused without looking at the store."""
+"""Request validation that does not depend on the store."""
 
 import pytest
 
@@ -36,7 +36,7 @@ def test_empty_keys_are_refused_everywhere() -> None:
             check(op)
 
 
-def test_ignore_flags_exclude_what_they_ignore() -> None:
+def test_ignore_flags_conflict_with_a_value_or_lease() -> None:
     with pytest.raises(errors.ValueProvided):
         validate.check_put(PutRequest(b"a", b"v", ignore_value=True))
     with pytest.raises(errors.LeaseProvided):
@@ -44,7 +44,7 @@ def test_ignore_flags_exclude_what_they_ignore() -> None:
     validate.check_put(PutRequest(b"a", ignore_value=True, ignore_lease=True))
 
 
-def test_an_operation_without_a_member_is_a_missing_key() -> None:
+def test_an_empty_operation_raises_key_not_found() -> None:
     with pytest.raises(errors.KeyNotFound):
         check(RequestOp())
 
@@ -75,7 +75,7 @@ def test_each_list_has_the_limit_of_operations(part: str) -> None:
         validate.check_txn(request(4), max_txn_ops=3)
 
 
-def test_a_nested_txn_has_what_its_parents_largest_list_leaves() -> None:
+def test_a_nested_txn_gets_the_limit_minus_its_parents_longest_list() -> None:
     def outer(inner: int) -> TxnRequest:
         return TxnRequest([Compare(key=b"c")] * 100, [nested([read(b"a")] * inner)])
 
@@ -90,7 +90,7 @@ ACCEPTED = {
     "both branches of one nested txn": [nested([put(b"a")], [put(b"a")])],
     "one branch puts, the other deletes": [nested([put(b"a")], [delete(b"a")])],
     "a later nested txn deletes what an earlier one put": [nested([put(b"a")]), nested([delete(b"a")])],
-    "an upside down delete": [delete(b"d", b"b"), put(b"c")],
+    "a delete with an empty range": [delete(b"d", b"b"), put(b"c")],
     "a delete without end": [delete(b"a", b"\x00"), put(b"b")],
     "reading what is put": [put(b"a"), read(b"a"), read(b"a")],
 }
@@ -99,13 +99,13 @@ REFUSED = {
     "put inside a delete": [delete(b"a", b"c"), put(b"b")],
     "put inside a delete that comes later": [put(b"b"), delete(b"a", b"c")],
     "put of the deleted key": [put(b"a"), delete(b"a")],
-    "put again below": [put(b"a"), nested([put(b"a")])],
-    "put again in an else branch below": [put(b"a"), nested([], [put(b"a")])],
+    "put again in a nested txn": [put(b"a"), nested([put(b"a")])],
+    "put again in a nested else branch": [put(b"a"), nested([], [put(b"a")])],
     "put in two nested txns": [nested([put(b"a")]), nested([], [put(b"a")])],
-    "put below a delete": [delete(b"a"), nested([put(b"a")])],
-    "delete below a put": [put(b"a"), nested([delete(b"a", b"c")])],
-    "delete below, put in a later nested txn": [nested([delete(b"a")]), nested([put(b"a")])],
-    "delete in an else branch below, put in a later nested txn": [
+    "nested put of a deleted key": [delete(b"a"), nested([put(b"a")])],
+    "nested delete of a put key": [put(b"a"), nested([delete(b"a", b"c")])],
+    "nested delete, put in a later nested txn": [nested([delete(b"a")]), nested([put(b"a")])],
+    "delete in a nested else branch, put in a later nested txn": [
         nested([], [delete(b"a")]),
         nested([put(b"a")]),
     ],
@@ -129,8 +129,8 @@ def test_then_and_else_of_the_outer_txn_may_put_the_same_key() -> None:
     validate.check_txn(TxnRequest([], [put(b"a")], [put(b"a")]))
 
 
-def test_the_duplicate_rule_over_many_ranges_takes_a_sorted_set() -> None:
-    """63 nested txns of 32 deletes and 32 puts: comparing each with each would be 4 million comparisons."""
+def test_the_duplicate_check_handles_thousands_of_ranges() -> None:
+    """63 nested txns of 32 deletes and 32 puts: a pairwise check would take 4 million comparisons."""
     branch = []
     for outer in range(63):
         ops = [delete(b"%04d-%04d" % (outer, n), b"%04d-%04d~" % (outer, n)) for n in range(32)]

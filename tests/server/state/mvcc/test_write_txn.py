@@ -1,4 +1,4 @@
-"""Revisions, puts and deletes (the facts of etcd's KV service, one a test)."""
+"""Revisions, puts and deletes: one fact of etcd's data model per test."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def test_an_empty_store_is_at_revision_1_and_the_first_write_makes_2() -> None:
     assert store.revision == 2
 
 
-def test_a_new_version_takes_no_memory_for_its_key() -> None:
+def test_versions_share_the_key_object() -> None:
     first, second = b"key", bytes(bytearray(b"key"))
     assert first is not second
     newest = current(store_with(first, second), b"key")
@@ -28,12 +28,12 @@ def test_a_new_version_takes_no_memory_for_its_key() -> None:
     assert newest.key is first
 
 
-def test_every_put_counts_even_of_the_same_value() -> None:
+def test_putting_the_same_value_creates_a_new_version() -> None:
     store = store_with(b"a", b"a")
     assert current(store, b"a") == KeyValue(b"a", create_revision=2, mod_revision=3, version=2, value=b"a")
 
 
-def test_a_deletion_ends_a_life_and_the_next_put_starts_at_version_1() -> None:
+def test_a_put_after_a_delete_starts_at_version_1() -> None:
     store = store_with(b"a", b"a")
     assert store.delete_range(DeleteRangeRequest(b"a")).header.revision == 4
     assert current(store, b"a") is None
@@ -41,7 +41,7 @@ def test_a_deletion_ends_a_life_and_the_next_put_starts_at_version_1() -> None:
     assert current(store, b"a") == KeyValue(b"a", create_revision=5, mod_revision=5, version=1, value=b"new")
 
 
-def test_deleting_nothing_leaves_the_revision() -> None:
+def test_deleting_nothing_keeps_the_revision() -> None:
     store = store_with(b"a")
     response = store.delete_range(DeleteRangeRequest(b"b", b"c", prev_kv=True))
     assert (response.deleted, response.prev_kvs, response.header.revision) == (0, [], 2)
@@ -55,7 +55,7 @@ def test_deleting_a_deleted_key_deletes_nothing() -> None:
     assert store.revision == 3
 
 
-def test_a_deleterange_deletes_all_its_keys_in_one_revision() -> None:
+def test_delete_range_deletes_all_its_keys_in_one_revision() -> None:
     store = store_with(b"a", b"b", b"c", b"d")
     response = store.delete_range(DeleteRangeRequest(b"b", b"d", prev_kv=True))
     assert response.deleted == 2
@@ -64,19 +64,19 @@ def test_a_deleterange_deletes_all_its_keys_in_one_revision() -> None:
     assert keys_of(store.range(RangeRequest(**EVERYTHING))) == [b"a", b"d"]
 
 
-def test_a_deleterange_of_a_key_at_or_above_its_end_deletes_nothing() -> None:
+def test_delete_range_with_an_empty_range_deletes_nothing() -> None:
     store = store_with(b"a", b"b")
     assert store.delete_range(DeleteRangeRequest(b"b", b"a")).deleted == 0
     assert store.delete_range(DeleteRangeRequest(b"b", b"b")).deleted == 0
 
 
-def test_a_deleterange_with_one_zero_byte_as_end_deletes_from_the_key_on() -> None:
+def test_delete_range_with_a_zero_byte_end_has_no_upper_bound() -> None:
     store = store_with(b"a", b"b", b"\xff\xff")
     assert store.delete_range(DeleteRangeRequest(b"b", b"\x00")).deleted == 2
     assert keys_of(store.range(RangeRequest(**EVERYTHING))) == [b"a"]
 
 
-def test_prev_kv_is_the_pair_before_and_absent_for_a_new_key() -> None:
+def test_prev_kv_is_the_previous_pair_and_absent_for_a_new_key() -> None:
     store = Store()
     assert store.put(PutRequest(b"a", b"1", prev_kv=True)).prev_kv is None
     assert store.put(PutRequest(b"a", b"2", prev_kv=True)).prev_kv == KeyValue(b"a", 2, 2, 1, b"1")
@@ -105,7 +105,7 @@ def test_ignore_flags_need_an_existing_key(flags: dict[str, bool]) -> None:
     assert store.revision == 3
 
 
-def test_a_put_detaches_the_lease_unless_it_is_told_to_ignore_it() -> None:
+def test_a_put_detaches_the_lease_unless_ignore_lease_is_set() -> None:
     store = Store()
     store.table.append(None, (2, 0, 2, 1, 77, b"a", b"v"))
     store.revision = 2
@@ -123,12 +123,12 @@ def test_an_unknown_lease_is_refused_and_nothing_written() -> None:
     assert current(store, b"a") == KeyValue(b"a", 2, 2, 1, b"a")
 
 
-def test_an_unknown_lease_is_noticed_before_a_missing_key() -> None:
+def test_an_unknown_lease_is_reported_before_a_missing_key() -> None:
     with pytest.raises(errors.LeaseNotFound):
         Store().put(PutRequest(b"a", ignore_value=True, lease=7))
 
 
-def test_size_grows_with_what_is_kept() -> None:
+def test_size_grows_with_the_stored_data() -> None:
     store = Store()
     assert store.size_bytes == 0
     store.put(PutRequest(b"key", bytes(1000)))

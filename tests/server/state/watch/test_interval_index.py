@@ -1,4 +1,4 @@
-"""Many ranges, and which of them hold a key."""
+"""The interval index of watched ranges."""
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -16,7 +16,7 @@ BOUNDS = st.tuples(KEYS, KEYS | st.none()).filter(lambda b: b[1] is None or b[0]
     removed=st.sets(st.integers(0, 299)),
     keys=st.lists(KEYS, min_size=1),
 )
-def test_the_ranges_that_hold_a_key_are_found(
+def test_lookup_finds_all_ranges_that_contain_a_key(
     added: list[Bounds], removed: set[int], keys: list[bytes]
 ) -> None:
     ranges: IntervalIndex[int] = IntervalIndex()
@@ -32,7 +32,7 @@ def test_the_ranges_that_hold_a_key_are_found(
         assert sorted(ranges.containing(key)) == containing
 
 
-def test_a_range_that_is_gone_can_come_back() -> None:
+def test_a_removed_range_can_be_added_again() -> None:
     ranges: IntervalIndex[str] = IntervalIndex()
     for value in ("first", "second"):
         ranges.add((b"a", None), value)
@@ -41,8 +41,8 @@ def test_a_range_that_is_gone_can_come_back() -> None:
         assert (len(ranges), ranges.containing(b"b"), ranges.get((b"a", None))) == (0, [], None)
 
 
-def test_ranges_with_the_same_start_are_not_looked_through_one_by_one() -> None:
-    """A stream with ten thousand of them held the loop for half a second when it was closed."""
+def test_ranges_with_the_same_start_are_not_searched_linearly() -> None:
+    """Closing a stream with 10,000 such ranges used to block the event loop for half a second."""
     compared = 0
 
     class Counted(bytes):

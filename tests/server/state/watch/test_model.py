@@ -1,4 +1,4 @@
-"""Watchers against a list of all changes, under everything that may happen to them in any order."""
+"""Randomized test of watchers against the list of all changes."""
 
 from random import Random
 
@@ -25,7 +25,7 @@ HIDES = [{}, {}, {}, {"hides_puts": True}, {"hides_deletes": True}]
 
 
 class Watching(Recorder):
-    """A recorder that knows what it should be told; ``needs`` is the revision it may be cancelled for."""
+    """A recorder that knows its expected events. ``needs`` is the oldest revision that it still lacks."""
 
     def __init__(self, key: bytes, end: bytes, start: int, room: int, hides: dict[str, bool]) -> None:
         super().__init__(bounds(key, end), start, room=room, **hides)
@@ -37,7 +37,7 @@ class Watching(Recorder):
 
 
 class World:
-    """A member that lags behind a leader, is sent snapshots by it, and has watchers."""
+    """A follower with watchers, which lags behind a leader and installs its snapshots."""
 
     def __init__(self, random: Random) -> None:
         self.random = random
@@ -115,7 +115,9 @@ class World:
         was = watcher.compacted
         watcher.catch_up(self.watches, self.random.choice([1, 2, 3, 1000]))
         if watcher.compacted and not was:
-            assert watcher.needs < self.member.store.compact_revision, "cancelled, and all was there"
+            assert watcher.needs < self.member.store.compact_revision, (
+                "cancelled although its history was available"
+            )
 
     def remove(self) -> None:
         if self.watchers:
@@ -123,7 +125,7 @@ class World:
             self.watches.remove(watcher)
 
     def check(self) -> None:
-        """What was told is a beginning of what should be, and no revision is cut."""
+        """Check that each watcher has received a prefix of its events, in whole revisions."""
         delivered = self.watches.delivered
         assert delivered <= self.member.store.revision
         for watcher in self.watchers:
@@ -131,7 +133,7 @@ class World:
             received = watcher.received + [v for changes in watcher.waiting for v in changes.versions]
             assert received == expected[: len(received)]
             assert len(received) in (0, len(expected)) or expected[len(received)][MOD] > received[-1][MOD], (
-                "cut in two"
+                "a revision was split"
             )
             for changes in watcher.waiting:
                 assert {version[MOD] for version in changes.versions} == {changes.revision}
@@ -145,7 +147,7 @@ class World:
                 watcher.needs = max(watcher.needs, delivered + 1)
 
     def end(self) -> None:
-        """Let all catch up: then everybody has all, and nothing is held any more."""
+        """Let all watchers catch up, then check that they have every event and that nothing is pinned."""
         self.leader.catch_up(self.member, self.leader.machine.applied_index)
         settle(self.watches, *self.watchers, budget=3)
         self.check()
@@ -159,7 +161,7 @@ class World:
 
 @settings(max_examples=250, deadline=None)
 @given(seed=st.integers(0, 2**32))
-def test_every_watcher_is_told_the_true_changes_in_order(seed: int) -> None:
+def test_every_watcher_receives_its_changes_in_order(seed: int) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("raftkv.server.state.watch.unsynced.MAX_REVISIONS", 3)
         World(Random(seed)).run(80)

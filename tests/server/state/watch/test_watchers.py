@@ -1,4 +1,4 @@
-"""Watchers of one store: who is told what, when, and at what cost."""
+"""Watchers of one store: which events they get, when, and at what cost."""
 
 import sys
 
@@ -28,7 +28,7 @@ def watch(
     return watcher
 
 
-def test_live_replies_hold_one_revision_and_history_up_to_a_thousand() -> None:
+def test_synced_replies_hold_one_revision_and_unsynced_ones_up_to_1000() -> None:
     machine, watches = machine_with(*[b"k"] * 1500)
     watcher = watch(watches, 2)
     settle(watches, watcher)
@@ -50,7 +50,7 @@ def test_a_reply_from_history_is_bounded_in_bytes() -> None:
     assert [len(changes.versions) for changes in watcher.replies] == [3, 3]
 
 
-def test_a_revision_of_very_many_changes_comes_whole_and_is_looked_at_in_slices() -> None:
+def test_a_huge_revision_is_scanned_in_slices_and_delivered_whole() -> None:
     machine, watches = machine_with()
     for number in range(5000):
         machine.store.put(PutRequest(b"%d" % number))
@@ -65,7 +65,7 @@ def test_a_revision_of_very_many_changes_comes_whole_and_is_looked_at_in_slices(
     assert [len(changes.versions) for changes in synced.replies + late.replies] == [5000, 5000]
 
 
-def test_who_has_no_room_reads_the_rest_from_history_and_holds_up_nobody() -> None:
+def test_a_full_watcher_catches_up_from_history_and_delays_no_other() -> None:
     machine, watches = machine_with()
     slow, quick = watch(watches, 2, room=2), watch(watches, 2)
     for _ in range(5):
@@ -78,7 +78,7 @@ def test_who_has_no_room_reads_the_rest_from_history_and_holds_up_nobody() -> No
     assert [len(changes.versions) for changes in slow.replies] == [1, 1, 3]
 
 
-def test_a_slow_watcher_does_not_hold_up_compaction_and_is_told_that_it_lost() -> None:
+def test_a_slow_watcher_does_not_block_compaction_and_gets_compacted() -> None:
     machine, watches = machine_with()
     slow = watch(watches, 2, room=1)
     for _ in range(5):
@@ -92,7 +92,7 @@ def test_a_slow_watcher_does_not_hold_up_compaction_and_is_told_that_it_lost() -
     assert (slow.revisions, slow.compacted) == ([2], True)
 
 
-def test_what_live_watchers_have_not_got_yet_survives_a_compaction() -> None:
+def test_compaction_waits_for_changes_that_synced_watchers_still_need() -> None:
     machine, watches = machine_with()
     watcher = watch(watches, 2)
     for _ in range(5):
@@ -106,8 +106,8 @@ def test_what_live_watchers_have_not_got_yet_survives_a_compaction() -> None:
     assert machine.store.compacted_physically() == 6
 
 
-def test_a_start_that_is_compacted_is_refused_though_live_watchers_still_need_it() -> None:
-    """As on a member that has just applied its whole log again, with a watcher from before that."""
+def test_a_compacted_start_is_rejected_even_while_it_is_pinned() -> None:
+    """This happens on a member that has just replayed its log while a watcher was already open."""
     machine, watches = machine_with()
     synced = watch(watches, 2)
     for _ in range(5):
@@ -133,7 +133,7 @@ def test_history_begins_at_the_compact_revision_even_with_a_deletion() -> None:
         assert (early.revisions, early.compacted) == ([], True)
 
 
-def test_a_watch_of_one_key_does_not_walk_over_the_changes_of_others() -> None:
+def test_a_single_key_watch_does_not_scan_the_changes_of_other_keys() -> None:
     _, watches = machine_with(b"a", *[b"k"] * 3000, b"a")
     watcher = watch(watches, 1, b"a", b"")
     watcher.catch_up(watches)
@@ -146,28 +146,28 @@ def test_a_future_start_is_waited_for() -> None:
     for _ in range(2):
         machine.store.put(PutRequest(b"k"))
     settle(watches, watcher)
-    assert watcher.synced, "it was told nothing yet"
+    assert watcher.synced, "it has received nothing yet"
     watcher.room = 9
     machine.store.put(PutRequest(b"k"))
     settle(watches, watcher)
     assert watcher.live_revisions == [4]
 
 
-def test_many_watchers_of_a_revision_share_what_they_are_told_and_get_it_in_slices() -> None:
+def test_many_watchers_share_one_batch_and_get_it_in_slices() -> None:
     machine, watches = machine_with()
     watchers = [watch(watches, 2, b"k", b"") for _ in range(500)]
     machine.store.put(PutRequest(b"k"))
     assert watches.step(200)
     assert 0 < sum(len(watcher.waiting) for watcher in watchers) < 500
-    assert watches.delivered == 1, "not to all"
+    assert watches.delivered == 1, "not all watchers have it"
     while watches.step(200):
         pass
     assert watches.delivered == 2
     assert len({id(watcher.waiting[0]) for watcher in watchers}) == 1
 
 
-def test_watchers_with_the_same_filter_share_what_they_are_told() -> None:
-    """A deletion of very many keys is looked through once, and held once, whoever wants to hear of it."""
+def test_watchers_with_the_same_filter_share_one_batch() -> None:
+    """A deletion of many keys is filtered once and stored once, however many watchers receive it."""
     machine, watches = machine_with(*[b"%d" % number for number in range(100)])
     filtered = []
     for hides in ({"hides_puts": True}, {"hides_deletes": True}, {"hides_puts": True, "hides_deletes": True}):
@@ -180,8 +180,8 @@ def test_watchers_with_the_same_filter_share_what_they_are_told() -> None:
     assert len({id(changes) for watcher in filtered for changes in watcher.replies}) == 1
 
 
-def test_a_change_is_not_held_against_every_watcher() -> None:
-    """Among 10,000 watchers of keys and 10,000 of prefixes the few that are meant are found at once."""
+def test_a_change_is_not_matched_against_every_watcher() -> None:
+    """Among 10,000 key watchers and 10,000 prefix watchers, the few that match are found directly."""
     machine, watches = machine_with()
     watchers = []
     for number in range(10_000):
