@@ -5,8 +5,8 @@ The second entry must have no effect. Each member numbers its starts (boots), an
 boot. This replicated table records which recent sequence numbers of the recent boots were applied. These are
 the thesis' client sessions, with members in the role of clients.
 
-A request too old to be in the table is treated as a duplicate. That is safe, because its client timed out long
-ago with an unknown outcome. So a member must have at most ``WINDOW`` requests in flight.
+A request too old to be in the table is treated as a duplicate. That is safe, because its client timed out
+long ago with an unknown outcome. So a member must have at most ``WINDOW`` requests in flight.
 """
 
 import zlib
