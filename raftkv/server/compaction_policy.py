@@ -9,35 +9,35 @@ from raftkv.text.durations import parse_duration
 
 HOUR = 3600.0
 PAUSES = 10
-"""The periodic policy looks ten times in a retention, or in an hour if that is shorter."""
+"""Checks that the periodic policy makes per retention period, or per hour if that is shorter."""
 
 SHORTEST = 1.0
 LONGEST = 10 * 365 * 24 * HOUR
 
 REVISION_PAUSE = 300.0
-"""Seconds between two looks of the policy by revisions."""
+"""Seconds between two checks of the revision policy."""
 
 
 class Policy(Protocol):
-    """When to compact, and to which revision. ``pause``: seconds between ``begin`` and ``due``."""
+    """Decides when to compact, and to which revision. ``pause`` is the seconds from ``begin`` to ``due``."""
 
     pause: float
 
     def begin(self, revision: int) -> None:
-        """Take note of the current revision before a pause."""
+        """Record the current revision at the start of an interval."""
 
     def due(self, revision: int) -> int | None:
-        """Return, after a pause, the revision to compact to now; None = not now."""
+        """Return the revision to compact to at the end of an interval; None if no compaction is due."""
 
     def done(self) -> None:
-        """Take note that the compaction that was due is done, also when it had been done before."""
+        """Record that the store is compacted to the revision that was due."""
 
 
 class Periodic:
     """Keeps the history of the last ``retention`` seconds.
 
-    The first compaction comes after one retention, the next ones after a retention or an hour, whichever
-    is shorter; one that failed is tried again after the next pause.
+    The first compaction comes after one retention period, and later ones after a period or an hour,
+    whichever is shorter. A failed compaction is retried after the next interval.
     """
 
     def __init__(self, retention: float) -> None:
@@ -51,7 +51,7 @@ class Periodic:
         self._revisions.append(revision)
 
     def due(self, revision: int) -> int | None:
-        """See ``Policy``; the revision is the one of a retention ago."""
+        """See ``Policy``. The result is the revision of one retention period ago."""
         self._pauses_left = max(0, self._pauses_left - 1)
         return self._revisions[0] if self._pauses_left == 0 else None
 
@@ -70,7 +70,7 @@ class ByRevision:
         self._done = 0
 
     def begin(self, revision: int) -> None:
-        """See ``Policy``; nothing needs to be known before the pause."""
+        """See ``Policy``. This policy has nothing to record."""
 
     def due(self, revision: int) -> int | None:
         """See ``Policy``."""
@@ -83,17 +83,17 @@ class ByRevision:
 
 
 def policy_of(mode: str, retention: str) -> Policy | None:
-    """Return the policy that the two flags ask for, None when it is off (retention 0).
+    """Return the policy for the two flags; None if automatic compaction is off (retention 0).
 
-    A retention is a number of revisions, or of hours in mode ``periodic``, where it may also be a
-    duration such as ``30m`` or ``1h30m``. Raises ConfigError.
+    In mode ``revision`` the retention is a number of revisions. In mode ``periodic`` it is a number of
+    hours or a duration such as ``30m`` or ``1h30m``. Raises ConfigError.
     """
     if mode not in ("periodic", "revision"):
         raise ConfigError(f"--auto-compaction-mode {mode!r}: use periodic or revision")
     if mode == "revision":
         if not re.fullmatch(r"[0-9]{1,18}", retention):
             raise ConfigError(
-                f"--auto-compaction-retention {retention!r}: in mode revision it is a whole number"
+                f"--auto-compaction-retention {retention!r}: in mode revision it must be a whole number"
             )
         return ByRevision(int(retention)) if int(retention) else None
     seconds = _seconds(retention)

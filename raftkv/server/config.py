@@ -1,7 +1,7 @@
-"""What a member is started with, checked before anything is touched; names and defaults as etcd's.
+"""A member's configuration, validated before anything is written. Names and defaults are etcd's.
 
-Also the ids that follow from it: a member's is made from its peer URLs and the cluster's token, and the
-cluster's from those of its initial members, as in etcd, so that equal flags give equal ids everywhere.
+The ids are derived as in etcd, so that the same flags give the same ids everywhere: a member's id from its
+peer URLs and the cluster token, and the cluster's id from the ids of its initial members.
 """
 
 import hashlib
@@ -22,16 +22,16 @@ from raftkv.tls.contexts import Allowed, Files
 from raftkv.tls.suites import check as check_suites
 
 MAX_ELECTION_TIMEOUT = 50_000
-"""Milliseconds; etcd's limit."""
+"""Largest ``--election-timeout`` in milliseconds, as in etcd."""
 
 MAX_REQUEST_BYTES = 32 * 1024 * 1024
-"""A request has to fit, with others, into one frame between members."""
+"""Largest ``--max-request-bytes``: several requests must fit into one frame between members."""
 
 MAX_PENDING_WRITES = WINDOW // 2
-"""The state machine remembers twice as many requests: some are given up while they are applied."""
+"""Largest ``--max-pending-writes``: half the deduplication window, since abandoned requests occupy it too."""
 
 DEFAULT_QUOTA_BYTES = 2 * 1024 * 1024 * 1024
-"""What ``--quota-backend-bytes 0`` stands for."""
+"""The quota in bytes for ``--quota-backend-bytes 0``."""
 
 SHORTEST_PROGRESS_INTERVAL = 0.1
 
@@ -77,7 +77,7 @@ LISTS = frozenset(
         "peer_cert_allowed_hostname",
     }
 )
-"""Fields that hold texts with commas between."""
+"""Fields that hold a comma-separated list."""
 
 SWITCHES = frozenset(
     {
@@ -96,10 +96,10 @@ SWITCHES = frozenset(
         "strict_reconfig_check",
     }
 )
-"""Fields that are true or false."""
+"""Boolean fields."""
 
 OWN = "own"
-"""What --cors and --host-whitelist say for the names of this cluster."""
+"""The value of --cors and --host-whitelist that stands for this cluster's own URLs and host names."""
 
 METRICS = ("basic", "extensive")
 BCRYPT_COSTS = range(4, 32)
@@ -109,7 +109,10 @@ LOG_FORMATS = ("text", "json")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """One member's configuration. Times are milliseconds unless named, sizes bytes, URLs ``http://host:port``."""
+    """One member's configuration, with a field for each flag of ``raftkv serve``.
+
+    Times are in milliseconds unless the name gives a unit, sizes in bytes, and URLs ``http://host:port``.
+    """
 
     name: str = "default"
     data_dir: str = ""
@@ -183,20 +186,20 @@ class Config:
     strict_reconfig_check: bool = True
     max_learners: int = 1
     experimental_enable_lease_checkpoint: bool = False
-    experimental_enable_lease_checkpoint_persist: bool = False  # a checkpoint always outlasts restarts
+    experimental_enable_lease_checkpoint_persist: bool = False  # checkpoints are always persisted
     check_rules: bool = False
     core: str = ""
     record_core: str = ""
     chaos: bool = False
     chaos_token_file: str = ""
-    chaos_token: str = field(default="", repr=False)  # of the environment: a command line can be seen by all
+    chaos_token: str = field(default="", repr=False)  # from the environment: ps shows a command line
     log_level: str = "info"
     log_format: str = "text"
 
     def __post_init__(self) -> None:
-        """Refuse what can't work, naming the flag."""
+        """Raise ConfigError, naming the flag, for an invalid value or combination."""
         if not self.name:
-            raise ConfigError("--name is empty: give each member a name of its own")
+            raise ConfigError("--name is empty: give each member a unique name")
         if not self.name.isprintable():
             raise ConfigError(f"--name {self.name!a}: use printable characters")
         self._check_urls()
@@ -242,11 +245,11 @@ class Config:
             ("self-signed-cert-validity", self.self_signed_cert_validity),
         ):
             if value <= 0:
-                raise ConfigError(f"--{flag} {value}: it has to be above 0")
+                raise ConfigError(f"--{flag} {value}: it must be above 0")
 
     @classmethod
     def from_flags(cls, given: Mapping[str, str]) -> "Config":
-        """Return the configuration for flags given as text, by field name. Raises ConfigError."""
+        """Build a configuration from flag values given as text, keyed by field name. Raises ConfigError."""
         values: dict[str, Any] = {}
         for name, text in given.items():
             if name not in cls.__dataclass_fields__:
@@ -276,12 +279,12 @@ class Config:
 
     @property
     def data_folder(self) -> str:
-        """Where this member keeps its data: ``--data-dir``, by default NAME.raftkv."""
+        """The data directory: ``--data-dir``, by default NAME.raftkv."""
         return self.data_dir or f"{self.name}.raftkv"
 
     @property
     def quota_bytes(self) -> int:
-        """How large the data may grow, in bytes; below 0 = no limit."""
+        """The storage quota in bytes; a negative value means no limit."""
         return self.quota_backend_bytes or DEFAULT_QUOTA_BYTES
 
     @property
@@ -292,22 +295,22 @@ class Config:
 
     @property
     def corrupt_check_interval(self) -> float:
-        """Seconds between two comparisons of what all members hold; 0 = none."""
+        """Seconds between two corruption checks; 0 disables them."""
         return parse_duration(self.experimental_corrupt_check_time) or 0.0
 
     @property
     def election_ticks(self) -> int:
-        """The least election time-out in heartbeat intervals."""
+        """The minimum election timeout in ticks (heartbeat intervals)."""
         return self.election_timeout // self.heartbeat_interval
 
     @property
     def min_lease_ttl(self) -> int:
-        """The least seconds of a lease: one and a half election time-outs, rounded up, as etcd."""
+        """The minimum lease TTL in seconds: 1.5 election timeouts, rounded up, as in etcd."""
         return ceil(3 * self.election_ticks // 2 * self.heartbeat_interval / 1000)
 
     @property
     def request_timeout(self) -> float:
-        """Seconds until a request is answered "timed out": 5 s and two election time-outs, as etcd."""
+        """The request timeout in seconds: 5 s plus two election timeouts, as in etcd."""
         return 5.0 + 2 * self.election_timeout / 1000
 
     def _check_choices(self) -> None:
@@ -319,7 +322,7 @@ class Config:
             if choice not in choices:
                 raise ConfigError(f"--{flag} {choice!r}: use one of {', '.join(choices)}")
         if self.bcrypt_cost not in BCRYPT_COSTS:
-            raise ConfigError(f"--bcrypt-cost {self.bcrypt_cost}: it has to be from 4 to 31")
+            raise ConfigError(f"--bcrypt-cost {self.bcrypt_cost}: it must be from 4 to 31")
 
     def _check_keepalive(self) -> None:
         for flag, text in (
@@ -344,13 +347,13 @@ class Config:
 
     def _check_chaos(self) -> None:
         if self.chaos_token_file and not self.chaos:
-            raise ConfigError(f"--chaos-token-file {self.chaos_token_file}: it is of no use without --chaos")
+            raise ConfigError(f"--chaos-token-file {self.chaos_token_file}: it has no effect without --chaos")
         if self.chaos and not self.enable_raftkv_api:
-            raise ConfigError("--chaos needs --enable-raftkv-api: its verbs are under /raftkv/v1/")
+            raise ConfigError("--chaos needs --enable-raftkv-api: its endpoints are under /raftkv/v1/")
 
     @property
     def client_side(self) -> TlsConfig:
-        """What is said of TLS with clients."""
+        """The TLS configuration for client connections."""
         return TlsConfig(
             "",
             Files(self.cert_file, self.key_file, self.trusted_ca_file, self.client_crl_file),
@@ -362,7 +365,7 @@ class Config:
 
     @property
     def peer_side(self) -> TlsConfig:
-        """What is said of TLS with the other members."""
+        """The TLS configuration for peer connections."""
         files = Files(
             self.peer_cert_file,
             self.peer_key_file,
@@ -411,7 +414,7 @@ class Config:
                 check_url("initial-cluster", url)
 
     def check_initial_cluster(self) -> None:
-        """Raise ConfigError unless a new member can be made from these flags.
+        """Raise ConfigError unless a new member can be bootstrapped from these flags.
 
         An existing member takes its identity from its data directory, so this is not checked on restart.
         """
@@ -434,17 +437,17 @@ class Config:
             raise ConfigError(
                 f"--initial-cluster has {','.join(own)} for {self.name}, but "
                 f"--initial-advertise-peer-urls is {','.join(self.initial_advertise_peer_urls)}: "
-                f"they have to be the same"
+                f"they must be the same"
             )
 
     def _check_times(self) -> None:
         heartbeat, election = self.heartbeat_interval, self.election_timeout
         if heartbeat <= 0:
-            raise ConfigError(f"--heartbeat-interval {heartbeat}: it has to be above 0 ms")
+            raise ConfigError(f"--heartbeat-interval {heartbeat}: it must be above 0 ms")
         if election < 5 * heartbeat:
             raise ConfigError(
-                f"--election-timeout {election}: it has to be at least 5 times --heartbeat-interval "
-                f"({heartbeat}), or members would stand for election while a leader is well"
+                f"--election-timeout {election}: it must be at least 5 times --heartbeat-interval "
+                f"({heartbeat}), or followers would start elections while the leader is healthy"
             )
         if election > MAX_ELECTION_TIMEOUT:
             raise ConfigError(f"--election-timeout {election}: at most {MAX_ELECTION_TIMEOUT} ms")
@@ -467,7 +470,7 @@ def _parse_number(name: str, text: str) -> int:
         if (duration := whole_duration(text, unit)) is not None:
             return duration
         wanted += f" of {unit}, or a duration such as 2s or 1m30s"
-    raise ConfigError(f"--{name.replace('_', '-')} {text!r}: it has to be {wanted}")
+    raise ConfigError(f"--{name.replace('_', '-')} {text!r}: it must be {wanted}")
 
 
 def _parse_switch(name: str, text: str) -> bool:
@@ -487,12 +490,12 @@ def check_url(flag: str, url: str) -> None:
         fits = fits and not (parts.path or parts.query or parts.fragment)
     if not fits:
         raise ConfigError(
-            f"--{flag} {url!r}: it has to be http://HOST:PORT or https://HOST:PORT, without a path"
+            f"--{flag} {url!r}: it must be http://HOST:PORT or https://HOST:PORT, without a path"
         )
 
 
 def check_origin(text: str) -> None:
-    """Raise ConfigError unless ``text`` is *, own, or an origin as browsers name it, with its port."""
+    """Raise ConfigError unless ``text`` is ``*``, ``own``, or a web origin with an explicit port."""
     try:
         parts = urlsplit(text)
         fits = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port is not None
@@ -501,7 +504,7 @@ def check_origin(text: str) -> None:
     else:
         fits = fits and not (parts.path or parts.query or parts.fragment)
     if text not in ("*", OWN) and not fits:
-        raise ConfigError(f"--cors {text!r}: it has to be *, own, or http(s)://HOST:PORT, without a path")
+        raise ConfigError(f"--cors {text!r}: it must be *, own, or http(s)://HOST:PORT, without a path")
 
 
 def parse_urls(text: str) -> tuple[str, ...]:
@@ -510,7 +513,7 @@ def parse_urls(text: str) -> tuple[str, ...]:
 
 
 def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
-    """Return name -> peer URLs from ``n1=URL,n2=URL,...``; a name may come several times."""
+    """Parse ``n1=URL,n2=URL,...`` into peer URLs by name. A name may occur several times."""
     cluster: dict[str, tuple[str, ...]] = {}
     for part in text.split(","):
         name, equals, url = part.strip().partition("=")
@@ -521,9 +524,9 @@ def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
 
 
 def member_id(peer_urls: Iterable[str], token: str) -> int:
-    """Return an initial member's id: SHA-1 of its sorted peer URLs and the token, first 8 bytes.
+    """Return an initial member's id: the first 8 bytes of the SHA-1 of its sorted peer URLs and the token.
 
-    For one that is added later, the unix time in whole seconds takes the place of the token, as in etcd.
+    For a member that is added later, the Unix time in seconds replaces the token, as in etcd.
     """
     digest = hashlib.sha1("".join(sorted(peer_urls)).encode() + token.encode(), usedforsecurity=False)
     return int.from_bytes(digest.digest()[:8], "big")

@@ -1,8 +1,8 @@
-"""One member, put together: the only place that names concrete classes.
+"""The entry point of a member, and the only module that wires concrete classes together.
 
-``build`` reads from top to bottom: open the data directory (``raftkv.server.datadir``), make the state machine
-and the core from it, then the node with its transport, then what clients see. ``run`` is
-``raftkv serve``: it adds the process around it (signals, the event loop, log lines, exit code).
+``build`` reads from top to bottom: it opens the data directory, restores the state machine and the core, and
+creates the transport, the node and the client listeners. ``run`` is ``raftkv serve``: it adds the process
+around that (signals, the event loop, logging, the exit code).
 """
 
 import asyncio
@@ -50,22 +50,25 @@ from raftkv.trace import Emit, FlagMismatch, LooseEnd, OpenToAll, Started, Stopp
 __all__ = ["EventLog", "Server", "build", "run"]
 
 GC_THRESHOLDS = (5_000, 10, 1_600)
-"""Young collections so small that none takes long (the second youngest looks at 50,000 objects, in 4 ms), and
-few full ones: requests leave little cyclic garbage, and values, most of the memory, can't be part of any.
-With collections five times as frequent a txn took a quarter more of the processor."""
+"""Garbage collector thresholds for short young collections and rare full ones.
+
+A collection of the middle generation examines 50,000 objects in 4 ms. Requests leave little cyclic garbage,
+and values, which are most of the memory, cannot be part of a cycle. With five times as many collections, a
+txn took a quarter more CPU time.
+"""
 
 MAX_OPEN_FILES = 65_536
-"""Connections, segments and all else that this process may hold open."""
+"""Limit on open files (connections, WAL segments and others) that the process requests from the system."""
 
 HAND_OVER_SECONDS = 0.5
-"""How long a leader that stops may take to hand its leadership over."""
+"""Seconds that a stopping leader waits for its leadership transfer."""
 
 STOP_SECONDS = 0.5
-"""How long requests under way may take to finish when the member stops, and then to be cancelled."""
+"""Seconds that requests in flight get to finish when the member stops, and again to be cancelled."""
 
 
 class Server:
-    """A running member. Made by ``build``."""
+    """A running member, as returned by ``build``."""
 
     def __init__(self, config: Config, log: EventLog) -> None:
         self.config = config
@@ -82,11 +85,11 @@ class Server:
         self.watched: api.ClientListener
 
     def stop(self) -> None:
-        """Let ``run`` end in good order."""
+        """Make ``run`` shut down gracefully."""
         self._stop.set()
 
     async def run(self) -> None:
-        """Serve until ``stop`` is called. Raises what makes the node fail."""
+        """Serve until ``stop`` is called. If the node fails, raise its exception."""
         node = asyncio.create_task(self.node.run(), name="node")
         stopping = asyncio.create_task(self._stop.wait(), name="stop")
         try:
@@ -115,7 +118,7 @@ class Server:
             raise self._own_bug
 
     def on_loose_end(self, context: Mapping[str, Any]) -> None:
-        """Take an error that nobody awaits: an own bug stops the member, all else is only told."""
+        """Log an unhandled task exception. A failed assertion in raftkv also stops the member."""
         error = context.get("exception")
         self.log.emit(LooseEnd(f"{context.get('message')}: {error!r}"))
         if isinstance(error, AssertionError) and _is_ours(error):
@@ -123,7 +126,7 @@ class Server:
             self.stop()
 
     async def _ready(self) -> None:
-        """Return when clients may be served; a ``member add`` must already see this member's new address."""
+        """Wait until clients may be served. A ``member add`` must already see this member's new address."""
         await self.node.ready()
         if self.new_peer_urls and not await update_peer_urls(self.node, self.new_peer_urls):
             self.log.emit(
@@ -131,7 +134,7 @@ class Server:
             )
 
     async def _unless_over(self, wanted: Coroutine[Any, Any, None], *over: "asyncio.Task[Any]") -> bool:
-        """Await ``wanted``, and raise what it does; return False when one of ``over`` is done first."""
+        """Await ``wanted`` and return True, or cancel it and return False if one of ``over`` ends first."""
         task = asyncio.create_task(wanted)
         await asyncio.wait({task, *over}, return_when=asyncio.FIRST_COMPLETED)
         if task.done():
@@ -141,7 +144,7 @@ class Server:
         return False
 
     def _warn(self) -> None:
-        """Say so when anybody on the network may read and write everything, as a client or as a member."""
+        """Warn if the client or peer port is reachable from the network without authentication."""
         open_urls = [url for url in self.config.listen_client_urls if not is_local_url(url)]
         asks = self.node.machine.auth.enabled or self.config.client_side.requires_certificate
         is_guarded = asks and all(url.startswith("https:") for url in open_urls)
@@ -164,10 +167,10 @@ class Server:
 
 
 async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) -> Server:
-    """Put a member together from its configuration and its data folder.
+    """Build a member from its configuration and its data directory.
 
-    Raises StorageError (the folder can't be used, or is another member's) and ConfigError. Nothing is
-    sent to anybody before ``Server.run``.
+    Raises StorageError (the directory is unusable or belongs to another member) or ConfigError. No Raft
+    message is sent before ``Server.run``.
     """
     assert make_hooks is not Hooks or not config.needs_lab, "use raftkv.lab.member for these options"
     check_flags(config)
@@ -236,7 +239,7 @@ def choose_tokens(node: Node, now: Callable[[], float]) -> None:
 def build_transport(
     server: Server, metadata: Metadata, emit: Emit, tls: Callable[[], TlsContexts] | None
 ) -> PeerTransport:
-    """Make the way to the other members; it asks the node of ``server`` once that is there."""
+    """Create the peer transport. Its callbacks use ``server.node``, which is set afterwards."""
     return PeerTransport(
         metadata.member_id,
         metadata.cluster_id,
@@ -252,14 +255,14 @@ def build_transport(
 
 
 class Certificates(NamedTuple):
-    """What is needed for https, as the files are now: with clients and with members; None: not spoken."""
+    """Providers of the current TLS contexts for clients and for peers; None where TLS is off."""
 
     clients: Callable[[], Context] | None
     peers: Callable[[], TlsContexts] | None
 
 
 def read_certificates(config: Config, emit: Emit) -> Certificates:
-    """Read the files with certificates, or make some. Raises ConfigError."""
+    """Read or generate the certificates. Raises ConfigError."""
     clients = with_own(config.client_side, config, "client", config.listen_client_urls)
     peers = with_own(config.peer_side, config, "peer", config.listen_peer_urls)
     return Certificates(
@@ -269,7 +272,7 @@ def read_certificates(config: Config, emit: Emit) -> Certificates:
 
 
 def with_own(side: TlsConfig, config: Config, name: str, urls: Sequence[str]) -> TlsConfig:
-    """Give a port a certificate that this member makes for itself, if flags want that (``--auto-tls``)."""
+    """Generate a self-signed certificate if ``--auto-tls`` or ``--peer-auto-tls`` asks for one."""
     if not side.auto:
         return side
     from raftkv.tls.generate import self_signed
@@ -281,19 +284,19 @@ def with_own(side: TlsConfig, config: Config, name: str, urls: Sequence[str]) ->
 
 
 def peer_urls(node: Node) -> tuple[str, ...]:
-    """Return where the others reach a node: as its log has it, else as it was started."""
+    """Return a node's peer URLs: from its log, or else from its flags."""
     own = (member.peer_urls for member in node.members() if member.id == node.member_id)
     return next(own, node.config.initial_advertise_peer_urls)
 
 
 def names_of(node: Node, named: Mapping[int, str]) -> dict[int, str]:
-    """Return the members' names by id: as they said themselves, else as the node was started (``named``)."""
+    """Return the members' names by id: as published, or else from ``--initial-cluster`` (``named``)."""
     members = node.machine.membership.members()
     return {member.id: member.name or named.get(member.id, "") for member in members} or dict(named)
 
 
 async def open_snapshots(config: Config, hooks: Hooks, resources: AsyncExitStack) -> SnapshotDirectory:
-    """Return the folder of snapshots, on a disk of its own: the log must not wait behind large files."""
+    """Open the snapshot directory with its own disk thread, so that the WAL never waits for large files."""
     disk = hooks.disk(SNAPSHOTS, FileDisk())
     resources.push_async_callback(disk.close)
     folder = SnapshotDirectory(disk, DataDir(config.data_folder).snap)
@@ -322,7 +325,7 @@ def build_core(
 
 
 def run(config: Config, make_hooks: type[Hooks] = Hooks) -> int:
-    """Run a member in this process until SIGTERM or SIGINT, or until it was removed; return the exit code.
+    """Run a member in this process until SIGTERM, SIGINT or its removal; return the exit code.
 
     Raises ConfigError, before anything is written, for flags that a first start cannot use.
     """
@@ -340,11 +343,11 @@ def _run_until_stopped(config: Config, log: EventLog, make_hooks: type[Hooks]) -
         try:
             runner.run(_main(config, log, make_hooks))
         except* MemberRemoved as group:
-            reason = str(next(_leaves(group)))  # as it should: nobody is to start it again
+            reason = str(next(_leaves(group)))  # not a failure: a supervisor must not restart it
         except* (RaftKvError, OSError) as group:
             reason, failed = "; ".join(map(_with_advice, _leaves(group))), True
         except* KeyboardInterrupt:
-            reason, failed = "interrupted while it started", True
+            reason, failed = "interrupted during startup", True
         except* (Exception, SystemExit) as group:  # noqa: BLE001 - Python's own report could block on stderr
             errors = list(_leaves(group))
             for error in errors:
@@ -361,13 +364,13 @@ def _with_advice(error: BaseException) -> str:
 async def _main(config: Config, log: EventLog, make_hooks: type[Hooks]) -> None:
     loop = asyncio.get_running_loop()
     _raise_open_files()
-    gc.disable()  # a million keys are loaded without looking at them again and again
+    gc.disable()  # collections would scan the growing store again and again while it loads
     server = await build(config, log, make_hooks)
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, server.stop)
     loop.set_exception_handler(lambda _, context: server.on_loose_end(context))
-    # What lives from here on as long as the process does need not be looked at again and again; and
-    # with much data in memory a full collection takes long, so it is to be rare.
+    # Exempt the objects that exist now from collection: most live as long as the process. With much data in
+    # memory a full collection is slow, so make it rare.
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
     gc.enable()
@@ -375,7 +378,7 @@ async def _main(config: Config, log: EventLog, make_hooks: type[Hooks]) -> None:
 
 
 def _raise_open_files() -> None:
-    """Allow as many connections as the system does: the soft limit is often far below."""
+    """Raise the soft limit on open files, which is often far below the hard limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = MAX_OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, MAX_OPEN_FILES)
     while soft < wanted:
@@ -387,7 +390,7 @@ def _raise_open_files() -> None:
 
 
 def _is_ours(error: BaseException) -> bool:
-    """Whether the assertion that failed is one of raftkv's own: a client can trip a library's."""
+    """Return whether an assertion failed in raftkv's own code. A client can trigger one in a library."""
     frames = traceback.extract_tb(error.__traceback__)
     return bool(frames) and Path(frames[-1].filename).is_relative_to(Path(__file__).parents[1])
 
@@ -401,7 +404,7 @@ def _leaves(group: BaseExceptionGroup[Any]) -> Iterator[BaseException]:
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """Use uvloop where it is installed; asyncio's own loop elsewhere."""
+    """Return uvloop's event loop factory if it is installed, or None for asyncio's default."""
     try:
         import uvloop
     except ImportError:

@@ -1,7 +1,8 @@
-"""Where the other members are: known as soon as an entry says so, not only once it is applied.
+"""A member's view of its peers: their addresses, and whose messages it accepts.
 
-A new voter of a cluster of one must answer before its own addition can be committed (thesis §4.1), so the
-leader has to reach it when the entry is appended. A removed one must hear of its removal.
+Addresses are learned when a configuration entry is appended, not when it is applied. The second voter of a
+cluster must reply before its own addition can commit (thesis §4.1), so the leader has to reach it
+immediately. A removed member stays reachable until it has learned of its removal.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -11,22 +12,23 @@ from raftkv.server.state.membership import MemberChange, MemberInfo, decode_cont
 
 
 class AddressBook:
-    """Peer URLs by member id. An address outlives its member: an entry may still be rolled back."""
+    """Peer URLs by member id. A removed member's URLs are kept, because the removal may be rolled back."""
 
     def __init__(self, members: Iterable[MemberInfo], entries: Sequence[Entry]) -> None:
-        """Begin with ``members`` and what ``entries`` change; raises what ``learn_from`` raises."""
+        """Start with the URLs in ``members`` and ``entries``. Raises as ``learn_from`` does."""
         self._urls: dict[int, tuple[str, ...]] = {}
         self.learn(members)
         self.learn_from(entries)
 
     def learn(self, members: Iterable[MemberInfo]) -> None:
-        """Take over the addresses of members."""
+        """Record the peer URLs of ``members``."""
         self._urls.update((member.id, member.peer_urls) for member in members if member.peer_urls)
 
     def learn_from(self, entries: Sequence[Entry]) -> None:
-        """Take over the addresses in the configuration entries among ``entries``, which may be uncommitted.
+        """Record the peer URLs in the configuration entries among ``entries``, which may be uncommitted.
 
-        Raises FormatTooNew, PeerProtocolError: a member that does not understand an entry can't go on.
+        Raises FormatTooNew or PeerProtocolError: a member cannot continue past an entry that it cannot
+        decode.
         """
         for entry in entries:
             if entry.kind == EntryKind.CONFIGURATION:
@@ -34,7 +36,7 @@ class AddressBook:
                 self.learn([context.member] if isinstance(context, MemberChange) else context)
 
     def peers(self, status: Status) -> Mapping[int, tuple[str, ...]]:
-        """Return those that a member has to reach: the members in force, and whom it leads besides."""
+        """Return the URLs of the other members, and of removed ones that this leader still sends to."""
         wanted = dict.fromkeys((*status.configuration.members, *status.peers))
         return {
             member: self._urls[member]

@@ -26,11 +26,10 @@ from raftkv.server.node.transport import Transport
 
 
 class LeaderCalls:
-    """One node's line to the leader, and its answers to the others while it leads.
+    """Forwards requests to the leader, and serves the requests that other members send here.
 
-    ``answer`` answers a question on this node and raises NotLeader where another one should.
-    ``timeout`` and ``pause`` in seconds: how long to look for a leader, and how long to wait when the one
-    asked turns out not to lead.
+    ``handle`` executes a request on this node, and raises NotLeader if it is not the leader. ``timeout`` is
+    the seconds to spend on one request, and ``pause`` the seconds between two attempts.
     """
 
     def __init__(
@@ -53,41 +52,42 @@ class LeaderCalls:
         self._stopping = False
 
     def leader_changed(self) -> None:
-        """Take note that another member leads now, or none."""
+        """Wake the calls that are waiting for a leader."""
         self._changed.set()
 
     def stop(self) -> None:
-        """Look for a leader no more."""
+        """Fail the calls that are waiting for a leader, and later ones, with NodeStopped."""
         self._stopping = True
         self._changed.set()
 
     async def ask(self, question: Question) -> Any:
-        """Return the leader's answer; whoever says that another one leads has not acted on the question.
+        """Execute a request on the leader at most once, and return the result.
 
-        Raises NoLeader (none was there in time: certainly not done), PeerUnavailable (outcome unknown),
-        PeerProtocolError, NodeStopped, and what the leader raises.
+        It is retried only after NotLeader or LeaderMoving, which mean that it was not executed. Raises
+        NoLeader (not executed), PeerUnavailable (outcome unknown), PeerProtocolError, NodeStopped, or the
+        leader's error.
         """
         until = asyncio.get_running_loop().time() + self._timeout
         while True:
             try:
                 return await self._ask_once(question, until, self._timeout)
             except (NotLeader, LeaderMoving):
-                await self._pause_before(until, NoLeader("whoever was asked did not lead"))
+                await self._pause_before(until, NoLeader("none of the members contacted was the leader"))
 
     async def ask_again(self, question: Question, patience: float) -> Any:
-        """Return the leader's answer to a question that may be repeated, which is asked until there is one.
+        """Execute an idempotent request on the leader, and retry until it responds.
 
-        Another member is asked after ``patience`` seconds if that leads by then. Raises NoLeader,
-        RequestTimedOut, PeerProtocolError, NodeStopped, and what the leader raises.
+        Each attempt goes to the current leader and takes at most ``attempt_seconds``. Raises NoLeader,
+        RequestTimedOut, PeerProtocolError, NodeStopped, or the leader's error.
         """
         until = asyncio.get_running_loop().time() + self._timeout
         while True:
             try:
                 return await self._ask_once(question, until, patience)
             except (NotLeader, LeaderMoving):
-                await self._pause_before(until, NoLeader("whoever was asked did not lead"))
+                await self._pause_before(until, NoLeader("none of the members contacted was the leader"))
             except (PeerUnavailable, RequestTimedOut):
-                await self._pause_before(until, RequestTimedOut("the leader did not answer"))
+                await self._pause_before(until, RequestTimedOut("the leader did not respond"))
 
     async def _ask_once(self, question: Question, until: float, patience: float) -> Any:
         leader = await self._find_leader(until)
@@ -97,13 +97,13 @@ class LeaderCalls:
         return decode_answer(await self._transport.ask(leader, encode_question(question), seconds))
 
     async def _pause_before(self, until: float, error: RaftKvError) -> None:
-        """Wait a little before the next attempt; raise ``error`` when there is no time for one."""
+        """Sleep before the next attempt, or raise ``error`` if the deadline has passed."""
         if asyncio.get_running_loop().time() >= until:
             raise error
         await asyncio.sleep(self._pause)
 
     async def serve(self, data: bytes) -> bytes:
-        """Answer a question of another node; a refusal is an answer too."""
+        """Execute another member's encoded request, and return the encoded result or error."""
         try:
             return encode_answer(await self._answer(decode_question(data)))
         except RaftKvError as error:

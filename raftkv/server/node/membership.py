@@ -1,4 +1,4 @@
-"""Changes of the members at their node: what is in force, what is refused, what is answered early."""
+"""Configuration changes at the node: validation on the leader, and the current member list."""
 
 from collections.abc import Awaitable, Callable, Mapping
 
@@ -28,11 +28,11 @@ CHANGE_OF: Mapping[ChangeKind, MemberChangeKind] = {
     ChangeKind.REMOVE: MemberChangeKind.REMOVE,
     ChangeKind.UPDATE: MemberChangeKind.UPDATE,
 }
-"""What the members' list makes of a change of the configuration."""
+"""The change to the member list that goes with each kind of configuration change."""
 
 
 class Changes:
-    """The changes of one node; ``waiting`` counts its clients' that have no answer yet."""
+    """Validates and tracks configuration changes. ``waiting`` counts those that clients have in flight."""
 
     def __init__(
         self,
@@ -53,24 +53,23 @@ class Changes:
         self._max_learners = max_learners
 
     def members(self) -> list[MemberInfo]:
-        """Return the members as the log has them: a change counts as soon as it is in force."""
+        """Return the members according to the log: a change takes effect when it is appended."""
         return self._machine.membership.after(self._not_applied(self._status()))
 
     async def check(self, change: ChangeKind, member: int, context: bytes) -> None:
-        """Refuse a change that the leader can't make; ``context`` is what the log will say of it.
+        """Reject a change that the leader cannot make. ``context`` is the payload of its log entry.
 
-        The core has the last word: it lets one change wait for the other. Raises NotLeader, RequestError,
-        ChangeRefused where another change that may be rolled back is what it does not fit, PeerProtocolError,
-        and what ``Node.read_barrier`` raises.
+        The core checks afterwards that only one change is in flight. Raises NotLeader, RequestError,
+        ChangeRefused (it conflicts with a change that may still be rolled back), PeerProtocolError, and the
+        errors of ``Node.read_barrier``.
         """
-        told = decode_context(context)  # in the log, what nobody understands would stop every member
+        told = decode_context(context)  # an undecodable entry in the log would stop every member
         if not isinstance(told, MemberChange) or (CHANGE_OF[change], member) != (told.kind, told.member.id):
-            raise PeerProtocolError(f"a change of the members that contradicts itself: {told!r:.80}")
+            raise PeerProtocolError(f"inconsistent membership change: {told!r:.80}")
         try:
             self._check(told)
         except (RequestError, ChangeRefused):
-            # then by the members as they are now, and not as a leader has them that was deposed, or
-            # that has not applied everything yet
+            # This leader may be deposed or behind in applying. Reject only on up-to-date state.
             await self._read_barrier()
             self._check(told)
 
@@ -82,7 +81,7 @@ class Changes:
             self._check_fits(status, told)
         except RequestError:
             if status.configuration_index > self._applied_index():
-                raise ChangeRefused("another change of the members is under way") from None
+                raise ChangeRefused("another membership change is in progress") from None
             raise
 
     def _check_fits(self, status: Status, told: MemberChange) -> None:
@@ -93,9 +92,10 @@ class Changes:
         check_change(self.members(), told.kind, told.member, self._max_learners)
 
     def settle_second_voter(self) -> None:
-        """Answer the addition of a second voter once the first one has it on its disk.
+        """Complete the request to add a second voter as soon as the entry is durable on the first.
 
-        Nothing can undo it then. To commit it takes the new member, which is started after the answer.
+        Nothing can undo the change then. Waiting for the commit would deadlock: it needs the new member,
+        which the operator starts only after this request has returned.
         """
         status = self._status()
         contexts = self._not_applied(status)
@@ -110,7 +110,7 @@ class Changes:
             self._waiters.resolve(Applied(change.request_id, self.members(), None, duplicate=False))
 
     def _not_applied(self, status: Status) -> list[bytes]:
-        """Return the contexts of the changes that are in force and not applied yet: one, but for a start."""
+        """Return the contexts of changes that are not applied yet: at most one, except at startup."""
         low = max(self._applied_index() + 1, status.log.first_index)
         if status.configuration_index < low:
             return []

@@ -29,12 +29,12 @@ REPLACE_MEMBER = (
 
 
 class PeerGate:
-    """One member's view of its peers' storage and restarts; implements ``transport.Handshake``."""
+    """Tracks the storage ids and restarts of a member's peers; implements ``transport.Handshake``."""
 
     def __init__(self, introduction: Introduction, core: Consensus, machine: Machine, emit: Emit) -> None:
         self.introduction = introduction
         self.rejected: set[int] = set()
-        """Peers whose stream was accepted before this member learned that their storage is the wrong one."""
+        """Peers whose stream was accepted before this member learned that their storage id is wrong."""
         self._member_id = core.status().node_id
         self._core = core
         self._machine = machine
@@ -90,9 +90,9 @@ class PeerGate:
     # ---------------------------------------------------------------- for the node
 
     def introduce(self, peer: int, introduction: Introduction) -> bool:
-        """Take the introduction of a new stream; return whether the peer has restarted since its last one.
+        """Record the introduction of a new stream; return whether the peer has restarted since its last one.
 
-        An older release does not identify its start, so each of its streams counts as a restart.
+        An older release does not identify its process, so each of its streams counts as a restart.
         """
         if len(self._peers) >= MAX_INTRODUCTIONS:
             members = self._core.status().configuration.members

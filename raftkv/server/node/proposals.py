@@ -1,4 +1,13 @@
-"""What this member's clients ask to be replicated: to whichever leader there is, until it is applied."""
+"""Client proposals, from submission until their entry is applied.
+
+``Proposals.propose`` gives a request an id, encodes it and passes it to the core, which appends it (on the
+leader) or forwards it (on a follower). The caller then waits on a ``Waiter``. When the Ready loop applies the
+entry, ``Waiters.resolve`` wakes the caller with the result.
+
+Raft may lose a proposal: the leader crashes, or a forwarded message is dropped. So a proposal is submitted
+again whenever that may have happened. The state machine uses the request id to apply it at most once (thesis
+§6.3). A timeout means that the outcome is unknown, never that the request failed.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -13,14 +22,14 @@ from raftkv.server.state.commands import Command, encode_command
 from raftkv.server.storage.wal import Wal
 
 ENOUGH = 16
-"""Proposals that do not wait for more before they are written and sent together."""
+"""Number of proposals at which a batch is written and sent without waiting for more."""
 
 
 class Proposals:
-    """Gives proposals to the core, and again where they may be lost; the request id lets each apply once.
+    """Submits proposals to the core, and resubmits those that may have been lost.
 
-    ``most`` may be under way, and their data may take ``most_bytes``. ``patience``: seconds after which one
-    that was sent to another member is sent once more.
+    New proposals are rejected while ``max_pending`` are in flight or their data exceeds ``max_bytes``. A
+    proposal that was forwarded to the leader is resubmitted after ``retry_seconds`` without a result.
     """
 
     def __init__(
@@ -46,21 +55,21 @@ class Proposals:
         self._patience = patience
         self._wake = wake
         self.fresh = 0
-        """How many were given since the last ``gather``."""
+        """Number of proposals submitted since the last ``wait_for_batch``."""
 
     def check_room(self) -> None:
-        """Raise TooManyRequests or NoSpace while no more can be taken."""
+        """Raise TooManyRequests if too many proposals are in flight, or NoSpace if the disk is full."""
         if len(self._waiters) >= self._most:
-            raise TooManyWrites(f"{self._most} proposals are waiting")
+            raise TooManyWrites(f"{self._most} proposals are already in flight")
         if self._waiters.waiting_bytes > self._most_bytes:
-            raise TooManyRequests(f"{self._waiters.waiting_bytes} bytes of proposals are waiting")
+            raise TooManyRequests(f"{self._waiters.waiting_bytes} bytes of proposals are already in flight")
         if not self._wal.has_space:
-            raise NoSpace("no room for more log on this member's disk; nothing was written")
+            raise NoSpace("no space for the WAL on this member's disk; nothing was written")
 
     async def propose(self, request: Any, principal: Principal) -> Any:
-        """Replicate a request and return the state machine's response; raises what ``Node.propose`` does.
+        """Replicate a request and return the state machine's response. Raises as ``Node.propose`` does.
 
-        An ``OpenTxn`` is the caller's to close.
+        If the response is an ``OpenTxn``, the caller must close it.
         """
         request_id = self._waiters.next_id()
         data = encode_command(request_id, request, principal)
@@ -76,14 +85,15 @@ class Proposals:
             raise
         finally:
             self._waiters.close(waiter)
-            # An exception in its future holds this frame: without this the data stays until a collection.
+            # An exception in the future refers to this frame. Break the cycle, so that the data is freed now.
             del waiter
 
     async def gather(self) -> None:
-        """Wait while each turn of the event loop brings more proposals: a batch costs far more than an entry.
+        """Yield to the event loop for as long as each iteration brings more proposals.
 
-        Clients that were answered together ask again together, a few microseconds apart. One alone does not
-        wait.
+        This is an optimization: a batch costs an fsync and a message per follower, however few entries it
+        has. Clients that got their responses together send their next requests microseconds apart. A single
+        client never waits here.
         """
         seen = 0
         while len(self._waiters) > 1 and seen < self.fresh < ENOUGH:
@@ -92,26 +102,26 @@ class Proposals:
         self.fresh = 0
 
     def give(self, waiter: Waiter) -> None:
-        """Give a proposal to the core; without a leader it waits for the next one."""
+        """Pass a proposal to the core. If there is no leader, it stays pending until there is one."""
         self.fresh += 1
         try:
             waiter.asked_at = self._loop.time()
             self._core.propose(waiter.data)
             waiter.proposed = True
         except (NoLeader, LeaderMoving):
-            waiter.proposed = False  # given when there is a leader, by who notices that or by the clock
+            waiter.proposed = False  # resubmitted at the next leader change or tick
         self._wake()
 
     def give_all_again(self) -> None:
-        """Give again what a leader that is gone, or a broken link, may have lost."""
+        """Resubmit all pending proposals, which a leader change or a broken connection may have lost."""
         for waiter in self._waiters:
             if waiter.data:
                 self._give_again(waiter)
 
     def give_late_ones_again(self, *, leads: bool) -> None:
-        """Give again what no leader took yet, and what was sent to another member long ago without an answer.
+        """Resubmit proposals that no leader has accepted, and forwarded ones older than ``retry_seconds``.
 
-        It may be lost on a link that did not break. ``leads``: this member is the leader by itself.
+        A forwarded proposal can be lost without the connection breaking. The leader forwards nothing.
         """
         lost_before = 0.0 if leads else self._loop.time() - self._patience
         for waiter in self._waiters:
@@ -122,4 +132,4 @@ class Proposals:
         try:
             self.give(waiter)
         except TooManyRequests:
-            waiter.proposed = False  # tried again by the clock
+            waiter.proposed = False  # the next tick retries it

@@ -1,7 +1,10 @@
-"""What one node asks another, beside Raft's messages, and the bytes of it.
+"""RPCs between members, for requests that are not Raft messages.
 
-A question is a msgpack array ``[kind, fields...]``, its answer ``[0, value]`` or ``[1, error, argument]``.
-A kind that the other does not know, because it is an older version, is refused as NotCapable.
+A client may contact any member, but only the leader can change the configuration or renew a lease.
+``LeaderRpc`` forwards such requests to it.
+
+On the wire, a request is a msgpack array ``[kind, fields...]``, and a response is ``[0, value]`` or ``[1,
+error, argument]``. An older member rejects a kind that it does not know with NotCapable.
 """
 
 from typing import Any, NamedTuple, TypeAlias
@@ -14,7 +17,7 @@ from raftkv.raft import ChangeKind
 
 
 class ChangeMembers(NamedTuple):
-    """Append a change of the members; the asking node waits for it to be applied. No value."""
+    """Append a configuration change. Returns nothing: the caller waits for the entry to be applied."""
 
     change: ChangeKind
     member: int
@@ -22,24 +25,24 @@ class ChangeMembers(NamedTuple):
 
 
 class KeepAlive(NamedTuple):
-    """Let a lease begin anew. Value: its seconds, 0 = there is no such lease. May be repeated."""
+    """Renew a lease. Returns its TTL in seconds, or 0 if it does not exist. Idempotent."""
 
     lease: int
 
 
 class TimeToLive(NamedTuple):
-    """How long does a lease last? Value: [seconds left, seconds granted], -1 left = there is no such lease.
+    """Query a lease.
 
-    May be repeated.
+    Returns [remaining seconds, granted TTL], or [-1, 0] if it does not exist. Idempotent.
     """
 
     lease: int
 
 
 class HashAt(NamedTuple):
-    """A checksum of what this very member holds up to a revision: it need not be the leader.
+    """Hash the receiver's own store up to a revision; the receiver need not be the leader. Idempotent.
 
-    Value: [compact revision, checksum], None where there is none. May be repeated.
+    Returns [compact revision, checksum], or None if the revision is not available.
     """
 
     revision: int
@@ -48,7 +51,7 @@ class HashAt(NamedTuple):
 Question: TypeAlias = ChangeMembers | KeepAlive | TimeToLive | HashAt
 
 _KINDS: dict[int, type[Question]] = {1: ChangeMembers, 2: KeepAlive, 3: TimeToLive, 4: HashAt}
-"""The numbers are spoken between versions and never change their meaning."""
+"""Request kinds on the wire. A number never changes its meaning, because versions are mixed in an upgrade."""
 
 _NUMBERS = {cls: number for number, cls in _KINDS.items()}
 
@@ -73,11 +76,11 @@ _REFUSALS: dict[str, type[RaftKvError]] = {
         errors.NotCapable,
     )
 }
-"""What a node may answer instead of a value, by name."""
+"""The errors that a response can carry, by class name."""
 
 
 def encode_question(question: Question) -> bytes:
-    """Return the bytes of a question."""
+    """Encode a request."""
     fields: list[Any] = list(question)
     if isinstance(question, ChangeMembers):
         fields[0] = question.change.value
@@ -86,10 +89,10 @@ def encode_question(question: Question) -> bytes:
 
 
 def decode_question(data: bytes) -> Question:
-    """Return the question in ``data``; raises NotCapable (a kind of a newer version), PeerProtocolError."""
+    """Decode a request. Raises NotCapable for a kind from a newer version, or PeerProtocolError."""
     match _unpack(data):
         case [int(number), *_] if number not in _KINDS:
-            raise errors.NotCapable(f"question {number} is not known to this version")
+            raise errors.NotCapable(f"RPC kind {number} is not known to this version")
         case [1, str(change), int(member), bytes(context)] if change in _CHANGES:
             return ChangeMembers(ChangeKind(change), member, context)
         case [2, int(lease)]:
@@ -98,17 +101,17 @@ def decode_question(data: bytes) -> Question:
             return TimeToLive(lease)
         case [4, int(revision)]:
             return HashAt(revision)
-    raise PeerProtocolError(f"not a question: {data[:40]!r}")
+    raise PeerProtocolError(f"malformed RPC request: {data[:40]!r}")
 
 
 def encode_answer(value: Any) -> bytes:
-    """Return the bytes of an answer."""
+    """Encode a successful response."""
     packed: bytes = msgpack.packb([0, value])
     return packed
 
 
 def encode_refusal(error: RaftKvError) -> bytes:
-    """Return the bytes of a refusal; an error of another kind goes as a time-out: outcome unknown."""
+    """Encode an error response. An error that has no wire form is sent as a timeout: outcome unknown."""
     name = type(error).__name__
     if name not in _REFUSALS:
         name, error = "RequestTimedOut", errors.RequestTimedOut(f"the leader failed: {error}")
@@ -118,7 +121,7 @@ def encode_refusal(error: RaftKvError) -> bytes:
 
 
 def decode_answer(data: bytes) -> Any:
-    """Return the value in an answer, or raise the refusal that it is; raises PeerProtocolError."""
+    """Return the value in a response, or raise the error that it carries. Raises PeerProtocolError."""
     match _unpack(data):
         case [0, value]:
             return value
@@ -126,11 +129,11 @@ def decode_answer(data: bytes) -> Any:
             raise errors.NotLeader(leader)
         case [1, str(name), str(text)] if name in _REFUSALS and name != "NotLeader":
             raise _REFUSALS[name](text)
-    raise PeerProtocolError(f"not an answer: {data[:40]!r}")
+    raise PeerProtocolError(f"malformed RPC response: {data[:40]!r}")
 
 
 def _unpack(data: bytes) -> Any:
     try:
         return msgpack.unpackb(data)
     except (ValueError, msgpack.UnpackException) as error:
-        raise PeerProtocolError(f"neither question nor answer: {data[:40]!r}") from error
+        raise PeerProtocolError(f"malformed RPC message: {data[:40]!r}") from error

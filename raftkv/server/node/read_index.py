@@ -1,8 +1,14 @@
-"""The barrier before a linearizable read (thesis §6.4): joins reads into rounds.
+"""Linearizable reads with ReadIndex (thesis §6.4).
 
-A read joins the round that is *forming*; one round of this member is under way at a time. When its
-index is known and applied, its reads may be served here. A lost round (no leader, a lost message) is
-asked again, together with whatever formed meanwhile: asking later is always safe.
+A member's state machine may be behind, and a leader may have been deposed without knowing it. So before it
+serves a read, a member obtains a *read index* from the core: the leader's commit index, confirmed by a round
+of heartbeats. Once the member has applied that index, its state includes every write that completed before
+the read began.
+
+Reads are batched, and a member has one round in flight at a time. A new read must not join that round, whose
+index may be older than a write that has completed since; it is queued for the next one. A round that gets no
+reply (no leader, a lost message) is retried together with the queued reads, because a later index is always
+safe.
 """
 
 from asyncio import AbstractEventLoop, Future
@@ -12,11 +18,11 @@ from raftkv.errors import NodeStopped, NoLeader, RequestTimedOut
 from raftkv.raft import ReadState
 
 RETRY_TICKS = 5
-"""Heartbeat intervals until a round without an answer is asked again."""
+"""Ticks (heartbeat intervals) after which a round without a read index is retried."""
 
 
 class ReadBarrier:
-    """Reads of this member that wait until they may be served from its store."""
+    """Makes reads wait until this member's state machine is recent enough to serve them."""
 
     def __init__(
         self,
@@ -28,10 +34,10 @@ class ReadBarrier:
         *,
         started: int = 0,
     ) -> None:
-        """``ask(context)`` starts a round (may raise NoLeader); ``wake()`` makes the pump call us.
+        """``request_index(context)`` starts a round or raises NoLeader; ``wake()`` wakes the Ready loop.
 
-        Contexts begin with the number and the time of this start of the member, so that a late answer to
-        an earlier start's request answers nothing now.
+        A context identifies a round. Contexts are derived from ``boot`` and ``started``, so that a late reply
+        to a request from before a restart matches no current round.
         """
         self._loop = loop
         self._timeout = timeout
@@ -39,16 +45,16 @@ class ReadBarrier:
         self._wake = wake
         self._context = (boot << 32) + started
         self._age = 0
-        self._index = 0  # the round under way has its index once this is above 0
+        self._index = 0  # read index of the round in flight; 0 while it is unknown
         self._forming: list[tuple[float, Future[None]]] = []
         self._under_way: list[tuple[float, Future[None]]] = []
         self.slow = 0
-        """Rounds without an answer in RETRY_TICKS."""
+        """Number of rounds that got no read index within ``RETRY_TICKS``."""
         self.failed = 0
-        """Reads whose time was over."""
+        """Number of reads that timed out."""
 
     async def passed(self) -> None:
-        """Return when a linearizable read that starts now may be served.
+        """Wait until a linearizable read that starts now may be served.
 
         Raises RequestTimedOut, NodeStopped.
         """
@@ -59,23 +65,23 @@ class ReadBarrier:
         await future
 
     def start(self) -> None:
-        """Begin a round if reads wait and none is under way."""
+        """Start a round if reads are queued and no round is in flight."""
         if self._forming and not self._under_way:
             self._begin()
 
     def ask_again(self) -> None:
-        """Ask for the round under way once more, under a new context (after a change of leader)."""
+        """Restart the round in flight under a new context, unless it already has its read index."""
         if self._under_way and not self._index:
             self._begin()
 
     def take(self, state: ReadState, applied_index: int) -> None:
-        """Take an index from the core; of an earlier context it is no longer of use."""
+        """Record a read index from the core. One that belongs to an earlier round is ignored."""
         if state.context == self._context and self._under_way and not self._index:
             self._index = state.index
             self.release(applied_index)
 
     def release(self, applied_index: int) -> None:
-        """Let the round pass once its index is applied."""
+        """Wake the reads in flight if their read index has been applied, and start the next round."""
         if self._index and applied_index >= self._index:
             done, self._under_way, self._index = self._under_way, [], 0
             for _, future in done:
@@ -84,7 +90,7 @@ class ReadBarrier:
             self.start()
 
     def tick(self) -> None:
-        """Expire reads whose time is over, and ask again for a round that got no answer."""
+        """Fail reads that have timed out, and retry a round that got no read index."""
         self._under_way = self._alive(self._under_way)
         self._forming = self._alive(self._forming)
         if not self._under_way:
@@ -96,7 +102,7 @@ class ReadBarrier:
         self.start()
 
     def stop(self) -> None:
-        """Answer everybody that the node stops."""
+        """Fail all waiting reads with NodeStopped."""
         for _, future in self._under_way + self._forming:
             if not future.done():
                 future.set_exception(NodeStopped("the member is stopping"))
@@ -109,7 +115,7 @@ class ReadBarrier:
         try:
             self._ask(self._context)
         except NoLeader:
-            return  # asked again when a leader is known, or at the latest by tick()
+            return  # retried at the next leader change, or by tick()
 
     def _alive(self, reads: list[tuple[float, "Future[None]"]]) -> list[tuple[float, "Future[None]"]]:
         now = self._loop.time()
@@ -119,5 +125,5 @@ class ReadBarrier:
                 alive.append((deadline, future))
             elif not future.done():
                 self.failed += 1
-                future.set_exception(RequestTimedOut("the read index did not come in time"))
+                future.set_exception(RequestTimedOut("timed out waiting for the read index"))
         return alive

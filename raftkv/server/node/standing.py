@@ -12,37 +12,44 @@ from raftkv.server.node.transport import Standing
 from raftkv.trace import Emit, PeerRefused
 
 PATIENCE: Final = 3
-"""Election time-outs without a leader after which a member takes its list for old: the members that it
-knows have had their chance."""
+"""Election timeouts without a leader after which a member assumes that its configuration is stale.
+
+From then on it accepts messages from unknown peers.
+"""
 
 MAX_TOLD: Final = 64
 
 
 class Standings:
-    """What one member makes of the others. ``election_ticks``: ticks in an election time-out."""
+    """Decides which peers' messages to accept.
+
+    The local configuration comes from the log and may be stale, so an unknown peer is not always rejected. A
+    leader that was added recently carries the very entry that adds it, and may need this member's vote
+    (thesis §4.1). A member that has a leader will get that entry from it, and needs no other unknown peer.
+    """
 
     def __init__(self, core: Consensus, election_ticks: int, emit: Emit) -> None:
         self._core = core
         self._patience = PATIENCE * election_ticks
         self._emit = emit
-        self._alone = 0  # ticks without a leader
+        self._alone = 0
         self._told: set[int] = set()
         self.learn(core.status())
 
     def learn(self, status: Status) -> None:
-        """Take over who is a member, or being removed, by the log."""
+        """Update the set of members, including those that are being removed."""
         self._members = frozenset((*status.configuration.members, *status.peers))
 
     def tick(self) -> None:
-        """Take note that a heartbeat interval has passed."""
+        """Count the ticks without a leader."""
         self._alone = 0 if self._core.leader != NO_NODE else self._alone + 1
 
     def of(self, peer: int) -> Standing:
-        """Return what ``peer`` is to this member now."""
+        """Return the access that ``peer`` has now."""
         if peer in self._members:
             return Standing.MEMBER
         status = self._core.status()
-        self.learn(status)  # it may have been added this very moment
+        self.learn(status)  # it may have been added since the last update
         if peer in self._members:
             return Standing.MEMBER
         return Standing.GUEST if self._may_need(peer, status) else Standing.STRANGER
@@ -50,13 +57,13 @@ class Standings:
     def _may_need(self, peer: int, status: Status) -> bool:
         voters, _, removed = status.configuration
         if not voters or peer in removed:
-            return True  # this member joins, and knows nobody yet; or the peer has to be told (§4.2.3)
+            return True  # a joining member knows no peers; a removed peer must learn of it (§4.2.3)
         if voters == (status.node_id,):
-            return False  # nobody was added without this member's vote
+            return False  # no member can have been added without the only voter
         return peer == status.leader or self._alone >= self._patience
 
     def refuse_commands(self, peer: int) -> None:
-        """Tell once that ``peer`` wants something replicated, and is no member."""
+        """Log, once per peer, that a non-member forwarded proposals."""
         if peer not in self._told and len(self._told) < MAX_TOLD:
             self._told.add(peer)
-            self._emit(PeerRefused(peer, "it is no member known here, and forwards proposals"))
+            self._emit(PeerRefused(peer, "it forwards proposals but is not a known member"))

@@ -13,7 +13,10 @@ from raftkv.raft.quorum import acknowledged_by_majority
 from raftkv.trace import DiskStalled, Emit
 
 PAUSE_SECONDS: Final = 30.0
-"""Between two transfers away from a full disk: if all disks are full, leadership must not circulate."""
+"""Seconds between two transfers away from a full disk.
+
+If all disks are full, leadership must not circulate.
+"""
 
 STALL_RATIO: Final = 3
 """A leader's write has stalled once it has taken this many times as long as its followers need."""
@@ -23,7 +26,7 @@ RETRY_TIMEOUTS: Final = 3
 
 
 class FollowerLatency:
-    """How long followers that form a majority without the leader take to make an entry durable.
+    """Measures how long a majority that excludes the leader takes to make an entry durable.
 
     Times one entry at a time, to the nearest tick.
     """
@@ -36,7 +39,7 @@ class FollowerLatency:
         self._seconds = 0.0
 
     def measure(self, status: Status, now: float) -> float:
-        """Take the leader's status at a tick; return the latest latency in seconds."""
+        """Sample the leader's status at a tick; return the latest latency in seconds."""
         self.acknowledged = acknowledged_by_majority(
             status.configuration.voters,
             lambda voter: status.peers[voter].match_index if voter in status.peers else 0,
@@ -56,8 +59,8 @@ class FollowerLatency:
 class HandOver:
     """Transfers this member's leadership.
 
-    ``connected_for``: for how many seconds a peer has been connected, None while it is not. ``timeout``: the
-    election timeout in seconds, which is also how long a leader's disk may be full or stalled.
+    ``connected_for(peer)`` returns the seconds for which a peer has been connected, or None. ``timeout`` is
+    the election timeout in seconds, which is also how long a leader's disk may be full or stalled.
     """
 
     def __init__(
@@ -82,19 +85,19 @@ class HandOver:
         self._followers = FollowerLatency()
 
     def leader_changed(self) -> None:
-        """Take note that the leader or the term has changed."""
+        """Report a change of leader or term."""
         self._leader_changed.set()
         self._followers = FollowerLatency()
 
     def to(self, target: int) -> None:
-        """Ask that ``target`` leads. Raises NotLeader, BadTransferee."""
+        """Start a transfer to ``target``. Raises NotLeader, BadTransferee."""
         self._core.transfer_leadership(target)
         self._wake()
 
     def to_somebody(self) -> bool:
-        """Ask that the voter leads that is furthest; return whether there is one to take it.
+        """Start a transfer to the most up-to-date voter; return whether one was started.
 
-        One that has just ended may be as far as any, so those come first to whom there is a connection.
+        Connected voters are preferred, because one that has just stopped may have as long a log as any.
         """
         status = self._core.status()
         voters = [
@@ -111,7 +114,10 @@ class HandOver:
         return True
 
     async def done(self, seconds: float) -> None:
-        """Hand over to somebody. Returns when another member leads, when none can, or after ``seconds``."""
+        """Transfer to the best voter. Returns when this member has stepped down, or after ``seconds``.
+
+        Returns immediately if no transfer can be started.
+        """
         if not self.to_somebody():
             return
         try:
@@ -138,10 +144,10 @@ class HandOver:
             self._emit(DiskStalled(round(writing_for, 1)))
 
     def _has_stalled(self, now: float, writing_for: float) -> bool:
-        """Whether this member leads with a disk that is much slower than those of a majority.
+        """Return whether this member is the leader and its disk is much slower than those of a majority.
 
         The followers must be able to elect a leader without this disk, and fast enough to do so. So
-        leadership stays where it is when all disks are slow.
+        leadership does not move when all disks are slow.
         """
         status = self._core.status()
         if status.role is not Role.LEADER:

@@ -1,8 +1,8 @@
-"""The port between a node and the other members: what a node needs of any transport.
+"""The interface between a node and the network.
 
-There are two: peers over HTTP, and the simulated network. Raft asks little of either: a message may
-be lost, late or doubled, but what arrives is what was sent, and two messages that travel over one
-unbroken stream arrive in the order they were sent in.
+It has two implementations: ``raftkv.server.peer`` and the simulator's network. Raft needs little from either.
+A message may be lost, delayed or duplicated, but it is never altered, and messages on one unbroken stream
+arrive in the order in which they were sent.
 """
 
 from collections.abc import Mapping, Sequence
@@ -14,10 +14,10 @@ from raftkv.raft.types import PeerEvent
 
 
 class SnapshotChunk(NamedTuple):
-    """A piece of a snapshot file: ``data`` from ``offset`` on.
+    """A chunk of a snapshot file: ``data`` starts at byte ``offset``.
 
-    ``size`` (bytes) and ``checksum`` are of the whole file and tell it from any other one, also of the
-    same index on another member.
+    ``size`` (bytes) and ``checksum`` describe the whole file. They distinguish it from any other file,
+    including another member's snapshot of the same index.
     """
 
     size: int
@@ -27,7 +27,7 @@ class SnapshotChunk(NamedTuple):
 
 
 class Connection(NamedTuple):
-    """A stream to a peer that is up: ``since`` when, on the loop's clock, and the peer's ``level``."""
+    """An open stream to a peer: when it was opened (event-loop time), and the peer's feature level."""
 
     since: float
     level: int
@@ -36,8 +36,8 @@ class Connection(NamedTuple):
 class Introduction(NamedTuple):
     """A member's description of itself when it opens a stream; all zero from an older release.
 
-    ``storage_id`` identifies its write-ahead log, and ``started`` this start of it. ``last_index`` is where
-    its log ended at that start.
+    ``storage_id`` identifies its WAL and ``started`` its process. ``last_index`` is the end of its log when
+    that process started.
     """
 
     storage_id: int = 0
@@ -46,44 +46,47 @@ class Introduction(NamedTuple):
 
 
 class Handshake(Protocol):
-    """The node's part in opening a stream. No method blocks or raises."""
+    """The checks that a node makes when a stream is opened. No method blocks or raises."""
 
     introduction: Introduction
 
     def check_storage(self, peer: int, storage_id: int) -> str:
-        """Return why no stream to or from a peer with this storage may be opened; "" if one may."""
+        """Return the reason to reject streams to and from a peer with this storage id; "" to accept them."""
 
     def recorded_storage(self, member: int) -> int:
-        """Return the storage id that this member has recorded for another one; 0 if it has none."""
+        """Return the storage id that this member has recorded for ``member``; 0 if it has none."""
 
     def expected_storage(self, storage_id: int) -> None:
-        """Take the storage id that a connecting peer has recorded for this member; 0 if it has none."""
+        """Report the storage id that a connecting peer has recorded for this member; 0 if it has none."""
 
     def refused_by(self, peer: int, reason: str) -> None:
-        """Take the result of an attempt to open a stream to a peer.
+        """Report the result of an attempt to open a stream to a peer.
 
-        ``reason``: why the peer rejects this member's cluster id or storage id; "" for any other result.
+        ``reason`` is why the peer rejects this member's cluster id or storage id; "" for any other result.
         """
 
 
 class Standing(Enum):
-    """What somebody who wants to send is to this member."""
+    """The access that a node grants to a peer."""
 
     MEMBER = "member"
-    """A member, or one that is being removed: it may send and ask all."""
+    """A member, or one that is being removed. Its messages, RPCs and snapshot fetches are accepted."""
 
     GUEST = "guest"
-    """Not known here, but the list may be old; or removed, and to be told so. Only messages are taken."""
+    """A peer that a stale configuration may lack, or a removed one that must learn of its removal.
+
+    Only its Raft messages are accepted. The name is etcd's.
+    """
 
     STRANGER = "stranger"
-    """Nothing is taken."""
+    """Nothing is accepted from this peer."""
 
 
 class Receiver(Protocol):
-    """The node, as a transport sees it. Methods that are not coroutines may neither block nor raise.
+    """The node as a transport sees it. Methods that are not coroutines must neither block nor raise.
 
-    They are called from callbacks of the event loop, never from within a call of the transport's own
-    methods, so a receiver may send while it handles a message.
+    They are called from event-loop callbacks, never from inside a call to the transport, so a receiver may
+    send while it handles a message.
     """
 
     @property
@@ -91,67 +94,67 @@ class Receiver(Protocol):
         """The checks to make when a stream is opened."""
 
     def stream_opened(self, peer: int, introduction: Introduction) -> None:
-        """Take note of a new stream from a peer. No message of an earlier stream is delivered after this."""
+        """Report a new stream from a peer. No message of an earlier stream is delivered after this."""
 
     def receive(self, message: Message) -> None:
-        """Take a message for this member; its source is the peer that sent it."""
+        """Deliver a message to this member. The transport has checked that its source is the sender."""
 
     def peer_event(self, peer: int, event: PeerEvent) -> None:
-        """Take a hint about a peer: a stream to it is up, messages to it or a snapshot were lost."""
+        """Report a hint about a peer: it is connected, or messages or a snapshot for it were lost."""
 
     def standing(self, peer: int) -> Standing:
-        """Return what ``peer`` may do here now."""
+        """Return the access that ``peer`` has now."""
 
     async def serve_snapshot(self, index: int, term: int, offset: int) -> SnapshotChunk | None:
-        """Return a piece of this member's snapshot of ``index`` and ``term``; None where it has none.
+        """Return a chunk of this member's snapshot at ``index`` and ``term``; None if it has no such chunk.
 
-        The transport then answers "gone" and reports ``SNAPSHOT_FAILED`` of the peer that asked.
-
-        Waits as long as its bound on bytes a second wants, so that fetching never slows the rest.
+        On None the transport replies "gone" and reports ``SNAPSHOT_FAILED`` for the requesting peer. The call
+        is rate-limited, so that serving snapshots does not slow down other work.
         """
 
     async def answer(self, question: bytes) -> bytes:
-        """Return the answer to another node's question; what is refused is an answer too."""
+        """Return the encoded response to a peer's RPC. Errors are encoded as responses too."""
 
 
 class Transport(Protocol):
-    """Carries messages to the other members."""
+    """Carries Raft messages, RPCs and snapshot chunks to the other members."""
 
     def start(self, receiver: Receiver) -> None:
-        """Begin to deliver what arrives, and to connect to the peers. Called once."""
+        """Start delivering incoming messages and connecting to the peers. Called once."""
 
     def set_peers(self, peers: Mapping[int, Sequence[str]]) -> None:
-        """Replace the set of peers: member id to peer URLs, this member excluded.
+        """Replace the set of peers: a mapping from member id to peer URLs, without this member.
 
-        A peer that is gone from the mapping is disconnected and what waits for it is dropped; one
-        whose URLs changed is connected to anew; the others are left alone.
+        A peer that is no longer in the mapping is disconnected and its queued messages are dropped. A peer
+        whose URLs changed is reconnected. Other connections are not affected.
 
-        Whoever sends to this member is reached too while it does: one that lags behind has to answer a
-        leader it has not heard of (thesis §4.1), and one that was removed is told so (§4.2.3).
+        Any peer with an open stream to this member is reachable too. A lagging member must be able to reply
+        to a leader it does not know yet (thesis §4.1), and a removed member must learn of its removal
+        (§4.2.3).
         """
 
     def send(self, messages: Sequence[Message]) -> None:
-        """Queue messages for their targets, in this order; never awaits, never raises.
+        """Queue messages for their targets, in order. Never blocks or raises.
 
-        A message is dropped when its target is no peer, when no stream to it is up, or when more is
-        waiting for it than the queue takes. The last two are reported as ``UNREACHABLE``.
+        A message is dropped if its target is not a peer, if no stream to the target is open, or if the
+        target's queue is full. The last two cases are reported as ``UNREACHABLE``.
         """
 
     async def fetch_snapshot(self, peer: int, index: int, term: int, offset: int) -> SnapshotChunk:
-        """Bring a piece of a peer's snapshot file, of at least one byte.
+        """Fetch a chunk of at least one byte from a peer's snapshot file.
 
-        Raises PeerUnavailable (try again later) and SnapshotGone (the peer has no such file, or none
-        that reaches to ``offset``).
+        Raises PeerUnavailable (retry later) or SnapshotGone (the peer has no such file, or it ends before
+        ``offset``).
         """
 
     def connection(self, peer: int) -> Connection | None:
-        """Return what is known of the stream to a peer; None while none is up."""
+        """Return the state of the stream to a peer; None if no stream is open."""
 
     async def ask(self, peer: int, question: bytes, seconds: float) -> bytes:
-        """Bring the answer of a peer's node to a question.
+        """Send an RPC to a peer and return its response.
 
-        Raises PeerUnavailable, also after ``seconds``: whether the question was heard is not known then.
+        Raises PeerUnavailable on failure or after ``seconds``. The peer may then have executed the request.
         """
 
     async def close(self) -> None:
-        """End every stream and task; what waits is dropped. May be called twice."""
+        """Close all streams, cancel all tasks and drop queued messages. May be called twice."""

@@ -15,10 +15,11 @@ from raftkv.server.state.mvcc.txn import OpenTxn
 
 
 class Waiter:
-    """One proposal under way. ``proposed`` is False while no leader was there to take it.
+    """One proposal in flight, and the future that receives its result.
 
-    ``asked_at``: when it was proposed last, on the loop's clock. One without ``data`` is never proposed
-    again: a change of the members, which its request id does not keep from happening twice.
+    ``proposed`` is False until the core has accepted the proposal. ``submitted_at`` is the event-loop time of
+    the last submission. A waiter with empty ``data`` is never resubmitted: that is used for configuration
+    changes, which are not deduplicated by request id, and for leader-only commands.
     """
 
     __slots__ = ("asked_at", "command", "data", "deadline", "future", "proposed", "sequence")
@@ -35,7 +36,7 @@ class Waiter:
         self.asked_at = 0.0
 
     def give_up(self) -> None:
-        """Close an answer that came at the very moment at which who waited for it went away."""
+        """Release a result that arrived just as the caller was cancelled."""
         future = self.future
         if future.done() and not future.cancelled() and future.exception() is None:
             answer = future.result()
@@ -44,12 +45,16 @@ class Waiter:
 
 
 class Waiters:
-    """The proposals of one start of one member, in the order they were made."""
+    """The proposals that this member has in flight, oldest first.
+
+    A waiter is found by request id and never by log index, because the entry at an index may be replaced by
+    another leader's. All waiters have the same timeout, so the oldest is always the next to expire.
+    """
 
     def __init__(
         self, member_id: int, boot: int, loop: AbstractEventLoop, timeout: float, started: int = 0
     ) -> None:
-        """Sequence numbers begin at ``started``, because a rolled-back data directory repeats ``boot``."""
+        """Start sequence numbers at ``started``, because a rolled-back data directory repeats ``boot``."""
         self._member_id = member_id
         self._boot = self._first_boot = boot
         self._loop = loop
@@ -66,12 +71,12 @@ class Waiters:
         return iter(list(self._open.values()))
 
     def next_id(self) -> RequestId:
-        """Return an id that no other request of any member at any time has."""
+        """Return a request id that is unique across all members and all their restarts."""
         self._sequence += 1
         return RequestId(self._member_id, self._boot, self._sequence)
 
     def stay_ahead_of(self, boot: int, sequence: int) -> None:
-        """Keep new ids above this member's newest applied one, or they could be dropped as duplicates.
+        """Keep new ids above this member's newest applied id, or they could be dropped as duplicates.
 
         Only a member whose data directory was rolled back is ever behind.
         """
@@ -79,10 +84,7 @@ class Waiters:
             self._boot = boot + 1
 
     def open(self, request_id: RequestId, data: bytes, command: Command | None = None) -> Waiter:
-        """Start to wait for the request; its answer or its error ends up in ``future``.
-
-        ``command`` is what ``data`` was made of.
-        """
+        """Register a waiter for a request. ``data`` is the encoded form of ``command``."""
         deadline = self._loop.time() + self._timeout
         waiter = Waiter(request_id.sequence, data, command, deadline, self._loop.create_future())
         self._open[request_id.sequence] = self._by_data[id(data)] = waiter
@@ -90,28 +92,28 @@ class Waiters:
         return waiter
 
     def close(self, waiter: Waiter) -> None:
-        """Stop waiting (the client went away); what was proposed may still happen."""
+        """Unregister a waiter. Its proposal may still be committed and applied."""
         if self._open.pop(waiter.sequence, None) is not None:
             self._by_data.pop(id(waiter.data), None)
             self.waiting_bytes -= len(waiter.data)
 
     def command_of(self, data: bytes) -> Command | None:
-        """Return the command in an entry whose ``data`` are the very bytes that were proposed here.
+        """Return the decoded command if ``data`` is the very bytes object that was proposed here.
 
-        A leader has them in its log, and need not decode what it encoded itself.
+        This is an optimization: a leader need not decode an entry that it encoded itself.
         """
-        waiter = self._by_data.get(id(data))  # which keeps them, so nothing else has their identity
+        waiter = self._by_data.get(id(data))  # the waiter keeps the bytes alive, so the id is unique
         return None if waiter is None else waiter.command
 
     def awaits(self, request_id: RequestId) -> bool:
-        """Whether somebody here waits for the answer to a request."""
+        """Return whether a caller on this member is waiting for the result of a request."""
         if request_id.member != self._member_id or request_id.boot < self._first_boot:
             return False
         waiter = self._open.get(request_id.sequence)
         return waiter is not None and not waiter.future.done()
 
     def resolve(self, applied: Applied) -> None:
-        """Answer the waiter of an applied command, if it is one of ours and still waits."""
+        """Deliver the result of an applied command to its waiter, if this member still has one."""
         request_id = applied.request_id
         if request_id.member != self._member_id or request_id.boot < self._first_boot:
             return
@@ -122,15 +124,15 @@ class Waiters:
         if waiter.future.done():
             return
         if applied.duplicate:
-            # Older than the window of remembered ids: whether it happened is not known any more.
-            waiter.future.set_exception(RequestTimedOut("outcome no longer known"))
+            # The id is older than the deduplication window, so an earlier copy may have been applied.
+            waiter.future.set_exception(RequestTimedOut("the outcome is no longer known"))
         elif applied.error is not None:
             waiter.future.set_exception(applied.error)
         else:
             waiter.future.set_result(applied.response)
 
     def expire(self) -> None:
-        """Answer "timed out" to those whose time is over; their outcome is unknown."""
+        """Fail the waiters whose deadline has passed with RequestTimedOut. Their outcome is unknown."""
         now = self._loop.time()
         while self._open:
             waiter = next(iter(self._open.values()))
@@ -138,10 +140,10 @@ class Waiters:
                 return
             self.close(waiter)
             if not waiter.future.done():
-                waiter.future.set_exception(RequestTimedOut("no answer in time"))
+                waiter.future.set_exception(RequestTimedOut("the request was not applied in time"))
 
     def stop(self) -> None:
-        """Answer everybody that the node stops."""
+        """Fail all waiters with NodeStopped."""
         for waiter in self:
             self.close(waiter)
             if not waiter.future.done():

@@ -1,12 +1,14 @@
-"""Group commit: whatever was submitted during one fsync is the next batch.
+"""Group commit: all Writes that are submitted during one fsync share the next one.
 
-The order is what safety rests on: a Write's ``after`` leaves, and the core hears ``persisted``, only
-when the Write and all before it are durable. A failed save is fatal and ends the node; what was not
-acknowledged by then never is.
+The Ready loop calls ``Writer.submit`` and goes on; a separate task appends the queued Writes to the WAL.
+Safety rests on the order in ``_write_next``: only when a Write and all earlier ones are durable are the
+messages in ``Write.after`` sent and the core's ``persisted`` called. A failed write or fsync stops the node,
+so nothing is acknowledged that might not be on disk.
 
-While entries wait for room on a full disk, a member must still take part in elections. So its newest term
-and vote are saved ahead of the entries, in the room reserved for them, and everything leaves that asserts
-no more than these: all but the acknowledgement of entries or of a snapshot.
+The second half of this file handles a full disk and can be skipped at first reading. While entries wait for
+space, the member must still take part in elections. Its newest term and vote are therefore written ahead of
+the entries, into space reserved for them, and all messages are sent that depend on nothing else.
+Acknowledgements of entries and snapshots keep waiting.
 """
 
 import asyncio
@@ -23,27 +25,27 @@ from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.wal import Wal
 
 RETRY_SECONDS = 0.5
-"""Between two looks for room on a full disk."""
+"""Seconds between two attempts to write to a full disk."""
 
 
 class _Save(NamedTuple):
-    """A Write, and the file of the snapshot in it."""
+    """A queued Write, with the file of its snapshot if it installs one."""
 
     write: Write
     ref: SnapshotRef | None
     size: int
-    """Bytes of the entries' data."""
+    """Total bytes of the entries' data."""
 
 
 class _Mark(NamedTuple):
-    """Snapshots that are to count; ``done`` once they do."""
+    """A queued request to register snapshots in the WAL; ``done`` resolves when that is durable."""
 
     kept: Sequence[SnapshotRef]
     done: asyncio.Future[None]
 
 
 class Writer:
-    """Carries Writes to the log in order, as few fsyncs as possible."""
+    """Appends Writes to the WAL in order, with as few fsyncs as possible."""
 
     def __init__(
         self,
@@ -52,25 +54,25 @@ class Writer:
         persisted: Callable[[int], None],
         metrics: Metrics | None = None,
     ) -> None:
-        """Begin; ``metrics`` counts each write to the log with its sync."""
+        """``send`` and ``persisted`` are called once a Write is durable; ``tally`` records the latency."""
         self._wal = wal
         self._metrics = metrics
         self._send = send
         self._persisted = persisted
         self._queue: list[_Save | _Mark] = []
         self.waiting_bytes = 0
-        """Data of the entries that were submitted and are not durable yet."""
+        """Bytes of entry data that were submitted and are not durable yet."""
         self._wake = Bell()
         self._writing_since: float | None = None
 
     @property
     def writing_for(self) -> float:
-        """Seconds for which the current write to the log has been in flight; 0 if none is."""
+        """Seconds for which the current WAL write has been in flight; 0 if there is none."""
         since = self._writing_since
         return 0.0 if since is None else asyncio.get_running_loop().time() - since
 
     def submit(self, write: Write, ref: SnapshotRef | None = None) -> None:
-        """Queue a Write; never waits. ``ref``: the file of its snapshot, durable with its name."""
+        """Queue a Write and return immediately. ``ref`` is the file of its snapshot, already durable."""
         assert (ref and ref.snapshot) == write.snapshot, f"{ref} for {write.snapshot}"
         size = sum([len(entry.data) for entry in write.entries])
         self._queue.append(_Save(write, ref, size))
@@ -78,9 +80,9 @@ class Writer:
         self._wake.ring()
 
     async def mark(self, kept: Sequence[SnapshotRef]) -> None:
-        """Let exactly the snapshots ``kept`` count (see ``Wal.mark``), after all Writes submitted before.
+        """Record in the WAL that exactly the snapshots ``kept`` are valid; return once that is durable.
 
-        Returns once that is durable.
+        The record follows all Writes submitted earlier.
         """
         done = asyncio.get_running_loop().create_future()
         self._queue.append(_Mark(kept, done))
@@ -88,7 +90,7 @@ class Writer:
         await done
 
     async def run(self) -> None:
-        """Save batches until cancelled. Raises StorageError when the disk fails."""
+        """Write batches until cancelled. Raises StorageError if the disk fails."""
         clock = asyncio.get_running_loop().time
         while True:
             await self._wake.wait()
@@ -103,7 +105,10 @@ class Writer:
             self._writing_since = None
 
     async def _save_next(self) -> None:
-        """Make durable what is first in the queue. Raises NoSpace: then nothing of it was promised yet."""
+        """Make the batch at the head of the queue durable, then acknowledge it.
+
+        Raises NoSpace, in which case the batch stays queued and nothing was acknowledged.
+        """
         head = self._queue[0]
         if isinstance(head, _Mark):
             await self._mark(head)
@@ -138,7 +143,7 @@ class Writer:
             mark.done.set_result(None)
 
     async def _wait_for_room(self) -> None:
-        """Wait until it is time to look for room again; meanwhile carry out what needs little or none."""
+        """Wait ``RETRY_SECONDS``, and meanwhile handle the writes that fit into the reserved space."""
         deadline = asyncio.get_running_loop().time() + RETRY_SECONDS
         while True:
             await self._go_ahead()
@@ -150,8 +155,8 @@ class Writer:
             self._wake.clear()
 
     async def _go_ahead(self) -> None:
-        """Save marks, term and vote ahead of the Writes that wait, and send what asserts no more."""
-        with suppress(NoSpace):  # a vote takes less than a mark, and may still fit
+        """Write snapshot records, term and vote ahead of the entries; send messages that need no more."""
+        with suppress(NoSpace):  # a vote is smaller than a snapshot record and may still fit
             for mark in self._marks_ahead():
                 await self._mark(mark)
         waiting = list(self._queue)
@@ -160,7 +165,7 @@ class Writer:
             newest = next((state for state in reversed(states) if state is not None), self._wal.hard_state)
             await self._wal.save_vote(newest.term, newest.vote)
         except NoSpace:
-            return  # the reserve is used up too
+            return  # the reserved space is used up too
         for position, step in enumerate(waiting):
             if isinstance(step, _Save):
                 after = step.write.after
@@ -170,7 +175,7 @@ class Writer:
         self._fold()
 
     def _fold(self) -> None:
-        """Join Writes that have nothing for the log: a wait may be long, and each heartbeat brings one."""
+        """Merge Writes that do not change the log: each heartbeat adds one, and the wait may be long."""
         folded: list[_Save | _Mark] = []
         for step in self._queue:
             before = folded[-1] if folded else None
@@ -181,7 +186,7 @@ class Writer:
         self._queue[:] = folded
 
     def _marks_ahead(self) -> list[_Mark]:
-        """Return the marks that Writes in front of them do not concern: all before a new beginning."""
+        """Return the registrations that may overtake the queued Writes: those before a snapshot install."""
         marks: list[_Mark] = []
         for step in self._queue:
             if isinstance(step, _Mark):
@@ -192,12 +197,12 @@ class Writer:
 
 
 def _changes_log(write: Write) -> bool:
-    """Whether there is more in a Write than term, vote, a commit hint, and messages."""
+    """Return whether a Write holds more than term, vote, commit index and messages."""
     return bool(write.entries or write.truncate_from or write.snapshot is not None)
 
 
 def _joined(write: Write, later: Write) -> Write:
-    """Return ``write`` with what a ``later`` one, which does not change the log, has; no message twice."""
+    """Merge a ``later`` Write that does not change the log into ``write``, without duplicate messages."""
     return write._replace(
         number=later.number,
         hard_state=later.hard_state or write.hard_state,
@@ -206,5 +211,5 @@ def _joined(write: Write, later: Write) -> Write:
 
 
 def _asserts_log(message: Message) -> bool:
-    """Whether a message says more of its sender's disk than term and vote (thesis §3.8, §10.2.1)."""
+    """Return whether a message asserts that entries or a snapshot are durable (thesis §3.8, §10.2.1)."""
     return isinstance(message, AppendEntriesReply) and message.success

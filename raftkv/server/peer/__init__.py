@@ -1,7 +1,6 @@
-"""Peers over HTTP: one long-lived stream a direction, opened by the sender.
+"""The peer transport: one long-lived stream in each direction, opened by the sender as an HTTP upgrade.
 
-``transport`` is the whole, ``outgoing`` what this member sends, ``incoming`` the peer port;
-``handshake`` says who may talk to whom and ``frames`` cuts the byte stream into messages. ``snapshots``
-carries the files for members that are too far behind, and ``thrift`` lets entries wait for followers that
-no commit waits for.
+``transport`` ties the parts together. ``sender`` maintains the stream to one peer, and ``receiver`` serves
+the peer port. ``handshake`` decides who may connect, ``frames`` splits a stream into messages, and ``codec``
+encodes them. ``rpc`` and ``snapshots`` use ordinary HTTP requests beside the streams.
 """

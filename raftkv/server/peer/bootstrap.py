@@ -1,10 +1,10 @@
-"""What the others know of a member that is about to start with an empty log.
+"""Checks against the running cluster before a member starts with an empty data directory.
 
-One that joins a running cluster learns from them who it is: it was added before, by its peer URLs.
+A member that joins a cluster was added to it earlier, and finds its own id by its peer URLs.
 
-A member that lost its data folder has forgotten its vote and what it acknowledged. Starting it under its
-old id could elect a leader without the committed entries. etcd refuses that too ("has already been
-bootstrapped"). Members that can't be reached can't tell; then nobody knows better.
+A member that lost its data directory has forgotten its vote and the entries that it acknowledged. Under its
+old id it could help elect a leader that lacks committed entries, so it refuses to start, as etcd does ("has
+already been bootstrapped"). If no other member is reachable, this check cannot detect the loss.
 """
 
 import asyncio
@@ -23,13 +23,13 @@ from raftkv.tls.trust import handshake_failure
 
 ASK_SECONDS: Final = 2.0
 ETCD_CLUSTER_HEADER: Final = "X-Etcd-Cluster-Id"
-"""How the answer to GET /members tells which cluster it is of, as etcd's."""
+"""The header with the cluster id in the response to GET /members, as in etcd."""
 
 CLUSTER_LEVEL_HEADER: Final = "Raftkv-Cluster-Level"
-"""What a member has to understand to be one, see ``raftkv.server.state.cluster_version``."""
+"""The header with the feature level that a joining member must support."""
 
 Tls = Callable[[], TlsContexts] | None
-"""What members need that are at https."""
+"""Returns the current TLS contexts for https peers; None without TLS."""
 
 ADVICE: Final = (
     "add this member first (raftkv member add), then give --initial-cluster exactly the members of the "
@@ -38,16 +38,16 @@ ADVICE: Final = (
 
 
 class Place(NamedTuple):
-    """Which member of which cluster one is that joins."""
+    """The cluster id and member id of a joining member."""
 
     cluster_id: int
     member_id: int
 
 
 class Answer(NamedTuple):
-    """What a peer port says to GET /members: the cluster's id (0: none) and level, and JSON objects.
+    """A peer's response to GET /members: the cluster id (0 if unknown), its members as JSON, and its level.
 
-    ``no_tls``: why a member that is there can't be asked, by its certificate or by that of this one.
+    ``tls_error`` is set if the peer is up but one side rejected the other's certificate.
     """
 
     cluster_id: int
@@ -57,17 +57,18 @@ class Answer(NamedTuple):
 
 
 async def started_before(member_id: int, others: Mapping[int, Sequence[str]], tls: Tls = None) -> bool:
-    """Ask ``others`` (member id -> peer URLs); whether one lists the member with a published name.
+    """Return whether one of ``others`` (peer URLs by id) lists the member with a published name.
 
-    Raises ConfigError if they are there and only certificates keep all of them from telling. Those may be
-    renewed while members run: one that had begun anew would then vote as if it had never voted.
+    Raises ConfigError if no peer responded and at least one failed only because of a certificate.
+    Certificates can be renewed while members run, and a wiped member could then vote as if it had never
+    voted.
     """
     answers = await _ask([url for peer_urls in others.values() for url in peer_urls], tls)
     untold = [answer.no_tls for answer in answers if answer.no_tls]
     if untold and not any(answer.members for answer in answers):
         raise ConfigError(
-            f"no member can tell whether this one has been started before, and its data folder is empty; "
-            f"make the certificates fit first: {untold[0]}"
+            f"the data directory is empty, and no member can confirm that this one has not been started "
+            f"before; fix the certificates first: {untold[0]}"
         )
     return any(
         isinstance(member, dict) and member.get("id") == member_id and bool(member.get("name"))
@@ -77,19 +78,19 @@ async def started_before(member_id: int, others: Mapping[int, Sequence[str]], tl
 
 
 async def find_place(config: Config, tls: Tls = None) -> Place:
-    """Ask the members that ``--initial-cluster`` names who they are, as etcd does, and who this member is.
+    """Get the cluster id and this member's id from the members in ``--initial-cluster``, as etcd does.
 
-    Raises ConfigError where the flags do not describe the cluster that runs, and DataDirMismatch where this
-    member has been started before.
+    Raises ConfigError if the flags do not describe the running cluster, or DataDirMismatch if this member has
+    been started before.
     """
     others = {name: urls for name, urls in config.initial_cluster.items() if name != config.name}
     urls = [url for peer_urls in others.values() for url in peer_urls]
     answers = [answer for answer in await _ask(urls, tls) if answer.members and answer.cluster_id]
     if not answers:
-        where = ", ".join(urls) or "nobody: --initial-cluster names no other member"
+        where = ", ".join(urls) or "none, --initial-cluster names no other member"
         raise ConfigError(
-            f"--initial-cluster-state existing: no member of a running cluster answered; asked were {where}. "
-            f"Start this member while the cluster runs; a new cluster's members are started with new"
+            f"--initial-cluster-state existing: no member of a running cluster answered (tried: {where}). "
+            f"Start this member while the cluster runs, or use --initial-cluster-state new for a new cluster"
         )
     level = max(answer.level for answer in answers)
     if level > SUPPORTED_LEVEL:
@@ -100,14 +101,14 @@ async def find_place(config: Config, tls: Tls = None) -> Place:
     places = [_place_in(answer, config) for answer in answers]
     if len(set(places)) > 1:
         raise ConfigError(
-            "--initial-cluster-state existing: the members do not agree which one this is; if it was added "
-            "just now, try again in a moment"
+            "--initial-cluster-state existing: the members do not agree on this member's id; if it was "
+            "added just now, try again in a moment"
         )
     return places[0]
 
 
 def _place_in(answer: Answer, config: Config) -> Place:
-    """Return this member's place in the cluster that a peer tells of; raises what ``find_place`` does."""
+    """Find this member in one peer's member list. Raises as ``discover_ids`` does."""
     named = {tuple(sorted(urls)): name for name, urls in config.initial_cluster.items()}
     if len(answer.members) != len(named):
         raise ConfigError(
@@ -124,12 +125,12 @@ def _place_in(answer: Answer, config: Config) -> Place:
             )
         if named[urls] == config.name:
             own = member
-    assert own is not None, "as many different URLs match as there are members"
+    assert own is not None, "every member matched a different set of URLs"
     if own.get("name"):
         raise DataDirMismatch(
             f"member {config.name!r} has been started before, but {config.data_folder} is empty: a member "
-            f"that forgot its votes and its log could lose acknowledged writes. Bring the folder back, or "
-            f"remove the member (raftkv member remove), add it again and start that with an empty folder"
+            f"that forgot its votes and its log could lose acknowledged writes. Restore the directory, or "
+            f"remove the member (raftkv member remove), add it again and start it with an empty directory"
         )
     return Place(answer.cluster_id, _id_of(own))
 
@@ -142,14 +143,14 @@ async def _ask(urls: Sequence[str], tls: Tls) -> list[Answer]:
 
 
 async def _members(session: aiohttp.ClientSession, url: str) -> Answer:
-    """Return what a peer port says to GET /members, nothing if it says nothing of use."""
+    """Return a peer's response to GET /members; an empty one if the request fails."""
     try:
         async with session.get(f"{url}/members", allow_redirects=False) as answer:
             members = await answer.json(content_type=None) if answer.status == 200 else []
             cluster = int(answer.headers.get(ETCD_CLUSTER_HEADER, "0"), 16)
             level = int(answer.headers.get(CLUSTER_LEVEL_HEADER, FIRST_LEVEL))
     except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
-        # who does not allow the name in a certificate just hangs up: TLS has no word for that
+        # A peer that does not allow the name in a certificate just disconnects, without a TLS alert.
         hung_up = url.startswith("https:") and isinstance(error, aiohttp.ServerDisconnectedError)
         no_tls = f"{url}: {printable(str(error), 200)}" if hung_up or handshake_failure(error) else ""
         return Answer(0, [], no_tls=no_tls)
@@ -164,5 +165,7 @@ def _peer_urls(member: Any) -> tuple[str, ...]:
 def _id_of(member: Any) -> int:
     number = member.get("id")
     if not isinstance(number, int) or not 0 < number < 2**64:
-        raise ConfigError(f"--initial-cluster-state existing: what answered is no cluster: id {number!r:.40}")
+        raise ConfigError(
+            f"--initial-cluster-state existing: the response has an invalid member id {number!r:.40}"
+        )
     return number

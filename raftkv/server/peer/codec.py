@@ -1,13 +1,14 @@
-"""Messages as bytes: a msgpack array of the type's tag and its fields, in their declared order.
+"""The wire format of Raft messages: a msgpack array of the type's tag and its fields, in declared order.
 
 ::
 
     [tag, source, target, term, ...]        an Entry is [term, index, kind, data]
 
-A tag never changes its meaning and is never used again. Every fault of the bytes is a
-``PeerProtocolError``. The fields are read one by one and not as one msgpack object: msgpack reserves
-an array's slots when it reads the array's header and arrays may nest, so that a few bytes could ask
-for gigabytes. Read this way, memory grows with what is really there and no more than MAX_ITEMS times.
+A tag never changes its meaning and is never reused. Any malformed input raises ``PeerProtocolError``.
+
+Fields are read one by one and not as one msgpack object. msgpack allocates an array when it reads the header,
+and arrays can nest, so a few bytes could otherwise allocate gigabytes. This way, memory grows only with the
+data that is really present, and no array has more than ``MAX_ITEMS`` items.
 """
 
 from collections.abc import Callable
@@ -53,7 +54,7 @@ TAGS: Final[dict[type[Message], int]] = {
 }
 
 MAX_ITEMS: Final = 131_072
-"""Entries, commands or contexts in one message."""
+"""Entries, commands or contexts in one message; a message with more is rejected."""
 
 _ENTRY_FIELDS: Final = len(Entry._fields)
 _KINDS: Final = frozenset(int(kind) for kind in EntryKind)
@@ -61,21 +62,23 @@ _COMMAND: Final = int(EntryKind.COMMAND)
 _CONFIGURATION: Final = int(EntryKind.CONFIGURATION)
 _COMPILED: Final = msgpack.Unpacker.__module__ != "msgpack.fallback"
 _MAX_ARRAY: Final = _ENTRY_FIELDS if _COMPILED else MAX_ITEMS + 1
-"""The only array that is read as one object is an entry. Where msgpack was not compiled it is pure Python:
-there the limit holds for headers that are read one by one as well, and nothing is reserved, so that a large
-limit does no harm."""
+"""msgpack's limit on array length. An entry is the only array that is read as one object.
+
+The pure-Python fallback also applies the limit to headers that are read one by one. It does not preallocate,
+so a large limit is harmless there.
+"""
 
 _pack = msgpack.Packer().pack
 
 
 def encode_message(message: Message) -> bytes:
-    """Return the message as bytes; its integers are in 0..2**64-1 and its arrays within MAX_ITEMS."""
+    """Encode a message. Its integers must be in 0..2**64-1 and its arrays within ``MAX_ITEMS``."""
     data: bytes = _pack((TAGS[type(message)], *message))
     return data
 
 
 def decode_message(data: bytes) -> Message:
-    """Return the message in ``data``; raises PeerProtocolError on anything that is not exactly one."""
+    """Decode a message. Raises PeerProtocolError unless ``data`` is exactly one valid message."""
     if len(data) <= _SHORT_BYTES and (plain := _plain_message(data)) is not None:
         return plain
     unpacker = _unpacker_of(data)
@@ -89,7 +92,7 @@ def decode_message(data: bytes) -> Message:
 
 
 def _unpacker_of(data: bytes) -> Any:
-    """Return what reads ``data`` field by field."""
+    """Return an unpacker that reads ``data`` field by field."""
     unpacker = msgpack.Unpacker(
         max_buffer_size=max(len(data), 1),
         read_size=max(len(data), 1),
@@ -104,10 +107,9 @@ def _unpacker_of(data: bytes) -> Any:
 
 
 def _plain_message(data: bytes) -> Message | None:
-    """Return a short message that has numbers and some commands only, as most have; None for anything else.
+    """Fast path for a short message of only numbers and command entries; None for anything else.
 
-    Read as one msgpack object, in a third of the time. Whatever is wrong with ``data`` is said by who reads
-    it field by field.
+    It unpacks the message as one object, in a third of the time. Errors are left for the slow path to report.
     """
     try:
         tag, *fields = values = msgpack.unpackb(data, use_list=False, max_array_len=_FEW_ITEMS, max_map_len=0)
@@ -122,7 +124,7 @@ def _plain_message(data: bytes) -> Message | None:
 
 
 def _plain_append(fields: list[Any]) -> AppendEntries | None:
-    """See ``_plain_message``. Raises ValueError or TypeError for what has not the four fields of an entry."""
+    """Fast path for AppendEntries. Raises ValueError or TypeError unless each entry has four fields."""
     source, target, term, prev_index, prev_term, rows, commit = fields
     if source | target | term | prev_index | prev_term | commit < 0:
         return None
@@ -154,7 +156,7 @@ def _read_message(unpacker: Any) -> Message:
 
 
 class _Malformed(Exception):
-    """A field's value is not one that its declaration allows."""
+    """A field's value does not match its declared type."""
 
 
 def _read_member(unpacker: Any) -> int:
@@ -231,7 +233,7 @@ def _show(value: Any) -> str:
 
 
 def _check_entries(message: AppendEntries) -> None:
-    """Refuse a gap, and a configuration that is none: it would take force as soon as it is appended."""
+    """Reject a gap in the indexes, and a malformed configuration, which would take effect when appended."""
     for expected, entry in enumerate(message.entries, message.prev_index + 1):
         if entry.index != expected:
             raise PeerProtocolError(f"AppendEntries: entry {entry.index} where {expected} follows")
@@ -240,7 +242,7 @@ def _check_entries(message: AppendEntries) -> None:
 
 
 def _check_configuration(data: bytes) -> None:
-    """Raise PeerProtocolError for what ``raftkv.raft.membership`` could not decode."""
+    """Raise PeerProtocolError for a configuration that ``raftkv.raft.membership`` could not decode."""
     unpacker = _unpacker_of(data)
     try:
         fits = unpacker.read_array_header() == len(Configuration._fields) + 1
@@ -274,7 +276,7 @@ _READERS: Final[dict[str, Callable[[Any], Any]]] = {
 
 _SHORT_BYTES: Final = 32 * 1024
 _FEW_ITEMS: Final = 64
-"""So few bytes, in arrays so short, can't ask for much memory, however deep these nest."""
+"""Limits of the fast path. Within them a message cannot allocate much memory, however deeply it nests."""
 
 _FORMS: Final[dict[int, _Form]] = {
     tag: _Form(type_, tuple(_READERS.get(name, _read_integer) for name in type_._fields))
@@ -293,4 +295,4 @@ _PLAIN: Final[dict[int, tuple[type[Any], list[type]]]] = {
     for tag, form in _FORMS.items()
     if all(read in _PLAIN_TYPES for read in form.readers)
 }
-"""By tag, a message of numbers, booleans and entries: its type, and those of the tag and the fields."""
+"""Messages eligible for the fast path, by tag: the message class, and the types of the tag and the fields."""

@@ -1,4 +1,4 @@
-"""What every part of the transport needs to know of this member."""
+"""The context that all parts of the peer transport share: this member's identity, timeouts and TLS."""
 
 import random
 from collections.abc import Callable, Sequence
@@ -15,13 +15,14 @@ from raftkv.trace import Emit, PeerRefused
 MAX_CAUSES: Final = 64
 
 NO_MEMBER: Final = 403
-"""The HTTP status for who is none."""
+"""The HTTP status for a peer that is not a member."""
 
 
 class Timing(NamedTuple):
-    """Times in seconds. ``stall``: a stream whose writing makes no progress this long is dead.
+    """The transport's timeouts, in seconds.
 
-    ``probe``: between two measurements of round trips.
+    A stream whose writes make no progress for ``stall`` is closed. ``probe`` is the interval between two
+    round-trip measurements.
     """
 
     connect: float = 2.0
@@ -39,12 +40,12 @@ def _nowhere() -> Sequence[str]:
 
 
 def calling(tls: Callable[[], TlsContexts] | None) -> SSLContext | bool:
-    """Return what aiohttp needs to call a peer at https; without ``tls`` none is trusted."""
+    """Return aiohttp's ``ssl`` argument for requests to peers. Without ``tls``, aiohttp's default applies."""
     return True if tls is None else tls().client
 
 
 class Local(NamedTuple):
-    """This member as the transport sees it; ``urls`` tells its peer URLs, ``tls`` what https needs now."""
+    """This member as the transport sees it. ``urls()`` and ``tls()`` return its current URLs and contexts."""
 
     member_id: int
     cluster_id: int
@@ -58,11 +59,11 @@ class Local(NamedTuple):
 
     @property
     def calling(self) -> SSLContext | bool:
-        """What aiohttp needs to call a peer at https."""
+        """aiohttp's ``ssl`` argument for requests to peers."""
         return calling(self.tls)
 
     def hello(self, target: int, urls: Sequence[str] = ()) -> Hello:
-        """Return what this member says to ``target``."""
+        """Return this member's hello to ``target``."""
         return Hello(self.cluster_id, self.member_id, target, urls=tuple(urls))
 
     def stream_hello(self, target: int, handshake: Handshake, urls: Sequence[str] = ()) -> Hello:
@@ -72,14 +73,16 @@ class Local(NamedTuple):
         )
 
     def admit(self, source: int, receiver: Receiver | None, *allowed: Standing) -> Receiver:
-        """Return who takes what ``source`` sends.
+        """Return the receiver if ``source`` has one of the ``allowed`` kinds of access.
 
-        Raises Refused: 503 while there is nobody, ``NO_MEMBER`` if its standing is none of the ``allowed``.
+        Raises Refused: 503 while there is no receiver, otherwise ``NOT_A_MEMBER``.
         """
         if receiver is None:
             raise Refused(503, "this member is starting or stopping", source)
         if receiver.standing(source) not in allowed:
-            reason = f"peer {source:x} is no member of this cluster that member {self.member_id:x} knows"
+            reason = (
+                f"peer {source:x} is not a member of this cluster, as far as member {self.member_id:x} knows"
+            )
             raise Refused(NO_MEMBER, reason, source)
         return receiver
 
@@ -91,10 +94,10 @@ def check_storage(hello: Hello, handshake: Handshake) -> None:
 
 
 class Refusals:
-    """Tells of each cause of a refusal once, not at each retry.
+    """Logs each reason for a refusal once, not at every retry.
 
-    A cause is forgotten, and so told again when it comes back, once that peer was fine in between.
-    No more than MAX_CAUSES are told without that: strangers choose these texts.
+    A peer's reasons are forgotten after a successful stream. At most ``MAX_CAUSES`` are logged and
+    remembered, because untrusted peers influence the texts.
     """
 
     def __init__(self, emit: Emit) -> None:
@@ -108,5 +111,5 @@ class Refusals:
             self._emit(PeerRefused(peer, reason))
 
     def forget(self, peer: int) -> None:
-        """Forget what was told of a peer that is fine."""
+        """Forget the reasons logged for a peer that has connected successfully."""
         self._told = {cause for cause in self._told if cause[0] != peer}

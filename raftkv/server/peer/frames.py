@@ -1,6 +1,6 @@
-"""Frames: a message's bytes behind their length, 4 bytes big-endian.
+"""Framing of a peer stream: each payload is preceded by its length, as 4 bytes, big-endian.
 
-A frame of length 0 carries nothing and says only that the sender is alive.
+A frame of length 0 is a keepalive.
 """
 
 from collections.abc import Iterator
@@ -9,33 +9,33 @@ from typing import Final
 from raftkv.errors import PeerProtocolError
 
 MAX_FRAME_BYTES: Final = 64 * 1024 * 1024
-"""Longest payload of a frame; a message of Raft is rarely over 1 MiB."""
+"""Largest payload in bytes; a larger frame ends the stream. A Raft message is rarely over 1 MiB."""
 
 HEADER_BYTES: Final = 4
 SIGN_OF_LIFE: Final = bytes(HEADER_BYTES)
 
 
 def frame_header(length: int) -> bytes:
-    """Return what goes before a payload of ``length`` bytes."""
+    """Return the length prefix for a payload of ``length`` bytes."""
     return length.to_bytes(HEADER_BYTES, "big")
 
 
 class FrameReader:
-    """Cuts a byte stream that arrives in pieces of any size into payloads."""
+    """Splits a byte stream that arrives in pieces of any size into payloads."""
 
     def __init__(self, max_frame_bytes: int = MAX_FRAME_BYTES) -> None:
         self._max_frame_bytes = max_frame_bytes
         self._rest = bytearray()
 
     def feed(self, piece: bytes) -> Iterator[bytes]:
-        """Yield each payload that ``piece`` completes; the iterator must be run to its end.
+        """Yield each payload that ``piece`` completes. The caller must exhaust the iterator.
 
-        Raises PeerProtocolError at a frame that says to be longer than allowed, before any of it is
-        kept. Nothing can be read from the stream after that.
+        Raises PeerProtocolError as soon as a header announces an oversized frame. The stream is unusable
+        after that.
         """
         length = len(piece) - HEADER_BYTES
         if not self._rest and 0 < length <= self._max_frame_bytes and piece.startswith(frame_header(length)):
-            yield piece[HEADER_BYTES:]  # as most pieces are: one frame, and all of it
+            yield piece[HEADER_BYTES:]  # the common case: exactly one whole frame
             return
         self._rest += piece
         start = 0
@@ -53,5 +53,5 @@ class FrameReader:
 
     @property
     def unfinished_bytes(self) -> int:
-        """How much of a frame that is not complete yet is held."""
+        """Bytes buffered of a frame that is not complete yet."""
         return len(self._rest)

@@ -1,8 +1,7 @@
-"""Who may talk to whom: what both sides say in their headers, and when they refuse.
+"""The peer handshake: the HTTP headers that both sides send, and the reasons to refuse a peer.
 
-The sender says which cluster it belongs to, who it is and whom it means, in which version of the
-stream's protocol; the receiver answers with the same about itself. Member and cluster ids are in
-hexadecimal, as everywhere in etcd's own headers.
+The sender states its cluster id, its own member id, the id of the member that it wants to reach, and its
+protocol version. The receiver responds with the same about itself. Ids are hexadecimal, as in etcd's headers.
 """
 
 from collections.abc import Mapping
@@ -16,11 +15,11 @@ from raftkv.server.state.cluster_version import FIRST_LEVEL, SUPPORTED_LEVEL
 
 STREAM_PATH: Final = "/raftkv/peer/stream/v1"
 PROTOCOL: Final = 1
-"""Version of the stream: of its frames and of the meaning of its messages."""
+"""Version of the stream protocol, which covers the framing and the meaning of the messages."""
 
 UPGRADE_HEADER: Final = "Upgrade"
 UPGRADE: Final = {"Connection": UPGRADE_HEADER, UPGRADE_HEADER: "tcp"}
-"""Headers on both sides: after them there are frames, and no HTTP any more (RFC 9110 §7.8)."""
+"""Headers that both sides send to switch the connection from HTTP to frames (RFC 9110 §7.8)."""
 
 CLUSTER_HEADER: Final = "Raftkv-Cluster-Id"
 SOURCE_HEADER: Final = "Raftkv-Source-Id"
@@ -53,7 +52,7 @@ _MAX_URLS_CHARS: Final = 2048
 
 
 class Refused(Exception):
-    """A peer is refused: HTTP status, plain reason, and its member id (0 = it named none)."""
+    """A refusal of a peer, with the HTTP status, the reason and the peer's member id (0 if it sent none)."""
 
     def __init__(self, status: int, reason: str, peer: int = 0) -> None:
         super().__init__(reason)
@@ -63,16 +62,16 @@ class Refused(Exception):
 
 
 def rejects_data(status: int, reason: str) -> bool:
-    """Whether a refusal is about the sender's data directory, so that no retry can succeed."""
+    """Return whether a refusal is about the sender's data directory, so that no retry can succeed."""
     return status == WRONG_STORAGE or (status == 412 and _OTHER_CLUSTER in reason)
 
 
 class Hello(NamedTuple):
-    """What one side says at the start of a stream; ``source`` says it, ``target`` is meant.
+    """The handshake that ``source`` sends to ``target``.
 
-    ``urls``: where ``source`` is reached, for a target that does not know it yet. ``level``: what it
-    understands of the log, see ``raftkv.server.state.cluster_version``. ``target_storage_id``: the one that ``source`` has
-    recorded for ``target``. It and the ``introduction`` are sent for streams only.
+    ``urls`` are the source's peer URLs, for a target that does not know them yet. ``level`` is the source's
+    feature level. ``target_storage_id`` is the storage id that the source has recorded for the target; it and
+    the ``introduction`` are sent for streams only.
     """
 
     cluster_id: int
@@ -101,7 +100,7 @@ class Hello(NamedTuple):
 
 
 def read_hello(headers: Mapping[str, str]) -> Hello:
-    """Return the hello in ``headers``; raises Refused (400) where one is missing or no number."""
+    """Parse the hello in ``headers``. Raises Refused (400) if a header is missing or is not a number."""
     target_storage_id, *introduction = (
         _number(headers, name, base=16) if name in headers else 0 for name in _OPTIONAL_HEADERS
     )
@@ -119,9 +118,9 @@ def read_hello(headers: Mapping[str, str]) -> Hello:
 
 
 def check_hello(hello: Hello, cluster_id: int, member_id: int) -> None:
-    """Raise Refused (412) unless ``hello`` comes from a peer that fits this member.
+    """Raise Refused (412) unless ``hello`` is from this cluster and is addressed to this member.
 
-    The version of the protocol goes first, because the meaning of the rest depends on it.
+    The protocol version is checked first, because the meaning of the rest depends on it.
     """
     if hello.protocol != PROTOCOL:
         raise Refused(
@@ -140,11 +139,11 @@ def check_hello(hello: Hello, cluster_id: int, member_id: int) -> None:
     if hello.target != member_id:
         raise Refused(
             412,
-            f"peer {hello.source:x} means member {hello.target:x}, this is member {member_id:x}",
+            f"peer {hello.source:x} expects member {hello.target:x}, this is member {member_id:x}",
             hello.source,
         )
     if hello.source == member_id:
-        raise Refused(412, f"another process says to be member {member_id:x} too", hello.source)
+        raise Refused(412, f"another process also claims to be member {member_id:x}", hello.source)
 
 
 def _number(headers: Mapping[str, str], name: str, base: int) -> int:
@@ -156,12 +155,12 @@ def _number(headers: Mapping[str, str], name: str, base: int) -> int:
     except ValueError:
         number = -1
     if not 0 < number <= _MAX_ID:
-        raise Refused(400, f"header {name} is not a number that fits: {printable(text)}")
+        raise Refused(400, f"header {name} is not a valid number: {printable(text)}")
     return number
 
 
 def _urls(text: str) -> tuple[str, ...]:
-    """Return the peer URLs in a header, none where one of them can't be used: they are a help only."""
+    """Parse the peer URLs in a header. They are only a hint, so return none if any is invalid."""
     urls = tuple(url for url in text[:_MAX_URLS_CHARS].split(",") if url)
     try:
         for url in urls:
@@ -172,5 +171,5 @@ def _urls(text: str) -> tuple[str, ...]:
 
 
 def printable(text: str, limit: int = 40) -> str:
-    """Return at most ``limit`` characters of what a stranger said, fit for a line of a log."""
+    """Return the first ``limit`` characters of untrusted text, escaped for a log line."""
     return "".join(char if " " <= char <= "~" else ascii(char)[1:-1] for char in text[:limit])

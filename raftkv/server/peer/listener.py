@@ -1,4 +1,4 @@
-"""The peer port's connections: how many at a time, and how long one may say nothing."""
+"""Connection limits and idle timeouts of the peer port."""
 
 import asyncio
 import logging
@@ -15,7 +15,7 @@ Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 
 class Listener(web.Server):
-    """aiohttp's server, with a limit on connections and on the time to the first whole request head."""
+    """aiohttp's server, with a connection limit and a timeout for the headers of the first request."""
 
     def __init__(self, handler: Handler, first_request_s: float) -> None:
         super().__init__(
@@ -32,7 +32,7 @@ class Listener(web.Server):
         self._shaking_hands: dict[web.RequestHandler, None] = {}
 
     def connection_made(self, handler: web.RequestHandler, transport: asyncio.Transport) -> None:
-        """Take a connection, or drop it at once when there are too many."""
+        """Accept a connection, or abort it if there are too many."""
         self.forget(handler)
         super().connection_made(handler, transport)
         if len(self.connections) > MAX_CONNECTIONS:
@@ -42,7 +42,7 @@ class Listener(web.Server):
             self._silent[handler] = later(self._first_request_s, transport.abort)
 
     def begin(self) -> web.RequestHandler | None:
-        """Return who takes a connection once it has shaken hands (TLS), None if there are too many."""
+        """Reserve a handler for a TLS handshake; None if there are too many connections."""
         if len(self.connections) + len(self._shaking_hands) >= MAX_CONNECTIONS:
             return None
         handler = self()
@@ -50,11 +50,11 @@ class Listener(web.Server):
         return handler
 
     def forget(self, handler: web.RequestHandler) -> None:
-        """Take note that a handshake is over."""
+        """Release the reservation of a TLS handshake that has ended."""
         self._shaking_hands.pop(handler, None)
 
     def connection_lost(self, handler: web.RequestHandler, exc: BaseException | None = None) -> None:
-        """Forget a connection."""
+        """Cancel the timeout of a closed connection."""
         self._has_spoken(handler)
         super().connection_lost(handler, exc)
 
@@ -63,13 +63,13 @@ class Listener(web.Server):
             timer.cancel()
 
     def _watched(self, handler: Handler) -> Handler:
-        """Return the handler, with an own bug in it handed to the loop and not to aiohttp's log."""
+        """Wrap a handler so that an internal error reaches the event loop's exception handler."""
 
         async def watched(request: web.BaseRequest) -> web.StreamResponse:
             self._has_spoken(request.protocol)
             try:
                 return await handler(request)
-            except OSError:  # the connection went away while the answer was written
+            except OSError:  # the connection closed while the response was being written
                 raise
             except Exception as error:
                 context = {"message": "a request to the peer port failed", "exception": error}

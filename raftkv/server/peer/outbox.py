@@ -1,4 +1,4 @@
-"""What a stream sends: frames on their way into its connection, bounded in bytes."""
+"""The bounded send buffer of a peer stream."""
 
 import asyncio
 from typing import Final
@@ -10,10 +10,10 @@ DEFAULT_LIMIT_BYTES: Final = 64 * 1024 * 1024
 
 
 class Outbox:
-    """Writes to one stream's connection, which keeps what the peer does not take yet, in order.
+    """Writes frames to one stream's connection, which buffers them in order, up to a limit in bytes.
 
-    It lives and dies with its stream. What was not sent when the stream broke is dropped with it: only Raft
-    knows whether it still makes sense to send it.
+    An outbox lasts as long as its stream. Unsent frames are dropped when the stream breaks, because only Raft
+    knows whether they are still worth sending.
     """
 
     def __init__(
@@ -22,7 +22,7 @@ class Outbox:
         limit_bytes: int = DEFAULT_LIMIT_BYTES,
         traffic: PeerTraffic | None = None,
     ) -> None:
-        """``traffic`` counts what is put."""
+        """``traffic`` counts the bytes written."""
         self._transport = transport
         self._limit_bytes = limit_bytes
         self._traffic = traffic
@@ -30,28 +30,28 @@ class Outbox:
 
     @property
     def waiting_bytes(self) -> int:
-        """How much the peer did not take yet."""
+        """Bytes in the connection's send buffer."""
         return self._transport.get_write_buffer_size()
 
     @property
     def taken_bytes(self) -> int:
-        """How much it took: while this stands still and something waits, the stream stalls."""
+        """Bytes that have left the buffer. If this stops growing while bytes wait, the stream has stalled."""
         return self._put_bytes - self.waiting_bytes
 
     def put(self, payload: bytes) -> bool:
-        """Append a frame; False, and nothing done, if more would wait than the limit."""
+        """Append a frame. Return False, and write nothing, if the buffer would exceed its limit."""
         if self.waiting_bytes + HEADER_BYTES + len(payload) > self._limit_bytes:
             return False
         self._write(frame_header(len(payload)) + payload)
         return True
 
     def put_sign_of_life(self) -> None:
-        """Append an empty frame, so that an idle stream is seen to be alive, or found dead."""
+        """Append an empty frame, so that a dead connection is detected on an idle stream."""
         self._write(SIGN_OF_LIFE)
 
     def _write(self, frame: bytes) -> None:
         if self._transport.is_closing():
-            return  # uvloop's raises, and a member must not end because a peer's connection did
+            return  # uvloop would raise here, and a closed peer connection must not stop the member
         self._transport.write(frame)
         self._put_bytes += len(frame)
         if self._traffic is not None:

@@ -1,5 +1,3 @@
-"""How long a peer takes to answer: ``GET /raftkv/peer/ping/v1``, with the hello of every stream."""
-
 import time
 from collections.abc import Sequence
 from typing import Final
@@ -15,7 +13,7 @@ PING_PATH: Final = "/raftkv/peer/ping/v1"
 
 
 def answer_ping(request: web.BaseRequest, local: Local) -> web.Response:
-    """Return the answer to a peer of this cluster, or a refusal with its reason."""
+    """Respond to a ping from a peer of this cluster, or refuse it with a reason."""
     try:
         hello = read_hello(request.headers)
         check_hello(hello, local.cluster_id, local.member_id)
@@ -25,12 +23,12 @@ def answer_ping(request: web.BaseRequest, local: Local) -> web.Response:
 
 
 async def ping(requests: PeerRequests, peer: int, urls: Sequence[str], seconds: float) -> float:
-    """Return the seconds from a question to its answer, all that happens on the way included.
+    """Return the round-trip time to a peer in seconds, including the processing on both sides.
 
-    Raises PeerUnavailable, also for a peer of an older version, which knows no such question.
+    Raises PeerUnavailable, also if the peer runs an older version without pings.
     """
     begin = time.perf_counter()  # finer than the event loop's clock
     async with requests.answered(peer, urls, PING_PATH, seconds) as response:
         if response.status != 200:
-            raise PeerUnavailable(f"member {peer:x} answers no pings: its version is older")
+            raise PeerUnavailable(f"member {peer:x} does not support pings: its version is older")
         return time.perf_counter() - begin

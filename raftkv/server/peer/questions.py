@@ -1,8 +1,3 @@
-"""Questions from node to node: ``POST /raftkv/peer/ask/v1`` with the hello of every stream.
-
-Body and answer are bytes that only the nodes understand (``raftkv.server.node.questions``).
-"""
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final
@@ -21,11 +16,11 @@ MAX_QUESTION_BYTES: Final = 64 * 1024
 MAX_ANSWER_BYTES: Final = 16 * 1024 * 1024
 
 MAX_QUESTIONS: Final = 2048
-"""Questions being answered at a time; bounds what strangers can make the node do."""
+"""Concurrent RPCs that a member serves; further ones get status 503."""
 
 
 class QuestionServer:
-    """The answering side; counts what is under way."""
+    """Serves the RPCs of other members, up to ``MAX_CONCURRENT_RPCS`` at a time."""
 
     def __init__(self, local: Local, refusals: Refusals) -> None:
         self._local = local
@@ -33,13 +28,13 @@ class QuestionServer:
         self._under_way = 0
 
     async def answer(self, request: web.BaseRequest, receiver: Receiver | None) -> web.Response:
-        """Return the node's answer, or a refusal with its reason; without a ``receiver`` there is no node."""
+        """Return the node's response, or a refusal. ``receiver`` is None while the node is not running."""
         try:
             hello = read_hello(request.headers)
             check_hello(hello, self._local.cluster_id, self._local.member_id)
             receiver = self._local.admit(hello.source, receiver, Standing.MEMBER)
             if self._under_way >= MAX_QUESTIONS:
-                raise Refused(503, f"{MAX_QUESTIONS} questions are being answered already", hello.source)
+                raise Refused(503, f"{MAX_QUESTIONS} RPCs are already in flight", hello.source)
             self._under_way += 1
             try:
                 question = await _read_question(request, self._local.timing.stall)
@@ -57,22 +52,22 @@ class QuestionServer:
 async def _read_question(request: web.BaseRequest, seconds: float) -> bytes:
     length = request.content_length
     if length is None or not 0 < length <= MAX_QUESTION_BYTES:
-        raise Refused(413, f"a question has a length, of 1 to {MAX_QUESTION_BYTES} bytes")
+        raise Refused(413, f"an RPC needs a Content-Length of 1 to {MAX_QUESTION_BYTES} bytes")
     try:
         async with asyncio.timeout(seconds):
             return await request.content.readexactly(length)
     except (TimeoutError, asyncio.IncompleteReadError):
-        raise Refused(408, f"the question did not come within {seconds} s") from None
+        raise Refused(408, f"the RPC body did not arrive within {seconds} s") from None
 
 
 async def ask(
     requests: PeerRequests, peer: int, urls: Sequence[str], question: bytes, seconds: float
 ) -> bytes:
-    """Bring a peer's answer; raises PeerUnavailable: whether it heard the question is not known then."""
+    """Send an RPC and return the response. Raises PeerUnavailable; the peer may then have executed it."""
     async with requests.answered(peer, urls, ASK_PATH, seconds, question) as response:
         if response.status != 200:
-            raise PeerUnavailable(f"member {peer:x} answers no questions: its version is older")
+            raise PeerUnavailable(f"member {peer:x} does not support RPCs: its version is older")
         length = response.content_length
         if length is None or length > MAX_ANSWER_BYTES:
-            raise PeerUnavailable(f"member {peer:x}: an answer of {length} bytes")
+            raise PeerUnavailable(f"member {peer:x}: a response of {length} bytes")
         return await response.content.readexactly(length)

@@ -1,8 +1,7 @@
-"""The peer port: streams of the others, snapshots, questions to the node, and /version and /members as etcd.
+"""The peer port's HTTP server: incoming streams, snapshot chunks, RPCs, and etcd's /version and /members.
 
-A stream begins as a request to talk frames instead of HTTP. An answer 101 says that it was taken; after
-that only the peer sends, unless this member has a reason to end the stream, and tells it. A request that
-does not ask for that is an older member's, see ``raftkv.server.peer.older``.
+A stream starts as an HTTP upgrade request, which this member accepts with status 101. After that only the
+peer sends, except that this member sends its reason when it closes the stream because of an error.
 """
 
 import asyncio
@@ -40,7 +39,7 @@ from raftkv.server.state.membership import MemberInfo
 from raftkv.tls.acceptor import TlsAcceptor, stop_accepting
 
 MAX_STREAMS: Final = 64
-"""Streams at a time, one for each member that sends; bounds what strangers can occupy."""
+"""Concurrent incoming streams, one per peer; further ones get status 503."""
 
 SHUTDOWN_S: Final = 1.0
 UPGRADE_REQUIRED: Final = 426
@@ -51,7 +50,7 @@ Version = Callable[[], Mapping[str, str]]
 
 
 class PeerPort:
-    """The listening side: every peer's stream into this member."""
+    """Accepts the streams and requests of other members."""
 
     def __init__(
         self, local: Local, members: Members, version: Version, cluster_level: Callable[[], int]
@@ -73,7 +72,7 @@ class PeerPort:
         self._servers: list[asyncio.Server] = []
 
     async def listen(self, urls: Sequence[str]) -> list[str]:
-        """Bind every URL and return them with the ports bound; raises OSError where one is in use."""
+        """Bind every URL and return the URLs with their actual ports. Raises OSError if a port is in use."""
         self._listener = Listener(self._handle, first_request_s=self._local.timing.connect)
         bound = []
         for url in urls:
@@ -85,7 +84,7 @@ class PeerPort:
         return bound
 
     def _with_tls(self, listener: Listener) -> TlsAcceptor[web.RequestHandler]:
-        """Return what accepts for ``listener`` where all begins with TLS."""
+        """Return a protocol factory that completes a TLS handshake and then hands over to ``listener``."""
         handshakes = TlsAcceptor(
             self._server_context, listener.begin, listener.forget, self._local.timing.connect
         )
@@ -94,7 +93,7 @@ class PeerPort:
 
     def _server_context(self) -> SSLContext:
         context = None if self._local.tls is None else self._local.tls().server
-        assert context is not None, "https without a certificate is refused before"
+        assert context is not None, "the configuration rejects https without a certificate"
         context.on_failure = self._refuse_handshake
         return context
 
@@ -108,9 +107,9 @@ class PeerPort:
         heard: Callable[[Message], None],
         left: Callable[[int], None],
     ) -> None:
-        """Take streams from now on.
+        """Start accepting streams.
 
-        ``arrived`` is told of each one taken, ``heard`` of each message, ``left`` whose last stream ended.
+        ``on_open`` is called for each accepted stream, and ``on_close`` when a peer's last stream has ended.
         """
         self._receiver = receiver
         self._arrived = arrived
@@ -118,11 +117,11 @@ class PeerPort:
         self._left = left
 
     def hears(self, peer: int) -> bool:
-        """Whether a stream of this peer is open."""
+        """Return whether a stream from this peer is open."""
         return peer in self._streams
 
     def part_with_strangers(self) -> None:
-        """End the streams of those that were guests, and are not any more."""
+        """Close the streams of peers that have lost their access since they connected."""
         for source, task in self._streams.items():
             try:
                 self._local.admit(source, self._receiver, Standing.MEMBER, Standing.GUEST)
@@ -131,7 +130,7 @@ class PeerPort:
                 task.cancel()
 
     async def close(self) -> None:
-        """End every stream and stop listening."""
+        """Close all streams and stop listening."""
         self._receiver = None
         for task in self._streams.values():
             task.cancel()
@@ -186,7 +185,7 @@ class PeerPort:
             response = web.StreamResponse(headers=headers | _TEXT)
         response.force_close()
         if (older := self._streams.get(hello.source)) is not None:
-            older.cancel()  # at once: it must deliver nothing after the new stream is announced
+            older.cancel()  # now: it must deliver nothing after the new stream is announced
         receiver.stream_opened(hello.source, hello.introduction)
         await response.prepare(request)  # now the peer may send
         body = None if response.status == 101 else asyncio.create_task(read_body(request.content, frames))
@@ -200,7 +199,7 @@ class PeerPort:
         return response
 
     def _greet(self, request: web.BaseRequest) -> tuple[Hello, Receiver]:
-        """Return the hello of a peer that may send to this member, and the receiver; or raise Refused."""
+        """Check a stream's handshake, and return the hello and the receiver. Raises Refused."""
         hello = read_hello(request.headers)
         check_hello(hello, self._local.cluster_id, self._local.member_id)
         if request.headers.get(UPGRADE_HEADER, UPGRADE[UPGRADE_HEADER]) != UPGRADE[UPGRADE_HEADER]:
@@ -214,11 +213,11 @@ class PeerPort:
         return hello, receiver
 
     async def _carry(self, frames: "_Frames", hello: Hello) -> str:
-        """Let a stream be this peer's until it ends; return why this member ends it, or ""."""
+        """Serve a stream as the peer's current one until it ends; return the protocol error, or ""."""
         task = asyncio.current_task()
         assert task is not None
         if (older := self._streams.get(hello.source)) is not None:
-            older.cancel()  # the peer has a new stream because it has given that one up
+            older.cancel()  # the peer opened a new stream, so it has abandoned the old one
         self._streams[hello.source] = task
         self._arrived(hello)
         is_fine = True
@@ -243,10 +242,10 @@ class PeerPort:
 
 
 class _Frames:
-    """One stream's bytes, as its connection hands them over once there is no HTTP any more.
+    """The aiohttp payload parser of an upgraded connection: decodes frames and delivers their messages.
 
-    ``ended`` is done when the connection is, and fails with what was wrong: a PeerProtocolError, or an own
-    bug. What comes after that is not looked at.
+    ``ended`` resolves when the connection closes, or fails with a PeerProtocolError or an internal error.
+    Data that arrives after that is ignored.
     """
 
     def __init__(self, hello: Hello, deliver: Callable[[Message], None], traffic: PeerTraffic) -> None:
@@ -257,7 +256,7 @@ class _Frames:
         self._reader = FrameReader()
 
     def feed_data(self, data: bytes) -> tuple[bool, bytes]:
-        """Deliver the messages that ``data`` completes; aiohttp wants to know whether that was all: never."""
+        """Deliver the messages that ``data`` completes. The result tells aiohttp that more will follow."""
         if not self.ended.done():
             try:
                 self._take(data)
@@ -266,7 +265,7 @@ class _Frames:
         return False, b""
 
     def feed_eof(self) -> None:
-        """Take note that the connection has ended, maybe in the middle of a frame: the sender knows."""
+        """End the stream. A partial frame is dropped; the sender sees the broken connection too."""
         if not self.ended.done():
             self.ended.set_result(None)
 
@@ -288,7 +287,7 @@ def _json_answer(value: object) -> web.Response:
 
 
 def _member_fields(member: MemberInfo) -> dict[str, object]:
-    """Return a member as etcd's /members shows it: what is empty or false is left out."""
+    """Return a member in the format of etcd's /members, which omits empty and false fields."""
     optional = {
         "isLearner": member.is_learner,
         "name": member.name,

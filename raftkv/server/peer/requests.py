@@ -1,7 +1,10 @@
-"""Requests of their own to a peer, beside the stream: for snapshot files, and for questions to its node.
+"""HTTP requests to a peer, beside the stream of Raft messages.
 
-Each carries the hello of every stream, and so does its answer. Because each stands alone, a broken
-connection costs one request.
+- ``POST /raftkv/peer/ask/v1`` is an RPC. Its bodies are opaque here: see ``raftkv.server.node.leader_rpc``.
+- ``GET /raftkv/peer/ping/v1`` measures the round-trip time.
+
+Every request and response carries a hello, like a stream. Requests are independent, so a broken connection
+costs only one of them. Snapshot chunks are fetched with the same client.
 """
 
 import asyncio
@@ -16,7 +19,7 @@ from raftkv.server.peer.handshake import Refused, check_hello, printable, read_h
 
 
 class PeerRequests:
-    """The asking side: connections that stay open from one request to the next."""
+    """HTTP client for requests to peers, with persistent connections."""
 
     def __init__(self, local: Local) -> None:
         self._local = local
@@ -38,11 +41,11 @@ class PeerRequests:
         *,
         silence: float | None = None,
     ) -> AsyncIterator[aiohttp.ClientResponse]:
-        """Send a request (POST when there is ``data``, else GET); yield its answer of status 200 or 404.
+        """Send a request (POST if there is ``data``, else GET) and yield a response with status 200 or 404.
 
-        The body is read inside the context, within the same ``seconds``; with ``silence`` it is given up
-        earlier when nothing has come for so many. Raises PeerUnavailable, after which the next URL is next;
-        whether the peer heard the request is not known then.
+        ``seconds`` limits the whole exchange, including reading the body inside the block. ``idle_seconds``
+        limits the time without progress. Raises PeerUnavailable, after which the peer's next URL is used; the
+        peer may have received the request.
         """
         url = urls[self._tried % len(urls)]
         method = "GET" if data is None else "POST"

@@ -1,7 +1,7 @@
-"""What this member sends to one peer: a stream that is opened again whenever it breaks.
+"""The outgoing stream to one peer, which is reopened whenever it breaks.
 
-One task a peer holds the stream. While a stream is up there is an ``Outbox`` and messages go there;
-while none is up they are dropped, for Raft sends again what still matters.
+One task per peer maintains the stream. While it is open, messages go to its ``Outbox``. Otherwise they are
+dropped, because Raft resends whatever still matters.
 """
 
 import asyncio
@@ -37,16 +37,17 @@ _TCP_USER_TIMEOUT: Final[int | None] = getattr(socket, "TCP_USER_TIMEOUT", None)
 
 
 class Way(NamedTuple):
-    """How to reach a member: its ``urls``, and whether only because it sends to this one, as a guest."""
+    """A peer's URLs. ``is_remote``: it is not in the configuration, and is known only from its own stream."""
 
     urls: tuple[str, ...]
     is_guest: bool = False
 
 
 class Outgoing:
-    """The sending side towards one peer.
+    """Sends messages to one peer.
 
-    A guest is not told this member's own URLs: it would be reached for its answers, and for theirs, for ever.
+    A remote is not sent this member's URLs. Otherwise each side would keep its stream open forever because of
+    the other's.
     """
 
     def __init__(
@@ -60,7 +61,7 @@ class Outgoing:
         report: Callable[[int, PeerEvent], None],
         nobody_listens: Callable[[int], None],
     ) -> None:
-        """``report`` takes hints; ``nobody_listens`` is told when a peer that was there closed its port."""
+        """``report`` receives peer events; ``on_port_closed`` is called when a peer stops listening."""
         self.way = way
         self._local = local
         self._peer = peer
@@ -80,16 +81,16 @@ class Outgoing:
 
     @property
     def connection(self) -> Connection | None:
-        """What is known of the stream to the peer; None while none is up."""
+        """The state of the stream to the peer; None if no stream is open."""
         return self._connection if self._outbox is not None else None
 
     @property
     def waiting_bytes(self) -> int:
-        """How much waits to be written."""
+        """Bytes waiting to be written."""
         return self._outbox.waiting_bytes if self._outbox is not None else 0
 
     def send(self, message: Message) -> None:
-        """Queue a message, or drop it and let the receiver know soon."""
+        """Queue a message. If it has to be dropped, ``UNREACHABLE`` is reported soon."""
         if self._outbox is None:
             self._lost = True
             self._traffic.dropped += 1
@@ -100,12 +101,12 @@ class Outgoing:
                 asyncio.get_running_loop().call_soon(self._report_overflow)
 
     def peer_arrived(self) -> None:
-        """Take note that the peer is alive, for it just connected to us: do not wait any longer."""
+        """Cut the reconnect back-off short: the peer has just connected to this member, so it is up."""
         if self._outbox is None:
             self._arrived.set()
 
     async def run(self) -> None:
-        """Hold a stream to the peer until cancelled."""
+        """Maintain a stream to the peer until cancelled."""
         failures = 0
         while True:
             url = self.way.urls[failures % len(self.way.urls)]
@@ -118,7 +119,7 @@ class Outgoing:
             await self._pause(failures)
 
     async def _try_stream(self, url: str) -> str:
-        """Hold a stream while it lasts; return why it ended, "" if that has been told as a refusal."""
+        """Run one stream until it ends; return the reason, or "" if it was already logged as a refusal."""
         try:
             reason = await self._hold_stream(url)
         except Refused as refused:
@@ -130,7 +131,7 @@ class Outgoing:
         return reason
 
     async def _hold_stream(self, url: str) -> str:
-        """Open a stream and keep it while it lasts; return why it ended, or raise Refused."""
+        """Open a stream and keep it until it ends; return the reason. Raises Refused."""
         try:
             async with asyncio.timeout(self._local.timing.connect):
                 response = await self._ask(url + STREAM_PATH)
@@ -153,7 +154,7 @@ class Outgoing:
             farewell = aiohttp.StreamReader(
                 connection.protocol, MAX_REASON_BYTES, loop=asyncio.get_running_loop()
             )
-            connection.protocol.set_parser(_Farewell(farewell), farewell)  # as its own WebSockets do
+            connection.protocol.set_parser(_Farewell(farewell), farewell)  # as aiohttp's WebSockets do
             return await self._watch(farewell, self._set_up(connection.transport, hello))
         except (aiohttp.ClientError, OSError) as error:
             return f"the stream broke: {_error_text(error)}"
@@ -161,7 +162,7 @@ class Outgoing:
             _abort(response)
 
     async def _ask(self, url: str) -> aiohttp.ClientResponse:
-        """Ask for a stream, in an older member's way if the peer is one."""
+        """Send the upgrade request for a stream."""
         urls = () if self.way.is_guest else self._local.urls()
         headers = self._local.stream_hello(self._peer, self._handshake, urls).headers()
         tls = self._local.calling
@@ -174,7 +175,10 @@ class Outgoing:
         )
 
     async def _check_answer(self, url: str, response: aiohttp.ClientResponse) -> Hello:
-        """Return what the peer says; raise Refused unless it took the stream and is the one meant."""
+        """Return the peer's hello.
+
+        Raises Refused unless it accepted the stream and is the expected member.
+        """
         if response.status != 101 and not _is_older(response):
             async with asyncio.timeout(self._local.timing.connect):
                 text = _readable(await response.content.read(MAX_REASON_BYTES))
@@ -209,7 +213,7 @@ class Outgoing:
         return self._outbox
 
     async def _watch(self, farewell: aiohttp.StreamReader, outbox: Outbox) -> str:
-        """Return when the stream ends or its writing stalls; keep an idle one from looking dead."""
+        """Wait until the stream ends or stalls, and return the reason. Sends keepalives while it is idle."""
         while True:
             taken = outbox.taken_bytes
             try:
@@ -227,7 +231,7 @@ class Outgoing:
                 return "the peer closed the stream"
 
     async def _pause(self, failures: int) -> None:
-        """Wait before the next attempt: longer each time, shorter when the peer is seen alive."""
+        """Wait before reconnecting, with jittered exponential back-off that ends when the peer is seen up."""
         timing = self._local.timing
         longest = min(timing.backoff_most, timing.backoff_first * 2 ** min(failures, 16))
         await asyncio.sleep(timing.backoff_first)
@@ -254,18 +258,18 @@ class Outgoing:
 
 
 class _Farewell:
-    """What a peer says after it took a stream: nothing, or why it ends it."""
+    """The aiohttp payload parser for the only data that a peer sends back: why it closes the stream."""
 
     def __init__(self, reader: aiohttp.StreamReader) -> None:
         self._reader = reader
 
     def feed_data(self, data: bytes) -> tuple[bool, bytes]:
-        """Keep it; aiohttp wants to know whether that was all: never."""
+        """Buffer the data. The result tells aiohttp that more may follow."""
         self._reader.feed_data(data)
         return False, b""
 
     def feed_eof(self) -> None:
-        """Take note that the connection has ended."""
+        """Signal that the connection has closed."""
         self._reader.feed_eof()
 
 
@@ -275,7 +279,7 @@ def _is_older(response: aiohttp.ClientResponse) -> bool:
 
 
 def _abort(response: aiohttp.ClientResponse) -> None:
-    """Close a response's connection without waiting for what a peer that does not read left in it."""
+    """Close a response's connection without flushing, because the peer may have stopped reading."""
     if response.connection is not None and response.connection.transport is not None:
         response.connection.transport.abort()
     response.close()

@@ -1,9 +1,9 @@
-"""Snapshot files between members: one request a chunk, asked for by the member that needs the file.
+"""Snapshot transfer: the member that needs a file fetches it with one request per chunk.
 
-``GET /raftkv/peer/snapshot/v1/INDEX-TERM?offset=N`` with the hello of every stream; index and term in
-hexadecimal as in the names of the files, the offset in bytes. The answer is the chunk; its headers name the
-whole file by size and SHA-256 and the chunk by a CRC-32. Because each request stands alone, a broken
-connection costs one chunk, and a file is read no faster than its reader writes it.
+The request is ``GET /raftkv/peer/snapshot/v1/INDEX-TERM?offset=N`` with a hello. Index and term are
+hexadecimal, as in the file names, and the offset is in bytes. The response body is the chunk; its headers
+give the size and SHA-256 of the whole file and the CRC-32 of the chunk. A broken connection costs only one
+chunk, and the sender never reads faster than the receiver writes.
 """
 
 import re
@@ -27,13 +27,13 @@ CHECKSUM_HEADER: Final = "Raftkv-Snapshot-Sha256"
 CRC_HEADER: Final = "Raftkv-Chunk-Crc32"
 
 MAX_CHUNK_BYTES: Final = 1024 * 1024
-"""Longest chunk that is taken; a longer answer is none."""
+"""Largest chunk in bytes; a longer response is rejected."""
 
 PATIENCE: Final = 12
-"""A chunk that keeps coming may take so many times the longest silence: over a slow link each one does."""
+"""A chunk that keeps making progress may take this many times the idle timeout, as on a slow link."""
 
 MAX_FETCHES: Final = 16
-"""Chunks being read at a time; bounds what strangers can make the disk do."""
+"""Concurrent chunk reads that a member serves; further requests get status 503."""
 
 MAX_NUMBER: Final = 2**63 - 1
 _NAME: Final = re.compile(r"([0-9a-f]{1,16})-([0-9a-f]{1,16})", re.ASCII)
@@ -43,7 +43,7 @@ _CRC: Final = re.compile(r"[0-9a-f]{8}", re.ASCII)
 
 
 class Wanted(NamedTuple):
-    """What a request asks for."""
+    """The snapshot and the byte offset of a requested chunk."""
 
     index: int  # type: ignore[assignment]  # the paper's name wins over tuple.index
     term: int
@@ -55,20 +55,20 @@ class Wanted(NamedTuple):
 
 
 def read_wanted(name: str, query: str) -> Wanted:
-    """Return what is asked for; raises Refused (400) where it is no snapshot's name or no offset."""
+    """Parse a chunk request. Raises Refused (400) if the snapshot name or the offset is invalid."""
     found = _NAME.fullmatch(name)
     values = parse_qsl(query, keep_blank_values=True)
     if found is None or len(values) != 1 or values[0][0] != "offset":
-        raise Refused(400, "a snapshot is asked for as INDEX-TERM?offset=N")
+        raise Refused(400, "a snapshot request must have the form INDEX-TERM?offset=N")
     offset = values[0][1]
     index, term = int(found[1], 16), int(found[2], 16)
     if not _OFFSET.fullmatch(offset) or max(index, term) > MAX_NUMBER:
-        raise Refused(400, f"not a place in a snapshot: {printable(name)} at {printable(offset)}")
+        raise Refused(400, f"invalid snapshot position: {printable(name)} at {printable(offset)}")
     return Wanted(index, term, int(offset))
 
 
 class SnapshotServer:
-    """The answering side; counts what is under way."""
+    """Serves snapshot chunks, up to ``MAX_FETCHES`` at a time."""
 
     def __init__(self, local: Local, refusals: Refusals) -> None:
         self._local = local
@@ -76,14 +76,14 @@ class SnapshotServer:
         self._under_way = 0
 
     async def answer(self, request: web.BaseRequest, receiver: Receiver | None) -> web.Response:
-        """Return a chunk, or a refusal with its reason; without a ``receiver`` this member is not started."""
+        """Return a chunk, or a refusal. ``receiver`` is None while the node is not running."""
         try:
             hello = read_hello(request.headers)
             check_hello(hello, self._local.cluster_id, self._local.member_id)
             wanted = read_wanted(request.path.removeprefix(SNAPSHOT_PATH), request.query_string)
             receiver = self._local.admit(hello.source, receiver, Standing.MEMBER)
             if self._under_way >= MAX_FETCHES:
-                raise Refused(503, f"{MAX_FETCHES} chunks are on their way already", hello.source)
+                raise Refused(503, f"{MAX_FETCHES} chunks are already in flight", hello.source)
         except Refused as refused:
             if refused.status == NO_MEMBER:
                 self._refusals.tell(refused.peer, refused.reason)
@@ -107,7 +107,7 @@ class SnapshotServer:
 async def fetch(
     requests: PeerRequests, peer: int, urls: Sequence[str], wanted: Wanted, seconds: float
 ) -> SnapshotChunk:
-    """Bring a chunk, unless nothing comes for ``seconds``; raises PeerUnavailable, SnapshotGone."""
+    """Fetch a chunk, with an idle timeout of ``seconds``. Raises PeerUnavailable, SnapshotGone."""
     async with requests.answered(peer, urls, wanted.path(), PATIENCE * seconds, silence=seconds) as response:
         source = f"member {peer:x}"
         if response.status == 404:
@@ -119,12 +119,12 @@ async def fetch(
 
 
 def _chunk(source: str, wanted: Wanted, headers: Mapping[str, str], data: bytes) -> SnapshotChunk:
-    """Return the chunk of an answer; raises PeerUnavailable where headers and body don't fit."""
+    """Return the chunk in a response. Raises PeerUnavailable if headers and body do not match."""
     size, checksum, crc = (headers.get(name, "") for name in (SIZE_HEADER, CHECKSUM_HEADER, CRC_HEADER))
     if not (_OFFSET.fullmatch(size) and _SHA256.fullmatch(checksum) and _CRC.fullmatch(crc)):
-        raise PeerUnavailable(f"{source}: the answer does not say which file it is of")
+        raise PeerUnavailable(f"{source}: the response does not identify its snapshot file")
     if zlib.crc32(data) != int(crc, 16):
-        raise PeerUnavailable(f"{source}: a chunk arrived damaged at offset {wanted.offset}")
+        raise PeerUnavailable(f"{source}: the chunk at offset {wanted.offset} arrived corrupted")
     if wanted.offset + len(data) > int(size):
         raise PeerUnavailable(f"{source}: a chunk beyond the end of a file of {size} bytes")
     return SnapshotChunk(int(size), bytes.fromhex(checksum), wanted.offset, data)

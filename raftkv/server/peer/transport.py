@@ -1,4 +1,4 @@
-"""The transport of a real cluster: peers over HTTP."""
+"""The production transport, which connects members over HTTP."""
 
 import asyncio
 import random
@@ -29,15 +29,14 @@ from raftkv.trace import Emit
 class PeerTransport:
     """Implements ``raftkv.server.node.transport.Transport``.
 
-    ``await listen(urls)`` binds the peer port, before the node is started; streams are refused until
-    ``start``. ``members``, ``cluster_level`` and ``version`` give what /members and /version answer, and
-    ``voters`` the ids of those of whom a commit needs a majority. One task a peer sends, one a peer's stream
-    receives; a task that dies of an own bug goes to the loop's exception handler.
+    ``listen`` binds the peer port before the node starts; streams are refused until ``start``. ``members``,
+    ``cluster_level`` and ``version`` supply the responses to /members and /version, ``urls`` this member's
+    peer URLs, and ``tls`` the contexts for https. Each peer has one sending and one receiving task. An
+    internal error in either goes to the event loop's exception handler.
 
-    A *guest* is who sends to this member without being reached by it: one that this member, lagging
-    behind, has not heard of, or one that was removed. It is answered at the ``urls`` that it says to have,
-    as long as its stream is up (thesis §4.1, §4.2.3); ``urls`` are those of this member. ``tls`` has what
-    members need that are at https.
+    A *remote* (etcd's term) is a peer that sends to this member without being in its configuration: either
+    this member is lagging, or the peer was removed. While the remote's stream is open, replies go to the URLs
+    in its handshake (thesis §4.1, §4.2.3).
     """
 
     def __init__(
@@ -71,11 +70,11 @@ class PeerTransport:
         self._prober: asyncio.Task[None] | None = None
 
     async def listen(self, urls: Sequence[str]) -> list[str]:
-        """Bind the peer port; return the URLs, with the port where it was 0. OSError if in use."""
+        """Bind the peer port and return the URLs with their actual ports. Raises OSError if one is in use."""
         return await self._port.listen(urls)
 
     def start(self, receiver: Receiver) -> None:
-        """Begin to deliver and to connect."""
+        """See ``Transport``."""
         assert self._session is None, "a transport is started once"
         self._receiver = receiver
         self._session = aiohttp.ClientSession(
@@ -91,14 +90,14 @@ class PeerTransport:
         self._connect_peers()
 
     def set_peers(self, peers: Mapping[int, Sequence[str]]) -> None:
-        """Replace the set of peers; see the port."""
+        """See ``Transport``."""
         assert self._local.member_id not in peers, "a member is not its own peer"
         self._urls = {peer: tuple(urls) for peer, urls in peers.items() if urls}
         if self._session is not None:
             self._connect_peers()
 
     def send(self, messages: Sequence[Message]) -> None:
-        """Queue messages; see the port. Entries may wait a moment and be joined: ``raftkv.server.node.thrift``."""
+        """See ``Transport``."""
         for message in messages:
             self._thrift.send(message)
 
@@ -107,41 +106,41 @@ class PeerTransport:
             peer.send(message)
 
     async def fetch_snapshot(self, peer: int, index: int, term: int, offset: int) -> SnapshotChunk:
-        """Bring a piece of a peer's snapshot file; see the port."""
+        """See ``Transport``."""
         requests, urls = self._way_to(peer)
         return await fetch(requests, peer, urls, Wanted(index, term, offset), self._local.timing.stall)
 
     def connection(self, peer: int) -> Connection | None:
-        """Return what is known of the stream to a peer; see the port."""
+        """See ``Transport``."""
         outgoing = self._peers.get(peer)
         return None if outgoing is None else outgoing.connection
 
     async def ask(self, peer: int, question: bytes, seconds: float) -> bytes:
-        """Bring the answer of a peer's node; see the port."""
+        """See ``Transport``."""
         requests, urls = self._way_to(peer)
         return await ask(requests, peer, urls, question, seconds)
 
     def _way_to(self, peer: int) -> tuple[PeerRequests, tuple[str, ...]]:
         way = self._wanted().get(peer)
         if self._requests is None or way is None:
-            raise PeerUnavailable(f"no way to member {peer:x} is known")
+            raise PeerUnavailable(f"no address of member {peer:x} is known")
         return self._requests, way.urls
 
     def connected_peers(self) -> list[int]:
-        """Return the ids of the peers to which a stream is up, in ascending order."""
+        """Return the ids of the peers to which a stream is open, in ascending order."""
         return sorted(peer for peer, outgoing in self._peers.items() if outgoing.connection)
 
     def guests(self) -> list[int]:
-        """Return the ids of those that send to this member and say where they are, in ascending order."""
+        """Return the ids of the peers that sent their URLs on a stream that is open, in ascending order."""
         return sorted(self._guests)
 
     def waiting_bytes(self, peer: int) -> int:
-        """Return how much waits to be written to a peer; 0 for one without a stream."""
+        """Return the bytes waiting to be written to a peer; 0 if no stream is open."""
         outgoing = self._peers.get(peer)
         return 0 if outgoing is None else outgoing.waiting_bytes
 
     async def close(self) -> None:
-        """End every stream and task."""
+        """See ``Transport``."""
         self._thrift.flush()
         self._guests = {}
         self.set_peers({})
@@ -158,7 +157,7 @@ class PeerTransport:
             await requests.close()
 
     async def _probe_all(self) -> None:
-        """Now and then, measure round trips to those that are connected, and part with strangers."""
+        """Periodically measure the round-trip time to connected peers, and close rejected peers' streams."""
         while True:
             await asyncio.sleep(self._local.timing.probe)
             self._port.part_with_strangers()
@@ -171,7 +170,10 @@ class PeerTransport:
             self.traffic.of(peer).round_trips.observe(seconds)
 
     def _wanted(self) -> dict[int, Way]:
-        """Return whom to reach where; what is known of a peer that moved may be behind what it says."""
+        """Return the address of every peer to connect to.
+
+        URLs from a handshake are added: it may have moved.
+        """
         wanted = {peer: Way(urls, is_guest=True) for peer, urls in self._guests.items()}
         for peer, urls in self._urls.items():
             more = (url for url in self._guests.get(peer, ()) if url not in urls)
@@ -219,7 +221,7 @@ class PeerTransport:
             outgoing.peer_arrived()
 
     def _nobody_listens(self, peer: int) -> None:
-        """Take a peer for gone whose port is closed, unless it is heard all the same: at another address."""
+        """Report a peer as gone when its port is closed, unless it is still sending from another address."""
         if not self._port.hears(peer) and self._receiver is not None:
             self._receiver.peer_event(peer, PeerEvent.GONE)
 
@@ -229,7 +231,7 @@ class PeerTransport:
 
 
 def _surface_failure(task: asyncio.Task[None]) -> None:
-    """Hand an own bug in a peer's task to the loop's exception handler: it must not go unseen."""
+    """Pass an internal error in a transport task to the event loop's exception handler."""
     if not task.cancelled() and (error := task.exception()) is not None:
         task.get_loop().call_exception_handler(
             {"message": f"task {task.get_name()} failed", "exception": error, "task": task}

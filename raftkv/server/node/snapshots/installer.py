@@ -1,8 +1,11 @@
-"""Brings the snapshot that a leader offers to a member that is too far behind (thesis §5.3).
+"""Installation of the leader's snapshot on a follower that is too far behind (thesis §5.3).
 
-The file is fetched from the leader in chunks, checked, loaded into a machine of its own beside the one that
-serves, and made durable under its name. Only then the core hears of the offer. Whatever fails on the way is
-tried again, from where it stopped as long as it is the same file.
+The InstallSnapshot message is only an offer and carries no data. ``SnapshotFetcher`` downloads the file in
+chunks, verifies it, loads it beside the state that is serving clients, and makes it durable. Only then does
+``Installer`` step the message into the core and, if the core accepts it, replace the state machine.
+``raftkv.raft.contract`` specifies this order.
+
+A failed download is retried, and resumes where it stopped as long as the file is the same.
 """
 
 import asyncio
@@ -31,20 +34,20 @@ from raftkv.server.storage.snapshots import IncomingSnapshot
 from raftkv.trace import Emit, SnapshotFailed, SnapshotOffered
 
 RETRY_SECONDS: Final = 0.25
-"""Until a chunk is asked for again."""
+"""Seconds before a failed fetch is retried; doubles with each consecutive failure."""
 
 RETRY_SECONDS_MOST: Final = 5.0
-"""The longest pause, after some failures without a chunk in between."""
+"""Upper limit of that back-off, in seconds."""
 
 FULL_SECONDS: Final = 10.0
-"""The pause after the disk was full: all of the file has to be fetched again."""
+"""Seconds before a retry after the disk was full: the whole file has to be fetched again."""
 
 PAUSE: Final = 8.0
-"""Times a slice of loading the loop is left to others before the next."""
+"""After a slice of loading that took t, yield the event loop for this many times t."""
 
 
 class Arrived(NamedTuple):
-    """A snapshot that is here: its offer, its durable file, and what it loads into."""
+    """A downloaded snapshot: the leader's offer, the durable file, and its loaded content."""
 
     message: InstallSnapshot
     ref: SnapshotRef
@@ -52,11 +55,11 @@ class Arrived(NamedTuple):
 
 
 class _Superseded(RaftKvError):
-    """The offer is of no use any more."""
+    """The offered snapshot is no longer needed."""
 
 
 class Installer:
-    """Follows one offer at a time; ``arrived`` takes what is here and wakes the pump."""
+    """Downloads and loads one offered snapshot at a time, and passes it to ``on_fetched``."""
 
     def __init__(
         self,
@@ -69,7 +72,7 @@ class Installer:
         latency: LoopLatency,
         emit: Emit,
     ) -> None:
-        """Begin without an offer; ``status()`` is the core's, ``discard`` frees what a loader holds."""
+        """``status()`` returns the core's status; ``discard`` frees the content of an unused loader."""
         self._store = store
         self._transport = transport
         self._status = status
@@ -78,18 +81,18 @@ class Installer:
         self._latency = latency
         self._emit = emit
         self._offer: InstallSnapshot | None = None
-        self._from: tuple[int, SnapshotRef] | None = None  # who has which file of the offer
+        self._from: tuple[int, SnapshotRef] | None = None  # the peer and the file being fetched
         self._incoming: IncomingSnapshot | None = None
         self._wake = asyncio.Event()
         self._failures = 0
 
     @property
     def is_following(self) -> bool:
-        """Whether a snapshot that was offered is being fetched or loaded."""
+        """Whether an offered snapshot is being fetched or loaded."""
         return self._offer is not None
 
     def offer(self, message: InstallSnapshot) -> None:
-        """Take an offer of a leader, unless one of the same leader and term is being followed."""
+        """Start fetching an offered snapshot, unless one from the same leader and term is in progress."""
         current = self._offer
         if current is not None and (current.source, current.term) == (message.source, message.term):
             return
@@ -98,7 +101,7 @@ class Installer:
         self._wake.set()
 
     async def run(self) -> None:
-        """Follow offers until cancelled. Raises StorageError when the disk fails."""
+        """Fetch offered snapshots until cancelled. Raises StorageError if the disk fails."""
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -108,13 +111,13 @@ class Installer:
                 await self._follow(offer)
 
     async def _follow(self, offer: InstallSnapshot) -> None:
-        """Try once to bring what is offered."""
+        """Make one attempt to fetch and load the offered snapshot."""
         try:
             arrived = await self._bring(offer)
         except _Superseded:
             self._forget(offer)
             if self._status().commit_index >= offer.snapshot.index:
-                await self._throw_away()  # else it may be offered again, in another term
+                await self._throw_away()  # otherwise keep it: a later term may offer it again
         except PeerUnavailable:
             await self._pause()
         except (SnapshotGone, FormatTooNew) as error:
@@ -133,13 +136,13 @@ class Installer:
             self._offer = None
 
     async def _throw_away(self) -> None:
-        """Remove what has arrived."""
+        """Delete the partly downloaded file."""
         incoming, self._incoming, self._from = self._incoming, None, None
         if incoming is not None:
             await self._store.discard(incoming)
 
     async def _pause(self, at_least: float = 0.0) -> None:
-        """Wait before the next attempt: longer each time, not at all for another offer."""
+        """Wait before the next attempt, with exponential back-off. A new offer ends the wait."""
         seconds = max(at_least, min(RETRY_SECONDS_MOST, RETRY_SECONDS * 2**self._failures))
         self._failures = min(self._failures + 1, 16)
         self._wake.clear()
@@ -151,7 +154,7 @@ class Installer:
         self._wake.set()
 
     async def _bring(self, offer: InstallSnapshot) -> Arrived:
-        """Fetch, check and load; raises _Superseded as soon as that is of no use."""
+        """Download, verify and load a snapshot. Raises _Superseded as soon as it is no longer needed."""
         incoming = await self._fetch(offer)
         loader = SnapshotLoader()
         try:
@@ -168,7 +171,7 @@ class Installer:
         return Arrived(offer, ref, loader)
 
     async def _fetch(self, offer: InstallSnapshot) -> IncomingSnapshot:
-        """Fetch what is still missing of the file."""
+        """Download the part of the file that is still missing."""
         chunk = None
         if self._from is None or (self._from[0], self._from[1].snapshot) != (offer.source, offer.snapshot):
             chunk = await self._ask(offer, 0)
@@ -180,7 +183,7 @@ class Installer:
         while not incoming.complete:
             chunk = await self._ask(offer, incoming.offset)
             if (chunk.size, chunk.checksum) != (ref.size, ref.checksum):
-                raise PeerProtocolError(f"member {offer.source:x} has another file of its snapshot now")
+                raise PeerProtocolError(f"the snapshot file of member {offer.source:x} has changed")
             await incoming.write(chunk.offset, chunk.data)
             self._failures = 0
         return incoming
@@ -191,7 +194,7 @@ class Installer:
         return await self._transport.fetch_snapshot(offer.source, snapshot.index, snapshot.term, offset)
 
     async def _load(self, loader: SnapshotLoader, offer: InstallSnapshot, incoming: IncomingSnapshot) -> None:
-        """Load a file that is complete, checking it on the way, in slices."""
+        """Load and verify a completely downloaded file, in slices."""
         with gc.gc_suspended():
             async with aclosing(incoming.blocks()) as blocks:
                 async for block in blocks:
@@ -200,10 +203,10 @@ class Installer:
             while await self._slice(loader.finish_step):
                 self._check(offer)
         if loader.state.applied_index > offer.snapshot.index:
-            raise PeerProtocolError(f"a snapshot at {offer.snapshot.index} with later content")
+            raise PeerProtocolError(f"the snapshot at {offer.snapshot.index} holds later content")
 
     async def _slice(self, step: Callable[[], bool | None]) -> bool | None:
-        """Do one step of loading, then let others run."""
+        """Run one slice of loading, then yield the event loop."""
         loop = asyncio.get_running_loop()
         begin = loop.time()
         more = step()
@@ -218,7 +221,7 @@ class Installer:
 
 
 def needs_file(status: Status, offer: InstallSnapshot) -> bool:
-    """Whether the core would take the snapshot (§5.3); otherwise it answers without the file."""
+    """Return whether the core would install the snapshot (§5.3); otherwise it replies without the file."""
     snapshot = offer.snapshot
     return (
         offer.term >= status.term

@@ -1,7 +1,7 @@
-"""What a member starts from: the newest snapshot that is whole, and the log after it.
+"""Recovery at startup: load the newest intact snapshot and find the entries after it.
 
-The log names the snapshots that count, and holds what follows the oldest of them. So when the newest is
-damaged an older one will do, and the log from there on; with a loud warning, for the disk loses data.
+The WAL registers the last few snapshots and holds all entries after the oldest of them. If the newest is
+corrupt, the member falls back to an older one and logs a warning, because the disk is losing data.
 """
 
 from collections.abc import Sequence
@@ -22,7 +22,7 @@ from raftkv.trace import SnapshotDamaged as DamageFound
 
 
 class Restored(NamedTuple):
-    """A member's content as of ``snapshot`` (None: from the beginning), and the entries that follow."""
+    """A member's state as of ``snapshot`` (None: the empty state), and the entries that follow it."""
 
     machine: Machine
     snapshot: Snapshot | None
@@ -31,10 +31,10 @@ class Restored(NamedTuple):
 
 
 async def restore(wal: Wal, recovered: Recovered, folder: SnapshotDirectory, emit: Emit) -> Restored:
-    """Load what a member starts from, and remove what no snapshot of the log needs.
+    """Load a member's state, and delete snapshot files that are not registered in the WAL.
 
-    Raises SnapshotDamaged when no snapshot is whole and the log does not begin at its first entry,
-    FormatTooNew, StorageError. The first changes nothing on the disk.
+    Raises FormatTooNew, StorageError, or SnapshotDamaged if no snapshot is intact and the log does not start
+    at its first entry. In that last case nothing on disk is changed.
     """
     machine, kept, damaged = await load_newest(folder, recovered.snapshots, recovered.base_index)
     snapshot = kept[-1].snapshot if kept else None
@@ -53,7 +53,7 @@ async def load_newest(
 ) -> tuple[Machine, list[SnapshotRef], list[tuple[SnapshotRef, SnapshotDamaged]]]:
     """Load the newest intact snapshot of a log whose entries follow ``base_index``. Writes nothing.
 
-    Returns its state, the snapshots up to it, and the damaged newer ones. Raises as ``restore``.
+    Returns its state, the snapshots up to it, and the corrupt newer ones. Raises as ``restore`` does.
     """
     kept = list(snapshots)
     damaged: list[tuple[SnapshotRef, SnapshotDamaged]] = []
@@ -68,7 +68,7 @@ async def load_newest(
 
 
 async def load(folder: SnapshotDirectory, ref: SnapshotRef) -> Machine:
-    """Return the content of a snapshot, all of it checked. Raises SnapshotDamaged, FormatTooNew."""
+    """Load and verify a snapshot. Raises SnapshotDamaged, FormatTooNew."""
     loader = SnapshotLoader()
     with gc.gc_suspended():
         try:

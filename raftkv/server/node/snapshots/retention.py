@@ -1,7 +1,7 @@
-"""How long the log has grown since the last snapshot, and how much of it stays after the next.
+"""Policy for when a snapshot is due, and how much of the log is retained after it.
 
-Entries are counted when they are applied. So as not to keep a number for each, a mark is set every few
-entries; a tail begins at a mark.
+The size of the log is counted as entries are applied. To avoid storing a number per entry, the running total
+is sampled every few entries, and the retained log always starts right after a sample.
 """
 
 from collections import deque
@@ -11,40 +11,44 @@ from typing import NamedTuple
 from raftkv.raft import Entry
 
 ENTRY_BYTES = 128
-"""What an entry takes beside its data, about: in memory more, on disk less."""
+"""Approximate overhead of an entry in bytes, beside its data: more in memory, less on disk."""
 
 MARK_ENTRIES = 64
 MARK_BYTES = 1 << 20
-"""A mark is set after so many entries or bytes."""
+"""The running total is sampled after this many entries or bytes."""
 
 MIN_SNAPSHOT_BYTES = 64 << 20
-"""A log of this size is not worth a snapshot yet, if its entries are few."""
+"""Bytes of log below which size alone never triggers a snapshot."""
 
 MAX_PATIENCE = 8
-"""After so many times the limit of entries a snapshot is due, however large the last one was: they are
-read and applied again at the next start."""
+"""Largest factor by which a large snapshot stretches the entry limit (twice this for ``overdue``).
+
+The entries after a snapshot have to be replayed at the next start, however large the snapshot is.
+"""
 
 TAIL_ENTRIES = 5_000
 TAIL_BYTES = 64 << 20
-"""What stays for followers that are a little behind; as etcd's 5,000, with a bound on bytes beside it."""
+"""Entries and bytes retained for followers that are slightly behind. etcd also retains 5,000 entries."""
 
 INSTALLING_TAIL_BYTES = 128 << 20
-"""What stays for followers that install an older snapshot, so that they need not install another one. After a
-large snapshot it is more: the log at which the next is overdue, and a quarter of that."""
+"""Bytes retained for followers that are installing an older snapshot, so that they need no second one.
+
+After a large snapshot the limit is higher: 1.25 times the log size at which the next snapshot is overdue.
+"""
 
 
 class _Mark(NamedTuple):
-    """All applied entries up to ``index`` had ``total`` bytes."""
+    """The applied entries up to ``index`` hold ``total`` bytes."""
 
     index: int  # type: ignore[assignment]  # the paper's name wins over tuple.index
     total: int
 
 
 class LogTail:
-    """The applied log of one member, which begins after ``index``.
+    """Tracks the size of the applied log, which starts after ``index``.
 
-    ``limit``: entries after which a snapshot is due while snapshots are small. ``newest_size``: bytes of the
-    newest snapshot, 0 where there is none.
+    ``limit`` is the number of entries after which a snapshot is due while snapshots are small.
+    ``newest_size`` is the size of the newest snapshot in bytes, or 0 if there is none.
     """
 
     def __init__(self, limit: int, index: int, newest_size: int) -> None:
@@ -69,38 +73,39 @@ class LogTail:
 
     @property
     def overdue(self) -> bool:
-        """Whether it is twice as long as that; the same as ``due`` while snapshots are small."""
+        """Whether the log is twice as long as ``due`` requires; the same while snapshots are small."""
         return self._is_long(2)
 
     @property
     def is_large(self) -> bool:
-        """Whether the last snapshot is so large that it matters when the next is taken."""
+        """Whether the last snapshot is so large that the timing of the next one matters."""
         return self._newest_size >= MIN_SNAPSHOT_BYTES
 
     @property
     def worthwhile(self) -> bool:
-        """Whether the last snapshot is large, and the log adds half to the time that a start takes."""
+        """Whether the last snapshot is large and replaying the log would add half to the startup time."""
         return self.is_large and self._last.total - self._snapshot.total > self._newest_size // 8
 
     def _is_long(self, times: int) -> bool:
         if self._last.total - self._snapshot.total > max(MIN_SNAPSHOT_BYTES, times * self._newest_size // 2):
             return True
-        # A snapshot costs what is stored, not what is new: the larger the last one, the more has to be new.
+        # A snapshot costs time for all stored data, so a larger one needs more new entries to pay off.
         patience = max(1, times * min(self._newest_size // MIN_SNAPSHOT_BYTES, MAX_PATIENCE))
         return self._last.index - self._snapshot.index > patience * self._limit
 
     def set_mark(self) -> None:
-        """Mark the place that is applied now, because a snapshot of it begins."""
+        """Sample the current position, because a snapshot of it is starting."""
         if self._last.index > self._marks[-1].index:
             self._marks.append(self._last)
 
     def first_index(self, snapshot_index: int, installing: Sequence[int]) -> int:
-        """Return where the log is to begin once the snapshot at ``snapshot_index`` is published.
+        """Return the first index to retain once the snapshot at ``snapshot_index`` is published.
 
-        ``snapshot_index`` was marked. ``installing``: indexes of snapshots that followers fetch.
+        ``snapshot_index`` must have been sampled. ``installing`` holds the indexes of the snapshots that
+        followers are fetching.
         """
         end = self._mark_at(snapshot_index)
-        assert end is not None, f"no mark at {snapshot_index}"
+        assert end is not None, f"no sample at {snapshot_index}"
         entries = min(TAIL_ENTRIES, self._limit)
         near = [
             mark.index + 1
@@ -116,12 +121,12 @@ class LogTail:
         return min(near + needed)
 
     def published(self, snapshot_index: int, size: int, first_index: int) -> None:
-        """Note that a snapshot of ``size`` bytes was published and the log begins at ``first_index``."""
+        """Record that a snapshot of ``size`` bytes was published and the log starts at ``first_index``."""
         self._snapshot = self._mark_at(snapshot_index) or self._last
         self._newest_size = size
         while len(self._marks) > 1 and self._marks[1].index < first_index:
             self._marks.popleft()
 
     def _mark_at(self, index: int) -> _Mark | None:
-        """Return the last mark at or before ``index``, None where the log begins later."""
+        """Return the last sample at or before ``index``; None if the log starts later."""
         return next((mark for mark in reversed(self._marks) if mark.index <= index), None)

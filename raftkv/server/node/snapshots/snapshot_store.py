@@ -1,7 +1,7 @@
-"""The snapshots of one member: which count, who is being served, and what may go.
+"""A member's snapshot files: which are kept, which are being served, and which can be deleted.
 
-Those that count are the last few, and the log names them. A file that is still being sent to a follower stays
-beyond that. Tasks that make, receive and remove files meet here: one at a time.
+The last few snapshots are kept and registered in the WAL. An older file stays while a follower is fetching
+it. A lock serializes the tasks that create, receive and delete files.
 """
 
 import asyncio
@@ -22,26 +22,29 @@ from raftkv.server.storage.snapshots import (
 )
 
 KEPT: Final = 3
-"""How many snapshots count: when the newest is damaged, an older one and the log after it will do."""
+"""Number of snapshots kept. If the newest is corrupt, recovery uses an older one and the log after it."""
 
 CHUNK_BYTES: Final = 256 * 1024
-"""One is on its way at a time, so the rate below is reached while one takes under 30 ms in all."""
+"""Bytes per chunk.
+
+One is in flight at a time, so the rate limit is reached if a round trip is under 30 ms.
+"""
 
 SERVE_BYTES_PER_SECOND: Final = 8 * 1024 * 1024
-"""For all followers together, so that those who write notice little of it."""
+"""Rate limit for all followers together, so that serving snapshots barely slows down writes."""
 
 SERVED_SECONDS: Final = 30.0
-"""A file that was asked for so recently is still being sent."""
+"""A file counts as being served for this many seconds after its last chunk was requested."""
 
 
 CHECK_PAUSE: Final = 0.002
-"""Seconds between two blocks of a file that is read only to see whether it is damaged."""
+"""Seconds between two blocks when a file is read only to verify it."""
 
 
 class SnapshotStore:
-    """Snapshot files over a ``SnapshotDirectory``; ``kept`` are those that count, oldest first.
+    """Manages a member's snapshot files. ``kept`` holds the registered snapshots, oldest first.
 
-    ``suspicion`` is called when a file may be damaged. Methods raise StorageError.
+    ``on_suspect`` is called when a file may be corrupt. Methods raise StorageError.
     """
 
     def __init__(self, folder: SnapshotDirectory, kept: Sequence[SnapshotRef]) -> None:
@@ -50,7 +53,8 @@ class SnapshotStore:
         self.chunk_bytes = CHUNK_BYTES
         self._folder = folder
         self._files = {_key(ref): ref for ref in kept}
-        # What does not count any more, and the log may still name: as files, and (damaged) without a file.
+        # Where the WAL may differ from ``kept``: it still registers replaced and corrupt snapshots, and does
+        # not register installed ones yet.
         self._replaced: tuple[SnapshotRef, ...] = ()
         self._unnamed: tuple[SnapshotRef, ...] = ()
         self._put_aside: tuple[SnapshotRef, ...] = ()
@@ -64,22 +68,25 @@ class SnapshotStore:
 
     @property
     def newest(self) -> SnapshotRef | None:
-        """The snapshot that the log begins with, or began with."""
+        """The newest kept snapshot, or None."""
         return self.kept[-1] if self.kept else None
 
     def kept_with(self, ref: SnapshotRef) -> tuple[SnapshotRef, ...]:
-        """Return those that are to count once ``ref``, the newest, does."""
+        """Return the snapshots to keep once the new snapshot ``ref`` is added."""
         return (*self.kept, ref)[-KEPT:]
 
     def add(self, ref: SnapshotRef) -> None:
-        """Note that ``ref`` counts from now on, as the newest, and that the log names just those that do."""
+        """Add ``ref`` as the newest snapshot, after the WAL has registered exactly ``kept_with(ref)``."""
         self.kept = self.kept_with(ref)
         self.confirm()
         self._files[_key(ref)] = ref
         self.give_up(ref)
 
     def replace(self, ref: SnapshotRef) -> None:
-        """Note that ``ref`` takes the place of all; these stay until ``confirm``, for the log names them."""
+        """Replace all snapshots by ``ref``.
+
+        Their files stay until ``confirm``: the WAL still registers them.
+        """
         self._replaced += self.kept
         self.kept = (ref,)
         self._unnamed += (ref,)
@@ -88,47 +95,50 @@ class SnapshotStore:
         self.give_up(ref)
 
     def confirm(self) -> None:
-        """Note that the log has forgotten what does not count."""
+        """Report that the WAL now registers only the kept snapshots."""
         self._replaced = self._put_aside = self._unnamed = ()
 
     @property
     def oldest_index(self) -> int:
-        """Index of the oldest snapshot that the log may name; 0 where it names none.
+        """Index of the oldest snapshot that the WAL may register; 0 if there is none.
 
-        One that was installed is served from at once, and named only when that is durable.
+        An installed snapshot is used immediately, but is registered only when its Write is durable.
         """
         named = [ref for ref in (*self._replaced, *self._put_aside, *self.kept) if ref not in self._unnamed]
         return min((ref.snapshot.index for ref in named), default=0)
 
     def overtaken(self, ref: SnapshotRef) -> None:
-        """Note that ``ref`` was replaced while the log took note of it: it stays until ``confirm``."""
+        """Report that ``ref`` was replaced while it was being registered.
+
+        Its file stays until ``confirm``.
+        """
         self._replaced += (ref,)
         self.give_up(ref)
 
     def give_up(self, ref: SnapshotRef) -> None:
-        """Note that a published file is not waiting for the log any more: if it does not count, it goes."""
+        """Allow ``prune`` to delete a published file, unless it is one of the kept snapshots."""
         self._undecided.pop(_key(ref), None)
 
     # ---------------------------------------------------------------- serving
 
     async def serve(self, index: int, term: int, offset: int) -> SnapshotChunk | None:
-        """Return a chunk of a file, in its turn; None where there is no such file or place in it.
+        """Return a chunk of a snapshot file, rate-limited; None if there is no such file or offset.
 
-        Also None where it can't be read: the followers are better served by another snapshot.
+        An unreadable file gives None too, so that the follower is offered another snapshot.
         """
         ref = self._files.get((index, term))
         if ref is None or offset >= ref.size:
             return None
         self._served[index, term] = asyncio.get_running_loop().time()
         if offset == 0 and (index, term) in self._sent_whole:
-            # All of it was sent before: to another follower, or to this one, who found it damaged.
+            # The whole file was sent before, possibly to this follower, which then found it corrupt.
             self._look_into(ref)
         await self._throttle.take(self.chunk_bytes)
         try:
             data = await self._read(ref, offset)
         except StorageError:
             data = b""
-        if not data:  # the file is gone, or ends early: without another one the follower would ask for ever
+        if not data:  # missing or truncated: without a new snapshot the follower would retry forever
             self._look_into(ref)
             return None
         if offset + len(data) >= ref.size and (index, term) not in self._sent_whole:
@@ -137,7 +147,7 @@ class SnapshotStore:
 
     @asynccontextmanager
     async def opened(self, ref: SnapshotRef) -> AsyncIterator[File]:
-        """Open a file to read; what is removed meanwhile can be read to its end."""
+        """Open a snapshot file for reading. It stays readable even if it is deleted meanwhile."""
         file = await self._folder.open(ref)
         try:
             yield file
@@ -149,7 +159,7 @@ class SnapshotStore:
         self.suspicion()
 
     async def check_suspect(self) -> SnapshotDamaged | None:
-        """Read a file that may be damaged, in slices; return what is wrong with it, and put it aside then."""
+        """Verify the suspect file in slices. If it is corrupt, quarantine it and return the error."""
         ref, self._suspect = self._suspect, None
         if ref is None:
             return None
@@ -174,7 +184,7 @@ class SnapshotStore:
             return await file.read(offset, self.chunk_bytes)
 
     def being_served(self) -> list[int]:
-        """Return the indexes of the snapshots that followers fetch, in ascending order."""
+        """Return the indexes of the snapshots that followers are fetching, in ascending order."""
         since = asyncio.get_running_loop().time() - SERVED_SECONDS
         self._served = {key: at for key, at in self._served.items() if at >= since}
         return sorted(index for index, _ in self._served)
@@ -182,31 +192,31 @@ class SnapshotStore:
     # ---------------------------------------------------------------- files
 
     async def create(self, meta: SnapshotMeta) -> SnapshotDraft:
-        """Begin a snapshot."""
+        """Create a draft for a new snapshot."""
         async with self._lock:
             return await self._folder.create(meta)
 
     async def receive(self, ref: SnapshotRef) -> IncomingSnapshot:
-        """Begin to receive a file, or go on with it."""
+        """Start or resume the download of a snapshot file."""
         async with self._lock:
             return await self._folder.receive(ref)
 
     async def publish(self, finished: UnpublishedSnapshot) -> SnapshotRef:
-        """Give a file its name. It counts only when the log names it; until it is given up it stays."""
+        """Give a file its final name, and protect it from ``prune`` until ``unpin`` is called."""
         async with self._lock:
             ref = await self._folder.publish(finished)
             self._undecided[_key(ref)] = ref
             return ref
 
     async def discard(self, unpublished: UnpublishedSnapshot) -> None:
-        """Remove a file that was not published."""
+        """Delete a file that was not published."""
         async with self._lock:
             await unpublished.discard()
 
     async def prune(self, offered: Sequence[int]) -> None:
-        """Remove every file that neither counts nor is being sent to a follower.
+        """Delete every file that is neither kept nor being sent to a follower.
 
-        ``offered``: indexes of snapshots that followers were told of.
+        ``offered`` holds the indexes of the snapshots that were offered to followers.
         """
         async with self._lock:
             needed = [*self.being_served(), *offered]
@@ -216,7 +226,7 @@ class SnapshotStore:
             await self._folder.keep([*self._files.values(), *self._undecided.values()])
 
     async def close(self) -> None:
-        """Close what is open."""
+        """Close the open files."""
         await self._folder.close()
 
 

@@ -1,8 +1,8 @@
-"""Takes this member's own snapshots, while it goes on serving (thesis §5.1).
+"""Takes a member's own snapshots and compacts its log while it keeps serving (thesis §5.1).
 
-The order is what safety rests on: the file is durable under its name, then the log names it, then the core
-gives up entries, then older files go, then segments of the log. A crash anywhere leaves more than is needed,
-never less.
+Safety rests on this order: make the file durable under its final name, register it in the WAL, drop entries
+from the core's log, delete older snapshot files, delete WAL segments. A crash at any point leaves more data
+than is needed, never less.
 """
 
 import asyncio
@@ -26,52 +26,56 @@ from raftkv.trace import Emit, SnapshotFailed, SnapshotTaken
 from raftkv.trace import SnapshotDamaged as DamageFound
 
 RETRY_SECONDS: Final = 30.0
-"""Until a snapshot is tried again for which there was no room."""
+"""Seconds before a snapshot that failed for lack of disk space is retried."""
 
 PAUSE: Final = 4.0
-"""Times a slice of a dump the loop is left to others before the next; under load it takes longer."""
+"""After a slice of a dump that took t, yield the event loop for this many times t."""
 
 REST: Final = 5.0
-"""Times what a snapshot took go by before the next, unless that is overdue or asked for (decision 029)."""
+"""After a snapshot that took t, wait this many times t, unless one is overdue or requested (decision 029).
+"""
 
 FILLING: Final = 1.25
 FEW_KEYS: Final = 10_000
-"""A store with so many times the keys of its snapshot, and more than a few, is being filled: no rest."""
+"""A store with ``GROWTH_RATIO`` times the keys of its snapshot is being filled, and gets no cooldown.
+
+A snapshot with fewer than ``SMALL_STORE_KEYS`` keys counts as having that many.
+"""
 
 QUIET_SECONDS: Final = 5.0
-"""When nothing was applied for so long, a snapshot that is worthwhile is in nobody's way."""
+"""Seconds without an applied entry after which the member is idle and may take a snapshot early."""
 
 CUT_ENTRIES: Final = 10_000
 CUT_PAUSE: Final = 0.01
-"""So many entries of the log are freed in one step, which takes some 2 ms; seconds between two steps."""
+"""Entries freed from the in-memory log in one step (about 2 ms), and the seconds between two steps."""
 
 INSTALLING: Final = "snapshot"
-"""The state of a peer to whom a snapshot was offered (``PeerStatus.state``)."""
+"""The ``PeerStatus.state`` of a follower that was offered a snapshot."""
 
 
 class Backup(NamedTuple):
-    """A whole snapshot file of ``size`` bytes that nobody else uses."""
+    """A complete snapshot file of ``size`` bytes, private to one reader."""
 
     file: File
     size: int
 
 
 class _Dump(NamedTuple):
-    """A finished draft, and how many keys it holds."""
+    """A finished snapshot draft, and the number of keys in it."""
 
     draft: SnapshotDraft
     keys: int
 
 
 class _Rest(NamedTuple):
-    """The time after a snapshot of so many ``keys``, until ``timer`` ends it."""
+    """The pause after a snapshot of ``keys`` keys; ``timer`` ends it."""
 
     keys: int
     timer: asyncio.TimerHandle
 
 
 class Snapshotter:
-    """Makes snapshots of what is applied: when the log has grown, and when somebody asks."""
+    """Takes a snapshot of the applied state when the log has grown enough, and on request."""
 
     def __init__(
         self,
@@ -89,9 +93,9 @@ class Snapshotter:
         latency: LoopLatency,
         emit: Emit,
     ) -> None:
-        """Begin; ``applied()`` is what a snapshot made now stands for, ``wake()`` makes the pump go on.
+        """``applied()`` describes the applied state, and ``wake()`` wakes the Ready loop.
 
-        ``installing()`` says whether a leader's snapshot is on its way here.
+        ``installing()`` returns whether a snapshot from the leader is being fetched.
         """
         self._cluster_id = cluster_id
         self._limit = limit
@@ -119,37 +123,34 @@ class Snapshotter:
         store.suspicion = self._suspect
         self._stopped = False
 
-    # ---------------------------------------------------------------- for the pump
+    # ---------------------------------------------------------------- for the Ready loop
 
     def applied(self, entries: Sequence[Entry]) -> None:
-        """Count applied entries; a snapshot may be due."""
+        """Count applied entries, and schedule a snapshot if one is due."""
         self._tail.applied(entries)
         if self._is_time():
             self._due.set()
 
     def replaced(self, ref: SnapshotRef) -> None:
-        """Note that a leader's snapshot took the place of everything; what is being made is of no use."""
+        """Report that the leader's snapshot replaced the state. A snapshot in progress is then discarded."""
         self._store.replace(ref)
         self._tail = LogTail(self._limit, ref.snapshot.index, ref.size)
         self._end_rest()
 
     def confirm(self) -> None:
-        """Note that this is durable; what was replaced can go."""
+        """Report that the replacement is durable, so that the replaced snapshots can be deleted."""
         self._store.confirm()
         self.clean_up()
 
     def clean_up(self) -> None:
-        """Remove soon what does not count any more."""
+        """Schedule the deletion of files that are no longer needed."""
         self._clean_up_due = True
         self._due.set()
 
     # ---------------------------------------------------------------- for services
 
     async def snapshot_now(self) -> None:
-        """Take a snapshot of what is applied now, and give up the log before it.
-
-        Raises NoSpace, NodeStopped.
-        """
+        """Take a snapshot of the applied state and compact the log. Raises NoSpace, NodeStopped."""
         if self._stopped:
             raise NodeStopped("the member is stopping")
         asked: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -159,7 +160,7 @@ class Snapshotter:
 
     @asynccontextmanager
     async def backup(self) -> AsyncIterator[Backup]:
-        """Make a file of what is applied now, for somebody to read; it is removed at the end.
+        """Write the applied state to a temporary snapshot file, which is deleted when the block ends.
 
         Raises NoSpace, StorageError.
         """
@@ -168,12 +169,12 @@ class Snapshotter:
         try:
             yield Backup(draft.file, draft.ref.size)
         finally:
-            # not removed here: whoever reads may be cancelled again while it waits for that
+            # The task deletes it: the reader could be cancelled a second time while it waited here.
             self._read.append(draft)
             self.clean_up()
 
     def stop(self) -> None:
-        """Tell whoever waits that the member stops."""
+        """Fail pending and later snapshot requests with NodeStopped."""
         self._stopped = True
         self._end_rest()
         self._answer(len(self._asked), NodeStopped("the member is stopping"))
@@ -181,7 +182,7 @@ class Snapshotter:
     # ---------------------------------------------------------------- the task
 
     async def run(self) -> None:
-        """Take snapshots until cancelled. Raises StorageError when the disk fails."""
+        """Take snapshots until cancelled. Raises StorageError if the disk fails."""
         while True:
             is_quiet = await self._wait()
             if self._clean_up_due:
@@ -196,7 +197,7 @@ class Snapshotter:
                 await self._try()
 
     async def _wait(self) -> bool:
-        """Wait until there may be something to do; return whether that is because it has been quiet."""
+        """Wait until there may be work; return whether the reason is that the member is idle."""
         index = self._applied().index
         with suppress(TimeoutError):
             async with asyncio.timeout(QUIET_SECONDS if self._tail.is_large else None):
@@ -211,7 +212,7 @@ class Snapshotter:
         return self._tail.overdue
 
     def _is_worthwhile(self) -> bool:
-        """Whether to take one that is not needed: not of what is being replaced, nor to fill a disk."""
+        """Return whether to take a snapshot early. Never during an install, or after the disk was full."""
         return self._tail.worthwhile and not self._installing() and not self._lacked_room
 
     def _begin_rest(self, keys: int, seconds: float) -> None:
@@ -231,7 +232,7 @@ class Snapshotter:
         self._due.set()
 
     async def _check(self) -> None:
-        """Look whether a file that followers fetch is damaged; take another snapshot then."""
+        """Verify a file that followers are fetching, and take a new snapshot if it is corrupt."""
         error = await self._store.check_suspect()
         if error is not None:
             self._emit(DamageFound(error.path, error.reason, -1))
@@ -239,7 +240,7 @@ class Snapshotter:
             await self._try()
 
     async def _try(self) -> None:
-        """Take one snapshot; where there is no room for it, try again later."""
+        """Take one snapshot. If the disk is full, schedule a retry."""
         asked = len(self._asked)
         index = self._applied().index
         try:
@@ -264,7 +265,7 @@ class Snapshotter:
                 future.set_result(None)
 
     async def _take(self) -> None:
-        """Make a snapshot, unless there is one of this place or the log is replaced meanwhile."""
+        """Take a snapshot, unless one exists at this index or the leader's is installed meanwhile."""
         if Part.SNAPSHOTS not in self._core.parts:
             return  # the core could not restart from one, so the whole log is kept
         newest, replacements = self._store.newest, self._store.replacements
@@ -280,7 +281,7 @@ class Snapshotter:
             self._store.give_up(ref)
         else:
             self._begin_rest(dump.keys, REST * (asyncio.get_running_loop().time() - begin))
-            # Nothing may come between this look and the mark's place in the queue of what goes to the log.
+            # No await may come between the check above and the queueing of this record.
             await self._writer.mark(self._store.kept_with(ref))
             if self._store.replacements == replacements:
                 await self._count(ref, dump.keys)
@@ -289,10 +290,10 @@ class Snapshotter:
         await self._clean_up()
 
     async def _count(self, ref: SnapshotRef, keys: int) -> None:
-        """Give up what a snapshot stands for that the log names."""
+        """Compact the log up to a snapshot that has just been registered in the WAL."""
         self._store.add(ref)
         snapshot = ref.snapshot
-        # A follower that was offered an older snapshot may be dead: only one that fetches holds the log back.
+        # Keep entries only for followers that are fetching: one that merely got an offer may be dead.
         first_index = self._tail.first_index(snapshot.index, self._store.being_served())
         self._tail.published(snapshot.index, ref.size, first_index)
         steps = range(self._core.status().log.first_index + CUT_ENTRIES, first_index, CUT_ENTRIES)
@@ -302,10 +303,10 @@ class Snapshotter:
         self._emit(SnapshotTaken(snapshot.index, keys, ref.size, first_index))
         for step in later:
             await asyncio.sleep(CUT_PAUSE)
-            self._core.compacted(snapshot, step)  # where a leader's snapshot came meanwhile, that stays
+            self._core.compacted(snapshot, step)  # ignored if the leader's snapshot was installed meanwhile
 
     async def _clean_up(self) -> None:
-        """Remove files that don't count, and segments of the log before the oldest that does."""
+        """Delete unregistered snapshot files, and WAL segments before the oldest registered snapshot."""
         while self._read:
             await self._store.discard(self._read.pop())
         oldest = self._store.oldest_index
@@ -314,14 +315,14 @@ class Snapshotter:
             await self._wal.release(oldest)
 
     def _offered(self) -> list[int]:
-        """Return the indexes of the snapshots that followers were told of."""
+        """Return the indexes of the snapshots that were offered to followers."""
         peers = self._core.status().peers.values()
         return [peer.next_index - 1 for peer in peers if peer.state == INSTALLING]
 
     # ---------------------------------------------------------------- the dump
 
     async def _dump(self) -> _Dump:
-        """Write what is applied now into a draft, in slices. Raises NoSpace (nothing is left then)."""
+        """Write the applied state to a draft, in slices. Raises NoSpace, and leaves no file behind then."""
         with self._latency.timed("snapshot cut"):
             self._tail.set_mark()
             applied = self._applied()
@@ -336,7 +337,7 @@ class Snapshotter:
                 await self._store.discard(draft)
                 raise
         except asyncio.CancelledError:
-            self.clean_up()  # the file may have been made when its maker was gone already
+            self.clean_up()  # the file may have been created after this task was cancelled
             raise
         finally:
             view.close()

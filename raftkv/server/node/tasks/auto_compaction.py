@@ -1,7 +1,10 @@
-"""Automatic compaction, as etcd does it: ``--auto-compaction-mode`` and ``-retention``.
+"""Compaction of the store's history: when to propose it, and freeing the memory afterwards.
 
-A policy counts pauses and never looks at a clock: the task below it sleeps. All members keep count, so
-that a new leader goes on where the one before stopped; only the leader proposes.
+Automatic compaction follows etcd's ``--auto-compaction-mode`` and ``--auto-compaction-retention``. A policy
+counts intervals and never reads a clock. All members run it, so that a new leader continues where the
+previous one stopped, but only the leader proposes.
+
+Applying a compaction only hides old revisions. ``PhysicalCompactor`` frees them in the background.
 """
 
 import asyncio
@@ -19,7 +22,7 @@ async def compact_automatically(
     propose: Callable[[CompactionRequest], Awaitable[object]],
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
 ) -> None:
-    """Propose compactions as ``policy`` says, for as long as the node runs."""
+    """Propose compactions according to ``policy`` until the node stops."""
     while True:
         policy.begin(revision())
         await sleep(policy.pause)
@@ -33,6 +36,6 @@ async def compact_automatically(
         except Compacted:
             policy.done()
         except RaftKvError:
-            continue  # tried again after the next pause
+            continue  # retried after the next interval
         else:
             policy.done()

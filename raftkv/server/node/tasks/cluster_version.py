@@ -1,8 +1,8 @@
-"""Replication of the cluster level and of each member's storage id by the leader.
+"""Replication of the cluster level (etcd: cluster version) and of each member's storage id.
 
-Members announce their level in the handshake and not in the log, because an older release could not read
-there that others are newer. A member that is not connected may be an older one that comes back, so the level
-is raised only while all members are connected.
+Members announce their feature level in the handshake and not in the log, because an older release could not
+decode such an entry. A disconnected member may be an older one that comes back, so the leader raises the
+level only while all members are connected.
 """
 
 from collections.abc import Callable
@@ -21,7 +21,7 @@ NOT_CONNECTED = 0
 class ClusterLevel:
     """Keeps commands out of the log that a member may not understand, and raises the level when it can.
 
-    ``storage_id_of(member)``: the id that a member presented, 0 for none. ``propose`` appends a command to
+    ``storage_id_of(member)`` returns the id that a member presented, or 0. ``propose`` appends a command to
     this leader's own log, so the members that were counted are the ones that receive it.
     """
 

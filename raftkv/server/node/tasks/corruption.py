@@ -1,7 +1,8 @@
-"""Whether all members hold the same: the leader compares checksums now and then, as etcd's monitor does.
+"""Corruption check: the leader periodically compares the members' store checksums, as etcd does.
 
-Raft makes all logs the same, and never looks again at what became of them. The alarm CORRUPT stops all writes
-until somebody has (``docs/deployment``). A member can look once before it serves clients, too.
+Raft keeps the logs identical but never verifies the state that results from them. On a mismatch the leader
+raises the CORRUPT alarm, which stops all writes until an operator clears it (``docs/deployment``). A member
+can also check itself once, before it serves clients.
 """
 
 import asyncio
@@ -17,24 +18,27 @@ from raftkv.server.runtime.metrics import LoopLatency
 from raftkv.server.state.machine import Machine
 
 ANSWER_SECONDS: Final = 60.0
-"""How long a member may take to look at all it has."""
+"""Seconds that a peer may take to hash its store; a slower one is left out of the comparison."""
 
 BEHIND_SECONDS, AGAIN_SECONDS = 5.0, 0.05
-"""How long a member may need to get to the leader's revision, and how often it looks."""
+"""Seconds that a member waits to reach the requested revision, and seconds between two polls."""
 
 UNCLEAR: Final = 0
-"""The member that an alarm names when there is no majority to be in the right."""
+"""The member id in an alarm when no checksum has a majority."""
 
 
 class Checksum(NamedTuple):
-    """Of all keys and their history up to a revision; two can be compared at an equal compact revision."""
+    """A checksum of all keys and their history up to a revision.
+
+    Comparable only at equal compact revisions.
+    """
 
     compact_revision: int
     value: int
 
 
 class CorruptionCheck:
-    """One member's part in it. ``peers()`` are the others' ids, ``leads()`` tells whether this one asks."""
+    """Computes and compares checksums. ``peers()`` returns the ids of the other members."""
 
     def __init__(
         self,
@@ -56,7 +60,7 @@ class CorruptionCheck:
         self._propose = propose
 
     async def run(self, pause: float) -> None:
-        """Check every ``pause`` seconds while this member leads."""
+        """Compare checksums every ``pause`` seconds while this member is the leader."""
         while True:
             await asyncio.sleep(pause)
             if self._leads():
@@ -66,18 +70,18 @@ class CorruptionCheck:
                         await self._propose(alarm)
 
     async def check_own(self) -> None:
-        """Raise DataDiffers unless this member holds what most others do, as far as they can be asked.
+        """Raise DataDiffers unless this member's checksum matches that of most reachable members.
 
-        etcd also refuses to start if one of the others is wrong. Here that one alone does not serve.
+        etcd also refuses to start if one of the other members differs. Here only that member refuses.
         """
         if {self._member_id, UNCLEAR} & {*wrong_ones(await self.checksums())}:
             raise DataDiffers(
-                "this member does not hold what the others do: compare them with raftkv endpoint hashkv "
-                "--cluster, and replace the odd one out (raftkv member remove, then add)"
+                "this member's data differs from that of the others: compare them with raftkv endpoint hashkv "
+                "--cluster, and replace the member that differs (raftkv member remove, then add)"
             )
 
     async def checksums(self) -> dict[int, Checksum]:
-        """Return those of the members that could tell one at this member's revision."""
+        """Return the checksums at this member's revision, from all members that can compute one."""
         revision = self._machine.store.revision
         found = {self._member_id: await self.checksum(revision)}
         for peer in self._peers():
@@ -85,7 +89,7 @@ class CorruptionCheck:
         return {member: checksum for member, checksum in found.items() if checksum is not None}
 
     async def checksum(self, revision: int) -> Checksum | None:
-        """Return this member's at a revision, None where that does not come soon, or is gone."""
+        """Return this member's checksum at a revision; None if that is compacted or not reached in time."""
         for _ in range(int(BEHIND_SECONDS / AGAIN_SECONDS)):
             if self._machine.store.revision >= revision:
                 break
@@ -108,14 +112,14 @@ class CorruptionCheck:
                 case [int(compact_revision), int(value)]:
                     return Checksum(compact_revision, value)
         except RaftKvError:
-            pass  # it is gone, or an older version: the next check may reach it
+            pass  # the peer is down or runs an older version; the next check may reach it
         return None
 
 
 def wrong_ones(checksums: Mapping[int, Checksum]) -> list[int]:
-    """Return the members that differ from the majority, ``UNCLEAR`` where there is none.
+    """Return the members that differ from the majority; ``[UNKNOWN_MEMBER]`` if there is no majority.
 
-    Those with another compact revision than most say nothing this time.
+    Members whose compact revision is not the most common one are ignored.
     """
     common = Counter(checksum.compact_revision for checksum in checksums.values()).most_common(1)
     comparable = {

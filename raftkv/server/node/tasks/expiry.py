@@ -1,12 +1,12 @@
-"""The leader's clock of the leases: who may live on, and whose time is over.
+"""The lessor: renews leases and expires them by the leader's clock.
 
-Only the leader counts down, and what it counts is not replicated. A new leader gives each lease all of its
-seconds again (or those of its last checkpoint) and an election time-out on top, so a lease never ends
-early; how late it ends is bounded by the elections meanwhile. What the clock decides becomes true by an
-entry of the log, in the leader's own term only.
+Only the leader tracks deadlines, and they are not replicated. A new leader gives each lease its full TTL
+again (or the remaining TTL of its last checkpoint) plus an election timeout. So a lease never expires early;
+how late it expires depends on the number of elections meanwhile. An expiry takes effect through a log entry
+that is valid only in the leader's own term.
 
-A keepalive is answered after a round of heartbeats of this term, shared with the reads: a leader that was
-deposed without knowing it must not promise time that another one does not grant (etcd does).
+A keepalive is acknowledged only after a round of heartbeats in this term, shared with linearizable reads.
+Otherwise a deposed leader could promise time that the new leader does not grant, as etcd's can.
 
 A leader that cannot answer keepalives must not expire leases either. So each check for expired leases first
 passes the same read barrier, and the time that this takes does not count against any lease.
@@ -28,25 +28,25 @@ from raftkv.server.state.leases import Leases
 from raftkv.server.state.machine import Machine
 
 LOOK_SECONDS = 0.5
-"""How often the leader looks for leases whose time is over, as etcd."""
+"""Seconds between two checks for expired leases, as in etcd."""
 
 MOST_EXPIRED = 500
-"""Leases revoked at one look, as in etcd."""
+"""Leases revoked per check, as in etcd; the rest wait for the next check."""
 
 EXPIRED_AT_ONCE = 50
 """Revocations proposed in one slice."""
 
 AGAIN_SECONDS = 3.0
-"""A lease that is still there this long after its revocation was proposed is revoked again."""
+"""Seconds after which a revocation is proposed again if the lease still exists."""
 
 CHECKPOINT_SECONDS = 300.0
-"""How often it is kept how long a lease has left, of leases that have more than this left."""
+"""Seconds between two checkpoints of a lease's remaining TTL. A lease with less left gets no checkpoint."""
 
 MOST_CHECKPOINTS = 1000
-"""Leases in one entry of checkpoints, and at one look."""
+"""Leases checkpointed per check, in one entry; the rest wait for the next check."""
 
 AT_ONCE = 500
-"""Leases of a new leader that are looked at in one slice; also those sorted at once."""
+"""Leases that a new leader takes over, or that are sorted, in one slice."""
 
 NO_TERM = 0
 
@@ -67,14 +67,14 @@ class LeaseClock:
         return min(self._time(), self._stops_at) - self._stopped_for
 
     def extend(self) -> None:
-        """Let the clock run on from where it is."""
+        """Keep the clock running for another ``allowance`` seconds."""
         time = self._time()
         self._stopped_for += max(0.0, time - self._stops_at)
         self._stops_at = time + self._allowance
 
 
 class Expiry:
-    """The clock of one node; it stands while the node does not lead."""
+    """Tracks lease deadlines while this node is the leader; does nothing on a follower."""
 
     def __init__(
         self,
@@ -88,10 +88,9 @@ class Expiry:
         propose: Callable[[OwnCommand], None],
         propose_and_wait: Callable[[OwnCommand], Awaitable[Any]],
     ) -> None:
-        """``leads_in()``: the term that this node leads in, or NotLeader; ``confirmed()``: a read barrier.
+        """``leader_term()`` returns the term or raises NotLeader; ``read_barrier()`` confirms leadership.
 
-        The last two append a leader's own command to this node's log (they raise NotLeader, LeaderMoving,
-        TooManyRequests, NoSpace), and ``propose_and_wait`` returns what applying it gave.
+        ``propose`` and ``propose_and_wait`` are the methods of ``LeaderProposals``.
         """
         self._loop = loop
         self._clock = LeaseClock(loop.time, LOOK_SECONDS + config.heartbeat_interval / 1000)
@@ -105,7 +104,7 @@ class Expiry:
         self._grace = config.election_timeout / 1000
         self._keeps_checkpoints = config.experimental_enable_lease_checkpoint
         self._revocations: dict[int, list[Future[None]]] = {}
-        self._confirming: dict[Timeout, None] = {}  # waits for the barrier, which a step-down interrupts
+        self._confirming: dict[Timeout, None] = {}  # barrier waits, which a step-down interrupts
         self._applied_term = NO_TERM
         self._retired: list[Countdown] = []
         self._begin(NO_TERM)
@@ -113,28 +112,28 @@ class Expiry:
     def _begin(self, term: int) -> None:
         self._term = term
         self._since = self._clock.now()
-        self._new: list[int] = []  # leases of a new leader that were not looked at yet
+        self._new: list[int] = []  # inherited leases that have no timer yet
         self._countdown = Countdown(self._clock.now())
         self._over: dict[int, None] = {}
         self._checkpoints = Countdown(self._clock.now())
-        self._logged: dict[int, int] = {}  # lease: number of its last checkpoint that was proposed
+        self._logged: dict[int, int] = {}  # lease -> number of its last proposed checkpoint
         self._proposed = 0
 
     @property
     def _leases(self) -> Leases:
-        """The leases as they are now: a snapshot that is installed brings others."""
+        """The current lease table. Installing a snapshot replaces it."""
         return self._machine.leases
 
-    # ---------------------------------------------------------------- what the node tells
+    # ---------------------------------------------------------------- events from the node
 
     def lead(self, term: int) -> None:
-        """Begin to count: this node leads in ``term``."""
+        """Start tracking deadlines: this node has become the leader of ``term``."""
         self.follow()
         self._begin(term)
         self._new = self._leases.ids()
 
     def follow(self) -> None:
-        """Stop counting: another node leads, or none."""
+        """Stop tracking deadlines: this node is not the leader."""
         self._fail_waiting(NotLeader(0))
         confirming, self._confirming = self._confirming, {}
         for wait in confirming:
@@ -143,11 +142,11 @@ class Expiry:
         self._begin(NO_TERM)
 
     def stop(self) -> None:
-        """Let nobody wait any longer: the node stops."""
+        """Fail the keepalives that are waiting for a revocation with NodeStopped."""
         self._fail_waiting(NodeStopped("the member is stopping"))
 
     def applied(self, term: int) -> None:
-        """Take note of the leases that were granted and revoked by what was applied last, in ``term``."""
+        """Update the timers of newly granted and revoked leases. ``term`` is the last applied entry's."""
         self._applied_term = term
         for lease in self._leases.take_changed():
             self._countdown.drop(lease)
@@ -178,13 +177,13 @@ class Expiry:
         else:
             self._checkpoints.drop(lease)
 
-    # ---------------------------------------------------------------- questions
+    # ---------------------------------------------------------------- requests
 
     async def keep_alive(self, lease: int) -> int:
-        """Let a lease begin anew; return its seconds, 0 when there is no such lease.
+        """Renew a lease and return its TTL in seconds; 0 if it does not exist.
 
-        One whose time is over is not saved: this returns when it is revoked. Raises NotLeader (nothing was
-        done), RequestTimedOut, NodeStopped.
+        An expired lease is not renewed: the call returns 0 once it has been revoked. Raises NotLeader
+        (nothing was done), RequestTimedOut, NodeStopped.
         """
         self._renew_on_arrival(lease)
         term = await self._confirmed()
@@ -206,10 +205,10 @@ class Expiry:
             self._countdown.set(lease, self._clock.now() + granted)
 
     async def time_to_live(self, lease: int) -> tuple[int, int]:
-        """Return the whole seconds that a lease has left and those it was granted; (-1, 0): no such lease.
+        """Return a lease's remaining whole seconds and its granted TTL; (-1, 0) if it does not exist.
 
-        Some time has always passed, even if a clock of milliseconds does not show it. Raises NotLeader,
-        RequestTimedOut, NodeStopped.
+        The result assumes that some time has passed, even if a millisecond clock shows none. Raises
+        NotLeader, RequestTimedOut, NodeStopped.
         """
         await self._confirmed()
         granted = self._leases.granted(lease)
@@ -218,7 +217,7 @@ class Expiry:
         return max(0, ceil(self._deadline(lease) - self._clock.now()) - 1), granted
 
     async def in_order(self) -> list[int]:
-        """Return all leases, on a leader by the time at which they are over; sorted in slices."""
+        """Return the ids of all leases. On the leader they are sorted by deadline, in slices."""
         leases = self._leases.ids()
         if self._term == NO_TERM:
             return leases
@@ -235,9 +234,9 @@ class Expiry:
         return ordered
 
     async def _confirmed(self) -> int:
-        """Return the term in which a majority took this node for its leader after this was called.
+        """Confirm with a majority that this node is still the leader, and return its term.
 
-        Raises NotLeader as soon as this node steps down, so that the caller can ask the new leader: with a
+        Raises NotLeader as soon as this node steps down, so that the caller can try the new leader: with a
         stalled disk the barrier would not pass before the request timeout.
         """
         term = self._leads_in()
@@ -253,12 +252,12 @@ class Expiry:
         return term
 
     def _check_leads_in(self, term: int) -> None:
-        """Raise NotLeader unless this node leads in ``term``, and its clock runs."""
+        """Raise NotLeader unless this node is the leader of ``term`` and is tracking deadlines for it."""
         if self._leads_in() != term or self._term != term:
             raise NotLeader(0)
 
     def _deadline(self, lease: int) -> float:
-        """Return when a lease is over, or was; one that is not counted yet has all of its seconds."""
+        """Return a lease's deadline. An inherited lease without a timer has its full remaining TTL."""
         if lease in self._over:
             return 0.0
         deadline = self._countdown.deadline(lease)
@@ -270,19 +269,22 @@ class Expiry:
         return self._deadline(lease) <= self._clock.now()
 
     async def _revoked(self, lease: int) -> None:
-        """Return when a lease is revoked. Raises NotLeader, RequestTimedOut, NodeStopped."""
+        """Wait until a lease is revoked. Raises NotLeader, RequestTimedOut, NodeStopped."""
         future: Future[None] = self._loop.create_future()
         self._revocations.setdefault(lease, []).append(future)
         try:
             async with timeout(self._timeout):
                 await future
         except TimeoutError:
-            raise RequestTimedOut("a lease that is over was not revoked in time") from None
+            raise RequestTimedOut("an expired lease was not revoked in time") from None
         finally:
             self._forget(lease, future)
 
     def _forget(self, lease: int, future: "Future[None]") -> None:
-        """Forget who waits no more: a lease may be over for ever, under CORRUPT."""
+        """Remove a waiter.
+
+        Under the CORRUPT alarm an expired lease is never revoked, so they would pile up.
+        """
         waiting = self._revocations.get(lease, [])
         if future in waiting:
             waiting.remove(future)
@@ -290,7 +292,7 @@ class Expiry:
                 del self._revocations[lease]
 
     async def _clear_checkpoint(self, lease: int, term: int) -> None:
-        """Let the next leader give a lease all of its seconds: it is about to be promised them."""
+        """Clear a lease's checkpoint before renewing it, so that the next leader grants the full TTL too."""
         number = self._logged.get(lease)
         command = CheckpointLeases(term, [LeaseCheckpoint(lease, 0)], self._machine.applied_index)
         if await self._propose_and_wait(command) is None:
@@ -298,10 +300,10 @@ class Expiry:
         if self._term == term and self._logged.get(lease) == number:
             self._logged.pop(lease, None)
 
-    # ---------------------------------------------------------------- the clock
+    # ---------------------------------------------------------------- the task
 
     async def run(self) -> None:
-        """Look at the clock now and then, for as long as the node runs."""
+        """Check for expired leases periodically, until cancelled."""
         while True:
             await sleep(LOOK_SECONDS)
             if self._term == NO_TERM or not self._leases:
@@ -320,7 +322,7 @@ class Expiry:
         return True
 
     async def _free_retired(self) -> None:
-        """Free the countdowns of earlier terms bit by bit: a million leases take 0.1 s at once."""
+        """Free the timers of earlier terms in slices: freeing a million in one step takes 0.1 s."""
         while self._retired:
             with self._latency.timed("leases"):
                 if not self._retired[0].discard_step():
@@ -329,12 +331,12 @@ class Expiry:
 
     async def _look(self, term: int) -> None:
         if self._applied_term != term:
-            return  # what earlier leaders decided, and promised, is not all applied yet
+            return  # entries of earlier leaders, which may renew or revoke leases, are not all applied yet
         await self._take_over(term)
         try:
             self._machine.alarms.check(ExpireLease(term, 0, 0))
         except ClusterCorrupt:
-            return  # it would be refused when applied, again and again
+            return  # each revocation would be rejected when it is applied
         left = MOST_EXPIRED
         while self._term == term and left > 0:
             with self._latency.timed("expiry"):
@@ -349,7 +351,7 @@ class Expiry:
                 self._log_checkpoints()
 
     async def _take_over(self, term: int) -> None:
-        """Count the leases that an earlier leader counted before, some at a time."""
+        """Start timers for the leases inherited from earlier leaders, in slices."""
         while self._term == term and self._new:
             with self._latency.timed("leases"):
                 some = self._new[-AT_ONCE:]
@@ -360,7 +362,7 @@ class Expiry:
             await sleep(0)
 
     def _expire(self, lease: int) -> bool:
-        """Propose to revoke a lease; return whether that was possible. It is tried again where it has to."""
+        """Propose a lease's revocation and schedule a retry; return whether the proposal was appended."""
         self._over[lease] = None
         self._countdown.set(lease, self._clock.now() + AGAIN_SECONDS)
         try:
@@ -384,6 +386,6 @@ class Expiry:
         try:
             self._propose(CheckpointLeases(self._term, checkpoints, self._machine.applied_index))
         except RaftKvError:
-            return  # they only make leases last longer where they are missing
+            return  # a missing checkpoint only makes a lease last longer
         for checkpoint in checkpoints:
             self._logged[checkpoint.ID] = self._proposed

@@ -1,4 +1,4 @@
-"""Commands that a leader gives by itself, and that count only in the term in which it gave them."""
+"""Proposals that the leader makes itself, and that are valid only in the term in which it made them."""
 
 from collections.abc import Callable
 from typing import Any
@@ -12,7 +12,7 @@ from raftkv.server.storage.wal import Wal
 
 
 class OwnCommands:
-    """Appends to this node's log only: they are never forwarded, and never proposed again."""
+    """Appends commands to the leader's own log. They are never forwarded or resubmitted."""
 
     def __init__(self, core: Consensus, wal: Wal, waiters: Waiters, wake: Callable[[], None]) -> None:
         self._core = core
@@ -21,36 +21,37 @@ class OwnCommands:
         self._wake = wake
 
     def leads_in(self) -> int:
-        """Return the term that this member leads in. Raises NotLeader."""
+        """Return the current term if this member is the leader. Raises NotLeader."""
         status = self._core.status()
         if status.role is not Role.LEADER:
             raise NotLeader(status.leader)
         return status.term
 
     def propose(self, request: OwnCommand) -> None:
-        """Append a command for whose end nobody waits.
+        """Append a command without waiting for its result.
 
-        Raises NotLeader, LeaderMoving, TooManyRequests, NoSpace: certainly not appended.
+        Raises NotLeader, LeaderMoving, TooManyRequests or NoSpace, all of which mean that it was not
+        appended.
         """
         self._append(encode_command(self._waiters.next_id(), request), request.term)
 
     async def propose_and_wait(self, request: OwnCommand) -> Any:
-        """Do so, and return the state machine's response. Raises RequestTimedOut too: outcome unknown."""
+        """Append a command and return its result. Also raises RequestTimedOut (outcome unknown)."""
         request_id = self._waiters.next_id()
-        waiter = self._waiters.open(request_id, b"")  # never proposed again: another term makes it void
+        waiter = self._waiters.open(request_id, b"")  # never resubmitted: it is void in another term
         try:
             self._append(encode_command(request_id, request), request.term)
             waiter.proposed = True
             return await waiter.future
         finally:
             self._waiters.close(waiter)
-            # An exception in its future holds this frame: without this it stays until a collection.
+            # An exception in the future refers to this frame. Break the cycle, so that it is freed now.
             del waiter
 
     def _append(self, data: bytes, term: int) -> None:
         if self.leads_in() != term:
             raise NotLeader(NO_NODE)
         if not self._wal.has_space:
-            raise NoSpace("no room for more log on this member's disk; nothing was written")
+            raise NoSpace("no space for the WAL on this member's disk; nothing was written")
         self._core.propose(data)
         self._wake()

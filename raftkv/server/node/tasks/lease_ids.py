@@ -1,5 +1,3 @@
-"""Ids of leases that members pick for their clients."""
-
 from hashlib import blake2b
 
 import msgpack
@@ -8,9 +6,9 @@ from raftkv.server.state.commands import RequestId
 
 
 def lease_id_of(request_id: RequestId) -> int:
-    """Return an id above 0 and below 2**63 that looks random and follows from the request's own.
+    """Derive a random-looking lease id between 1 and 2**63 - 1 from a request id.
 
-    So two members, or two starts of one, hardly ever pick the same, and a simulated run is repeatable.
+    Collisions between members or restarts are very unlikely, and a simulated run is repeatable.
     """
     digest = blake2b(msgpack.packb(request_id), digest_size=8).digest()
     return (int.from_bytes(digest, "big") >> 1) or 1

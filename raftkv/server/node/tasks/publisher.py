@@ -1,4 +1,4 @@
-"""A member makes its name and client URLs known to all, once there is a leader."""
+"""Publishes a member's name and client URLs to the cluster through the log, as etcd does at startup."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -11,7 +11,7 @@ from raftkv.server.state.machine import Machine
 
 
 def is_published(config: Config, member_id: int, machine: Machine) -> bool:
-    """Whether the members' list has what this member's flags say."""
+    """Return whether the member list has this member's configured name and client URLs."""
     wanted = (config.name, config.advertise_client_urls)
     return any(
         member.id == member_id and (member.name, tuple(member.client_urls)) == wanted
@@ -22,14 +22,14 @@ def is_published(config: Config, member_id: int, machine: Machine) -> bool:
 async def publish(
     config: Config, member_id: int, machine: Machine, propose: Callable[[Any], Awaitable[Any]]
 ) -> None:
-    """Propose until the members' list has it, or the node stops."""
+    """Propose this member's name and client URLs until they are applied or the node stops."""
     while not is_published(config, member_id, machine):
         try:
             await propose(PublishMember(member_id, config.name, list(config.advertise_client_urls)))
         except NodeStopped:
             return
         except (ProposalDropped, RequestTimedOut, NoSpace, RequestError):
-            pass  # tried again below
+            pass  # retried below
         if not is_published(config, member_id, machine):
-            # a new member may not have heard of its own addition yet
+            # a new member may not have applied its own addition yet
             await asyncio.sleep(config.election_timeout / 1000)

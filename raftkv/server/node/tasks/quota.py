@@ -1,10 +1,9 @@
-"""The quota: how large a member's data may grow, ``--quota-backend-bytes``.
+"""The storage quota, ``--quota-backend-bytes``.
 
-The service asks before it proposes; a request that does not fit is refused, and the alarm NOSPACE is
-raised for this member through the log, so that from then on every member refuses what grows
-(``raftkv.server.state.alarms``). A member whose own clients write nothing raises it too once what it applies has
-passed its limit. As in etcd the size counted does not shrink when a compaction makes room inside: that
-takes a defragmentation.
+Services check the quota before they propose. A request that does not fit is rejected, and the member raises
+the NOSPACE alarm through the log. From then on every member rejects requests that add data. A member that
+gets no client writes raises the alarm too, once the applied data exceeds its limit. As in etcd, a compaction
+does not reduce the counted size; only a defragmentation does.
 """
 
 import asyncio
@@ -17,11 +16,11 @@ from raftkv.server.state.alarms import growth_of
 from raftkv.server.state.machine import Machine
 
 WATCH_SECONDS = 0.5
-"""How often a member looks whether what it applied has passed its limit."""
+"""Seconds between two checks of the applied data against the limit."""
 
 
 class Quota:
-    """One member's limit. ``limit`` in bytes; below 0 there is none."""
+    """One member's quota. ``limit`` is in bytes; a negative value disables it."""
 
     def __init__(
         self, limit: int, member_id: int, machine: Machine, propose: Callable[[Any], Awaitable[Any]]
@@ -33,7 +32,7 @@ class Quota:
         self._raising = asyncio.Lock()
 
     def admits(self, request: Any) -> bool:
-        """Whether a request fits; one that can't make the data grow always does."""
+        """Return whether a request fits into the quota. One that cannot add data always does."""
         growth = growth_of(request)
         return growth == 0 or self._limit < 0 or self._machine.size_bytes + growth < self._limit
 
@@ -43,9 +42,10 @@ class Quota:
         raise QuotaExceeded
 
     async def watch(self) -> None:
-        """Raise the alarm when what was applied passes the limit; runs as long as the node does.
+        """Raise the alarm when the applied data exceeds the limit; runs until cancelled.
 
-        Only after new puts or txns, so that an alarm cleared by hand stays clear until somebody writes.
+        It checks only after new puts or txns, so that a manually cleared alarm stays clear until the next
+        write.
         """
         seen = self._machine.store.writes
         while self._limit >= 0:
@@ -56,7 +56,10 @@ class Quota:
             seen = store.writes
 
     async def _raise_alarm(self) -> None:
-        """Raise the alarm once, however many ask; without a leader nobody can, and writes fail anyway."""
+        """Raise the alarm once, even for concurrent callers.
+
+        Without a leader this fails, but so do writes.
+        """
         async with self._raising:
             if self._machine.alarms.is_raised(AlarmType.NOSPACE, self._member_id):
                 return

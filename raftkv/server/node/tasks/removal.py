@@ -1,5 +1,3 @@
-"""Freeing memory in slices: what a compaction let go, and content that a snapshot replaced."""
-
 import asyncio
 from typing import Final
 
@@ -9,17 +7,17 @@ from raftkv.server.state.machine import Machine
 from raftkv.server.state.snapshot import SnapshotLoader
 
 COMPACT_SLICE: Final = 500
-"""Revisions looked at in one slice of a compaction's removal."""
+"""Revisions examined in one slice of a physical compaction."""
 
 COMPACT_PAUSE: Final = 0.01
-"""Seconds between two slices, as etcd; also the wait for a scan that still needs what goes."""
+"""Seconds between two slices, as in etcd; also the wait for a scan that still reads compacted revisions."""
 
 COLLECT_EVERY: Final = 50
-"""Slices between two looks of the garbage collector, about a second under load."""
+"""Slices between two young-generation garbage collections: about a second under load."""
 
 
 class Removal:
-    """What one member has to free."""
+    """Frees compacted revisions, and state that a snapshot replaced, in slices."""
 
     def __init__(self, machine: Machine, latency: LoopLatency) -> None:
         self._machine = machine
@@ -29,21 +27,21 @@ class Removal:
 
     @property
     def discarding(self) -> bool:
-        """Whether some content that was replaced is not freed yet."""
+        """Whether replaced state is still waiting to be freed."""
         return bool(self._discarded)
 
     def applied(self) -> None:
-        """Take note that something was applied, which may have been a compaction or a large write."""
+        """Wake the task if applying entries left garbage: after a compaction or a large write."""
         if self._machine.store.has_garbage:
             self._due.set()
 
     def discard(self, loader: SnapshotLoader) -> None:
-        """Free what a loader holds, bit by bit: a million keys at once take half a second."""
+        """Free a loader's content in slices: freeing a million keys in one step takes half a second."""
         self._discarded.append(loader)
         self._due.set()
 
     async def run(self) -> None:
-        """Free what there is, for as long as the node runs."""
+        """Free garbage until cancelled."""
         while True:
             await self._due.wait()
             self._due.clear()

@@ -1,20 +1,20 @@
-"""Deadlines of many leases, in buckets by time: every change costs the same, however many leases there are.
+"""A timer wheel for lease deadlines: buckets by time, so that every operation takes constant time.
 
-A heap would keep the entries of leases that were moved or dropped until their old deadlines; here nothing
-stays behind. A lease is due when the bucket of its deadline is over, never before it.
+A heap would keep the entries of renewed and revoked leases until their old deadlines; here nothing stays
+behind. A lease becomes due at the end of its deadline's bucket, never before the deadline.
 """
 
 from itertools import islice
 from math import ceil, floor
 
 BUCKET_SECONDS = 0.125
-"""A power of two, so that dividing by it is exact."""
+"""Width of a bucket in seconds. It is a power of two, so that dividing by it is exact."""
 
 _FREED_AT_ONCE = 5000
 
 
 class Countdown:
-    """When each lease is due. Times are seconds on one clock that never goes back."""
+    """The deadline of each lease, in seconds on a monotonic clock."""
 
     def __init__(self, now: float) -> None:
         self._deadlines: dict[int, float] = {}
@@ -26,11 +26,11 @@ class Countdown:
         return len(self._deadlines)
 
     def deadline(self, lease: int) -> float | None:
-        """Return when a lease is due, None if it is not counted down."""
+        """Return a lease's deadline; None if it has no timer."""
         return self._deadlines.get(lease)
 
     def set(self, lease: int, deadline: float) -> None:
-        """Count a lease down to ``deadline``, whether or not it was counted down before."""
+        """Set or replace a lease's timer."""
         self.drop(lease)
         place = max(self._next, ceil(deadline / BUCKET_SECONDS))
         self._deadlines[lease] = deadline
@@ -41,7 +41,7 @@ class Countdown:
         bucket[lease] = None
 
     def drop(self, lease: int) -> None:
-        """Count a lease down no more; one that is not counted down is let be."""
+        """Cancel a lease's timer, if it has one."""
         if self._deadlines.pop(lease, None) is not None:
             self._leave_bucket(lease)
 
@@ -53,7 +53,7 @@ class Countdown:
             del self._buckets[place]
 
     def discard_step(self) -> bool:
-        """Forget some more of what is not used any more; return True while anything is left."""
+        """Free one slice of a wheel that is no longer used; return whether timers are left."""
         for _ in range(_FREED_AT_ONCE):
             if not self._deadlines:
                 break
@@ -62,10 +62,10 @@ class Countdown:
         return bool(self._deadlines)
 
     def due(self, now: float, most: int) -> list[int]:
-        """Take out at most ``most`` leases that are due, the longest due first by bucket."""
+        """Remove and return up to ``limit`` leases that are due, oldest bucket first."""
         found: list[int] = []
         last = floor(now / BUCKET_SECONDS)
-        if last - self._next > len(self._buckets):  # after a pause: not bucket by bucket
+        if last - self._next > len(self._buckets):  # after a long pause, skip the empty buckets
             self._next = min(last, min(self._buckets, default=last))
         while self._next <= last and len(found) < most:
             bucket = self._buckets.get(self._next, {})
