@@ -7,14 +7,14 @@ from typing import Protocol
 from raftkv.errors import ConfigError
 from raftkv.text.durations import parse_duration
 
-HOUR = 3600.0
-PAUSES = 10
+HOUR_SECONDS = 3600.0
+CHECKS_PER_PERIOD = 10
 """Checks that the periodic policy makes per retention period, or per hour if that is shorter."""
 
-SHORTEST = 1.0
-LONGEST = 10 * 365 * 24 * HOUR
+MIN_RETENTION_SECONDS = 1.0
+MAX_RETENTION_SECONDS = 10 * 365 * 24 * HOUR_SECONDS
 
-REVISION_PAUSE = 300.0
+REVISION_CHECK_SECONDS = 300.0
 """Seconds between two checks of the revision policy."""
 
 
@@ -41,7 +41,7 @@ class Periodic:
     """
 
     def __init__(self, retention: float) -> None:
-        self.pause = min(retention, HOUR) / PAUSES
+        self.pause = min(retention, HOUR_SECONDS) / CHECKS_PER_PERIOD
         kept = round(retention / self.pause)
         self._revisions: deque[int] = deque(maxlen=kept + 1)
         self._pauses_left = kept
@@ -57,14 +57,14 @@ class Periodic:
 
     def done(self) -> None:
         """See ``Policy``."""
-        self._pauses_left = PAUSES
+        self._pauses_left = CHECKS_PER_PERIOD
 
 
 class ByRevision:
     """Keeps the last ``retention`` revisions."""
 
     def __init__(self, retention: int) -> None:
-        self.pause = REVISION_PAUSE
+        self.pause = REVISION_CHECK_SECONDS
         self._retention = retention
         self._wanted = 0
         self._done = 0
@@ -106,6 +106,8 @@ def _seconds(retention: str) -> float:
         raise ConfigError(
             f"--auto-compaction-retention {retention!r}: use hours (12) or a duration such as 30m or 1h30m"
         )
-    if seconds and not SHORTEST <= seconds <= LONGEST:
-        raise ConfigError(f"--auto-compaction-retention {retention!r}: use 1s to {LONGEST // HOUR:.0f} hours")
+    if seconds and not MIN_RETENTION_SECONDS <= seconds <= MAX_RETENTION_SECONDS:
+        raise ConfigError(
+            f"--auto-compaction-retention {retention!r}: use 1s to {MAX_RETENTION_SECONDS // HOUR_SECONDS:.0f} hours"
+        )
     return seconds

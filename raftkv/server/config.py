@@ -21,7 +21,7 @@ from raftkv.tls.config import TlsConfig
 from raftkv.tls.contexts import Allowed, Files
 from raftkv.tls.suites import check as check_suites
 
-MAX_ELECTION_TIMEOUT = 50_000
+MAX_ELECTION_TIMEOUT_MS = 50_000
 """Largest ``--election-timeout`` in milliseconds, as in etcd."""
 
 MAX_REQUEST_BYTES = 32 * 1024 * 1024
@@ -33,7 +33,7 @@ MAX_PENDING_WRITES = WINDOW // 2
 DEFAULT_QUOTA_BYTES = 2 * 1024 * 1024 * 1024
 """The quota in bytes for ``--quota-backend-bytes 0``."""
 
-SHORTEST_PROGRESS_INTERVAL = 0.1
+MIN_PROGRESS_SECONDS = 0.1
 
 NUMBERS = frozenset(
     {
@@ -291,7 +291,7 @@ class Config:
     def progress_interval(self) -> float:
         """Seconds between two progress notifications of a watch; at least 0.1, as in etcd."""
         seconds = parse_duration(self.experimental_watch_progress_notify_interval)
-        return max(seconds or 0.0, SHORTEST_PROGRESS_INTERVAL)
+        return max(seconds or 0.0, MIN_PROGRESS_SECONDS)
 
     @property
     def corrupt_check_interval(self) -> float:
@@ -449,8 +449,8 @@ class Config:
                 f"--election-timeout {election}: it must be at least 5 times --heartbeat-interval "
                 f"({heartbeat}), or followers would start elections while the leader is healthy"
             )
-        if election > MAX_ELECTION_TIMEOUT:
-            raise ConfigError(f"--election-timeout {election}: at most {MAX_ELECTION_TIMEOUT} ms")
+        if election > MAX_ELECTION_TIMEOUT_MS:
+            raise ConfigError(f"--election-timeout {election}: at most {MAX_ELECTION_TIMEOUT_MS} ms")
 
 
 DURATION_UNITS = {

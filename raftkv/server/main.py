@@ -60,7 +60,7 @@ txn took a quarter more CPU time.
 MAX_OPEN_FILES = 65_536
 """Limit on open files (connections, WAL segments and others) that the process requests from the system."""
 
-HAND_OVER_SECONDS = 0.5
+TRANSFER_SECONDS = 0.5
 """Seconds that a stopping leader waits for its leadership transfer."""
 
 STOP_SECONDS = 0.5
@@ -75,14 +75,14 @@ class Server:
         self.log = log
         self.resources = AsyncExitStack()
         self._stop = asyncio.Event()
-        self._own_bug: AssertionError | None = None
+        self._internal_error: AssertionError | None = None
         self.client_tls: Callable[[], SSLContext] | None = None
         self.new_peer_urls: tuple[str, ...] = ()
         """Peer URLs that replace the recorded ones before clients are served; empty to keep those."""
         self.node: Node
         self.transport: PeerTransport
         self.clients: api.ClientListener
-        self.watched: api.ClientListener
+        self.metrics_listener: api.ClientListener
 
     def stop(self) -> None:
         """Make ``run`` shut down gracefully."""
@@ -93,36 +93,36 @@ class Server:
         node = asyncio.create_task(self.node.run(), name="node")
         stopping = asyncio.create_task(self._stop.wait(), name="stop")
         try:
-            await self.watched.start(
+            await self.metrics_listener.start(
                 self.config.listen_metrics_urls, "listen-metrics-urls", tls=self.client_tls
             )
-            if await self._unless_over(self._ready(), node, stopping):
+            if await self._unless_stopped(self._ready(), node, stopping):
                 await self.clients.start(self.config.listen_client_urls, tls=self.client_tls)
                 if not self.config.force_new_cluster:
                     DataDir(self.config.data_folder).remove_force_guard()
                 self.log.emit(self._started())
-                self._warn()
+                self._warn_if_open()
                 await asyncio.wait({node, stopping}, return_when=asyncio.FIRST_COMPLETED)
         finally:
             stopping.cancel()
             if not node.done():
-                await self.node.hand_over(HAND_OVER_SECONDS)
+                await self.node.transfer_before_stop(TRANSFER_SECONDS)
             await self.clients.stop(STOP_SECONDS)
-            await self.watched.stop(0.0)
+            await self.metrics_listener.stop(0.0)
             node.cancel()
             await asyncio.wait({node})
             await self.resources.aclose()
         if not node.cancelled():
             node.result()
-        if self._own_bug is not None:
-            raise self._own_bug
+        if self._internal_error is not None:
+            raise self._internal_error
 
     def on_loose_end(self, context: Mapping[str, Any]) -> None:
         """Log an unhandled task exception. A failed assertion in raftkv also stops the member."""
         error = context.get("exception")
         self.log.emit(LooseEnd(f"{context.get('message')}: {error!r}"))
         if isinstance(error, AssertionError) and _is_ours(error):
-            self._own_bug = error
+            self._internal_error = error
             self.stop()
 
     async def _ready(self) -> None:
@@ -133,7 +133,7 @@ class Server:
                 FlagMismatch("the new peer address could not be recorded in time; run raftkv member update")
             )
 
-    async def _unless_over(self, wanted: Coroutine[Any, Any, None], *over: "asyncio.Task[Any]") -> bool:
+    async def _unless_stopped(self, wanted: Coroutine[Any, Any, None], *over: "asyncio.Task[Any]") -> bool:
         """Await ``wanted`` and return True, or cancel it and return False if one of ``over`` ends first."""
         task = asyncio.create_task(wanted)
         await asyncio.wait({task, *over}, return_when=asyncio.FIRST_COMPLETED)
@@ -143,12 +143,12 @@ class Server:
         task.cancel()
         return False
 
-    def _warn(self) -> None:
+    def _warn_if_open(self) -> None:
         """Warn if the client or peer port is reachable from the network without authentication."""
         open_urls = [url for url in self.config.listen_client_urls if not is_local_url(url)]
-        asks = self.node.machine.auth.enabled or self.config.client_side.requires_certificate
-        is_guarded = asks and all(url.startswith("https:") for url in open_urls)
-        if open_urls and not is_guarded:
+        authenticates = self.node.machine.auth.enabled or self.config.client_side.requires_certificate
+        is_protected = authenticates and all(url.startswith("https:") for url in open_urls)
+        if open_urls and not is_protected:
             self.log.emit(OpenToAll(",".join(open_urls)))
         peer_urls = [url for url in self.config.listen_peer_urls if not is_local_url(url)]
         if peer_urls and not self.config.peer_side.requires_certificate:
@@ -188,8 +188,8 @@ async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) 
         if recovered.torn is not None:
             log.emit(recovered.torn)
         metadata = recovered.metadata
-        folder = await open_snapshots(config, hooks, resources)
-        restored = await restore(wal, recovered, folder, events.emit)
+        directory = await open_snapshots(config, hooks, resources)
+        restored = await restore(wal, recovered, directory, events.emit)
         server = Server(config, log)
         server.new_peer_urls = check_identity(config, recovered, restored, events.emit)
         machine = restored.machine
@@ -202,23 +202,23 @@ async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) 
         server.transport = build_transport(server, metadata, events.emit, tls.peers)
         resources.push_async_callback(server.transport.close)
         identity = Identity(metadata.member_id, metadata.cluster_id, recovered.boot, time.time_ns() // 1000)
-        shown = MessageTap(hooks.transport(server.transport, metadata.member_id))
+        tap = MessageTap(hooks.transport(server.transport, metadata.member_id))
         server.node = Node(
             config,
             identity,
             core=core,
             wal=wal,
             restored=restored,
-            transport=shown,
+            transport=tap,
             emit=events.emit,
             stopwatch=time.perf_counter,
         )
         server.node.metrics.dropped_log_lines = log.dropped_lines
         choose_tokens(server.node, hooks.time)
-        pages = hooks.routes(server.node, lambda: names_of(server.node, named), events.emit)
-        live = api.LiveFrames(server.node, events, shown, time.perf_counter, hooks.time)
-        server.clients, server.watched = api.build_listeners(
-            server.node, hooks.time, events, server.transport.traffic, pages, live=live
+        endpoints = hooks.routes(server.node, lambda: names_of(server.node, named), events.emit)
+        live = api.LiveFrames(server.node, events, tap, time.perf_counter, hooks.time)
+        server.clients, server.metrics_listener = api.build_listeners(
+            server.node, hooks.time, events, server.transport.traffic, endpoints, live=live
         )
         try:
             await server.transport.listen(config.listen_peer_urls)
@@ -263,23 +263,23 @@ class Certificates(NamedTuple):
 
 def read_certificates(config: Config, emit: Emit) -> Certificates:
     """Read or generate the certificates. Raises ConfigError."""
-    clients = with_own(config.client_side, config, "client", config.listen_client_urls)
-    peers = with_own(config.peer_side, config, "peer", config.listen_peer_urls)
+    clients = with_self_signed(config.client_side, config, "client", config.listen_client_urls)
+    peers = with_self_signed(config.peer_side, config, "peer", config.listen_peer_urls)
     return Certificates(
         ReloadingContext(clients.server, clients.files.paths(), emit) if clients.serves else None,
         ReloadingContext(peers.both, peers.files.paths(), emit) if peers.files.paths() else None,
     )
 
 
-def with_own(side: TlsConfig, config: Config, name: str, urls: Sequence[str]) -> TlsConfig:
+def with_self_signed(side: TlsConfig, config: Config, name: str, urls: Sequence[str]) -> TlsConfig:
     """Generate a self-signed certificate if ``--auto-tls`` or ``--peer-auto-tls`` asks for one."""
     if not side.auto:
         return side
     from raftkv.tls.generate import self_signed
 
     hosts = sorted({urlsplit(url).hostname or "" for url in urls})
-    folder = Path(config.data_folder) / "fixtures" / name
-    certificate, key = self_signed(folder, hosts, config.self_signed_cert_validity)
+    directory = Path(config.data_folder) / "fixtures" / name
+    certificate, key = self_signed(directory, hosts, config.self_signed_cert_validity)
     return side._replace(files=side.files._replace(certificate=certificate, key=key))
 
 
@@ -299,9 +299,9 @@ async def open_snapshots(config: Config, hooks: Hooks, resources: AsyncExitStack
     """Open the snapshot directory with its own disk thread, so that the WAL never waits for large files."""
     disk = hooks.disk(SNAPSHOTS, FileDisk())
     resources.push_async_callback(disk.close)
-    folder = SnapshotDirectory(disk, DataDir(config.data_folder).snap)
-    resources.push_async_callback(folder.close)
-    return folder
+    directory = SnapshotDirectory(disk, DataDir(config.data_folder).snap)
+    resources.push_async_callback(directory.close)
+    return directory
 
 
 def build_core(
@@ -338,7 +338,7 @@ def run(config: Config, make_hooks: type[Hooks] = Hooks) -> int:
 
 
 def _run_until_stopped(config: Config, log: EventLog, make_hooks: type[Hooks]) -> Stopped:
-    reason, failed = "it was told to", False
+    reason, failed = "shutdown requested", False
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         try:
             runner.run(_main(config, log, make_hooks))

@@ -73,7 +73,7 @@ def test_without_a_majority_status_says_no_leader_and_a_restart_brings_it_back(
     before = command.pids()
     stopped = command("stop", "n1")
     assert stopped.stdout.startswith(f"stopped n1 (pid {before['n1']})")
-    assert "n1: stopped: it was told to" in command("logs", "n1", "-n", "1").stdout
+    assert "n1: stopped: shutdown requested" in command("logs", "n1", "-n", "1").stdout
     command("kill", "n2")
     command("kill", "n3")
     dark = command("status")

@@ -62,7 +62,7 @@ def test_a_signal_ends_it_in_good_order_and_nothing_is_lost(
         assert wait_until(lambda: is_healthy(client), SECONDS), serve.text()
         client.put(b"k", b"kept")
         assert serve.signal(number) == Exit.OK
-        assert serve.text().endswith("solo: stopped: it was told to\n")
+        assert serve.text().endswith("solo: stopped: shutdown requested\n")
     with command.started("serve", *flags(settings)) as serve:
         assert wait_until(lambda: is_healthy(client), SECONDS), serve.text()
         assert client.get(b"k") == b"kept"

@@ -12,21 +12,21 @@ from raftkv.raft import messages as raft
 from raftkv.raft.membership import encode_configuration
 from raftkv.raft.types import Configuration, Entry, Snapshot
 from raftkv.schema import auth
-from raftkv.server.node.questions import (
+from raftkv.server.node.leader_rpc import (
     ChangeMembers,
     HashAt,
     KeepAlive,
     TimeToLive,
-    decode_answer,
-    decode_question,
-    encode_answer,
-    encode_question,
-    encode_refusal,
+    decode_rpc_request,
+    decode_rpc_response,
+    encode_rpc_error,
+    encode_rpc_request,
+    encode_rpc_response,
 )
 from raftkv.server.peer.codec import decode_message, encode_message
 from raftkv.server.peer.frames import FrameReader, frame_header
 from raftkv.server.peer.handshake import Hello, Refused, check_hello, read_hello
-from raftkv.server.peer.snapshots import read_wanted
+from raftkv.server.peer.snapshots import parse_chunk_request
 from raftkv.server.state.commands import (
     CommandRequest,
     GrantToken,
@@ -109,7 +109,7 @@ def check_hello_headers(data: bytes) -> None:
         assert hello.version.isprintable()
         check_hello(hello, 0xC1, 0xA2)
     with suppress(Refused):
-        wanted = read_wanted((values or [""])[-1], (values or [""])[0])
+        wanted = parse_chunk_request((values or [""])[-1], (values or [""])[0])
         assert min(wanted) >= 0
 
 
@@ -122,25 +122,25 @@ def hello_examples() -> Iterator[bytes]:
 
 def check_question(data: bytes) -> None:
     try:
-        question = decode_question(data)
+        question = decode_rpc_request(data)
     except (NotCapable, PeerProtocolError):
         return
-    assert decode_question(encode_question(question)) == question
+    assert decode_rpc_request(encode_rpc_request(question)) == question
 
 
 def check_answer(data: bytes) -> None:
     with suppress(RaftKvError):  # an answer may be any refusal
-        decode_answer(data)
+        decode_rpc_response(data)
 
 
 def question_examples() -> Iterator[bytes]:
     change = ChangeMembers(ChangeKind.ADD_LEARNER, 2**64 - 1, b"\x00\xff")
-    return map(encode_question, (change, KeepAlive(-(2**63)), TimeToLive(2**63 - 1), HashAt(300)))
+    return map(encode_rpc_request, (change, KeepAlive(-(2**63)), TimeToLive(2**63 - 1), HashAt(300)))
 
 
 def answer_examples() -> Iterator[bytes]:
-    yield from map(encode_answer, (None, 60, [59, 60], {"a": b"b"}))
-    yield from (encode_refusal(NotLeader(7)), encode_refusal(NotCapable("newer")))
+    yield from map(encode_rpc_response, (None, 60, [59, 60], {"a": b"b"}))
+    yield from (encode_rpc_error(NotLeader(7)), encode_rpc_error(NotCapable("newer")))
 
 
 # ---------------------------------------------------------------- in the log

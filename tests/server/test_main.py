@@ -235,7 +235,7 @@ def test_why_a_member_failed_is_an_error_and_that_it_was_told_to_stop_is_none(
 ) -> None:
     lines = io.StringIO()
     log = EventLog(make_config(log_level="error"), lines)
-    log.emit(Stopped("it was told to"))
+    log.emit(Stopped("shutdown requested"))
     assert lines.getvalue() == ""
     log.emit(Stopped("the log is damaged", failed=True))
     assert "error   n1: stopped: the log is damaged" in lines.getvalue()

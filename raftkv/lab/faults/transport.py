@@ -17,9 +17,9 @@ from raftkv.raft.types import PeerEvent
 from raftkv.server.node.transport import (
     Connection,
     Introduction,
+    PeerAccess,
     Receiver,
     SnapshotChunk,
-    Standing,
     Transport,
 )
 
@@ -86,10 +86,10 @@ class FaultyTransport:
         link = self.links.get((self._member_id, peer))
         return None if link is not None and link.fault.cut else self._transport.connection(peer)
 
-    async def ask(self, peer: int, question: bytes, seconds: float) -> bytes:
+    async def call(self, peer: int, request: bytes, seconds: float) -> bytes:
         """See ``Transport``."""
         deadline = asyncio.get_running_loop().time() + seconds
-        return await self._request(peer, deadline, lambda left: self._transport.ask(peer, question, left))
+        return await self._request(peer, deadline, lambda left: self._transport.call(peer, request, left))
 
     async def close(self) -> None:
         """See ``Transport``."""
@@ -160,11 +160,11 @@ class _FaultyReceiver:
     def peer_event(self, peer: int, event: PeerEvent) -> None:
         self._receiver.peer_event(peer, event)
 
-    def standing(self, peer: int) -> Standing:
-        return self._receiver.standing(peer)
+    def peer_access(self, peer: int) -> PeerAccess:
+        return self._receiver.peer_access(peer)
 
     async def serve_snapshot(self, index: int, term: int, offset: int) -> SnapshotChunk | None:
         return await self._receiver.serve_snapshot(index, term, offset)
 
-    async def answer(self, question: bytes) -> bytes:
-        return await self._receiver.answer(question)
+    async def serve_rpc(self, request: bytes) -> bytes:
+        return await self._receiver.serve_rpc(request)

@@ -18,11 +18,10 @@ from raftkv.raft.types import Entry, IndexEntry, visible_at
 from raftkv.schema.kv import Compare, PutRequest
 from raftkv.server.node import writer
 from raftkv.server.node.node import Node
-from raftkv.server.node.proposals import Proposals
+from raftkv.server.node.proposals import Proposals, Waiters
 from raftkv.server.node.read_index import ReadBarrier
-from raftkv.server.node.snapshots.snapshot_store import SnapshotStore
 from raftkv.server.node.snapshots.snapshotter import Snapshotter
-from raftkv.server.node.waiters import Waiters
+from raftkv.server.node.snapshots.store import SnapshotStore
 from raftkv.server.node.writer import Writer
 from raftkv.server.state.dedup import WINDOW, _Boot
 from raftkv.server.state.mvcc import range as scan
@@ -150,36 +149,36 @@ CORE_MUTANTS = (
 
 def b8_joins_in_flight_round(patch: Patch) -> None:
     """Let a read join a ReadIndex round that began before the read arrived."""
-    passed = ReadBarrier.passed
+    passed = ReadBarrier.wait
 
     async def join(self: ReadBarrier) -> None:
-        if not self._under_way:
+        if not self._in_flight:
             await passed(self)
             return
         future: asyncio.Future[None] = self._loop.create_future()
-        self._under_way.append((self._loop.time() + self._timeout, future))
+        self._in_flight.append((self._loop.time() + self._timeout, future))
         await future
 
-    patch.set(ReadBarrier, "passed", join)
+    patch.set(ReadBarrier, "wait", join)
 
 
 def b9_sends_before_it_saves(patch: Patch) -> None:
     """Send the messages that depend on a WAL write before the write is durable."""
-    save_next = Writer._save_next
+    save_next = Writer._write_next
 
     async def early(self: Writer) -> None:
         for position, step in enumerate(self._queue):
-            if isinstance(step, writer._Save):
+            if isinstance(step, writer._QueuedWrite):
                 self._send(step.write.after)
                 self._queue[position] = step._replace(write=step.write._replace(after=()))
         await save_next(self)
 
-    patch.set(Writer, "_save_next", early)
+    patch.set(Writer, "_write_next", early)
 
 
 def b10_acknowledges_on_a_full_disk(patch: Patch) -> None:
     """On a full disk, send acknowledgements of unsaved entries along with the vote."""
-    patch.set(writer, "_asserts_log", lambda _: False)
+    patch.set(writer, "_acknowledges_log", lambda _: False)
 
 
 def b11_same_ids_after_a_restart(patch: Patch) -> None:
@@ -195,8 +194,8 @@ def b11_same_ids_after_a_restart(patch: Patch) -> None:
 
 def b12_not_proposed_again(patch: Patch) -> None:
     """Never resubmit proposals after a leader change."""
-    patch.set(Proposals, "give_all_again", lambda _: None)
-    patch.set(Proposals, "give_late_ones_again", lambda _, *, leads: None)
+    patch.set(Proposals, "resubmit_all", lambda _: None)
+    patch.set(Proposals, "resubmit_stale", lambda _, *, is_leader: None)
 
 
 def b13_snapshots_deleted_early(patch: Patch) -> None:
@@ -206,7 +205,7 @@ def b13_snapshots_deleted_early(patch: Patch) -> None:
 
     async def first(self: SnapshotStore, finished: Any) -> Any:
         ref = await publish(self, finished)
-        await self._folder.keep([ref])
+        await self._directory.keep([ref])
         return ref
 
     patch.set(SnapshotStore, "publish", first)
@@ -214,14 +213,14 @@ def b13_snapshots_deleted_early(patch: Patch) -> None:
 
 def b14_log_released_too_far(patch: Patch) -> None:
     """Delete WAL segments that reach up to 40 entries beyond the snapshot."""
-    count = Snapshotter._count
+    count = Snapshotter._compact_log
 
     async def too_far(self: Snapshotter, ref: Any, keys: int) -> None:
         await count(self, ref, keys)
         for segment in self._wal._segments:
             segment.last_index = max(0, segment.last_index - 40)
 
-    patch.set(Snapshotter, "_count", too_far)
+    patch.set(Snapshotter, "_compact_log", too_far)
 
 
 def b15_torn_tail_left(patch: Patch) -> None:

@@ -10,7 +10,7 @@ from raftkv.lab.mutants.families import SNAPSHOT
 from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.schema.lock import LockRequest, LockResponse
 from raftkv.server.node.node import Node
-from raftkv.server.node.tasks.expiry import Expiry, OwnCommand
+from raftkv.server.node.tasks.lessor import LeaderCommand, Lessor
 from raftkv.server.service.concurrency import WaitQueue
 from raftkv.server.service.lock import LockService
 from raftkv.server.state.auth.store import MEMBER
@@ -30,27 +30,27 @@ def s6_leases_left_out(patch: Patch) -> None:
 
 def z1_not_reset(patch: Patch) -> None:
     """Do not restart lease timers on a leader change: backdate them by 60 seconds."""
-    begin = Expiry._begin
+    begin = Lessor._begin
 
-    def begin_long_ago(self: Expiry, term: int) -> None:
+    def begin_long_ago(self: Lessor, term: int) -> None:
         begin(self, term)
         self._since -= 60.0
 
-    patch.set(Expiry, "_begin", begin_long_ago)
+    patch.set(Lessor, "_begin", begin_long_ago)
 
 
 def z2_deposed_leader_revokes(patch: Patch) -> None:
     """Propose lease expiry like a client request, so that the next leader applies it too."""
     make, do = Node._make_expiry, Machine._run_lease
 
-    def with_any_leader(self: Node) -> Expiry:
+    def with_any_leader(self: Node) -> Lessor:
         expiry = make(self)
 
-        async def carry_through(command: OwnCommand) -> None:
+        async def carry_through(command: LeaderCommand) -> None:
             with suppress(RaftKvError):
                 await self._proposals.propose(command, MEMBER)
 
-        def propose(command: OwnCommand) -> None:
+        def propose(command: LeaderCommand) -> None:
             asyncio.get_running_loop().create_task(carry_through(command))
 
         expiry._propose = propose
@@ -68,12 +68,12 @@ def z2_deposed_leader_revokes(patch: Patch) -> None:
 def z4_one_member_alone(patch: Patch) -> None:
     """Revoke an expired lease on the leader only, bypassing the log."""
 
-    def revoke(self: Expiry, lease: int) -> bool:
+    def revoke(self: Lessor, lease: int) -> bool:
         if lease in self._leases:
             self._machine._revoke(lease)
         return True
 
-    patch.set(Expiry, "_expire", revoke)
+    patch.set(Lessor, "_expire", revoke)
 
 
 def z5_lock_after_lease_expiry(patch: Patch) -> None:

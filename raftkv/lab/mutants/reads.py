@@ -37,12 +37,12 @@ def r2_before_own_commit(patch: Patch) -> None:
 
 def r4_before_applied(patch: Patch) -> None:
     """Serve a read as soon as its read index is known, without waiting for it to be applied."""
-    take = ReadBarrier.take
+    take = ReadBarrier.set_read_index
 
     def at_once(self: ReadBarrier, state: ReadState, applied_index: int) -> None:
         take(self, state, max(applied_index, state.index))
 
-    patch.set(ReadBarrier, "take", at_once)
+    patch.set(ReadBarrier, "set_read_index", at_once)
 
 
 def r5_lease_outlives_a_pause(patch: Patch) -> None:

@@ -17,8 +17,7 @@ from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.raft.types import Entry, EntryKind, Role
 from raftkv.schema.kv import DeleteRangeRequest, RangeRequest, TxnRequest, TxnResponse
 from raftkv.server.node.node import Node
-from raftkv.server.node.proposals import Proposals
-from raftkv.server.node.waiters import Waiter, Waiters
+from raftkv.server.node.proposals import Proposals, Waiter, Waiters
 from raftkv.server.service import KvService
 from raftkv.server.state.commands import RequestId
 from raftkv.server.state.dedup import Sessions, _encode
@@ -100,7 +99,7 @@ def a4_retry_applied_twice(patch: Patch) -> None:
 
 def a5_waiter_by_index(patch: Patch) -> None:
     """Match results to proposals by log index, even if another entry was committed at that index."""
-    give, apply, resolve = Proposals.give, Node._apply, Waiters.resolve
+    give, apply, resolve = Proposals.submit, Node._apply, Waiters.resolve
 
     def noting(self: Proposals, waiter: Waiter) -> None:
         give(self, waiter)
@@ -120,7 +119,7 @@ def a5_waiter_by_index(patch: Patch) -> None:
             applied.request_id = mine
         resolve(self, applied)
 
-    patch.set(Proposals, "give", noting)
+    patch.set(Proposals, "submit", noting)
     patch.set(Node, "_apply", by_index)
     patch.set(Waiters, "resolve", answer)
 

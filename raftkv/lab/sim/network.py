@@ -156,7 +156,7 @@ class SimNetwork:
         self.counts["chunks"] += 1
         return chunk
 
-    async def ask(self, link: Link, question: bytes) -> bytes:
+    async def call(self, link: Link, question: bytes) -> bytes:
         """Send a peer RPC to the link's target and return the response."""
         await self._request_passes(link)
         self._on_frame(*link, question)
@@ -334,11 +334,11 @@ class SimTransport:
         """Describe the connection to a peer, or return None if it is down."""
         return self._network.connection((self._member, peer))
 
-    async def ask(self, peer: int, question: bytes, seconds: float) -> bytes:
+    async def call(self, peer: int, question: bytes, seconds: float) -> bytes:
         """Send a peer RPC. Raises PeerUnavailable if it fails or times out."""
         try:
             async with asyncio.timeout(seconds):
-                return await self._network.ask((self._member, peer), question)
+                return await self._network.call((self._member, peer), question)
         except TimeoutError:
             raise PeerUnavailable(f"no answer of {peer} within {seconds} s") from None
 

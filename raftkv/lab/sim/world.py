@@ -400,7 +400,7 @@ class World:
         return chunk
 
     async def _answer(self, member: int, question: bytes) -> bytes:
-        answer: bytes = await self._for_peer(member, lambda node: node.answer(question))
+        answer: bytes = await self._for_peer(member, lambda node: node.serve_rpc(question))
         return answer
 
     async def _for_peer(self, member: int, work: Callable[[Node], Coroutine[Any, Any, Any]]) -> Any:

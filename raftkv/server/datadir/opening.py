@@ -9,7 +9,7 @@ from raftkv.server.config import Config, cluster_id
 from raftkv.server.datadir.bootstrap import bootstrap_members
 from raftkv.server.datadir.force import force_new_cluster
 from raftkv.server.datadir.layout import FORCE_GUARD, DataDir, create_force_guard
-from raftkv.server.peer.bootstrap import Tls, find_place, started_before
+from raftkv.server.peer.bootstrap import Tls, discover_ids, started_before
 from raftkv.server.state.membership import encode_bootstrap
 from raftkv.server.storage.disk import Disk
 from raftkv.server.storage.records import Metadata
@@ -72,7 +72,7 @@ async def _force_once(config: Config, disk: Disk, directory: DataDir, emit: Emit
 async def _initial_state(config: Config, tls: Tls) -> tuple[Metadata, HardState, Sequence[Entry]]:
     """Return the first content of a new member's WAL. Raises ConfigError, DataDirMismatch."""
     if config.initial_cluster_state == "existing":
-        return Metadata(*await find_place(config, tls), config.name), HardState(), []  # the leader has them
+        return Metadata(*await discover_ids(config, tls), config.name), HardState(), []  # the leader has them
     members = bootstrap_members(config)
     ids = [member.id for member in members]
     own = next(member.id for member in members if member.name == config.name)

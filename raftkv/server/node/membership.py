@@ -11,7 +11,7 @@ from raftkv.errors import (
     RequestError,
 )
 from raftkv.raft import ChangeKind, EntryKind, Role, Status, decode_configuration
-from raftkv.server.node.waiters import Waiters
+from raftkv.server.node.proposals import Waiters
 from raftkv.server.state.machine import Applied, Machine
 from raftkv.server.state.membership import (
     MemberChange,
@@ -31,7 +31,7 @@ CHANGE_OF: Mapping[ChangeKind, MemberChangeKind] = {
 """The change to the member list that goes with each kind of configuration change."""
 
 
-class Changes:
+class MembershipChanges:
     """Validates and tracks configuration changes. ``waiting`` counts those that clients have in flight."""
 
     def __init__(
@@ -63,35 +63,42 @@ class Changes:
         ChangeRefused (it conflicts with a change that may still be rolled back), PeerProtocolError, and the
         errors of ``Node.read_barrier``.
         """
-        told = decode_context(context)  # an undecodable entry in the log would stop every member
-        if not isinstance(told, MemberChange) or (CHANGE_OF[change], member) != (told.kind, told.member.id):
-            raise PeerProtocolError(f"inconsistent membership change: {told!r:.80}")
+        member_change = decode_context(context)  # an undecodable entry in the log would stop every member
+        if not isinstance(member_change, MemberChange) or (CHANGE_OF[change], member) != (
+            member_change.kind,
+            member_change.member.id,
+        ):
+            raise PeerProtocolError(f"inconsistent membership change: {member_change!r:.80}")
         try:
-            self._check(told)
+            self._check(member_change)
         except (RequestError, ChangeRefused):
             # This leader may be deposed or behind in applying. Reject only on up-to-date state.
             await self._read_barrier()
-            self._check(told)
+            self._check(member_change)
 
-    def _check(self, told: MemberChange) -> None:
+    def _check(self, member_change: MemberChange) -> None:
         status = self._status()
         if status.role is not Role.LEADER:
             raise NotLeader(status.leader)
         try:
-            self._check_fits(status, told)
+            self._check_fits(status, member_change)
         except RequestError:
             if status.configuration_index > self._applied_index():
                 raise ChangeRefused("another membership change is in progress") from None
             raise
 
-    def _check_fits(self, status: Status, told: MemberChange) -> None:
-        if told.member.id in status.configuration.removed:
-            raise MemberNotFound(f"member {told.member.id:x} was removed; its id is never used again")
-        if told.kind is MemberChangeKind.REMOVE and status.configuration.voters == (told.member.id,):
-            raise MemberNotEnoughStarted(f"member {told.member.id:x} is the only voter")
-        check_change(self.members(), told.kind, told.member, self._max_learners)
+    def _check_fits(self, status: Status, member_change: MemberChange) -> None:
+        if member_change.member.id in status.configuration.removed:
+            raise MemberNotFound(
+                f"member {member_change.member.id:x} was removed; its id is never used again"
+            )
+        if member_change.kind is MemberChangeKind.REMOVE and status.configuration.voters == (
+            member_change.member.id,
+        ):
+            raise MemberNotEnoughStarted(f"member {member_change.member.id:x} is the only voter")
+        check_change(self.members(), member_change.kind, member_change.member, self._max_learners)
 
-    def settle_second_voter(self) -> None:
+    def complete_second_voter(self) -> None:
         """Complete the request to add a second voter as soon as the entry is durable on the first.
 
         Nothing can undo the change then. Waiting for the commit would deadlock: it needs the new member,

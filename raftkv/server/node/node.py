@@ -45,31 +45,26 @@ from raftkv.raft.messages import ForwardProposals, InstallSnapshot, ReadIndex
 from raftkv.server.auth.tokens import SimpleTokens, Tokens
 from raftkv.server.compaction_policy import policy_of
 from raftkv.server.config import Config
-from raftkv.server.node.addresses import AddressBook
 from raftkv.server.node.bell import Bell
-from raftkv.server.node.leader_calls import LeaderCalls
-from raftkv.server.node.membership import CHANGE_OF, Changes
+from raftkv.server.node.leader_rpc import ChangeMembers, HashAt, KeepAlive, LeaderRpc, RpcRequest, TimeToLive
+from raftkv.server.node.membership import CHANGE_OF, MembershipChanges
 from raftkv.server.node.notices import Notices
 from raftkv.server.node.peer_gate import PeerGate
-from raftkv.server.node.proposals import Proposals
-from raftkv.server.node.questions import ChangeMembers, HashAt, KeepAlive, Question, TimeToLive
+from raftkv.server.node.peers import AddressBook, PeerAdmission
+from raftkv.server.node.proposals import Proposals, Waiters
 from raftkv.server.node.read_index import ReadBarrier
-from raftkv.server.node.snapshots.installer import Arrived, Installer, needs_file
+from raftkv.server.node.snapshots.installer import FetchedSnapshot, SnapshotFetcher, needs_file
 from raftkv.server.node.snapshots.restore import Restored
 from raftkv.server.node.snapshots.snapshotter import Backup, Snapshotter
-from raftkv.server.node.standing import Standings
-from raftkv.server.node.tasks.auto_compaction import compact_automatically
-from raftkv.server.node.tasks.cluster_version import ClusterLevel
+from raftkv.server.node.tasks.cluster_version import ClusterVersionMonitor
+from raftkv.server.node.tasks.compactor import PhysicalCompactor, compact_automatically
 from raftkv.server.node.tasks.corruption import CorruptionCheck
-from raftkv.server.node.tasks.expiry import Expiry
-from raftkv.server.node.tasks.leader_proposals import OwnCommands
-from raftkv.server.node.tasks.lease_ids import lease_id_of
+from raftkv.server.node.tasks.leader_proposals import LeaderProposals
+from raftkv.server.node.tasks.lessor import Lessor, lease_id_of
 from raftkv.server.node.tasks.publisher import publish
 from raftkv.server.node.tasks.quota import Quota
-from raftkv.server.node.tasks.removal import Removal
-from raftkv.server.node.transfer import HandOver
-from raftkv.server.node.transport import Introduction, SnapshotChunk, Standing, Transport
-from raftkv.server.node.waiters import Waiters
+from raftkv.server.node.transfer import LeadershipTransfer
+from raftkv.server.node.transport import Introduction, PeerAccess, SnapshotChunk, Transport
 from raftkv.server.node.writer import Writer
 from raftkv.server.runtime.gc import freezing
 from raftkv.server.runtime.metrics import LATENCY_BUCKETS_SECONDS, LoopLatency, Metrics
@@ -156,7 +151,7 @@ class Node:
         self._writer = Writer(wal, transport.send, self._persisted, self.metrics)
         self._waiters = self._make_waiters(identity)
         self._proposals = self._make_proposals()
-        self._own_commands = OwnCommands(core, wal, self._waiters, self._wake.ring)
+        self._own_commands = LeaderProposals(core, wal, self._waiters, self._wake.ring)
         self._barrier = self._make_barrier(identity)
         self.handshake = self._make_handshake(identity)
         self._leader_calls = self._make_leader_calls()
@@ -165,17 +160,17 @@ class Node:
         self._corruption = self._make_corruption_check()
         self._addresses = AddressBook(self.machine.membership.members(), restored.entries)
         self._peers: Mapping[int, Sequence[str]] = {}
-        self._standings = Standings(core, config.election_ticks, emit)
+        self._standings = PeerAdmission(core, config.election_ticks, emit)
         self.quota = Quota(config.quota_bytes, identity.member_id, self.machine, self._propose_own)
         self.slice_seconds = SLICE_SECONDS  # a simulation, where steps take no time, tries the shortest
         self._inbox: list[Message] = []
         self._committed: deque[Entry] = deque()  # not applied yet
         self._peer_events: list[tuple[int, PeerEvent]] = []
-        self._removal = Removal(self.machine, self.latency)
+        self._removal = PhysicalCompactor(self.machine, self.latency)
         self._watching = asyncio.Event()
         self._applied = restored.snapshot or Snapshot(0, 0, Configuration(()))
-        self._arrived: Arrived | None = None
-        self._stepped: Arrived | None = None
+        self._arrived: FetchedSnapshot | None = None
+        self._stepped: FetchedSnapshot | None = None
         self._replaced_by = 0  # number of the Write that makes an installed snapshot durable
         self._store = restored.store
         self._snapshotter, self._installer = self._make_snapshotter(), self._make_installer()
@@ -215,14 +210,14 @@ class Node:
             self.wal,
             self._waiters,
             self.metrics,
-            most=self.config.max_pending_writes,
-            most_bytes=self.config.max_uncommitted_bytes,
-            patience=LOST_AFTER * self.config.election_timeout / 1000,
+            max_pending=self.config.max_pending_writes,
+            max_bytes=self.config.max_uncommitted_bytes,
+            retry_seconds=LOST_AFTER * self.config.election_timeout / 1000,
             wake=self._wake.ring,
         )
 
-    def _make_changes(self) -> Changes:
-        return Changes(
+    def _make_changes(self) -> MembershipChanges:
+        return MembershipChanges(
             self.machine,
             self._waiters,
             status=self._core.status,
@@ -241,14 +236,14 @@ class Node:
             wal=self.wal,
             writer=self._writer,
             applied=lambda: self._applied,
-            installing=lambda: self._installer.is_following,
+            installing=lambda: self._installer.is_fetching,
             wake=self._wake.ring,
             latency=self.latency,
             emit=self._emit,
         )
 
-    def _make_leader_calls(self) -> LeaderCalls:
-        return LeaderCalls(
+    def _make_leader_calls(self) -> LeaderRpc:
+        return LeaderRpc(
             self.member_id,
             self._transport,
             lambda: self._core.leader,
@@ -257,20 +252,20 @@ class Node:
             pause=self.config.heartbeat_interval / 1000,
         )
 
-    def _make_expiry(self) -> Expiry:
-        return Expiry(
+    def _make_expiry(self) -> Lessor:
+        return Lessor(
             self.config,
             self._loop,
             self.machine,
             self.latency,
-            leads_in=self._own_commands.leads_in,
-            confirmed=self.read_barrier,
+            leader_term=self._own_commands.leader_term,
+            read_barrier=self.read_barrier,
             propose=self._own_commands.propose,
             propose_and_wait=self._own_commands.propose_and_wait,
         )
 
-    def _make_hand_over(self) -> HandOver:
-        return HandOver(
+    def _make_hand_over(self) -> LeadershipTransfer:
+        return LeadershipTransfer(
             self._core,
             self._loop.time,
             self._emit,
@@ -279,8 +274,8 @@ class Node:
             timeout=self.config.election_timeout / 1000,
         )
 
-    def _make_level(self) -> ClusterLevel:
-        return ClusterLevel(
+    def _make_level(self) -> ClusterVersionMonitor:
+        return ClusterVersionMonitor(
             self.machine,
             self._transport,
             status=self._core.status,
@@ -295,16 +290,16 @@ class Node:
             self._transport,
             self.latency,
             peers=lambda: [member for member in self._peers if member != self.member_id],
-            leads=lambda: self._core.status().role is Role.LEADER,
+            is_leader=lambda: self._core.status().role is Role.LEADER,
             propose=self._propose_own,
         )
 
-    def _make_installer(self) -> Installer:
-        return Installer(
+    def _make_installer(self) -> SnapshotFetcher:
+        return SnapshotFetcher(
             store=self._store,
             transport=self._transport,
             status=self._core.status,
-            arrived=self._take_arrived,
+            on_fetched=self._take_arrived,
             discard=self._removal.discard,
             latency=self.latency,
             emit=self._emit,
@@ -374,7 +369,7 @@ class Node:
         """
         if self._stopping:
             raise NodeStopped("the member is stopping")
-        self._proposals.check_room()
+        self._proposals.check_capacity()
         self._level.check(request)
         if self.machine.auth.enabled:
             is_large = self.machine.is_large(request, SLICE_KEYS)
@@ -422,7 +417,7 @@ class Node:
         try:
             context = encode_change(MemberChange(request_id, CHANGE_OF[kind], member))
             with suppress(PeerUnavailable, RequestTimedOut):  # it may have been appended: applying it tells
-                await self.ask_leader(ChangeMembers(kind, member.id, context))
+                await self.forward_to_leader(ChangeMembers(kind, member.id, context))
             waiter.proposed = True
             members: list[MemberInfo] = await waiter.future
             self.metrics.promoted_learners += kind is ChangeKind.PROMOTE
@@ -432,17 +427,17 @@ class Node:
             self._waiters.close(waiter)
             del waiter  # see ``propose``
 
-    async def ask_leader(self, question: Question) -> Any:
-        """Return the leader's answer to a question, wherever it is; raises what ``LeaderCalls.ask`` does."""
-        return await self._leader_calls.ask(question)
+    async def forward_to_leader(self, question: RpcRequest) -> Any:
+        """Return the leader's answer to a question, wherever it is; raises what ``LeaderRpc.ask`` does."""
+        return await self._leader_calls.call(question)
 
-    async def ask_leader_again(self, question: Question) -> Any:
-        """Return the leader's answer to a question that may be repeated: see ``LeaderCalls.ask_again``.
+    async def forward_to_leader_with_retry(self, question: RpcRequest) -> Any:
+        """Return the leader's answer to a question that may be repeated: see ``LeaderRpc.ask_again``.
 
         When no leader is known at the end, that is what is raised.
         """
         try:
-            return await self._leader_calls.ask_again(
+            return await self._leader_calls.call_with_retry(
                 question, LOST_AFTER * self.config.election_timeout / 1000
             )
         except RequestTimedOut:
@@ -457,11 +452,11 @@ class Node:
             if lease not in self.machine.leases:
                 return lease
 
-    async def leases_in_order(self) -> list[int]:
+    async def leases_by_deadline(self) -> list[int]:
         """Return the ids of all leases, on the leader by the time at which they are over."""
-        return await self._expiry.in_order()
+        return await self._expiry.by_deadline()
 
-    async def _answer(self, question: Question) -> Any:
+    async def _answer(self, question: RpcRequest) -> Any:
         """Answer a question as the leader.
 
         Raises NotLeader, LeaderMoving, ChangeRefused, RequestError, and what ``read_barrier`` raises.
@@ -506,7 +501,7 @@ class Node:
         """Return when a linearizable read may be served here. Raises RequestTimedOut, NodeStopped."""
         if self._stopping:
             raise NodeStopped("the member is stopping")
-        await self._barrier.passed()
+        await self._barrier.wait()
 
     async def snapshot_now(self) -> None:
         """Take a snapshot and give up the log before it. Raises NoSpace, NodeStopped."""
@@ -546,15 +541,15 @@ class Node:
         self._peer_events.append((peer, event))
         self._wake.ring()
 
-    def standing(self, peer: int) -> Standing:
-        """Return what a peer may do here now: see ``raftkv.server.node.standing``."""
-        return Standing.STRANGER if peer in self.handshake.rejected else self._standings.of(peer)
+    def peer_access(self, peer: int) -> PeerAccess:
+        """Return what a peer may do here now: see ``raftkv.server.node.peer_access``."""
+        return PeerAccess.REJECTED if peer in self.handshake.rejected else self._standings.access(peer)
 
     async def serve_snapshot(self, index: int, term: int, offset: int) -> SnapshotChunk | None:
         """Return a piece of a snapshot file of this member, None where it has none."""
         return await self._store.serve(index, term, offset)
 
-    async def answer(self, question: bytes) -> bytes:
+    async def serve_rpc(self, question: bytes) -> bytes:
         """Answer a question of another node."""
         return await self._leader_calls.serve(question)
 
@@ -596,16 +591,16 @@ class Node:
         self._snapshotter.stop()
         self.streams.stop()
 
-    async def hand_over(self, seconds: float) -> None:
+    async def transfer_before_stop(self, seconds: float) -> None:
         """Before a stop: let the voter that is furthest lead (thesis §3.10), so that writes go on.
 
         Returns when another member leads, when there is nobody to hand over to, or after ``seconds``.
         """
-        await self._hand_over.done(seconds)
+        await self._hand_over.transfer_and_wait(seconds)
 
     def transfer_leadership(self, target: int) -> None:
         """Ask that ``target`` leads (thesis §3.10). Raises NotLeader, BadTransferee."""
-        self._hand_over.to(target)
+        self._hand_over.transfer_to(target)
 
     async def recovered(self) -> None:
         """Return when all that was known to be committed at the start is applied again."""
@@ -627,8 +622,8 @@ class Node:
     async def _pump(self) -> None:
         while True:
             await self._wake.wait()
-            if self._proposals.fresh:
-                await self._proposals.gather()
+            if self._proposals.unbatched:
+                await self._proposals.wait_for_batch()
             self._wake.clear()
             begin = heard = self._loop.time()
             self._take_in()
@@ -666,12 +661,12 @@ class Node:
             self._advance_level()
         inbox, self._inbox = self._inbox, []
         for message in inbox:
-            standing = self.standing(message.source)
-            if standing is Standing.STRANGER:
+            peer_access = self.peer_access(message.source)
+            if peer_access is PeerAccess.REJECTED:
                 continue  # it was a guest when its stream began
             if isinstance(message, ForwardProposals):
                 self._notices.hurry(message.source)
-                self._core.step(self._only_commands(message, standing))
+                self._core.step(self._only_commands(message, peer_access))
             elif isinstance(message, ReadIndex):
                 self._notices.tell(message.source)
                 self._core.step(message)
@@ -680,7 +675,7 @@ class Node:
             else:
                 self._core.step(message)
         self._take_peer_events()
-        self._barrier.start()
+        self._barrier.start_round()
         if self._arrived is not None:
             self._step_arrived(self._arrived)  # last: the next Write tells whether it was taken
 
@@ -694,16 +689,16 @@ class Node:
                 self._advance_level()
             if peer == self._led_by[0] and event is not PeerEvent.SNAPSHOT_FAILED:
                 # What was on its way to the leader may be lost.
-                self._proposals.give_all_again()
+                self._proposals.resubmit_all()
 
-    def _only_commands(self, message: ForwardProposals, standing: Standing) -> ForwardProposals:
+    def _only_commands(self, message: ForwardProposals, peer_access: PeerAccess) -> ForwardProposals:
         """Leave out what is no command known here: once in the log it would stop every member.
 
         Who asks for a command is in it, so only members are believed: they have checked their clients, and a
         leader knows them all.
         """
-        if standing is not Standing.MEMBER:
-            self._standings.refuse_commands(message.source)
+        if peer_access is not PeerAccess.MEMBER:
+            self._standings.log_refused_proposals(message.source)
             return message._replace(commands=())
         if not self.wal.has_space and self._writer.waiting_bytes > MAX_UNWRITTEN_BYTES:
             # The others commit them without this disk, so nothing else bounds what waits for it in memory.
@@ -734,7 +729,7 @@ class Node:
                 await asyncio.sleep(0)  # the log first: a leader waits for it, and nobody for the applying
             self._committed += ready.committed
         for state in ready.reads:
-            self._barrier.take(state, self.applied_index)
+            self._barrier.set_read_index(state, self.applied_index)
 
     def _apply_some(self) -> None:
         """Apply what is committed, in order, until a slice of time is over."""
@@ -814,22 +809,22 @@ class Node:
 
     # ---------------------------------------------------------------- a leader's snapshot
 
-    def _take_arrived(self, arrived: Arrived) -> None:
+    def _take_arrived(self, arrived: FetchedSnapshot) -> None:
         """Take a snapshot that is here, for the next turn of the pump."""
         self._give_up(self._arrived)
         self._arrived = arrived
         self._wake.ring()
 
-    def _step_arrived(self, arrived: Arrived) -> None:
+    def _step_arrived(self, arrived: FetchedSnapshot) -> None:
         """Tell the core of a snapshot that is here."""
         self._give_up(self._stepped)
         self._stepped, self._arrived = arrived, None
         self._core.step(arrived.message)
 
-    def _give_up(self, arrived: Arrived | None) -> None:
+    def _give_up(self, arrived: FetchedSnapshot | None) -> None:
         """Forget a snapshot that the core did not take: the log caught up with it, or the term is over."""
         if arrived is not None:
-            self._store.give_up(arrived.ref)
+            self._store.unpin(arrived.ref)
             self._removal.discard(arrived.loader)
             self._snapshotter.clean_up()
 
@@ -850,7 +845,7 @@ class Node:
         self._addresses.learn(self.machine.membership.members())
         self._connect_peers()
         self._now_at(snapshot.index)
-        self._proposals.give_all_again()  # what the snapshot covers turns out to be a duplicate
+        self._proposals.resubmit_all()  # what the snapshot covers turns out to be a duplicate
         self._emit(SnapshotInstalled(arrived.message.source, snapshot.index, arrived.ref.size))
         self._stop_if_removed()
 
@@ -873,7 +868,7 @@ class Node:
     def _persisted(self, number: int) -> None:
         self._core.persisted(number)
         if self._changes.waiting:
-            self._changes.settle_second_voter()
+            self._changes.complete_second_voter()
         if 0 < self._replaced_by <= number:
             self._replaced_by = 0
             self._snapshotter.confirm()
@@ -895,14 +890,14 @@ class Node:
         self._hand_over.leader_changed()
         self._leader_calls.leader_changed()
         if led_by[0] == self.member_id:
-            self._expiry.lead(led_by[1])
+            self._expiry.promote(led_by[1])
             self._advance_level()
         else:
-            self._expiry.follow()
+            self._expiry.demote()
         if led_by[0] == NO_NODE:
             return
-        self._proposals.give_all_again()
-        self._barrier.ask_again()
+        self._proposals.resubmit_all()
+        self._barrier.retry_round()
         self._wake.ring()
 
     # ---------------------------------------------------------------- the other tasks
@@ -930,7 +925,7 @@ class Node:
             self.streams.tick(self._loop.time(), has_leader=self.has_leader)
             self.tokens.tick()
             if self._led_by == self._leadership() and self._led_by[0] != NO_NODE:
-                self._proposals.give_late_ones_again(leads=self._led_by[0] == self.member_id)
+                self._proposals.resubmit_stale(is_leader=self._led_by[0] == self.member_id)
             self._wake.ring()
 
     def _tick(self) -> None:
@@ -980,7 +975,7 @@ class Node:
         await compact_automatically(
             policy,
             revision=lambda: self.machine.store.revision,
-            leads=lambda: self._core.status().role is Role.LEADER,
+            is_leader=lambda: self._core.status().role is Role.LEADER,
             propose=self._propose_own,
         )
 

@@ -10,18 +10,27 @@ again whenever that may have happened. The state machine uses the request id to 
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
-from raftkv.errors import LeaderMoving, NoLeader, NoSpace, RequestTimedOut, TooManyRequests, TooManyWrites
+from raftkv.errors import (
+    LeaderMoving,
+    NodeStopped,
+    NoLeader,
+    NoSpace,
+    RequestTimedOut,
+    TooManyRequests,
+    TooManyWrites,
+)
 from raftkv.raft import Consensus
-from raftkv.server.node.waiters import Waiter, Waiters
 from raftkv.server.runtime.metrics import Metrics
 from raftkv.server.state.auth.store import Principal
-from raftkv.server.state.commands import Command, encode_command
+from raftkv.server.state.commands import Command, RequestId, encode_command
+from raftkv.server.state.machine import Applied
+from raftkv.server.state.mvcc.txn import OpenTxn
 from raftkv.server.storage.wal import Wal
 
-ENOUGH = 16
+FULL_BATCH = 16
 """Number of proposals at which a batch is written and sent without waiting for more."""
 
 
@@ -37,12 +46,12 @@ class Proposals:
         loop: asyncio.AbstractEventLoop,
         core: Consensus,
         wal: Wal,
-        waiters: Waiters,
+        waiters: "Waiters",
         metrics: Metrics,
         *,
-        most: int,
-        most_bytes: int,
-        patience: float,
+        max_pending: int,
+        max_bytes: int,
+        retry_seconds: float,
         wake: Callable[[], None],
     ) -> None:
         self._loop = loop
@@ -50,18 +59,18 @@ class Proposals:
         self._wal = wal
         self._waiters = waiters
         self._metrics = metrics
-        self._most = most
-        self._most_bytes = most_bytes
-        self._patience = patience
+        self._max_pending = max_pending
+        self._max_bytes = max_bytes
+        self._retry_seconds = retry_seconds
         self._wake = wake
-        self.fresh = 0
+        self.unbatched = 0
         """Number of proposals submitted since the last ``wait_for_batch``."""
 
-    def check_room(self) -> None:
+    def check_capacity(self) -> None:
         """Raise TooManyRequests if too many proposals are in flight, or NoSpace if the disk is full."""
-        if len(self._waiters) >= self._most:
-            raise TooManyWrites(f"{self._most} proposals are already in flight")
-        if self._waiters.waiting_bytes > self._most_bytes:
+        if len(self._waiters) >= self._max_pending:
+            raise TooManyWrites(f"{self._max_pending} proposals are already in flight")
+        if self._waiters.waiting_bytes > self._max_bytes:
             raise TooManyRequests(f"{self._waiters.waiting_bytes} bytes of proposals are already in flight")
         if not self._wal.has_space:
             raise NoSpace("no space for the WAL on this member's disk; nothing was written")
@@ -75,10 +84,10 @@ class Proposals:
         data = encode_command(request_id, request, principal)
         waiter = self._waiters.open(request_id, data, Command(request_id, principal, request))
         try:
-            self.give(waiter)
+            self.submit(waiter)
             return await waiter.future
         except asyncio.CancelledError:
-            waiter.give_up()
+            waiter.abandon()
             raise
         except RequestTimedOut:
             self._metrics.failed_proposals += 1
@@ -88,7 +97,40 @@ class Proposals:
             # An exception in the future refers to this frame. Break the cycle, so that the data is freed now.
             del waiter
 
-    async def gather(self) -> None:
+    def submit(self, waiter: "Waiter") -> None:
+        """Pass a proposal to the core. If there is no leader, it stays pending until there is one."""
+        self.unbatched += 1
+        try:
+            waiter.submitted_at = self._loop.time()
+            self._core.propose(waiter.data)
+            waiter.proposed = True
+        except (NoLeader, LeaderMoving):
+            waiter.proposed = False  # resubmitted at the next leader change or tick
+        self._wake()
+
+    def resubmit_all(self) -> None:
+        """Resubmit all pending proposals, which a leader change or a broken connection may have lost."""
+        for waiter in self._waiters:
+            if waiter.data:
+                self._resubmit(waiter)
+
+    def resubmit_stale(self, *, is_leader: bool) -> None:
+        """Resubmit proposals that no leader has accepted, and forwarded ones older than ``retry_seconds``.
+
+        A forwarded proposal can be lost without the connection breaking. The leader forwards nothing.
+        """
+        stale_before = 0.0 if is_leader else self._loop.time() - self._retry_seconds
+        for waiter in self._waiters:
+            if waiter.data and (not waiter.proposed or waiter.submitted_at < stale_before):
+                self._resubmit(waiter)
+
+    def _resubmit(self, waiter: "Waiter") -> None:
+        try:
+            self.submit(waiter)
+        except TooManyRequests:
+            waiter.proposed = False  # the next tick retries it
+
+    async def wait_for_batch(self) -> None:
         """Yield to the event loop for as long as each iteration brings more proposals.
 
         This is an optimization: a batch costs an fsync and a message per follower, however few entries it
@@ -96,40 +138,148 @@ class Proposals:
         client never waits here.
         """
         seen = 0
-        while len(self._waiters) > 1 and seen < self.fresh < ENOUGH:
-            seen = self.fresh
+        while len(self._waiters) > 1 and seen < self.unbatched < FULL_BATCH:
+            seen = self.unbatched
             await asyncio.sleep(0)
-        self.fresh = 0
+        self.unbatched = 0
 
-    def give(self, waiter: Waiter) -> None:
-        """Pass a proposal to the core. If there is no leader, it stays pending until there is one."""
-        self.fresh += 1
-        try:
-            waiter.asked_at = self._loop.time()
-            self._core.propose(waiter.data)
-            waiter.proposed = True
-        except (NoLeader, LeaderMoving):
-            waiter.proposed = False  # resubmitted at the next leader change or tick
-        self._wake()
 
-    def give_all_again(self) -> None:
-        """Resubmit all pending proposals, which a leader change or a broken connection may have lost."""
-        for waiter in self._waiters:
-            if waiter.data:
-                self._give_again(waiter)
+class Waiter:
+    """One proposal in flight, and the future that receives its result.
 
-    def give_late_ones_again(self, *, leads: bool) -> None:
-        """Resubmit proposals that no leader has accepted, and forwarded ones older than ``retry_seconds``.
+    ``proposed`` is False until the core has accepted the proposal. ``submitted_at`` is the event-loop time of
+    the last submission. A waiter with empty ``data`` is never resubmitted: that is used for configuration
+    changes, which are not deduplicated by request id, and for leader-only commands.
+    """
 
-        A forwarded proposal can be lost without the connection breaking. The leader forwards nothing.
+    __slots__ = ("command", "data", "deadline", "future", "proposed", "sequence", "submitted_at")
+
+    def __init__(
+        self,
+        sequence: int,
+        data: bytes,
+        command: Command | None,
+        deadline: float,
+        future: asyncio.Future[Any],
+    ) -> None:
+        self.sequence = sequence
+        self.data = data
+        self.command = command
+        self.deadline = deadline
+        self.future = future
+        self.proposed = False
+        self.submitted_at = 0.0
+
+    def abandon(self) -> None:
+        """Release a result that arrived just as the caller was cancelled."""
+        future = self.future
+        if future.done() and not future.cancelled() and future.exception() is None:
+            response = future.result()
+            if isinstance(response, OpenTxn):
+                response.close()
+
+
+class Waiters:
+    """The proposals that this member has in flight, oldest first.
+
+    A waiter is found by request id and never by log index, because the entry at an index may be replaced by
+    another leader's. All waiters have the same timeout, so the oldest is always the next to expire.
+    """
+
+    def __init__(
+        self, member_id: int, boot: int, loop: asyncio.AbstractEventLoop, timeout: float, started: int = 0
+    ) -> None:
+        """Start sequence numbers at ``started``, because a rolled-back data directory repeats ``boot``."""
+        self._member_id = member_id
+        self._boot = self._first_boot = boot
+        self._loop = loop
+        self._timeout = timeout
+        self._sequence = started
+        self._open: dict[int, Waiter] = {}
+        self._by_data: dict[int, Waiter] = {}
+        self.waiting_bytes = 0
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def __iter__(self) -> Iterator[Waiter]:
+        return iter(list(self._open.values()))
+
+    def next_id(self) -> RequestId:
+        """Return a request id that is unique across all members and all their restarts."""
+        self._sequence += 1
+        return RequestId(self._member_id, self._boot, self._sequence)
+
+    def stay_ahead_of(self, boot: int, sequence: int) -> None:
+        """Keep new ids above this member's newest applied id, or they could be dropped as duplicates.
+
+        Only a member whose data directory was rolled back is ever behind.
         """
-        lost_before = 0.0 if leads else self._loop.time() - self._patience
-        for waiter in self._waiters:
-            if waiter.data and (not waiter.proposed or waiter.asked_at < lost_before):
-                self._give_again(waiter)
+        if (boot, sequence) > (self._boot, self._sequence):
+            self._boot = boot + 1
 
-    def _give_again(self, waiter: Waiter) -> None:
-        try:
-            self.give(waiter)
-        except TooManyRequests:
-            waiter.proposed = False  # the next tick retries it
+    def open(self, request_id: RequestId, data: bytes, command: Command | None = None) -> Waiter:
+        """Register a waiter for a request. ``data`` is the encoded form of ``command``."""
+        deadline = self._loop.time() + self._timeout
+        waiter = Waiter(request_id.sequence, data, command, deadline, self._loop.create_future())
+        self._open[request_id.sequence] = self._by_data[id(data)] = waiter
+        self.waiting_bytes += len(data)
+        return waiter
+
+    def close(self, waiter: Waiter) -> None:
+        """Unregister a waiter. Its proposal may still be committed and applied."""
+        if self._open.pop(waiter.sequence, None) is not None:
+            self._by_data.pop(id(waiter.data), None)
+            self.waiting_bytes -= len(waiter.data)
+
+    def command_of(self, data: bytes) -> Command | None:
+        """Return the decoded command if ``data`` is the very bytes object that was proposed here.
+
+        This is an optimization: a leader need not decode an entry that it encoded itself.
+        """
+        waiter = self._by_data.get(id(data))  # the waiter keeps the bytes alive, so the id is unique
+        return None if waiter is None else waiter.command
+
+    def awaits(self, request_id: RequestId) -> bool:
+        """Return whether a caller on this member is waiting for the result of a request."""
+        if request_id.member != self._member_id or request_id.boot < self._first_boot:
+            return False
+        waiter = self._open.get(request_id.sequence)
+        return waiter is not None and not waiter.future.done()
+
+    def resolve(self, applied: Applied) -> None:
+        """Deliver the result of an applied command to its waiter, if this member still has one."""
+        request_id = applied.request_id
+        if request_id.member != self._member_id or request_id.boot < self._first_boot:
+            return
+        waiter = self._open.get(request_id.sequence)
+        if waiter is None:
+            return
+        self.close(waiter)
+        if waiter.future.done():
+            return
+        if applied.duplicate:
+            # The id is older than the deduplication window, so an earlier copy may have been applied.
+            waiter.future.set_exception(RequestTimedOut("the outcome is no longer known"))
+        elif applied.error is not None:
+            waiter.future.set_exception(applied.error)
+        else:
+            waiter.future.set_result(applied.response)
+
+    def expire(self) -> None:
+        """Fail the waiters whose deadline has passed with RequestTimedOut. Their outcome is unknown."""
+        now = self._loop.time()
+        while self._open:
+            waiter = next(iter(self._open.values()))
+            if waiter.deadline > now:
+                return
+            self.close(waiter)
+            if not waiter.future.done():
+                waiter.future.set_exception(RequestTimedOut("the request was not applied in time"))
+
+    def stop(self) -> None:
+        """Fail all waiters with NodeStopped."""
+        for waiter in self:
+            self.close(waiter)
+            if not waiter.future.done():
+                waiter.future.set_exception(NodeStopped("the member is stopping"))

@@ -29,7 +29,7 @@ class ReadBarrier:
         loop: AbstractEventLoop,
         boot: int,
         timeout: float,
-        ask: Callable[[int], None],
+        request_index: Callable[[int], None],
         wake: Callable[[], None],
         *,
         started: int = 0,
@@ -41,83 +41,83 @@ class ReadBarrier:
         """
         self._loop = loop
         self._timeout = timeout
-        self._ask = ask
+        self._request_index = request_index
         self._wake = wake
         self._context = (boot << 32) + started
         self._age = 0
         self._index = 0  # read index of the round in flight; 0 while it is unknown
-        self._forming: list[tuple[float, Future[None]]] = []
-        self._under_way: list[tuple[float, Future[None]]] = []
+        self._queued: list[tuple[float, Future[None]]] = []
+        self._in_flight: list[tuple[float, Future[None]]] = []
         self.slow = 0
         """Number of rounds that got no read index within ``RETRY_TICKS``."""
         self.failed = 0
         """Number of reads that timed out."""
 
-    async def passed(self) -> None:
+    async def wait(self) -> None:
         """Wait until a linearizable read that starts now may be served.
 
         Raises RequestTimedOut, NodeStopped.
         """
         future: Future[None] = self._loop.create_future()
-        if not self._forming:
+        if not self._queued:
             self._wake()
-        self._forming.append((self._loop.time() + self._timeout, future))
+        self._queued.append((self._loop.time() + self._timeout, future))
         await future
 
-    def start(self) -> None:
+    def start_round(self) -> None:
         """Start a round if reads are queued and no round is in flight."""
-        if self._forming and not self._under_way:
-            self._begin()
+        if self._queued and not self._in_flight:
+            self._send_round()
 
-    def ask_again(self) -> None:
+    def retry_round(self) -> None:
         """Restart the round in flight under a new context, unless it already has its read index."""
-        if self._under_way and not self._index:
-            self._begin()
+        if self._in_flight and not self._index:
+            self._send_round()
 
-    def take(self, state: ReadState, applied_index: int) -> None:
+    def set_read_index(self, state: ReadState, applied_index: int) -> None:
         """Record a read index from the core. One that belongs to an earlier round is ignored."""
-        if state.context == self._context and self._under_way and not self._index:
+        if state.context == self._context and self._in_flight and not self._index:
             self._index = state.index
             self.release(applied_index)
 
     def release(self, applied_index: int) -> None:
         """Wake the reads in flight if their read index has been applied, and start the next round."""
         if self._index and applied_index >= self._index:
-            done, self._under_way, self._index = self._under_way, [], 0
+            done, self._in_flight, self._index = self._in_flight, [], 0
             for _, future in done:
                 if not future.done():
                     future.set_result(None)
-            self.start()
+            self.start_round()
 
     def tick(self) -> None:
         """Fail reads that have timed out, and retry a round that got no read index."""
-        self._under_way = self._alive(self._under_way)
-        self._forming = self._alive(self._forming)
-        if not self._under_way:
+        self._in_flight = self._drop_expired(self._in_flight)
+        self._queued = self._drop_expired(self._queued)
+        if not self._in_flight:
             self._index = 0
         self._age += 1
         if self._age >= RETRY_TICKS:
-            self.slow += bool(self._under_way and not self._index)
-            self.ask_again()
-        self.start()
+            self.slow += bool(self._in_flight and not self._index)
+            self.retry_round()
+        self.start_round()
 
     def stop(self) -> None:
         """Fail all waiting reads with NodeStopped."""
-        for _, future in self._under_way + self._forming:
+        for _, future in self._in_flight + self._queued:
             if not future.done():
                 future.set_exception(NodeStopped("the member is stopping"))
 
-    def _begin(self) -> None:
+    def _send_round(self) -> None:
         self._context += 1
         self._age = 0
-        self._under_way += self._forming
-        self._forming = []
+        self._in_flight += self._queued
+        self._queued = []
         try:
-            self._ask(self._context)
+            self._request_index(self._context)
         except NoLeader:
             return  # retried at the next leader change, or by tick()
 
-    def _alive(self, reads: list[tuple[float, "Future[None]"]]) -> list[tuple[float, "Future[None]"]]:
+    def _drop_expired(self, reads: list[tuple[float, "Future[None]"]]) -> list[tuple[float, "Future[None]"]]:
         now = self._loop.time()
         alive = []
         for deadline, future in reads:

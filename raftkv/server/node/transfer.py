@@ -12,7 +12,7 @@ from raftkv.raft import Consensus, Role, Status
 from raftkv.raft.quorum import acknowledged_by_majority
 from raftkv.trace import DiskStalled, Emit
 
-PAUSE_SECONDS: Final = 30.0
+FULL_DISK_RETRY_SECONDS: Final = 30.0
 """Seconds between two transfers away from a full disk.
 
 If all disks are full, leadership must not circulate.
@@ -56,7 +56,7 @@ class FollowerLatency:
         return self._seconds
 
 
-class HandOver:
+class LeadershipTransfer:
     """Transfers this member's leadership.
 
     ``connected_for(peer)`` returns the seconds for which a peer has been connected, or None. ``timeout`` is
@@ -89,12 +89,12 @@ class HandOver:
         self._leader_changed.set()
         self._followers = FollowerLatency()
 
-    def to(self, target: int) -> None:
+    def transfer_to(self, target: int) -> None:
         """Start a transfer to ``target``. Raises NotLeader, BadTransferee."""
         self._core.transfer_leadership(target)
         self._wake()
 
-    def to_somebody(self) -> bool:
+    def transfer_to_best_voter(self) -> bool:
         """Start a transfer to the most up-to-date voter; return whether one was started.
 
         Connected voters are preferred, because one that has just stopped may have as long a log as any.
@@ -108,17 +108,17 @@ class HandOver:
         if status.role is not Role.LEADER or not voters:
             return False
         try:
-            self.to(max(voters)[-1])
+            self.transfer_to(max(voters)[-1])
         except (NotLeader, BadTransferee):
             return False
         return True
 
-    async def done(self, seconds: float) -> None:
+    async def transfer_and_wait(self, seconds: float) -> None:
         """Transfer to the best voter. Returns when this member has stepped down, or after ``seconds``.
 
         Returns immediately if no transfer can be started.
         """
-        if not self.to_somebody():
+        if not self.transfer_to_best_voter():
             return
         try:
             async with asyncio.timeout(seconds):
@@ -139,7 +139,7 @@ class HandOver:
         elif self._full_since is None:
             self._full_since = now
         elif now >= self._full_since + self._timeout:
-            self._try_transfer(now, PAUSE_SECONDS)
+            self._try_transfer(now, FULL_DISK_RETRY_SECONDS)
         if self._has_stalled(now, writing_for) and self._try_transfer(now, RETRY_TIMEOUTS * self._timeout):
             self._emit(DiskStalled(round(writing_for, 1)))
 
@@ -159,7 +159,7 @@ class HandOver:
         )
 
     def _try_transfer(self, now: float, pause: float) -> bool:
-        if now < self._tried_at + pause or not self.to_somebody():
+        if now < self._tried_at + pause or not self.transfer_to_best_voter():
             return False
         self._tried_at = now
         return True

@@ -66,19 +66,19 @@ class Handshake(Protocol):
         """
 
 
-class Standing(Enum):
+class PeerAccess(Enum):
     """The access that a node grants to a peer."""
 
     MEMBER = "member"
     """A member, or one that is being removed. Its messages, RPCs and snapshot fetches are accepted."""
 
-    GUEST = "guest"
+    REMOTE = "guest"
     """A peer that a stale configuration may lack, or a removed one that must learn of its removal.
 
     Only its Raft messages are accepted. The name is etcd's.
     """
 
-    STRANGER = "stranger"
+    REJECTED = "stranger"
     """Nothing is accepted from this peer."""
 
 
@@ -102,7 +102,7 @@ class Receiver(Protocol):
     def peer_event(self, peer: int, event: PeerEvent) -> None:
         """Report a hint about a peer: it is connected, or messages or a snapshot for it were lost."""
 
-    def standing(self, peer: int) -> Standing:
+    def peer_access(self, peer: int) -> PeerAccess:
         """Return the access that ``peer`` has now."""
 
     async def serve_snapshot(self, index: int, term: int, offset: int) -> SnapshotChunk | None:
@@ -112,7 +112,7 @@ class Receiver(Protocol):
         is rate-limited, so that serving snapshots does not slow down other work.
         """
 
-    async def answer(self, question: bytes) -> bytes:
+    async def serve_rpc(self, request: bytes) -> bytes:
         """Return the encoded response to a peer's RPC. Errors are encoded as responses too."""
 
 
@@ -150,7 +150,7 @@ class Transport(Protocol):
     def connection(self, peer: int) -> Connection | None:
         """Return the state of the stream to a peer; None if no stream is open."""
 
-    async def ask(self, peer: int, question: bytes, seconds: float) -> bytes:
+    async def call(self, peer: int, request: bytes, seconds: float) -> bytes:
         """Send an RPC to a peer and return its response.
 
         Raises PeerUnavailable on failure or after ``seconds``. The peer may then have executed the request.

@@ -28,7 +28,7 @@ RETRY_SECONDS = 0.5
 """Seconds between two attempts to write to a full disk."""
 
 
-class _Save(NamedTuple):
+class _QueuedWrite(NamedTuple):
     """A queued Write, with the file of its snapshot if it installs one."""
 
     write: Write
@@ -37,7 +37,7 @@ class _Save(NamedTuple):
     """Total bytes of the entries' data."""
 
 
-class _Mark(NamedTuple):
+class _QueuedRegistration(NamedTuple):
     """A queued request to register snapshots in the WAL; ``done`` resolves when that is durable."""
 
     kept: Sequence[SnapshotRef]
@@ -59,7 +59,7 @@ class Writer:
         self._metrics = metrics
         self._send = send
         self._persisted = persisted
-        self._queue: list[_Save | _Mark] = []
+        self._queue: list[_QueuedWrite | _QueuedRegistration] = []
         self.waiting_bytes = 0
         """Bytes of entry data that were submitted and are not durable yet."""
         self._wake = Bell()
@@ -75,17 +75,17 @@ class Writer:
         """Queue a Write and return immediately. ``ref`` is the file of its snapshot, already durable."""
         assert (ref and ref.snapshot) == write.snapshot, f"{ref} for {write.snapshot}"
         size = sum([len(entry.data) for entry in write.entries])
-        self._queue.append(_Save(write, ref, size))
+        self._queue.append(_QueuedWrite(write, ref, size))
         self.waiting_bytes += size
         self._wake.ring()
 
-    async def mark(self, kept: Sequence[SnapshotRef]) -> None:
+    async def register_snapshots(self, kept: Sequence[SnapshotRef]) -> None:
         """Record in the WAL that exactly the snapshots ``kept`` are valid; return once that is durable.
 
         The record follows all Writes submitted earlier.
         """
         done = asyncio.get_running_loop().create_future()
-        self._queue.append(_Mark(kept, done))
+        self._queue.append(_QueuedRegistration(kept, done))
         self._wake.ring()
         await done
 
@@ -98,33 +98,33 @@ class Writer:
             while self._queue:
                 self._writing_since = clock()
                 try:
-                    await self._save_next()
+                    await self._write_next()
                 except NoSpace:
                     self._writing_since = None
-                    await self._wait_for_room()
+                    await self._wait_for_space()
             self._writing_since = None
 
-    async def _save_next(self) -> None:
+    async def _write_next(self) -> None:
         """Make the batch at the head of the queue durable, then acknowledge it.
 
         Raises NoSpace, in which case the batch stays queued and nothing was acknowledged.
         """
         head = self._queue[0]
-        if isinstance(head, _Mark):
-            await self._mark(head)
+        if isinstance(head, _QueuedRegistration):
+            await self._register(head)
             return
-        batch: list[_Save] = []
-        for step in self._queue:
-            if isinstance(step, _Mark):
+        batch: list[_QueuedWrite] = []
+        for item in self._queue:
+            if isinstance(item, _QueuedRegistration):
                 break
-            batch.append(step)
-        refs = [step.ref for step in batch if step.ref is not None]
-        await self._save([step.write for step in batch], refs)
+            batch.append(item)
+        refs = [item.ref for item in batch if item.ref is not None]
+        await self._save([item.write for item in batch], refs)
         del self._queue[: len(batch)]
-        for step in batch:
-            self.waiting_bytes -= step.size
-            if step.write.after:
-                self._send(step.write.after)
+        for item in batch:
+            self.waiting_bytes -= item.size
+            if item.write.after:
+                self._send(item.write.after)
         self._persisted(batch[-1].write.number)
 
     async def _save(self, writes: Sequence[Write], refs: Sequence[SnapshotRef]) -> None:
@@ -136,17 +136,17 @@ class Writer:
         if self._wal.counters.batches != batches:
             self._metrics.saves.observe(self._metrics.now() - begin)
 
-    async def _mark(self, mark: _Mark) -> None:
-        await self._wal.register_snapshots(mark.kept)
-        self._queue.remove(mark)
-        if not mark.done.done():
-            mark.done.set_result(None)
+    async def _register(self, registration: _QueuedRegistration) -> None:
+        await self._wal.register_snapshots(registration.kept)
+        self._queue.remove(registration)
+        if not registration.done.done():
+            registration.done.set_result(None)
 
-    async def _wait_for_room(self) -> None:
+    async def _wait_for_space(self) -> None:
         """Wait ``RETRY_SECONDS``, and meanwhile handle the writes that fit into the reserved space."""
         deadline = asyncio.get_running_loop().time() + RETRY_SECONDS
         while True:
-            await self._go_ahead()
+            await self._write_ahead()
             try:
                 async with asyncio.timeout_at(deadline):
                     await self._wake.wait()
@@ -154,46 +154,50 @@ class Writer:
                 return
             self._wake.clear()
 
-    async def _go_ahead(self) -> None:
+    async def _write_ahead(self) -> None:
         """Write snapshot records, term and vote ahead of the entries; send messages that need no more."""
         with suppress(NoSpace):  # a vote is smaller than a snapshot record and may still fit
-            for mark in self._marks_ahead():
-                await self._mark(mark)
+            for registration in self._registrations_ahead():
+                await self._register(registration)
         waiting = list(self._queue)
         try:
-            states = [step.write.hard_state for step in waiting if isinstance(step, _Save)]
+            states = [item.write.hard_state for item in waiting if isinstance(item, _QueuedWrite)]
             newest = next((state for state in reversed(states) if state is not None), self._wal.hard_state)
             await self._wal.save_vote(newest.term, newest.vote)
         except NoSpace:
             return  # the reserved space is used up too
-        for position, step in enumerate(waiting):
-            if isinstance(step, _Save):
-                after = step.write.after
-                self._send([message for message in after if not _asserts_log(message)])
-                held = tuple(message for message in after if _asserts_log(message))
-                self._queue[position] = step._replace(write=step.write._replace(after=held))
-        self._fold()
+        for position, item in enumerate(waiting):
+            if isinstance(item, _QueuedWrite):
+                after = item.write.after
+                self._send([message for message in after if not _acknowledges_log(message)])
+                held = tuple(message for message in after if _acknowledges_log(message))
+                self._queue[position] = item._replace(write=item.write._replace(after=held))
+        self._coalesce()
 
-    def _fold(self) -> None:
+    def _coalesce(self) -> None:
         """Merge Writes that do not change the log: each heartbeat adds one, and the wait may be long."""
-        folded: list[_Save | _Mark] = []
-        for step in self._queue:
-            before = folded[-1] if folded else None
-            if isinstance(step, _Save) and isinstance(before, _Save) and not _changes_log(step.write):
-                folded[-1] = before._replace(write=_joined(before.write, step.write))
+        merged: list[_QueuedWrite | _QueuedRegistration] = []
+        for item in self._queue:
+            before = merged[-1] if merged else None
+            if (
+                isinstance(item, _QueuedWrite)
+                and isinstance(before, _QueuedWrite)
+                and not _changes_log(item.write)
+            ):
+                merged[-1] = before._replace(write=_merge(before.write, item.write))
             else:
-                folded.append(step)
-        self._queue[:] = folded
+                merged.append(item)
+        self._queue[:] = merged
 
-    def _marks_ahead(self) -> list[_Mark]:
+    def _registrations_ahead(self) -> list[_QueuedRegistration]:
         """Return the registrations that may overtake the queued Writes: those before a snapshot install."""
-        marks: list[_Mark] = []
-        for step in self._queue:
-            if isinstance(step, _Mark):
-                marks.append(step)
-            elif step.write.snapshot is not None:
+        registrations: list[_QueuedRegistration] = []
+        for item in self._queue:
+            if isinstance(item, _QueuedRegistration):
+                registrations.append(item)
+            elif item.write.snapshot is not None:
                 break
-        return marks
+        return registrations
 
 
 def _changes_log(write: Write) -> bool:
@@ -201,7 +205,7 @@ def _changes_log(write: Write) -> bool:
     return bool(write.entries or write.truncate_from or write.snapshot is not None)
 
 
-def _joined(write: Write, later: Write) -> Write:
+def _merge(write: Write, later: Write) -> Write:
     """Merge a ``later`` Write that does not change the log into ``write``, without duplicate messages."""
     return write._replace(
         number=later.number,
@@ -210,6 +214,6 @@ def _joined(write: Write, later: Write) -> Write:
     )
 
 
-def _asserts_log(message: Message) -> bool:
+def _acknowledges_log(message: Message) -> bool:
     """Return whether a message asserts that entries or a snapshot are durable (thesis §3.8, §10.2.1)."""
     return isinstance(message, AppendEntriesReply) and message.success

@@ -15,13 +15,13 @@ import aiohttp
 
 from raftkv.errors import ConfigError, DataDirMismatch
 from raftkv.server.config import Config
-from raftkv.server.peer.context import calling
+from raftkv.server.peer.context import client_ssl
 from raftkv.server.peer.handshake import printable
 from raftkv.server.state.cluster_version import FIRST_LEVEL, SUPPORTED_LEVEL
 from raftkv.tls.config import TlsContexts
 from raftkv.tls.trust import handshake_failure
 
-ASK_SECONDS: Final = 2.0
+REQUEST_SECONDS: Final = 2.0
 ETCD_CLUSTER_HEADER: Final = "X-Etcd-Cluster-Id"
 """The header with the cluster id in the response to GET /members, as in etcd."""
 
@@ -37,14 +37,14 @@ ADVICE: Final = (
 )
 
 
-class Place(NamedTuple):
+class JoinIds(NamedTuple):
     """The cluster id and member id of a joining member."""
 
     cluster_id: int
     member_id: int
 
 
-class Answer(NamedTuple):
+class MembersResponse(NamedTuple):
     """A peer's response to GET /members: the cluster id (0 if unknown), its members as JSON, and its level.
 
     ``tls_error`` is set if the peer is up but one side rejected the other's certificate.
@@ -53,7 +53,7 @@ class Answer(NamedTuple):
     cluster_id: int
     members: list[Any]
     level: int = FIRST_LEVEL
-    no_tls: str = ""
+    tls_error: str = ""
 
 
 async def started_before(member_id: int, others: Mapping[int, Sequence[str]], tls: Tls = None) -> bool:
@@ -63,21 +63,21 @@ async def started_before(member_id: int, others: Mapping[int, Sequence[str]], tl
     Certificates can be renewed while members run, and a wiped member could then vote as if it had never
     voted.
     """
-    answers = await _ask([url for peer_urls in others.values() for url in peer_urls], tls)
-    untold = [answer.no_tls for answer in answers if answer.no_tls]
-    if untold and not any(answer.members for answer in answers):
+    responses = await _query_peers([url for peer_urls in others.values() for url in peer_urls], tls)
+    tls_errors = [response.tls_error for response in responses if response.tls_error]
+    if tls_errors and not any(response.members for response in responses):
         raise ConfigError(
             f"the data directory is empty, and no member can confirm that this one has not been started "
-            f"before; fix the certificates first: {untold[0]}"
+            f"before; fix the certificates first: {tls_errors[0]}"
         )
     return any(
         isinstance(member, dict) and member.get("id") == member_id and bool(member.get("name"))
-        for answer in answers
-        for member in answer.members
+        for response in responses
+        for member in response.members
     )
 
 
-async def find_place(config: Config, tls: Tls = None) -> Place:
+async def discover_ids(config: Config, tls: Tls = None) -> JoinIds:
     """Get the cluster id and this member's id from the members in ``--initial-cluster``, as etcd does.
 
     Raises ConfigError if the flags do not describe the running cluster, or DataDirMismatch if this member has
@@ -85,38 +85,40 @@ async def find_place(config: Config, tls: Tls = None) -> Place:
     """
     others = {name: urls for name, urls in config.initial_cluster.items() if name != config.name}
     urls = [url for peer_urls in others.values() for url in peer_urls]
-    answers = [answer for answer in await _ask(urls, tls) if answer.members and answer.cluster_id]
-    if not answers:
+    responses = [
+        response for response in await _query_peers(urls, tls) if response.members and response.cluster_id
+    ]
+    if not responses:
         where = ", ".join(urls) or "none, --initial-cluster names no other member"
         raise ConfigError(
             f"--initial-cluster-state existing: no member of a running cluster answered (tried: {where}). "
             f"Start this member while the cluster runs, or use --initial-cluster-state new for a new cluster"
         )
-    level = max(answer.level for answer in answers)
+    level = max(response.level for response in responses)
     if level > SUPPORTED_LEVEL:
         raise ConfigError(
             f"the cluster is at level {level}, and this version of raftkv understands levels up to {SUPPORTED_LEVEL}: "
             f"start this member with the version of the others"
         )
-    places = [_place_in(answer, config) for answer in answers]
-    if len(set(places)) > 1:
+    ids = [_ids_in(response, config) for response in responses]
+    if len(set(ids)) > 1:
         raise ConfigError(
             "--initial-cluster-state existing: the members do not agree on this member's id; if it was "
             "added just now, try again in a moment"
         )
-    return places[0]
+    return ids[0]
 
 
-def _place_in(answer: Answer, config: Config) -> Place:
+def _ids_in(response: MembersResponse, config: Config) -> JoinIds:
     """Find this member in one peer's member list. Raises as ``discover_ids`` does."""
     named = {tuple(sorted(urls)): name for name, urls in config.initial_cluster.items()}
-    if len(answer.members) != len(named):
+    if len(response.members) != len(named):
         raise ConfigError(
-            f"--initial-cluster names {len(named)} members, and the cluster has {len(answer.members)}: "
+            f"--initial-cluster names {len(named)} members, and the cluster has {len(response.members)}: "
             f"{ADVICE}"
         )
     own = None
-    for member in answer.members:
+    for member in response.members:
         urls = _peer_urls(member)
         if urls not in named:
             raise ConfigError(
@@ -132,29 +134,29 @@ def _place_in(answer: Answer, config: Config) -> Place:
             f"that forgot its votes and its log could lose acknowledged writes. Restore the directory, or "
             f"remove the member (raftkv member remove), add it again and start it with an empty directory"
         )
-    return Place(answer.cluster_id, _id_of(own))
+    return JoinIds(response.cluster_id, _id_of(own))
 
 
-async def _ask(urls: Sequence[str], tls: Tls) -> list[Answer]:
-    timeout = aiohttp.ClientTimeout(total=ASK_SECONDS)
-    connector = aiohttp.TCPConnector(ssl=calling(tls))
+async def _query_peers(urls: Sequence[str], tls: Tls) -> list[MembersResponse]:
+    timeout = aiohttp.ClientTimeout(total=REQUEST_SECONDS)
+    connector = aiohttp.TCPConnector(ssl=client_ssl(tls))
     async with aiohttp.ClientSession(timeout=timeout, connector=connector) as session:
         return await asyncio.gather(*(_members(session, url) for url in urls))
 
 
-async def _members(session: aiohttp.ClientSession, url: str) -> Answer:
+async def _members(session: aiohttp.ClientSession, url: str) -> MembersResponse:
     """Return a peer's response to GET /members; an empty one if the request fails."""
     try:
-        async with session.get(f"{url}/members", allow_redirects=False) as answer:
-            members = await answer.json(content_type=None) if answer.status == 200 else []
-            cluster = int(answer.headers.get(ETCD_CLUSTER_HEADER, "0"), 16)
-            level = int(answer.headers.get(CLUSTER_LEVEL_HEADER, FIRST_LEVEL))
+        async with session.get(f"{url}/members", allow_redirects=False) as response:
+            members = await response.json(content_type=None) if response.status == 200 else []
+            cluster = int(response.headers.get(ETCD_CLUSTER_HEADER, "0"), 16)
+            level = int(response.headers.get(CLUSTER_LEVEL_HEADER, FIRST_LEVEL))
     except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
         # A peer that does not allow the name in a certificate just disconnects, without a TLS alert.
         hung_up = url.startswith("https:") and isinstance(error, aiohttp.ServerDisconnectedError)
-        no_tls = f"{url}: {printable(str(error), 200)}" if hung_up or handshake_failure(error) else ""
-        return Answer(0, [], no_tls=no_tls)
-    return Answer(cluster, members if isinstance(members, list) else [], level)
+        tls_error = f"{url}: {printable(str(error), 200)}" if hung_up or handshake_failure(error) else ""
+        return MembersResponse(0, [], tls_error=tls_error)
+    return MembersResponse(cluster, members if isinstance(members, list) else [], level)
 
 
 def _peer_urls(member: Any) -> tuple[str, ...]:

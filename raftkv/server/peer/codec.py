@@ -79,15 +79,15 @@ def encode_message(message: Message) -> bytes:
 
 def decode_message(data: bytes) -> Message:
     """Decode a message. Raises PeerProtocolError unless ``data`` is exactly one valid message."""
-    if len(data) <= _SHORT_BYTES and (plain := _plain_message(data)) is not None:
+    if len(data) <= _FAST_MAX_BYTES and (plain := _decode_fast(data)) is not None:
         return plain
     unpacker = _unpacker_of(data)
     try:
         message = _read_message(unpacker)
     except (ValueError, msgpack.UnpackException, RecursionError) as error:
         raise PeerProtocolError(f"malformed msgpack: {type(error).__name__} {error!s:.80}") from None
-    if unpacker.tell() != len(data):
-        raise PeerProtocolError(f"{type(message).__name__} followed by {len(data) - unpacker.tell()} bytes")
+    if unpacker.log() != len(data):
+        raise PeerProtocolError(f"{type(message).__name__} followed by {len(data) - unpacker.log()} bytes")
     return message
 
 
@@ -106,24 +106,26 @@ def _unpacker_of(data: bytes) -> Any:
     return unpacker
 
 
-def _plain_message(data: bytes) -> Message | None:
+def _decode_fast(data: bytes) -> Message | None:
     """Fast path for a short message of only numbers and command entries; None for anything else.
 
     It unpacks the message as one object, in a third of the time. Errors are left for the slow path to report.
     """
     try:
-        tag, *fields = values = msgpack.unpackb(data, use_list=False, max_array_len=_FEW_ITEMS, max_map_len=0)
-        type_, types = _PLAIN[tag]
+        tag, *fields = values = msgpack.unpackb(
+            data, use_list=False, max_array_len=_FAST_MAX_ITEMS, max_map_len=0
+        )
+        type_, types = _FAST_FORMS[tag]
         if type(values) is not tuple or [*map(type, values)] != types or not (fields[0] and fields[1]):
             return None
         if type_ is AppendEntries:
-            return _plain_append(fields)
+            return _decode_append_fast(fields)
     except (ValueError, TypeError, LookupError, RecursionError, msgpack.UnpackException):
         return None
     return None if min(fields) < 0 else type_(*fields)
 
 
-def _plain_append(fields: list[Any]) -> AppendEntries | None:
+def _decode_append_fast(fields: list[Any]) -> AppendEntries | None:
     """Fast path for AppendEntries. Raises ValueError or TypeError unless each entry has four fields."""
     source, target, term, prev_index, prev_term, rows, commit = fields
     if source | target | term | prev_index | prev_term | commit < 0:
@@ -250,7 +252,7 @@ def _check_configuration(data: bytes) -> None:
             read(unpacker)
     except (_Malformed, ValueError, msgpack.UnpackException, RecursionError):
         fits = False
-    if not fits or unpacker.tell() != len(data):
+    if not fits or unpacker.log() != len(data):
         raise PeerProtocolError(f"AppendEntries: not a configuration: {data[:40]!r}")
 
 
@@ -274,8 +276,8 @@ _READERS: Final[dict[str, Callable[[Any], Any]]] = {
 }
 """Field name to its reader; every other field is an unsigned integer."""
 
-_SHORT_BYTES: Final = 32 * 1024
-_FEW_ITEMS: Final = 64
+_FAST_MAX_BYTES: Final = 32 * 1024
+_FAST_MAX_ITEMS: Final = 64
 """Limits of the fast path. Within them a message cannot allocate much memory, however deeply it nests."""
 
 _FORMS: Final[dict[int, _Form]] = {
@@ -283,16 +285,16 @@ _FORMS: Final[dict[int, _Form]] = {
     for type_, tag in TAGS.items()
 }
 
-_PLAIN_TYPES: Final[dict[Callable[[Any], Any], type]] = {
+_FAST_TYPES: Final[dict[Callable[[Any], Any], type]] = {
     _read_member: int,
     _read_integer: int,
     _read_boolean: bool,
     _read_entries: tuple,
 }
 
-_PLAIN: Final[dict[int, tuple[type[Any], list[type]]]] = {
-    tag: (form.type, [int, *(_PLAIN_TYPES[read] for read in form.readers)])
+_FAST_FORMS: Final[dict[int, tuple[type[Any], list[type]]]] = {
+    tag: (form.type, [int, *(_FAST_TYPES[read] for read in form.readers)])
     for tag, form in _FORMS.items()
-    if all(read in _PLAIN_TYPES for read in form.readers)
+    if all(read in _FAST_TYPES for read in form.readers)
 }
 """Messages eligible for the fast path, by tag: the message class, and the types of the tag and the fields."""

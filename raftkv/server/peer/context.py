@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from ssl import SSLContext
 from typing import Final, NamedTuple
 
-from raftkv.server.node.transport import Handshake, Receiver, Standing
+from raftkv.server.node.transport import Handshake, PeerAccess, Receiver
 from raftkv.server.peer.handshake import WRONG_STORAGE, Hello, Refused
 from raftkv.server.peer.outbox import DEFAULT_LIMIT_BYTES
 from raftkv.server.runtime.metrics import Traffic
@@ -14,7 +14,7 @@ from raftkv.trace import Emit, PeerRefused
 
 MAX_CAUSES: Final = 64
 
-NO_MEMBER: Final = 403
+NOT_A_MEMBER: Final = 403
 """The HTTP status for a peer that is not a member."""
 
 
@@ -28,23 +28,23 @@ class Timing(NamedTuple):
     connect: float = 2.0
     stall: float = 5.0
     backoff_first: float = 0.05
-    backoff_most: float = 1.0
+    backoff_max: float = 1.0
     probe: float = 5.0
 
 
 DEFAULT_TIMING: Final = Timing()
 
 
-def _nowhere() -> Sequence[str]:
+def _no_urls() -> Sequence[str]:
     return ()
 
 
-def calling(tls: Callable[[], TlsContexts] | None) -> SSLContext | bool:
+def client_ssl(tls: Callable[[], TlsContexts] | None) -> SSLContext | bool:
     """Return aiohttp's ``ssl`` argument for requests to peers. Without ``tls``, aiohttp's default applies."""
     return True if tls is None else tls().client
 
 
-class Local(NamedTuple):
+class TransportContext(NamedTuple):
     """This member as the transport sees it. ``urls()`` and ``tls()`` return its current URLs and contexts."""
 
     member_id: int
@@ -54,13 +54,13 @@ class Local(NamedTuple):
     traffic: Traffic
     timing: Timing = DEFAULT_TIMING
     queue_bytes: int = DEFAULT_LIMIT_BYTES
-    urls: Callable[[], Sequence[str]] = _nowhere
+    urls: Callable[[], Sequence[str]] = _no_urls
     tls: Callable[[], TlsContexts] | None = None
 
     @property
-    def calling(self) -> SSLContext | bool:
+    def client_ssl(self) -> SSLContext | bool:
         """aiohttp's ``ssl`` argument for requests to peers."""
-        return calling(self.tls)
+        return client_ssl(self.tls)
 
     def hello(self, target: int, urls: Sequence[str] = ()) -> Hello:
         """Return this member's hello to ``target``."""
@@ -72,18 +72,18 @@ class Local(NamedTuple):
             introduction=handshake.introduction, target_storage_id=handshake.recorded_storage(target)
         )
 
-    def admit(self, source: int, receiver: Receiver | None, *allowed: Standing) -> Receiver:
+    def admit(self, source: int, receiver: Receiver | None, *allowed: PeerAccess) -> Receiver:
         """Return the receiver if ``source`` has one of the ``allowed`` kinds of access.
 
         Raises Refused: 503 while there is no receiver, otherwise ``NOT_A_MEMBER``.
         """
         if receiver is None:
             raise Refused(503, "this member is starting or stopping", source)
-        if receiver.standing(source) not in allowed:
+        if receiver.peer_access(source) not in allowed:
             reason = (
                 f"peer {source:x} is not a member of this cluster, as far as member {self.member_id:x} knows"
             )
-            raise Refused(NO_MEMBER, reason, source)
+            raise Refused(NOT_A_MEMBER, reason, source)
         return receiver
 
 
@@ -93,7 +93,7 @@ def check_storage(hello: Hello, handshake: Handshake) -> None:
         raise Refused(WRONG_STORAGE, reason, hello.source)
 
 
-class Refusals:
+class RefusalLog:
     """Logs each reason for a refusal once, not at every retry.
 
     A peer's reasons are forgotten after a successful stream. At most ``MAX_CAUSES`` are logged and
@@ -102,14 +102,14 @@ class Refusals:
 
     def __init__(self, emit: Emit) -> None:
         self._emit = emit
-        self._told: set[tuple[int, str]] = set()
+        self._logged: set[tuple[int, str]] = set()
 
-    def tell(self, peer: int, reason: str) -> None:
+    def log(self, peer: int, reason: str) -> None:
         """Emit PeerRefused if this cause is new."""
-        if (peer, reason) not in self._told and len(self._told) < MAX_CAUSES:
-            self._told.add((peer, reason))
+        if (peer, reason) not in self._logged and len(self._logged) < MAX_CAUSES:
+            self._logged.add((peer, reason))
             self._emit(PeerRefused(peer, reason))
 
     def forget(self, peer: int) -> None:
         """Forget the reasons logged for a peer that has connected successfully."""
-        self._told = {cause for cause in self._told if cause[0] != peer}
+        self._logged = {cause for cause in self._logged if cause[0] != peer}

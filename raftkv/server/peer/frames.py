@@ -12,7 +12,7 @@ MAX_FRAME_BYTES: Final = 64 * 1024 * 1024
 """Largest payload in bytes; a larger frame ends the stream. A Raft message is rarely over 1 MiB."""
 
 HEADER_BYTES: Final = 4
-SIGN_OF_LIFE: Final = bytes(HEADER_BYTES)
+KEEPALIVE_FRAME: Final = bytes(HEADER_BYTES)
 
 
 def frame_header(length: int) -> bytes:

@@ -8,8 +8,8 @@ from typing import Final
 from aiohttp import web
 
 MAX_CONNECTIONS: Final = 256
-KEEP_ALIVE_S: Final = 10.0
-LINGERING_S: Final = 1.0
+KEEP_ALIVE_SECONDS: Final = 10.0
+LINGERING_SECONDS: Final = 1.0
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
@@ -17,19 +17,19 @@ Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 class Listener(web.Server):
     """aiohttp's server, with a connection limit and a timeout for the headers of the first request."""
 
-    def __init__(self, handler: Handler, first_request_s: float) -> None:
+    def __init__(self, handler: Handler, first_request_seconds: float) -> None:
         super().__init__(
-            self._watched(handler),
+            self._reporting_errors(handler),
             access_log=None,
             auto_decompress=False,
             handler_cancellation=True,
-            keepalive_timeout=KEEP_ALIVE_S,
-            lingering_time=LINGERING_S,
+            keepalive_timeout=KEEP_ALIVE_SECONDS,
+            lingering_time=LINGERING_SECONDS,
             logger=_quiet_logger(),
         )
-        self._first_request_s = first_request_s
-        self._silent: dict[web.RequestHandler, asyncio.TimerHandle] = {}
-        self._shaking_hands: dict[web.RequestHandler, None] = {}
+        self._first_request_seconds = first_request_seconds
+        self._timeouts: dict[web.RequestHandler, asyncio.TimerHandle] = {}
+        self._in_tls_handshake: dict[web.RequestHandler, None] = {}
 
     def connection_made(self, handler: web.RequestHandler, transport: asyncio.Transport) -> None:
         """Accept a connection, or abort it if there are too many."""
@@ -39,34 +39,34 @@ class Listener(web.Server):
             transport.abort()
         else:
             later = asyncio.get_running_loop().call_later
-            self._silent[handler] = later(self._first_request_s, transport.abort)
+            self._timeouts[handler] = later(self._first_request_seconds, transport.abort)
 
     def begin(self) -> web.RequestHandler | None:
         """Reserve a handler for a TLS handshake; None if there are too many connections."""
-        if len(self.connections) + len(self._shaking_hands) >= MAX_CONNECTIONS:
+        if len(self.connections) + len(self._in_tls_handshake) >= MAX_CONNECTIONS:
             return None
         handler = self()
-        self._shaking_hands[handler] = None
+        self._in_tls_handshake[handler] = None
         return handler
 
     def forget(self, handler: web.RequestHandler) -> None:
         """Release the reservation of a TLS handshake that has ended."""
-        self._shaking_hands.pop(handler, None)
+        self._in_tls_handshake.pop(handler, None)
 
     def connection_lost(self, handler: web.RequestHandler, exc: BaseException | None = None) -> None:
         """Cancel the timeout of a closed connection."""
-        self._has_spoken(handler)
+        self._cancel_timeout(handler)
         super().connection_lost(handler, exc)
 
-    def _has_spoken(self, handler: web.RequestHandler) -> None:
-        if (timer := self._silent.pop(handler, None)) is not None:
+    def _cancel_timeout(self, handler: web.RequestHandler) -> None:
+        if (timer := self._timeouts.pop(handler, None)) is not None:
             timer.cancel()
 
-    def _watched(self, handler: Handler) -> Handler:
+    def _reporting_errors(self, handler: Handler) -> Handler:
         """Wrap a handler so that an internal error reaches the event loop's exception handler."""
 
-        async def watched(request: web.BaseRequest) -> web.StreamResponse:
-            self._has_spoken(request.protocol)
+        async def reporting(request: web.BaseRequest) -> web.StreamResponse:
+            self._cancel_timeout(request.protocol)
             try:
                 return await handler(request)
             except OSError:  # the connection closed while the response was being written
@@ -76,7 +76,7 @@ class Listener(web.Server):
                 asyncio.get_running_loop().call_exception_handler(context)
                 raise
 
-        return watched
+        return reporting
 
 
 def _quiet_logger() -> logging.Logger:

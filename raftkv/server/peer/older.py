@@ -11,7 +11,7 @@ import aiohttp
 from aiohttp import web
 from aiohttp.http_exceptions import HttpProcessingError
 
-from raftkv.server.peer.frames import SIGN_OF_LIFE
+from raftkv.server.peer.frames import KEEPALIVE_FRAME
 
 
 class Chunked(asyncio.WriteTransport):
@@ -36,7 +36,7 @@ class Chunked(asyncio.WriteTransport):
 
 async def endless_body() -> AsyncIterator[bytes]:
     """Begin a request's body, so that its headers leave, and never end it: ``Chunked`` writes the rest."""
-    yield SIGN_OF_LIFE
+    yield KEEPALIVE_FRAME
     await asyncio.Event().wait()
 
 

@@ -3,7 +3,7 @@
 import asyncio
 from typing import Final
 
-from raftkv.server.peer.frames import HEADER_BYTES, SIGN_OF_LIFE, frame_header
+from raftkv.server.peer.frames import HEADER_BYTES, KEEPALIVE_FRAME, frame_header
 from raftkv.server.runtime.metrics import PeerTraffic
 
 DEFAULT_LIMIT_BYTES: Final = 64 * 1024 * 1024
@@ -45,9 +45,9 @@ class Outbox:
         self._write(frame_header(len(payload)) + payload)
         return True
 
-    def put_sign_of_life(self) -> None:
+    def put_keepalive(self) -> None:
         """Append an empty frame, so that a dead connection is detected on an idle stream."""
-        self._write(SIGN_OF_LIFE)
+        self._write(KEEPALIVE_FRAME)
 
     def _write(self, frame: bytes) -> None:
         if self._transport.is_closing():

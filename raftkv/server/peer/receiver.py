@@ -15,10 +15,10 @@ from aiohttp import web
 
 from raftkv.errors import PeerProtocolError
 from raftkv.raft.messages import Message
-from raftkv.server.node.transport import Receiver, Standing
+from raftkv.server.node.transport import PeerAccess, Receiver
 from raftkv.server.peer.bootstrap import CLUSTER_LEVEL_HEADER, ETCD_CLUSTER_HEADER
 from raftkv.server.peer.codec import decode_message
-from raftkv.server.peer.context import Local, Refusals, check_storage
+from raftkv.server.peer.context import RefusalLog, TransportContext, check_storage
 from raftkv.server.peer.frames import FrameReader
 from raftkv.server.peer.handshake import (
     STREAM_PATH,
@@ -31,8 +31,7 @@ from raftkv.server.peer.handshake import (
 )
 from raftkv.server.peer.listener import Listener
 from raftkv.server.peer.older import read_body
-from raftkv.server.peer.ping import PING_PATH, answer_ping
-from raftkv.server.peer.questions import ASK_PATH, QuestionServer
+from raftkv.server.peer.rpc import PING_PATH, RPC_PATH, RpcServer, serve_ping
 from raftkv.server.peer.snapshots import SNAPSHOT_PATH, SnapshotServer
 from raftkv.server.runtime.metrics import PeerTraffic
 from raftkv.server.state.membership import MemberInfo
@@ -41,7 +40,7 @@ from raftkv.tls.acceptor import TlsAcceptor, stop_accepting
 MAX_STREAMS: Final = 64
 """Concurrent incoming streams, one per peer; further ones get status 503."""
 
-SHUTDOWN_S: Final = 1.0
+SHUTDOWN_SECONDS: Final = 1.0
 UPGRADE_REQUIRED: Final = 426
 _TEXT: Final = {"Content-Type": "text/plain; charset=utf-8"}
 
@@ -49,31 +48,31 @@ Members = Callable[[], Sequence[MemberInfo]]
 Version = Callable[[], Mapping[str, str]]
 
 
-class PeerPort:
+class PeerServer:
     """Accepts the streams and requests of other members."""
 
     def __init__(
-        self, local: Local, members: Members, version: Version, cluster_level: Callable[[], int]
+        self, context: TransportContext, members: Members, version: Version, cluster_level: Callable[[], int]
     ) -> None:
-        self._local = local
+        self._context = context
         self._members = members
         self._version = version
         self._cluster_level = cluster_level
-        self._refusals = Refusals(local.emit)
+        self._refusals = RefusalLog(context.emit)
         self._streams: dict[int, asyncio.Task[None]] = {}
-        self._snapshots = SnapshotServer(local, self._refusals)
-        self._questions = QuestionServer(local, self._refusals)
+        self._snapshots = SnapshotServer(context, self._refusals)
+        self._rpcs = RpcServer(context, self._refusals)
         self._receiver: Receiver | None = None
-        self._arrived: Callable[[Hello], None] = lambda hello: None
+        self._on_open: Callable[[Hello], None] = lambda hello: None
         self._heard: Callable[[Message], None] = lambda message: None
-        self._left: Callable[[int], None] = lambda peer: None
+        self._on_close: Callable[[int], None] = lambda peer: None
         self._listener: Listener | None = None
         self._handshakes: list[TlsAcceptor[web.RequestHandler]] = []
         self._servers: list[asyncio.Server] = []
 
     async def listen(self, urls: Sequence[str]) -> list[str]:
         """Bind every URL and return the URLs with their actual ports. Raises OSError if a port is in use."""
-        self._listener = Listener(self._handle, first_request_s=self._local.timing.connect)
+        self._listener = Listener(self._handle, first_request_seconds=self._context.timing.connect)
         bound = []
         for url in urls:
             parts = urlsplit(url)
@@ -86,47 +85,47 @@ class PeerPort:
     def _with_tls(self, listener: Listener) -> TlsAcceptor[web.RequestHandler]:
         """Return a protocol factory that completes a TLS handshake and then hands over to ``listener``."""
         handshakes = TlsAcceptor(
-            self._server_context, listener.begin, listener.forget, self._local.timing.connect
+            self._server_context, listener.begin, listener.forget, self._context.timing.connect
         )
         self._handshakes.append(handshakes)
         return handshakes
 
     def _server_context(self) -> SSLContext:
-        context = None if self._local.tls is None else self._local.tls().server
+        context = None if self._context.tls is None else self._context.tls().server
         assert context is not None, "the configuration rejects https without a certificate"
         context.on_failure = self._refuse_handshake
         return context
 
     def _refuse_handshake(self, reason: str) -> None:
-        self._refusals.tell(0, f"no handshake (TLS): {reason}")
+        self._refusals.log(0, f"no handshake (TLS): {reason}")
 
     def start(
         self,
         receiver: Receiver,
-        arrived: Callable[[Hello], None],
+        on_open: Callable[[Hello], None],
         heard: Callable[[Message], None],
-        left: Callable[[int], None],
+        on_close: Callable[[int], None],
     ) -> None:
         """Start accepting streams.
 
         ``on_open`` is called for each accepted stream, and ``on_close`` when a peer's last stream has ended.
         """
         self._receiver = receiver
-        self._arrived = arrived
+        self._on_open = on_open
         self._heard = heard
-        self._left = left
+        self._on_close = on_close
 
-    def hears(self, peer: int) -> bool:
+    def has_stream_from(self, peer: int) -> bool:
         """Return whether a stream from this peer is open."""
         return peer in self._streams
 
-    def part_with_strangers(self) -> None:
+    def close_rejected_streams(self) -> None:
         """Close the streams of peers that have lost their access since they connected."""
         for source, task in self._streams.items():
             try:
-                self._local.admit(source, self._receiver, Standing.MEMBER, Standing.GUEST)
+                self._context.admit(source, self._receiver, PeerAccess.MEMBER, PeerAccess.REMOTE)
             except Refused as refused:
-                self._refusals.tell(refused.peer, refused.reason)
+                self._refusals.log(refused.peer, refused.reason)
                 task.cancel()
 
     async def close(self) -> None:
@@ -139,99 +138,99 @@ class PeerPort:
             await handshakes.end()
         if self._listener is not None:
             self._listener.pre_shutdown()
-            await self._listener.shutdown(SHUTDOWN_S)
+            await self._listener.shutdown(SHUTDOWN_SECONDS)
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         match request.method, request.path:
             case "POST", path if path == STREAM_PATH:
-                return await self._take_stream(request)
+                return await self._accept_stream(request)
             case "GET", path if path.startswith(SNAPSHOT_PATH):
-                return await self._snapshots.answer(request, self._receiver)
-            case "POST", path if path == ASK_PATH:
-                return await self._questions.answer(request, self._receiver)
+                return await self._snapshots.serve(request, self._receiver)
+            case "POST", path if path == RPC_PATH:
+                return await self._rpcs.serve(request, self._receiver)
             case "GET", path if path == PING_PATH:
-                return answer_ping(request, self._local)
+                return serve_ping(request, self._context)
             case "GET", "/version":
-                return _json_answer(dict(self._version()))
+                return _json_response(dict(self._version()))
             case "GET", "/members":
-                answer = _json_answer([_member_fields(member) for member in self._members()])
-                answer.headers[ETCD_CLUSTER_HEADER] = f"{self._local.cluster_id:x}"
+                answer = _json_response([_member_fields(member) for member in self._members()])
+                answer.headers[ETCD_CLUSTER_HEADER] = f"{self._context.cluster_id:x}"
                 answer.headers[CLUSTER_LEVEL_HEADER] = str(self._cluster_level())
                 return answer
             case _, path if path in ("/version", "/members", PING_PATH):
                 return web.Response(status=405, text="Method Not Allowed\n", headers={"Allow": "GET"})
-            case _, path if path in (STREAM_PATH, ASK_PATH):
+            case _, path if path in (STREAM_PATH, RPC_PATH):
                 return web.Response(status=405, text="Method Not Allowed\n", headers={"Allow": "POST"})
         if request.path.startswith(SNAPSHOT_PATH):
             return web.Response(status=405, text="Method Not Allowed\n", headers={"Allow": "GET"})
         return web.Response(status=404, text="404 page not found\n")
 
-    async def _take_stream(self, request: web.BaseRequest) -> web.StreamResponse:
+    async def _accept_stream(self, request: web.BaseRequest) -> web.StreamResponse:
         try:
-            hello, receiver = self._greet(request)
+            hello, receiver = self._check_handshake(request)
         except Refused as refused:
-            self._refusals.tell(refused.peer, refused.reason)
+            self._refusals.log(refused.peer, refused.reason)
             answer = web.Response(status=refused.status, text=refused.reason)
             if refused.status == UPGRADE_REQUIRED:
                 answer.headers[UPGRADE_HEADER] = UPGRADE[UPGRADE_HEADER]
             answer.force_close()
             return answer
-        frames = _Frames(hello, self._deliver, self._local.traffic.of(hello.source))
-        headers = self._local.stream_hello(hello.source, receiver.handshake).headers()
+        frames = _FrameParser(hello, self._deliver, self._context.traffic.of(hello.source))
+        headers = self._context.stream_hello(hello.source, receiver.handshake).headers()
         if UPGRADE_HEADER in request.headers:
             response = web.StreamResponse(status=101, headers=headers | UPGRADE)
             request.protocol.set_parser(frames)  # type: ignore[arg-type]  # as aiohttp's own WebSockets do
         else:
             response = web.StreamResponse(headers=headers | _TEXT)
         response.force_close()
-        if (older := self._streams.get(hello.source)) is not None:
-            older.cancel()  # now: it must deliver nothing after the new stream is announced
+        if (previous := self._streams.get(hello.source)) is not None:
+            previous.cancel()  # now: it must deliver nothing after the new stream is announced
         receiver.stream_opened(hello.source, hello.introduction)
         await response.prepare(request)  # now the peer may send
         body = None if response.status == 101 else asyncio.create_task(read_body(request.content, frames))
         try:
-            farewell = await self._carry(frames, hello)
+            close_reason = await self._serve_stream(frames, hello)
         finally:
             if body is not None:
                 body.cancel()
-        if farewell:
-            await response.write(farewell.encode())
+        if close_reason:
+            await response.write(close_reason.encode())
         return response
 
-    def _greet(self, request: web.BaseRequest) -> tuple[Hello, Receiver]:
+    def _check_handshake(self, request: web.BaseRequest) -> tuple[Hello, Receiver]:
         """Check a stream's handshake, and return the hello and the receiver. Raises Refused."""
         hello = read_hello(request.headers)
-        check_hello(hello, self._local.cluster_id, self._local.member_id)
+        check_hello(hello, self._context.cluster_id, self._context.member_id)
         if request.headers.get(UPGRADE_HEADER, UPGRADE[UPGRADE_HEADER]) != UPGRADE[UPGRADE_HEADER]:
             raise Refused(UPGRADE_REQUIRED, "a stream begins with an upgrade to tcp", hello.source)
         if self._receiver is not None:
             check_storage(hello, self._receiver.handshake)
             self._receiver.handshake.expected_storage(hello.target_storage_id)
-        receiver = self._local.admit(hello.source, self._receiver, Standing.MEMBER, Standing.GUEST)
+        receiver = self._context.admit(hello.source, self._receiver, PeerAccess.MEMBER, PeerAccess.REMOTE)
         if hello.source not in self._streams and len(self._streams) >= MAX_STREAMS:
             raise Refused(503, f"{MAX_STREAMS} streams are open already", hello.source)
         return hello, receiver
 
-    async def _carry(self, frames: "_Frames", hello: Hello) -> str:
+    async def _serve_stream(self, frames: "_FrameParser", hello: Hello) -> str:
         """Serve a stream as the peer's current one until it ends; return the protocol error, or ""."""
         task = asyncio.current_task()
         assert task is not None
-        if (older := self._streams.get(hello.source)) is not None:
-            older.cancel()  # the peer opened a new stream, so it has abandoned the old one
+        if (previous := self._streams.get(hello.source)) is not None:
+            previous.cancel()  # the peer opened a new stream, so it has abandoned the old one
         self._streams[hello.source] = task
-        self._arrived(hello)
-        is_fine = True
+        self._on_open(hello)
+        is_clean = True
         try:
             await frames.ended
         except PeerProtocolError as error:
-            is_fine = False
-            self._refusals.tell(hello.source, str(error))
+            is_clean = False
+            self._refusals.log(hello.source, str(error))
             return str(error)
         finally:
             if self._streams.get(hello.source) is task:
                 del self._streams[hello.source]
-                self._left(hello.source)
-            if is_fine:
+                self._on_close(hello.source)
+            if is_clean:
                 self._refusals.forget(hello.source)
         return ""
 
@@ -241,7 +240,7 @@ class PeerPort:
             self._receiver.receive(message)
 
 
-class _Frames:
+class _FrameParser:
     """The aiohttp payload parser of an upgraded connection: decodes frames and delivers their messages.
 
     ``ended`` resolves when the connection closes, or fails with a PeerProtocolError or an internal error.
@@ -282,7 +281,7 @@ class _Frames:
             self._deliver(message)
 
 
-def _json_answer(value: object) -> web.Response:
+def _json_response(value: object) -> web.Response:
     return web.Response(text=json.dumps(value, separators=(",", ":")) + "\n", content_type="application/json")
 
 

@@ -16,7 +16,7 @@ from raftkv.raft.messages import Message
 from raftkv.raft.types import PeerEvent
 from raftkv.server.node.transport import Connection, Handshake
 from raftkv.server.peer.codec import encode_message
-from raftkv.server.peer.context import Local, Refusals, check_storage
+from raftkv.server.peer.context import RefusalLog, TransportContext, check_storage
 from raftkv.server.peer.handshake import (
     PROTOCOL_HEADER,
     STREAM_PATH,
@@ -36,14 +36,14 @@ MAX_REASON_BYTES: Final = 1024
 _TCP_USER_TIMEOUT: Final[int | None] = getattr(socket, "TCP_USER_TIMEOUT", None)  # Linux only
 
 
-class Way(NamedTuple):
+class PeerAddress(NamedTuple):
     """A peer's URLs. ``is_remote``: it is not in the configuration, and is known only from its own stream."""
 
     urls: tuple[str, ...]
-    is_guest: bool = False
+    is_remote: bool = False
 
 
-class Outgoing:
+class PeerSender:
     """Sends messages to one peer.
 
     A remote is not sent this member's URLs. Otherwise each side would keep its stream open forever because of
@@ -52,30 +52,30 @@ class Outgoing:
 
     def __init__(
         self,
-        local: Local,
+        context: TransportContext,
         peer: int,
-        way: Way,
+        address: PeerAddress,
         session: aiohttp.ClientSession,
         *,
         handshake: Handshake,
         report: Callable[[int, PeerEvent], None],
-        nobody_listens: Callable[[int], None],
+        on_port_closed: Callable[[int], None],
     ) -> None:
         """``report`` receives peer events; ``on_port_closed`` is called when a peer stops listening."""
-        self.way = way
-        self._local = local
+        self.address = address
+        self._context = context
         self._peer = peer
         self._session = session
         self._handshake = handshake
         self._report = report
-        self._nobody_listens = nobody_listens
-        self._refusals = Refusals(local.emit)
-        self._traffic = local.traffic.of(peer)
+        self._on_port_closed = on_port_closed
+        self._refusals = RefusalLog(context.emit)
+        self._traffic = context.traffic.of(peer)
         self._outbox: Outbox | None = None
         self._connection: Connection | None = None
         self._arrived = asyncio.Event()
-        self._told_down = False
-        self._was_there = False
+        self._logged_down = False
+        self._was_connected = False
         self._lost = False
         self._overflowed = False
 
@@ -109,21 +109,21 @@ class Outgoing:
         """Maintain a stream to the peer until cancelled."""
         failures = 0
         while True:
-            url = self.way.urls[failures % len(self.way.urls)]
+            url = self.address.urls[failures % len(self.address.urls)]
             began = asyncio.get_running_loop().time()
             reason = await self._try_stream(url)
             was_up, self._outbox = self._outbox is not None, None
-            self._tell_down(reason, was_up=was_up)
+            self._report_down(reason, was_up=was_up)
             lasted = asyncio.get_running_loop().time() - began
-            failures = 0 if was_up and lasted > self._local.timing.backoff_most else failures + 1
-            await self._pause(failures)
+            failures = 0 if was_up and lasted > self._context.timing.backoff_max else failures + 1
+            await self._back_off(failures)
 
     async def _try_stream(self, url: str) -> str:
         """Run one stream until it ends; return the reason, or "" if it was already logged as a refusal."""
         try:
             reason = await self._hold_stream(url)
         except Refused as refused:
-            self._refusals.tell(self._peer, refused.reason)
+            self._refusals.log(self._peer, refused.reason)
             return refused.reason if self._outbox is not None else ""
         self._handshake.refused_by(self._peer, "")
         if self._outbox is not None:
@@ -133,39 +133,43 @@ class Outgoing:
     async def _hold_stream(self, url: str) -> str:
         """Open a stream and keep it until it ends; return the reason. Raises Refused."""
         try:
-            async with asyncio.timeout(self._local.timing.connect):
-                response = await self._ask(url + STREAM_PATH)
+            async with asyncio.timeout(self._context.timing.connect):
+                response = await self._request_stream(url + STREAM_PATH)
         except TimeoutError:
-            return f"{url}: no answer within {self._local.timing.connect} s"
+            return f"{url}: no answer within {self._context.timing.connect} s"
         except aiohttp.ClientConnectorError as error:
-            if self._was_there and isinstance(error.os_error, ConnectionRefusedError):
-                self._was_there = False
-                self._nobody_listens(self._peer)
+            if self._was_connected and isinstance(error.os_error, ConnectionRefusedError):
+                self._was_connected = False
+                self._on_port_closed(self._peer)
             return f"{url}: {_error_text(error)}"
         except (aiohttp.ClientError, OSError) as error:
             return f"{url}: {_error_text(error)}"
         try:
-            hello = await self._check_answer(url, response)
+            hello = await self._check_response(url, response)
             connection = response.connection
             if connection is None or connection.transport is None or connection.protocol is None:
                 return "the peer closed the connection"
             if _is_older(response):
-                return await self._watch(response.content, self._set_up(connection.transport, hello, Chunked))
-            farewell = aiohttp.StreamReader(
+                return await self._monitor(
+                    response.content, self._set_up(connection.transport, hello, Chunked)
+                )
+            close_reason = aiohttp.StreamReader(
                 connection.protocol, MAX_REASON_BYTES, loop=asyncio.get_running_loop()
             )
-            connection.protocol.set_parser(_Farewell(farewell), farewell)  # as aiohttp's WebSockets do
-            return await self._watch(farewell, self._set_up(connection.transport, hello))
+            connection.protocol.set_parser(
+                _CloseReasonParser(close_reason), close_reason
+            )  # as aiohttp's WebSockets do
+            return await self._monitor(close_reason, self._set_up(connection.transport, hello))
         except (aiohttp.ClientError, OSError) as error:
             return f"the stream broke: {_error_text(error)}"
         finally:
             _abort(response)
 
-    async def _ask(self, url: str) -> aiohttp.ClientResponse:
+    async def _request_stream(self, url: str) -> aiohttp.ClientResponse:
         """Send the upgrade request for a stream."""
-        urls = () if self.way.is_guest else self._local.urls()
-        headers = self._local.stream_hello(self._peer, self._handshake, urls).headers()
-        tls = self._local.calling
+        urls = () if self.address.is_remote else self._context.urls()
+        headers = self._context.stream_hello(self._peer, self._handshake, urls).headers()
+        tls = self._context.client_ssl
         response = await self._session.post(url, headers=headers | UPGRADE, allow_redirects=False, ssl=tls)
         if not _is_older(response):
             return response
@@ -174,20 +178,20 @@ class Outgoing:
             url, headers=headers, data=endless_body(), allow_redirects=False, ssl=tls
         )
 
-    async def _check_answer(self, url: str, response: aiohttp.ClientResponse) -> Hello:
+    async def _check_response(self, url: str, response: aiohttp.ClientResponse) -> Hello:
         """Return the peer's hello.
 
         Raises Refused unless it accepted the stream and is the expected member.
         """
         if response.status != 101 and not _is_older(response):
-            async with asyncio.timeout(self._local.timing.connect):
+            async with asyncio.timeout(self._context.timing.connect):
                 text = _readable(await response.content.read(MAX_REASON_BYTES))
             reason = f"{url} answered {response.status}: {text}"
             self._handshake.refused_by(self._peer, reason if rejects_data(response.status, text) else "")
             raise Refused(response.status, reason, self._peer)
         self._handshake.refused_by(self._peer, "")
         hello = read_hello(response.headers)
-        check_hello(hello, self._local.cluster_id, self._local.member_id)
+        check_hello(hello, self._context.cluster_id, self._context.member_id)
         if hello.source != self._peer:
             raise Refused(412, f"{url} is member {hello.source:x}, not {self._peer:x}", self._peer)
         check_storage(hello, self._handshake)
@@ -197,55 +201,55 @@ class Outgoing:
         self, transport: asyncio.Transport, hello: Hello, form: type[Chunked] | None = None
     ) -> Outbox:
         if _TCP_USER_TIMEOUT is not None:
-            milliseconds = int(self._local.timing.stall * 1000)
+            milliseconds = int(self._context.timing.stall * 1000)
             connection = transport.get_extra_info("socket")
             with contextlib.suppress(OSError):  # a kernel or sandbox without the option
                 connection.setsockopt(socket.IPPROTO_TCP, _TCP_USER_TIMEOUT, milliseconds)
         written = transport if form is None else form(transport)
-        self._outbox = Outbox(written, self._local.queue_bytes, self._traffic)
+        self._outbox = Outbox(written, self._context.queue_bytes, self._traffic)
         self._traffic.connected = True
         self._connection = Connection(asyncio.get_running_loop().time(), hello.level)
-        self._told_down = self._lost = False
-        self._was_there = True
+        self._logged_down = self._lost = False
+        self._was_connected = True
         self._arrived.clear()
-        self._local.emit(PeerUp(self._peer))
+        self._context.emit(PeerUp(self._peer))
         self._report(self._peer, PeerEvent.CONNECTED)
         return self._outbox
 
-    async def _watch(self, farewell: aiohttp.StreamReader, outbox: Outbox) -> str:
+    async def _monitor(self, close_reason: aiohttp.StreamReader, outbox: Outbox) -> str:
         """Wait until the stream ends or stalls, and return the reason. Sends keepalives while it is idle."""
         while True:
             taken = outbox.taken_bytes
             try:
-                async with asyncio.timeout(self._local.timing.stall):
-                    reason = await farewell.read(MAX_REASON_BYTES)
+                async with asyncio.timeout(self._context.timing.stall):
+                    reason = await close_reason.read(MAX_REASON_BYTES)
             except TimeoutError:
                 if outbox.taken_bytes != taken:
                     continue
                 if outbox.waiting_bytes:
-                    return f"nothing could be written for {self._local.timing.stall} s"
-                outbox.put_sign_of_life()
+                    return f"nothing could be written for {self._context.timing.stall} s"
+                outbox.put_keepalive()
             else:
                 if reason:
                     raise Refused(101, f"the peer ended the stream: {_readable(reason)}")
                 return "the peer closed the stream"
 
-    async def _pause(self, failures: int) -> None:
+    async def _back_off(self, failures: int) -> None:
         """Wait before reconnecting, with jittered exponential back-off that ends when the peer is seen up."""
-        timing = self._local.timing
-        longest = min(timing.backoff_most, timing.backoff_first * 2 ** min(failures, 16))
+        timing = self._context.timing
+        limit = min(timing.backoff_max, timing.backoff_first * 2 ** min(failures, 16))
         await asyncio.sleep(timing.backoff_first)
         try:
-            async with asyncio.timeout(longest * self._local.rng.uniform(0.5, 1.0)):
+            async with asyncio.timeout(limit * self._context.rng.uniform(0.5, 1.0)):
                 await self._arrived.wait()
         except TimeoutError:
             return
         self._arrived.clear()
 
-    def _tell_down(self, reason: str, *, was_up: bool) -> None:
-        if reason and not self._told_down:
-            self._told_down = True
-            self._local.emit(PeerDown(self._peer, reason))
+    def _report_down(self, reason: str, *, was_up: bool) -> None:
+        if reason and not self._logged_down:
+            self._logged_down = True
+            self._context.emit(PeerDown(self._peer, reason))
         self._traffic.connected = False
         self._traffic.disconnects += was_up
         if was_up or self._lost:
@@ -257,7 +261,7 @@ class Outgoing:
         self._report(self._peer, PeerEvent.UNREACHABLE)
 
 
-class _Farewell:
+class _CloseReasonParser:
     """The aiohttp payload parser for the only data that a peer sends back: why it closes the stream."""
 
     def __init__(self, reader: aiohttp.StreamReader) -> None:

@@ -16,10 +16,10 @@ from aiohttp import web
 
 from raftkv.errors import PeerUnavailable, SnapshotGone
 from raftkv.raft.types import PeerEvent
-from raftkv.server.node.transport import Receiver, SnapshotChunk, Standing
-from raftkv.server.peer.context import NO_MEMBER, Local, Refusals
+from raftkv.server.node.transport import PeerAccess, Receiver, SnapshotChunk
+from raftkv.server.peer.context import NOT_A_MEMBER, RefusalLog, TransportContext
 from raftkv.server.peer.handshake import Refused, check_hello, printable, read_hello
-from raftkv.server.peer.requests import PeerRequests
+from raftkv.server.peer.rpc import PeerClient
 
 SNAPSHOT_PATH: Final = "/raftkv/peer/snapshot/v1/"
 SIZE_HEADER: Final = "Raftkv-Snapshot-Size"
@@ -29,7 +29,7 @@ CRC_HEADER: Final = "Raftkv-Chunk-Crc32"
 MAX_CHUNK_BYTES: Final = 1024 * 1024
 """Largest chunk in bytes; a longer response is rejected."""
 
-PATIENCE: Final = 12
+CHUNK_TIMEOUT_FACTOR: Final = 12
 """A chunk that keeps making progress may take this many times the idle timeout, as on a slow link."""
 
 MAX_FETCHES: Final = 16
@@ -42,7 +42,7 @@ _SHA256: Final = re.compile(r"[0-9a-f]{64}", re.ASCII)
 _CRC: Final = re.compile(r"[0-9a-f]{8}", re.ASCII)
 
 
-class Wanted(NamedTuple):
+class ChunkRequest(NamedTuple):
     """The snapshot and the byte offset of a requested chunk."""
 
     index: int  # type: ignore[assignment]  # the paper's name wins over tuple.index
@@ -54,7 +54,7 @@ class Wanted(NamedTuple):
         return f"{SNAPSHOT_PATH}{self.index:x}-{self.term:x}?offset={self.offset}"
 
 
-def read_wanted(name: str, query: str) -> Wanted:
+def parse_chunk_request(name: str, query: str) -> ChunkRequest:
     """Parse a chunk request. Raises Refused (400) if the snapshot name or the offset is invalid."""
     found = _NAME.fullmatch(name)
     values = parse_qsl(query, keep_blank_values=True)
@@ -64,39 +64,39 @@ def read_wanted(name: str, query: str) -> Wanted:
     index, term = int(found[1], 16), int(found[2], 16)
     if not _OFFSET.fullmatch(offset) or max(index, term) > MAX_NUMBER:
         raise Refused(400, f"invalid snapshot position: {printable(name)} at {printable(offset)}")
-    return Wanted(index, term, int(offset))
+    return ChunkRequest(index, term, int(offset))
 
 
 class SnapshotServer:
     """Serves snapshot chunks, up to ``MAX_FETCHES`` at a time."""
 
-    def __init__(self, local: Local, refusals: Refusals) -> None:
-        self._local = local
+    def __init__(self, context: TransportContext, refusals: RefusalLog) -> None:
+        self._context = context
         self._refusals = refusals
-        self._under_way = 0
+        self._in_flight = 0
 
-    async def answer(self, request: web.BaseRequest, receiver: Receiver | None) -> web.Response:
+    async def serve(self, request: web.BaseRequest, receiver: Receiver | None) -> web.Response:
         """Return a chunk, or a refusal. ``receiver`` is None while the node is not running."""
         try:
             hello = read_hello(request.headers)
-            check_hello(hello, self._local.cluster_id, self._local.member_id)
-            wanted = read_wanted(request.path.removeprefix(SNAPSHOT_PATH), request.query_string)
-            receiver = self._local.admit(hello.source, receiver, Standing.MEMBER)
-            if self._under_way >= MAX_FETCHES:
+            check_hello(hello, self._context.cluster_id, self._context.member_id)
+            wanted = parse_chunk_request(request.path.removeprefix(SNAPSHOT_PATH), request.query_string)
+            receiver = self._context.admit(hello.source, receiver, PeerAccess.MEMBER)
+            if self._in_flight >= MAX_FETCHES:
                 raise Refused(503, f"{MAX_FETCHES} chunks are already in flight", hello.source)
         except Refused as refused:
-            if refused.status == NO_MEMBER:
-                self._refusals.tell(refused.peer, refused.reason)
+            if refused.status == NOT_A_MEMBER:
+                self._refusals.log(refused.peer, refused.reason)
             return web.Response(status=refused.status, text=refused.reason)
-        self._under_way += 1
+        self._in_flight += 1
         try:
             chunk = await receiver.serve_snapshot(*wanted)
         finally:
-            self._under_way -= 1
+            self._in_flight -= 1
         if chunk is None:
             receiver.peer_event(hello.source, PeerEvent.SNAPSHOT_FAILED)
             return web.Response(status=404, text="there is no such snapshot here\n")
-        headers = self._local.hello(hello.source).headers() | {
+        headers = self._context.hello(hello.source).headers() | {
             SIZE_HEADER: str(chunk.size),
             CHECKSUM_HEADER: chunk.checksum.hex(),
             CRC_HEADER: f"{zlib.crc32(chunk.data):08x}",
@@ -105,10 +105,12 @@ class SnapshotServer:
 
 
 async def fetch(
-    requests: PeerRequests, peer: int, urls: Sequence[str], wanted: Wanted, seconds: float
+    client: PeerClient, peer: int, urls: Sequence[str], wanted: ChunkRequest, seconds: float
 ) -> SnapshotChunk:
     """Fetch a chunk, with an idle timeout of ``seconds``. Raises PeerUnavailable, SnapshotGone."""
-    async with requests.answered(peer, urls, wanted.path(), PATIENCE * seconds, silence=seconds) as response:
+    async with client.request(
+        peer, urls, wanted.path(), CHUNK_TIMEOUT_FACTOR * seconds, idle_seconds=seconds
+    ) as response:
         source = f"member {peer:x}"
         if response.status == 404:
             raise SnapshotGone(f"{source} has no snapshot {wanted.index:x}-{wanted.term:x}")
@@ -118,7 +120,7 @@ async def fetch(
         return _chunk(source, wanted, response.headers, await response.content.readexactly(length))
 
 
-def _chunk(source: str, wanted: Wanted, headers: Mapping[str, str], data: bytes) -> SnapshotChunk:
+def _chunk(source: str, wanted: ChunkRequest, headers: Mapping[str, str], data: bytes) -> SnapshotChunk:
     """Return the chunk in a response. Raises PeerUnavailable if headers and body do not match."""
     size, checksum, crc = (headers.get(name, "") for name in (SIZE_HEADER, CHECKSUM_HEADER, CRC_HEADER))
     if not (_OFFSET.fullmatch(size) and _SHA256.fullmatch(checksum) and _CRC.fullmatch(crc)):

@@ -12,15 +12,13 @@ from raftkv.raft.messages import Message
 from raftkv.raft.types import PeerEvent
 from raftkv.server.node.thrift import Thrift
 from raftkv.server.node.transport import Connection, Receiver, SnapshotChunk
-from raftkv.server.peer.context import DEFAULT_TIMING, Local, Timing
+from raftkv.server.peer.context import DEFAULT_TIMING, Timing, TransportContext
 from raftkv.server.peer.handshake import Hello
 from raftkv.server.peer.outbox import DEFAULT_LIMIT_BYTES
-from raftkv.server.peer.ping import ping
-from raftkv.server.peer.questions import ask
-from raftkv.server.peer.receiver import Members, PeerPort, Version
-from raftkv.server.peer.requests import PeerRequests
-from raftkv.server.peer.sender import Outgoing, Way
-from raftkv.server.peer.snapshots import Wanted, fetch
+from raftkv.server.peer.receiver import Members, PeerServer, Version
+from raftkv.server.peer.rpc import PeerClient, call, ping
+from raftkv.server.peer.sender import PeerAddress, PeerSender
+from raftkv.server.peer.snapshots import ChunkRequest, fetch
 from raftkv.server.runtime.metrics import Traffic
 from raftkv.tls.config import TlsContexts
 from raftkv.trace import Emit
@@ -56,22 +54,24 @@ class PeerTransport:
         tls: Callable[[], TlsContexts] | None = None,
     ) -> None:
         self.traffic = Traffic()
-        self._local = Local(member_id, cluster_id, emit, rng, self.traffic, timing, queue_bytes, urls, tls)
-        self._port = PeerPort(self._local, members, version, cluster_level)
+        self._context = TransportContext(
+            member_id, cluster_id, emit, rng, self.traffic, timing, queue_bytes, urls, tls
+        )
+        self._server = PeerServer(self._context, members, version, cluster_level)
         self._thrift = Thrift(self._send_now, voters)
         self._urls: dict[int, tuple[str, ...]] = {}
-        self._guests: dict[int, tuple[str, ...]] = {}
-        self._peers: dict[int, Outgoing] = {}
+        self._remotes: dict[int, tuple[str, ...]] = {}
+        self._peers: dict[int, PeerSender] = {}
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._ending: set[asyncio.Task[None]] = set()
         self._receiver: Receiver | None = None
         self._session: aiohttp.ClientSession | None = None
-        self._requests: PeerRequests | None = None
+        self._client: PeerClient | None = None
         self._prober: asyncio.Task[None] | None = None
 
     async def listen(self, urls: Sequence[str]) -> list[str]:
         """Bind the peer port and return the URLs with their actual ports. Raises OSError if one is in use."""
-        return await self._port.listen(urls)
+        return await self._server.listen(urls)
 
     def start(self, receiver: Receiver) -> None:
         """See ``Transport``."""
@@ -83,15 +83,15 @@ class PeerTransport:
             cookie_jar=aiohttp.DummyCookieJar(),
             auto_decompress=False,
         )
-        self._requests = PeerRequests(self._local)
+        self._client = PeerClient(self._context)
         self._prober = asyncio.get_running_loop().create_task(self._probe_all(), name="prober")
         self._prober.add_done_callback(_surface_failure)
-        self._port.start(receiver, self._peer_arrived, self._thrift.heard, self._peer_left)
+        self._server.start(receiver, self._peer_arrived, self._thrift.heard, self._peer_left)
         self._connect_peers()
 
     def set_peers(self, peers: Mapping[int, Sequence[str]]) -> None:
         """See ``Transport``."""
-        assert self._local.member_id not in peers, "a member is not its own peer"
+        assert self._context.member_id not in peers, "a member is not its own peer"
         self._urls = {peer: tuple(urls) for peer, urls in peers.items() if urls}
         if self._session is not None:
             self._connect_peers()
@@ -107,102 +107,102 @@ class PeerTransport:
 
     async def fetch_snapshot(self, peer: int, index: int, term: int, offset: int) -> SnapshotChunk:
         """See ``Transport``."""
-        requests, urls = self._way_to(peer)
-        return await fetch(requests, peer, urls, Wanted(index, term, offset), self._local.timing.stall)
+        client, urls = self._client_for(peer)
+        return await fetch(client, peer, urls, ChunkRequest(index, term, offset), self._context.timing.stall)
 
     def connection(self, peer: int) -> Connection | None:
         """See ``Transport``."""
-        outgoing = self._peers.get(peer)
-        return None if outgoing is None else outgoing.connection
+        sender = self._peers.get(peer)
+        return None if sender is None else sender.connection
 
-    async def ask(self, peer: int, question: bytes, seconds: float) -> bytes:
+    async def call(self, peer: int, request: bytes, seconds: float) -> bytes:
         """See ``Transport``."""
-        requests, urls = self._way_to(peer)
-        return await ask(requests, peer, urls, question, seconds)
+        client, urls = self._client_for(peer)
+        return await call(client, peer, urls, request, seconds)
 
-    def _way_to(self, peer: int) -> tuple[PeerRequests, tuple[str, ...]]:
-        way = self._wanted().get(peer)
-        if self._requests is None or way is None:
+    def _client_for(self, peer: int) -> tuple[PeerClient, tuple[str, ...]]:
+        address = self._wanted().get(peer)
+        if self._client is None or address is None:
             raise PeerUnavailable(f"no address of member {peer:x} is known")
-        return self._requests, way.urls
+        return self._client, address.urls
 
     def connected_peers(self) -> list[int]:
         """Return the ids of the peers to which a stream is open, in ascending order."""
-        return sorted(peer for peer, outgoing in self._peers.items() if outgoing.connection)
+        return sorted(peer for peer, sender in self._peers.items() if sender.connection)
 
-    def guests(self) -> list[int]:
+    def remotes(self) -> list[int]:
         """Return the ids of the peers that sent their URLs on a stream that is open, in ascending order."""
-        return sorted(self._guests)
+        return sorted(self._remotes)
 
     def waiting_bytes(self, peer: int) -> int:
         """Return the bytes waiting to be written to a peer; 0 if no stream is open."""
-        outgoing = self._peers.get(peer)
-        return 0 if outgoing is None else outgoing.waiting_bytes
+        sender = self._peers.get(peer)
+        return 0 if sender is None else sender.waiting_bytes
 
     async def close(self) -> None:
         """See ``Transport``."""
         self._thrift.flush()
-        self._guests = {}
+        self._remotes = {}
         self.set_peers({})
         if self._prober is not None:
             self._prober.cancel()
             await asyncio.wait({self._prober})
-        await self._port.close()
+        await self._server.close()
         await asyncio.gather(*self._ending, return_exceptions=True)
         session, self._session = self._session, None
-        requests, self._requests = self._requests, None
+        client, self._client = self._client, None
         if session is not None:
             await session.close()
-        if requests is not None:
-            await requests.close()
+        if client is not None:
+            await client.close()
 
     async def _probe_all(self) -> None:
         """Periodically measure the round-trip time to connected peers, and close rejected peers' streams."""
         while True:
-            await asyncio.sleep(self._local.timing.probe)
-            self._port.part_with_strangers()
+            await asyncio.sleep(self._context.timing.probe)
+            self._server.close_rejected_streams()
             await asyncio.gather(*map(self._probe, self.connected_peers()))
 
     async def _probe(self, peer: int) -> None:
         with suppress(PeerUnavailable):
-            requests, urls = self._way_to(peer)
-            seconds = await ping(requests, peer, urls, self._local.timing.stall)
+            client, urls = self._client_for(peer)
+            seconds = await ping(client, peer, urls, self._context.timing.stall)
             self.traffic.of(peer).round_trips.observe(seconds)
 
-    def _wanted(self) -> dict[int, Way]:
+    def _wanted(self) -> dict[int, PeerAddress]:
         """Return the address of every peer to connect to.
 
         URLs from a handshake are added: it may have moved.
         """
-        wanted = {peer: Way(urls, is_guest=True) for peer, urls in self._guests.items()}
+        wanted = {peer: PeerAddress(urls, is_remote=True) for peer, urls in self._remotes.items()}
         for peer, urls in self._urls.items():
-            more = (url for url in self._guests.get(peer, ()) if url not in urls)
-            wanted[peer] = Way((*urls, *more))
+            more = (url for url in self._remotes.get(peer, ()) if url not in urls)
+            wanted[peer] = PeerAddress((*urls, *more))
         return wanted
 
     def _connect_peers(self) -> None:
         wanted = self._wanted()
-        for peer, outgoing in list(self._peers.items()):
-            if wanted.get(peer) != outgoing.way:
+        for peer, sender in list(self._peers.items()):
+            if wanted.get(peer) != sender.address:
                 self._disconnect(peer)
-        for peer, way in wanted.items():
+        for peer, address in wanted.items():
             if peer not in self._peers:
-                self._connect(peer, way)
+                self._connect(peer, address)
 
-    def _connect(self, peer: int, way: Way) -> None:
+    def _connect(self, peer: int, address: PeerAddress) -> None:
         assert self._session is not None
         assert self._receiver is not None
-        outgoing = Outgoing(
-            self._local,
+        sender = PeerSender(
+            self._context,
             peer,
-            way,
+            address,
             self._session,
             handshake=self._receiver.handshake,
             report=self._receiver.peer_event,
-            nobody_listens=self._nobody_listens,
+            on_port_closed=self._on_port_closed,
         )
-        self._peers[peer] = outgoing
-        self._tasks[peer] = asyncio.get_running_loop().create_task(outgoing.run(), name=f"peer {peer:x}")
+        self._peers[peer] = sender
+        self._tasks[peer] = asyncio.get_running_loop().create_task(sender.run(), name=f"peer {peer:x}")
         self._tasks[peer].add_done_callback(_surface_failure)
 
     def _disconnect(self, peer: int) -> None:
@@ -215,18 +215,18 @@ class PeerTransport:
 
     def _peer_arrived(self, hello: Hello) -> None:
         if hello.urls:
-            self._guests[hello.source] = hello.urls
+            self._remotes[hello.source] = hello.urls
             self._connect_peers()
-        if (outgoing := self._peers.get(hello.source)) is not None:
-            outgoing.peer_arrived()
+        if (sender := self._peers.get(hello.source)) is not None:
+            sender.peer_arrived()
 
-    def _nobody_listens(self, peer: int) -> None:
+    def _on_port_closed(self, peer: int) -> None:
         """Report a peer as gone when its port is closed, unless it is still sending from another address."""
-        if not self._port.hears(peer) and self._receiver is not None:
+        if not self._server.has_stream_from(peer) and self._receiver is not None:
             self._receiver.peer_event(peer, PeerEvent.GONE)
 
     def _peer_left(self, peer: int) -> None:
-        if self._guests.pop(peer, None) is not None and self._session is not None:
+        if self._remotes.pop(peer, None) is not None and self._session is not None:
             self._connect_peers()
 
 

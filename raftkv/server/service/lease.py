@@ -22,8 +22,8 @@ from raftkv.schema.lease import (
     LeaseTimeToLiveResponse,
 )
 from raftkv.server.auth.principal import current_principal
+from raftkv.server.node.leader_rpc import KeepAlive, TimeToLive
 from raftkv.server.node.node import Node
-from raftkv.server.node.questions import KeepAlive, TimeToLive
 from raftkv.server.service.checks import authorize, check_learner
 from raftkv.server.service.header import current_header, fill_header
 from raftkv.server.state.auth.permissions import (
@@ -103,12 +103,12 @@ class LeaseService:
         header = current_header(self._node)
         if self._node.machine.auth.enabled:
             await self._renewals.check(request.ID)
-        seconds = await self._node.ask_leader_again(KeepAlive(request.ID))
+        seconds = await self._node.forward_to_leader_with_retry(KeepAlive(request.ID))
         return LeaseKeepAliveResponse(header, request.ID, seconds)
 
     async def time_to_live(self, request: LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse:
         """Return a lease's remaining seconds and, on request, its attached keys."""
-        left, granted = await self._node.ask_leader_again(TimeToLive(request.ID))
+        left, granted = await self._node.forward_to_leader_with_retry(TimeToLive(request.ID))
         keys: list[bytes] = []
         if request.keys and granted:
             await self._node.read_barrier()
@@ -118,7 +118,7 @@ class LeaseService:
 
     async def leases(self, request: LeaseLeasesRequest) -> LeaseLeasesResponse:
         """List the leases that this member knows. The leader sorts them by expiry time."""
-        leases = await self._node.leases_in_order()
+        leases = await self._node.leases_by_deadline()
         listed: list[LeaseStatus] = []
         for start in range(0, len(leases), LIST_SLICE_LEASES):
             for lease in leases[start : start + LIST_SLICE_LEASES] if self._node.machine.auth.enabled else ():

@@ -14,7 +14,7 @@ from raftkv.lab.faults.spec import LinkFault
 from raftkv.lab.faults.transport import FaultyTransport
 from raftkv.raft import Entry, EntryKind, Message, PeerEvent
 from raftkv.raft.messages import AppendEntries, ForwardProposals, Heartbeat
-from raftkv.server.node.transport import Connection, Receiver, SnapshotChunk, Standing
+from raftkv.server.node.transport import Connection, PeerAccess, Receiver, SnapshotChunk
 from tests.lab.faults.conftest import Run
 from tests.server.peer.members import FakeHandshake
 
@@ -206,7 +206,7 @@ class Behind:
     def connection(self, peer: int) -> Connection | None:
         return Connection(1.0, 1)
 
-    async def ask(self, peer: int, question: bytes, seconds: float) -> bytes:
+    async def call(self, peer: int, question: bytes, seconds: float) -> bytes:
         self.asked.append((peer, question))
         self.seconds = seconds
         return b"answer to " + question
@@ -231,13 +231,13 @@ class Node:
     def peer_event(self, peer: int, event: PeerEvent) -> None:
         self.events.append((peer, event))
 
-    def standing(self, peer: int) -> Standing:
-        return Standing.MEMBER
+    def peer_access(self, peer: int) -> PeerAccess:
+        return PeerAccess.MEMBER
 
     async def serve_snapshot(self, index: int, term: int, offset: int) -> SnapshotChunk | None:
         return CHUNK
 
-    async def answer(self, question: bytes) -> bytes:
+    async def serve_rpc(self, question: bytes) -> bytes:
         return question[::-1]
 
 
@@ -262,8 +262,8 @@ def test_without_faults_everything_passes(run: Run) -> None:
         assert (stage.behind.sent, stage.node.received) == ([beat(1), beat(2)], [beat(3, 2, 1)])
         assert (stage.behind.peers, stage.node.events) == ({2: ["http://two"]}, [(2, PeerEvent.CONNECTED)])
         assert await stage.behind.receiver.serve_snapshot(1, 1, 0) == CHUNK
-        assert await stage.behind.receiver.answer(b"ab") == b"ba"
-        assert await stage.transport.ask(2, b"q", 1.0) == b"answer to q"
+        assert await stage.behind.receiver.serve_rpc(b"ab") == b"ba"
+        assert await stage.transport.call(2, b"q", 1.0) == b"answer to q"
         assert await stage.transport.fetch_snapshot(2, 1, 1, 0) == CHUNK
         assert stage.transport.connection(2) == Connection(1.0, 1)
         await stage.transport.close()
@@ -302,13 +302,13 @@ def test_a_request_over_a_cut_link_is_not_heard_and_one_over_a_cut_way_back_is(r
             assert now() - begin == pytest.approx(seconds)
 
         there = stage.fault(1, 2, cut=True)
-        await fails(stage.transport.ask(2, b"q", 3.0), 3)
+        await fails(stage.transport.call(2, b"q", 3.0), 3)
         await fails(stage.transport.fetch_snapshot(2, 1, 1, 0), 5)
         assert (stage.behind.asked, there.requests_failed) == ([], 2)
-        assert await stage.transport.ask(3, b"q", 3.0) == b"answer to q"
+        assert await stage.transport.call(3, b"q", 3.0) == b"answer to q"
         stage.fault(1, 2)
         back = stage.fault(2, 1, cut=True)
-        await fails(stage.transport.ask(2, b"heard", 3.0), 3)
+        await fails(stage.transport.call(2, b"heard", 3.0), 3)
         assert stage.behind.asked[-1] == (2, b"heard")
         assert (there.requests_failed, back.requests_failed) == (2, 1)
 
@@ -319,7 +319,7 @@ def test_a_request_goes_on_when_the_link_is_whole_again_and_is_delayed_both_ways
     async def story() -> None:
         stage = Stage()
         stage.fault(1, 2, cut=True)
-        asking = asyncio.create_task(stage.transport.ask(2, b"q", 9.0))
+        asking = asyncio.create_task(stage.transport.call(2, b"q", 9.0))
         await asyncio.sleep(2)
         assert not asking.done()
         there = stage.fault(1, 2, delay_ms=1000, drop=1)  # a stream sends again what is lost
@@ -335,7 +335,7 @@ def test_a_question_that_waited_for_its_link_has_only_the_rest_of_its_time(run: 
     async def story() -> None:
         stage = Stage()
         stage.fault(1, 2, cut=True)
-        asking = asyncio.create_task(stage.transport.ask(2, b"q", 3.0))
+        asking = asyncio.create_task(stage.transport.call(2, b"q", 3.0))
         await asyncio.sleep(2)
         stage.fault(1, 2)
         assert await asking == b"answer to q"

@@ -11,8 +11,8 @@ from raftkv.lab.sim.scenario import DiskSpeed, Scenario
 from raftkv.raft.core import Raft
 from raftkv.schema.kv import PutRequest, RangeRequest
 from raftkv.schema.lease import LeaseGrantRequest
+from raftkv.server.node.leader_rpc import KeepAlive
 from raftkv.server.node.peer_gate import PeerGate
-from raftkv.server.node.questions import KeepAlive
 from raftkv.trace import DiskStalled, PeerLostEntries
 from tests.lab.sim.cluster import SimCluster
 
@@ -274,7 +274,7 @@ def test_a_live_client_keeps_its_lease_and_a_dead_one_loses_it(cluster, faults):
     follower, other = cluster.followers
     for lease in (1, 2):
         cluster.call(follower, lambda node, lease=lease: node.propose(LeaseGrantRequest(2, lease)))
-    cluster.in_background(follower, lambda node: node.ask_leader_again(KeepAlive(1)), 0.67)
+    cluster.in_background(follower, lambda node: node.forward_to_leader_with_retry(KeepAlive(1)), 0.67)
     cluster.keep_writing(follower)
     cluster.play(
         *(fault.format(leader=cluster.first_leader, follower=follower, other=other) for fault in faults)
@@ -287,7 +287,7 @@ def test_a_live_client_keeps_its_lease_and_a_dead_one_loses_it(cluster, faults):
 def test_a_client_of_the_stalled_leader_keeps_its_lease(cluster, fault):
     leader, follower = cluster.first_leader, cluster.followers[0]
     cluster.call(leader, lambda node: node.propose(LeaseGrantRequest(2, 1)))
-    cluster.in_background(leader, lambda node: node.ask_leader_again(KeepAlive(1)), 0.67)
+    cluster.in_background(leader, lambda node: node.forward_to_leader_with_retry(KeepAlive(1)), 0.67)
     cluster.keep_writing(follower)
     cluster.play(fault.format(leader=leader))
     cluster.run(20)

@@ -11,7 +11,7 @@ from raftkv.lab.sim.loop import SimLoop
 from raftkv.lab.sim.network import RECONNECT_SECONDS, Conditions, SimNetwork, SimTransport
 from raftkv.raft import Message, PeerEvent
 from raftkv.raft.messages import Heartbeat
-from raftkv.server.node.transport import SnapshotChunk, Standing
+from raftkv.server.node.transport import PeerAccess, SnapshotChunk
 from raftkv.server.peer.codec import encode_message
 from tests.server.peer.members import FakeHandshake
 
@@ -36,13 +36,13 @@ class Host:
     def peer_event(self, peer: int, event: PeerEvent) -> None:
         self.events.append((peer, event))
 
-    def standing(self, peer: int) -> Standing:
-        return Standing.MEMBER
+    def peer_access(self, peer: int) -> PeerAccess:
+        return PeerAccess.MEMBER
 
     async def serve_snapshot(self, index: int, term: int, offset: int) -> SnapshotChunk | None:
         raise AssertionError("the world serves snapshots")
 
-    async def answer(self, question: bytes) -> bytes:
+    async def serve_rpc(self, question: bytes) -> bytes:
         raise AssertionError("the world handles RPCs")
 
     @property
@@ -274,7 +274,7 @@ def let_answer(net: Net, after: float = 0.0) -> list[tuple[int, bytes]]:
 def test_rpc_takes_one_round_trip(net: Net) -> None:
     net.network.conditions = Conditions(0.1, 0.3)
     heard = let_answer(net)
-    assert net.loop.run_until_complete(net.transports[1].ask(2, b"well?", 5.0)) == b"yes"
+    assert net.loop.run_until_complete(net.transports[1].call(2, b"well?", 5.0)) == b"yes"
     assert heard == [(2, b"well?")] and net.loop.now == pytest.approx(1.6)
     assert net.seen[-2:] == [(1, 2, b"well?"), (2, 1, b"yes")]
 
@@ -285,7 +285,7 @@ def test_rpc_that_fails_on_a_cut_may_have_been_delivered(net: Net, cut_at: float
     heard = let_answer(net)
     net.loop.call_later(cut_at, net.network.cut, [(2, 1)])
     with pytest.raises(PeerUnavailable):
-        net.loop.run_until_complete(net.transports[1].ask(2, b"well?", 5.0))
+        net.loop.run_until_complete(net.transports[1].call(2, b"well?", 5.0))
     assert bool(heard) is is_heard
 
 
@@ -293,5 +293,5 @@ def test_slow_rpc_times_out(net: Net) -> None:
     let_answer(net, after=10.0)
     began = net.loop.now
     with pytest.raises(PeerUnavailable, match=r"within 5\.0 s"):
-        net.loop.run_until_complete(net.transports[1].ask(2, b"well?", 5.0))
+        net.loop.run_until_complete(net.transports[1].call(2, b"well?", 5.0))
     assert net.loop.now - began == pytest.approx(5.0)

@@ -14,7 +14,7 @@ from raftkv.lab.sim.search import shrink
 from raftkv.lab.sim.search.generate import OTHER_WORKLOADS, WORKLOADS, generate_scenario, profile_named
 from raftkv.lab.workloads import NAMES
 from raftkv.schema.kv import TxnRequest
-from raftkv.server.node.tasks.expiry import Expiry
+from raftkv.server.node.tasks.lessor import Lessor
 from raftkv.server.service import KvService
 from raftkv.server.service.concurrency import WaitQueue
 from raftkv.server.service.watch import WatchStream
@@ -146,14 +146,14 @@ def test_lock_granted_to_everyone_is_caught(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_leases_that_never_expire_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
-    start = Expiry._start
-    monkeypatch.setattr(Expiry, "_start", lambda self, lease, seconds: start(self, lease, seconds + 100))
+    start = Lessor._start
+    monkeypatch.setattr(Lessor, "_start", lambda self, lease, seconds: start(self, lease, seconds + 100))
     assert is_caught("lease")
 
 
 def test_leases_that_expire_early_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
-    start = Expiry._start
-    monkeypatch.setattr(Expiry, "_start", lambda self, lease, seconds: start(self, lease, seconds * 0.3))
+    start = Lessor._start
+    monkeypatch.setattr(Lessor, "_start", lambda self, lease, seconds: start(self, lease, seconds * 0.3))
     assert is_caught("lease")
 
 

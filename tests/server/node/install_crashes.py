@@ -84,7 +84,7 @@ class Install:
 
     async def forget(self) -> None:
         """Let another member lead, who knows nothing of what the follower acknowledged in the last case."""
-        await self.cluster.node(self.leader).hand_over(seconds=5)
+        await self.cluster.node(self.leader).transfer_before_stop(seconds=5)
         self.leader = await self.cluster.leader()
 
     async def crash(self, case: Case) -> bool:

@@ -78,14 +78,14 @@ class Network:
             raise SnapshotGone(f"{link[1]} has no snapshot {index}-{term} at {offset}")
         return self.on_chunk(chunk)
 
-    async def ask(self, link: tuple[int, int], question: bytes) -> bytes:
+    async def call(self, link: tuple[int, int], question: bytes) -> bytes:
         """Let the second member of ``link`` answer the first."""
         await asyncio.sleep(0)
         receiver = self.receivers.get(link[1])
         if receiver is None or not self.is_whole(link):
             raise PeerUnavailable(f"no way from {link[0]} to {link[1]}")
         self.asked.append((*link, question))
-        answer = await receiver.answer(question)
+        answer = await receiver.serve_rpc(question)
         if not self.is_whole(link[::-1]):
             raise PeerUnavailable(f"no way from {link[1]} to {link[0]}")
         return answer
@@ -128,8 +128,8 @@ class LoopbackTransport:
         whole = peer in self._network.receivers and self._network.is_whole((self._member, peer))
         return Connection(since=0.0, level=self._network.levels.get(peer, SUPPORTED_LEVEL)) if whole else None
 
-    async def ask(self, peer: int, question: bytes, seconds: float) -> bytes:
-        return await self._network.ask((self._member, peer), question)
+    async def call(self, peer: int, question: bytes, seconds: float) -> bytes:
+        return await self._network.call((self._member, peer), question)
 
     async def close(self) -> None:
         self._network.receivers.pop(self._member, None)

@@ -10,8 +10,9 @@ from raftkv.errors import PeerUnavailable, RequestTimedOut, StorageError
 from raftkv.raft import ChangeKind, Write
 from raftkv.raft.messages import AppendEntriesReply
 from raftkv.schema.kv import CompactionRequest, PutRequest, RangeRequest
-from raftkv.server.node.snapshots import installer, snapshot_store, snapshotter
+from raftkv.server.node.snapshots import installer, snapshotter
 from raftkv.server.node.snapshots import retention as log_tail
+from raftkv.server.node.snapshots import store as snapshot_store
 from raftkv.server.node.transport import SnapshotChunk
 from raftkv.server.peer.codec import decode_message
 from raftkv.server.storage.snapshot_format import SnapshotRef
@@ -31,7 +32,7 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     """Small chunks, no tail, and short pauses."""
     monkeypatch.setattr(snapshot_store, "CHUNK_BYTES", CHUNK)
     monkeypatch.setattr(installer, "RETRY_SECONDS", 0.001)
-    monkeypatch.setattr(installer, "RETRY_SECONDS_MOST", 0.01)
+    monkeypatch.setattr(installer, "MAX_RETRY_SECONDS", 0.01)
 
 
 def cluster_of(tmp_path: Path, size: int = 3) -> LoopbackCluster:
@@ -323,7 +324,7 @@ async def test_an_arriving_file_goes_when_the_log_catches_up_without_it(tmp_path
 async def test_without_room_for_the_file_the_follower_goes_on_and_tries_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(installer, "FULL_SECONDS", 0.01)
+    monkeypatch.setattr(installer, "DISK_FULL_RETRY_SECONDS", 0.01)
     async with SimulatedCluster(snapshot_count=20) as cluster:
         _, follower = await leave_behind(cluster)
         disk = cluster.disks[follower]
@@ -625,8 +626,8 @@ async def test_a_snapshot_that_is_overtaken_while_the_log_takes_note_of_it_stays
 async def test_a_leaders_snapshot_stays_that_comes_while_the_log_is_given_up_in_slices(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(snapshotter, "CUT_ENTRIES", 30)
-    monkeypatch.setattr(snapshotter, "CUT_PAUSE", 10.0)
+    monkeypatch.setattr(snapshotter, "COMPACT_STEP_ENTRIES", 30)
+    monkeypatch.setattr(snapshotter, "COMPACT_PAUSE_SECONDS", 10.0)
     monkeypatch.setattr(log_tail, "TAIL_ENTRIES", 0)
     async with SimulatedCluster() as cluster:
         leader = await cluster.leader()
@@ -636,7 +637,7 @@ async def test_a_leaders_snapshot_stays_that_comes_while_the_log_is_given_up_in_
         taking = asyncio.create_task(cluster.node(follower).snapshot_now())
         await asyncio.sleep(1.0)
         cluster.network.isolate(follower)
-        monkeypatch.setattr(snapshotter, "CUT_ENTRIES", 1000)
+        monkeypatch.setattr(snapshotter, "COMPACT_STEP_ENTRIES", 1000)
         await put_many(cluster.node(leader), 100, prefix=b"later")
         await cluster.node(leader).snapshot_now()
         cluster.network.heal()
@@ -676,6 +677,6 @@ async def test_a_member_that_fetches_a_snapshot_takes_no_early_one(monkeypatch: 
         cluster.network.on_chunk = fail
         cluster.network.heal()
         cluster.running[follower].events.clear()
-        await asyncio.sleep(3 * snapshotter.QUIET_SECONDS)
+        await asyncio.sleep(3 * snapshotter.IDLE_SECONDS)
         assert cluster.network.fetched
         assert not [e for e in cluster.running[follower].events if isinstance(e, SnapshotTaken)]

@@ -4,7 +4,7 @@ from itertools import cycle
 
 import pytest
 
-from raftkv.server.node.snapshots import snapshot_store
+from raftkv.server.node.snapshots import store as snapshot_store
 from tests.server.node.install_crashes import OUTCOMES, Case, Install, kinds
 
 HIT = (

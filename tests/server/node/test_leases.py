@@ -9,9 +9,9 @@ from raftkv.raft import EntryKind
 from raftkv.raft.messages import ForwardProposals
 from raftkv.schema.kv import PutRequest, RangeRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
+from raftkv.server.node.leader_rpc import KeepAlive, TimeToLive
 from raftkv.server.node.node import Node
-from raftkv.server.node.questions import KeepAlive, TimeToLive
-from raftkv.server.node.tasks import expiry
+from raftkv.server.node.tasks import lessor
 from raftkv.server.state.commands import ExpireLease, RequestId, decode_command, encode_command
 from tests.server.node.simulated import SimulatedCluster, on_virtual_time
 
@@ -77,11 +77,11 @@ async def test_any_member_keeps_a_lease_alive_and_knows_how_long_it_has_left() -
         for member in (*cluster.ids, *cluster.ids):
             node = cluster.node(member)
             await asyncio.sleep(3.5)
-            assert list(await node.ask_leader_again(TimeToLive(7))) == [1, 5]
-            assert await node.ask_leader_again(KeepAlive(7)) == 5
-            assert list(await node.ask_leader_again(TimeToLive(7))) == [4, 5]
-            assert list(await node.ask_leader_again(TimeToLive(8))) == [-1, 0]
-            assert await node.ask_leader_again(KeepAlive(8)) == 0
+            assert list(await node.forward_to_leader_with_retry(TimeToLive(7))) == [1, 5]
+            assert await node.forward_to_leader_with_retry(KeepAlive(7)) == 5
+            assert list(await node.forward_to_leader_with_retry(TimeToLive(7))) == [4, 5]
+            assert list(await node.forward_to_leader_with_retry(TimeToLive(8))) == [-1, 0]
+            assert await node.forward_to_leader_with_retry(KeepAlive(8)) == 0
         assert held(cluster.node(1)) == 1
 
 
@@ -126,9 +126,9 @@ async def test_a_question_finds_the_new_leader() -> None:
         await grant(cluster.node(old), 7, 60, b"a")
         cluster.network.isolate(old)
         follower = cluster.node(old % 3 + 1)
-        assert await follower.ask_leader_again(KeepAlive(7)) == 60
+        assert await follower.forward_to_leader_with_retry(KeepAlive(7)) == 60
         with pytest.raises(NoLeader):
-            await cluster.node(old).ask_leader_again(KeepAlive(7))
+            await cluster.node(old).forward_to_leader_with_retry(KeepAlive(7))
 
 
 @on_virtual_time
@@ -144,7 +144,7 @@ async def test_without_a_leader_leases_go_on() -> None:
         assert held(node) == 1
         begin = asyncio.get_running_loop().time()
         with pytest.raises(NoLeader):
-            await node.ask_leader_again(TimeToLive(7))
+            await node.forward_to_leader_with_retry(TimeToLive(7))
         assert round(asyncio.get_running_loop().time() - begin, 6) >= node.config.request_timeout
         with pytest.raises(RequestTimedOut):
             await node.propose(LeaseRevokeRequest(7))
@@ -184,22 +184,22 @@ async def test_leases_outlast_restarts_from_the_log_and_from_a_snapshot() -> Non
 
 @on_virtual_time
 async def test_a_checkpoint_bounds_what_a_new_leader_gives() -> None:
-    before, expiry.CHECKPOINT_SECONDS = expiry.CHECKPOINT_SECONDS, 3.0
+    before, lessor.CHECKPOINT_SECONDS = lessor.CHECKPOINT_SECONDS, 3.0
     try:
         async with SimulatedCluster(experimental_enable_lease_checkpoint=True) as cluster:
             await grant(cluster.node(await cluster.leader()), 7, 60)
             await asyncio.sleep(10)
             leader = await new_leader(cluster)
-            left, granted = await leader.ask_leader_again(TimeToLive(7))
+            left, granted = await leader.forward_to_leader_with_retry(TimeToLive(7))
             assert (49 <= left <= 51, granted) == (True, 60)
-            assert await leader.ask_leader_again(KeepAlive(7)) == 60
+            assert await leader.forward_to_leader_with_retry(KeepAlive(7)) == 60
             await cluster.converged()
             assert [cluster.node(m).machine.leases.remaining(7) for m in cluster.ids] == [60, 60, 60]
             leader = await new_leader(cluster)
-            left, _ = await leader.ask_leader_again(TimeToLive(7))
+            left, _ = await leader.forward_to_leader_with_retry(TimeToLive(7))
             assert left >= 59
     finally:
-        expiry.CHECKPOINT_SECONDS = before
+        lessor.CHECKPOINT_SECONDS = before
 
 
 @on_virtual_time

@@ -257,7 +257,7 @@ async def test_a_change_whose_taking_nobody_told_of_is_answered_when_it_is_appli
             await answer(question)
             raise PeerUnavailable("the answer was lost")
 
-        leader.answer = lost  # type: ignore[method-assign]
+        leader.serve_rpc = lost  # type: ignore[method-assign]
         members = await follower.change_members(ChangeKind.ADD_LEARNER, info(4, is_learner=True))
         assert [member.id for member in members] == [1, 2, 3, 4]
 

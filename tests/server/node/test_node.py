@@ -18,7 +18,7 @@ from raftkv.raft import EntryKind, PeerEvent, Role
 from raftkv.raft.messages import ForwardProposals, RemovedNotice, RequestPreVote, TimeoutNow
 from raftkv.schema.kv import PutRequest, RangeRequest, TxnRequest
 from raftkv.server.node.node import MAX_UNWRITTEN_BYTES
-from raftkv.server.node.waiters import Waiter
+from raftkv.server.node.proposals import Waiter
 from raftkv.server.state.commands import RequestId, decode_command, encode_command
 from raftkv.server.state.machine import Applied, IsAwaited
 from raftkv.trace import PeerRefused
@@ -315,7 +315,7 @@ async def test_a_leader_without_room_takes_others_proposals_up_to_a_bound(
         await node.read_barrier()
         await cluster.converged()
         monkeypatch.setattr(node.wal._supply, "has_space", False)
-        monkeypatch.setattr(node._hand_over, "to_somebody", lambda: False)
+        monkeypatch.setattr(node._hand_over, "transfer_to_best_voter", lambda: False)
         taken = []
         for number, waiting in enumerate((MAX_UNWRITTEN_BYTES, MAX_UNWRITTEN_BYTES + 1)):
             node._writer.waiting_bytes += waiting
@@ -394,7 +394,7 @@ async def test_a_leader_that_stops_hands_over_first(tmp_path: Path) -> None:
         leader = await cluster.leader()
         await cluster.node(leader).propose(PutRequest(key=b"k", value=b"v"))
         await cluster.converged()
-        await cluster.node(leader).hand_over(seconds=30)
+        await cluster.node(leader).transfer_before_stop(seconds=30)
         assert cluster.node(leader).status().role is Role.FOLLOWER
         assert await cluster.leader() != leader
         response = await cluster.node(leader).propose(PutRequest(key=b"k", value=b"w"))
@@ -404,7 +404,7 @@ async def test_a_leader_that_stops_hands_over_first(tmp_path: Path) -> None:
 async def test_handing_over_where_there_is_nobody_returns_at_once(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         await cluster.node(1).propose(PutRequest(key=b"k", value=b"v"))
-        await cluster.node(1).hand_over(seconds=30)
+        await cluster.node(1).transfer_before_stop(seconds=30)
         assert cluster.node(1).status().role is Role.LEADER
 
 
@@ -427,5 +427,5 @@ async def test_a_leader_that_stops_hands_over_to_a_member_that_is_there(tmp_path
         await cluster.converged()
         there, gone = sorted(member for member in cluster.ids if member != leader)
         await cluster.stop(gone)
-        await cluster.node(leader).hand_over(seconds=5)
+        await cluster.node(leader).transfer_before_stop(seconds=5)
         assert await cluster.leader() == there

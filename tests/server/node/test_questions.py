@@ -11,17 +11,17 @@ import pytest
 from raftkv import errors
 from raftkv.errors import NodeStopped, NoLeader, NotLeader, PeerUnavailable, RaftKvError
 from raftkv.raft import ChangeKind
-from raftkv.server.node.leader_calls import LeaderCalls
-from raftkv.server.node.questions import (
+from raftkv.server.node.leader_rpc import (
     ChangeMembers,
     KeepAlive,
-    Question,
+    LeaderRpc,
+    RpcRequest,
     TimeToLive,
-    decode_answer,
-    decode_question,
-    encode_answer,
-    encode_question,
-    encode_refusal,
+    decode_rpc_request,
+    decode_rpc_response,
+    encode_rpc_error,
+    encode_rpc_request,
+    encode_rpc_response,
 )
 from raftkv.server.state.commands import RequestId
 from raftkv.server.state.membership import MemberChange, MemberChangeKind, encode_change
@@ -32,8 +32,8 @@ QUESTION = ChangeMembers(ChangeKind.ADD_LEARNER, 2**64 - 1, b"\x00\xff")
 
 
 @pytest.mark.parametrize("question", [QUESTION, KeepAlive(-(2**63)), TimeToLive(2**63 - 1)])
-def test_a_question_is_what_was_asked(question: Question) -> None:
-    decoded = decode_question(encode_question(question))
+def test_a_question_is_what_was_asked(question: RpcRequest) -> None:
+    decoded = decode_rpc_request(encode_rpc_request(question))
     assert (type(decoded), decoded) == (type(question), question)
 
 
@@ -52,17 +52,17 @@ def test_a_question_is_what_was_asked(question: Question) -> None:
 )
 def test_what_is_no_question_is_refused(data: bytes) -> None:
     with pytest.raises(errors.PeerProtocolError):
-        decode_question(data)
+        decode_rpc_request(data)
 
 
 def test_a_question_of_a_newer_version_is_not_capable() -> None:
     with pytest.raises(errors.NotCapable):
-        decode_question(msgpack.packb([99, "whatever"]))
+        decode_rpc_request(msgpack.packb([99, "whatever"]))
 
 
 @pytest.mark.parametrize("value", [None, 0, -1, [1, [2]], b"bytes", "text"])
 def test_an_answer_is_what_was_answered(value: Any) -> None:
-    assert decode_answer(encode_answer(value)) == value
+    assert decode_rpc_response(encode_rpc_response(value)) == value
 
 
 @pytest.mark.parametrize(
@@ -77,14 +77,14 @@ def test_an_answer_is_what_was_answered(value: Any) -> None:
 )
 def test_a_refusal_is_raised_where_it_was_asked(error: RaftKvError) -> None:
     with pytest.raises(type(error)) as raised:
-        decode_answer(encode_refusal(error))
+        decode_rpc_response(encode_rpc_error(error))
     assert str(raised.value) == str(error)
     assert getattr(raised.value, "leader", None) == getattr(error, "leader", None)
 
 
 def test_what_is_no_refusal_leaves_the_outcome_unknown() -> None:
     with pytest.raises(errors.RequestTimedOut, match="the disk burns"):
-        decode_answer(encode_refusal(errors.StorageError("the disk burns")))
+        decode_rpc_response(encode_rpc_error(errors.StorageError("the disk burns")))
 
 
 @pytest.mark.parametrize(
@@ -92,7 +92,7 @@ def test_what_is_no_refusal_leaves_the_outcome_unknown() -> None:
 )
 def test_what_is_no_answer_is_refused(data: bytes) -> None:
     with pytest.raises(errors.PeerProtocolError):
-        decode_answer(data)
+        decode_rpc_response(data)
 
 
 class Line:
@@ -102,7 +102,7 @@ class Line:
         self.answers = list(answers)
         self.asked: list[int] = []
 
-    async def ask(self, peer: int, question: bytes, seconds: float) -> bytes:
+    async def call(self, peer: int, question: bytes, seconds: float) -> bytes:
         self.asked.append(peer)
         answer = self.answers.pop(0)
         if isinstance(answer, Exception):
@@ -110,37 +110,41 @@ class Line:
         return answer
 
 
-async def nothing(question: Question) -> Any:
+async def nothing(question: RpcRequest) -> Any:
     raise AssertionError("asked the wrong node")
 
 
 def calls(
     line: Line,
     leader: Callable[[], int],
-    answer: Callable[[Question], Awaitable[Any]] = nothing,
+    answer: Callable[[RpcRequest], Awaitable[Any]] = nothing,
     timeout: float = 20.0,
-) -> LeaderCalls:
-    return LeaderCalls(1, line, leader, answer, timeout=timeout, pause=0.001)  # type: ignore[arg-type]
+) -> LeaderRpc:
+    return LeaderRpc(1, line, leader, answer, timeout=timeout, pause=0.001)  # type: ignore[arg-type]
 
 
 async def test_who_leads_itself_asks_nobody() -> None:
-    async def answer(question: Question) -> Any:
+    async def answer(question: RpcRequest) -> Any:
         return question
 
-    assert await calls(Line(), lambda: 1, answer).ask(QUESTION) == QUESTION
+    assert await calls(Line(), lambda: 1, answer).call(QUESTION) == QUESTION
 
 
 async def test_who_turns_out_not_to_lead_is_asked_again_until_one_does() -> None:
     leaders = iter([2, 3, 2])
-    line = Line(encode_refusal(NotLeader(3)), encode_refusal(errors.LeaderMoving("x")), encode_answer("done"))
-    assert await calls(line, lambda: next(leaders)).ask(QUESTION) == "done"
+    line = Line(
+        encode_rpc_error(NotLeader(3)),
+        encode_rpc_error(errors.LeaderMoving("x")),
+        encode_rpc_response("done"),
+    )
+    assert await calls(line, lambda: next(leaders)).call(QUESTION) == "done"
     assert line.asked == [2, 3, 2]
 
 
 async def test_a_question_that_may_have_been_heard_is_not_repeated() -> None:
-    line = Line(PeerUnavailable("gone"), encode_answer("done"))
+    line = Line(PeerUnavailable("gone"), encode_rpc_response("done"))
     with pytest.raises(PeerUnavailable):
-        await calls(line, lambda: 2).ask(QUESTION)
+        await calls(line, lambda: 2).call(QUESTION)
     assert line.asked == [2]
 
 
@@ -148,35 +152,35 @@ async def test_a_question_that_may_be_repeated_is_asked_until_it_is_answered() -
     leaders = iter([2, 3, 2, 3])
     line = Line(
         PeerUnavailable("gone"),
-        encode_refusal(NotLeader(2)),
-        encode_refusal(NodeStopped("stopping")),
-        encode_answer("done"),
+        encode_rpc_error(NotLeader(2)),
+        encode_rpc_error(NodeStopped("stopping")),
+        encode_rpc_response("done"),
     )
-    assert await calls(line, lambda: next(leaders)).ask_again(KeepAlive(7), 1.0) == "done"
+    assert await calls(line, lambda: next(leaders)).call_with_retry(KeepAlive(7), 1.0) == "done"
     assert line.asked == [2, 3, 2, 3]
 
 
 async def test_a_question_is_not_repeated_for_ever() -> None:
     for answer, raised in (
         (PeerUnavailable("gone"), errors.RequestTimedOut),
-        (encode_refusal(NotLeader(2)), NoLeader),
+        (encode_rpc_error(NotLeader(2)), NoLeader),
     ):
         never = Line(*[answer] * 10_000)
         with pytest.raises(raised):
-            await calls(never, lambda: 2, timeout=0.01).ask_again(KeepAlive(7), 1.0)
+            await calls(never, lambda: 2, timeout=0.01).call_with_retry(KeepAlive(7), 1.0)
 
 
 async def test_a_refusal_ends_a_question_that_may_be_repeated() -> None:
-    line = Line(encode_refusal(errors.TooManyRequests("full")), encode_answer("done"))
+    line = Line(encode_rpc_error(errors.TooManyRequests("full")), encode_rpc_response("done"))
     with pytest.raises(errors.TooManyRequests):
-        await calls(line, lambda: 2).ask_again(KeepAlive(7), 1.0)
+        await calls(line, lambda: 2).call_with_retry(KeepAlive(7), 1.0)
 
 
 async def test_a_leader_is_waited_for() -> None:
     known = [0]
-    line = Line(encode_answer("done"))
+    line = Line(encode_rpc_response("done"))
     asking = calls(line, lambda: known[0])
-    asked = asyncio.create_task(asking.ask(QUESTION))
+    asked = asyncio.create_task(asking.call(QUESTION))
     await asyncio.sleep(0)
     assert not asked.done()
     asking.leader_changed()
@@ -189,15 +193,15 @@ async def test_a_leader_is_waited_for() -> None:
 
 async def test_without_a_leader_nothing_was_done() -> None:
     with pytest.raises(NoLeader):
-        await calls(Line(), lambda: 0, timeout=0.01).ask(QUESTION)
-    never = Line(*[encode_refusal(NotLeader(2))] * 10_000)
+        await calls(Line(), lambda: 0, timeout=0.01).call(QUESTION)
+    never = Line(*[encode_rpc_error(NotLeader(2))] * 10_000)
     with pytest.raises(NoLeader):
-        await calls(never, lambda: 2, timeout=0.01).ask(QUESTION)
+        await calls(never, lambda: 2, timeout=0.01).call(QUESTION)
 
 
 async def test_a_node_that_stops_looks_for_a_leader_no_more() -> None:
     asking = calls(Line(), lambda: 0)
-    asked = asyncio.create_task(asking.ask(QUESTION))
+    asked = asyncio.create_task(asking.call(QUESTION))
     await asyncio.sleep(0)
     asking.stop()
     with pytest.raises(NodeStopped):
@@ -215,5 +219,5 @@ async def test_a_change_that_contradicts_itself_never_reaches_the_log(tmp_path: 
             ChangeMembers(ChangeKind.REMOVE, 4, change),
         ):
             with pytest.raises(errors.RequestTimedOut, match="the leader failed"):
-                decode_answer(await leader.answer(encode_question(question)))
+                decode_rpc_response(await leader.serve_rpc(encode_rpc_request(question)))
         assert leader.status().log.last_index == last

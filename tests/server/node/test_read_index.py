@@ -15,24 +15,24 @@ class Asked:
     def __init__(self, boot: int = 1, timeout: float = 60.0) -> None:
         self.contexts: list[int] = []
         self.leaderless = False
-        self.barrier = ReadBarrier(asyncio.get_running_loop(), boot, timeout, self.ask, self.wake)
+        self.barrier = ReadBarrier(asyncio.get_running_loop(), boot, timeout, self.request_index, self.wake)
 
-    def ask(self, context: int) -> None:
+    def request_index(self, context: int) -> None:
         if self.leaderless:
             raise NoLeader("none")
         self.contexts.append(context)
 
     def wake(self) -> None:
-        self.barrier.start()
+        self.barrier.start_round()
 
     async def read(self) -> "asyncio.Task[None]":
-        task = asyncio.create_task(self.barrier.passed())
+        task = asyncio.create_task(self.barrier.wait())
         await asyncio.sleep(0)
-        self.barrier.start()
+        self.barrier.start_round()
         return task
 
 
-async def passed(task: "asyncio.Task[None]") -> bool:
+async def wait(task: "asyncio.Task[None]") -> bool:
     await asyncio.sleep(0)
     return task.done()
 
@@ -40,8 +40,8 @@ async def passed(task: "asyncio.Task[None]") -> bool:
 async def test_a_read_waits_for_its_index_to_be_applied() -> None:
     asked = Asked()
     read = await asked.read()
-    asked.barrier.take(ReadState(asked.contexts[0], 7), applied_index=6)
-    assert not await passed(read)
+    asked.barrier.set_read_index(ReadState(asked.contexts[0], 7), applied_index=6)
+    assert not await wait(read)
     asked.barrier.release(7)
     await read
 
@@ -50,10 +50,10 @@ async def test_a_read_that_comes_during_a_round_waits_for_the_next() -> None:
     asked = Asked()
     first = await asked.read()
     second = await asked.read()
-    asked.barrier.take(ReadState(asked.contexts[0], 7), applied_index=7)
+    asked.barrier.set_read_index(ReadState(asked.contexts[0], 7), applied_index=7)
     await first
-    assert not await passed(second)
-    asked.barrier.take(ReadState(asked.contexts[1], 7), applied_index=7)
+    assert not await wait(second)
+    asked.barrier.set_read_index(ReadState(asked.contexts[1], 7), applied_index=7)
     await second
 
 
@@ -63,18 +63,18 @@ async def test_an_answer_to_an_earlier_start_of_the_member_answers_nothing() -> 
     await earlier.read()
     read = await later.read()
     assert earlier.contexts[0] != later.contexts[0]
-    later.barrier.take(ReadState(earlier.contexts[0], 1), applied_index=9)
-    assert not await passed(read)
+    later.barrier.set_read_index(ReadState(earlier.contexts[0], 1), applied_index=9)
+    assert not await wait(read)
     read.cancel()
 
 
 async def test_an_answer_to_a_question_asked_again_is_of_no_use() -> None:
     asked = Asked()
     read = await asked.read()
-    asked.barrier.ask_again()
-    asked.barrier.take(ReadState(asked.contexts[0], 1), applied_index=9)
-    assert not await passed(read)
-    asked.barrier.take(ReadState(asked.contexts[1], 9), applied_index=9)
+    asked.barrier.retry_round()
+    asked.barrier.set_read_index(ReadState(asked.contexts[0], 1), applied_index=9)
+    assert not await wait(read)
+    asked.barrier.set_read_index(ReadState(asked.contexts[1], 9), applied_index=9)
     await read
 
 
@@ -84,7 +84,7 @@ async def test_a_round_without_an_answer_is_asked_again_after_some_ticks() -> No
     for _ in range(RETRY_TICKS):
         asked.barrier.tick()
     assert len(asked.contexts) == 2
-    asked.barrier.take(ReadState(asked.contexts[1], 1), applied_index=1)
+    asked.barrier.set_read_index(ReadState(asked.contexts[1], 1), applied_index=1)
     await read
 
 
@@ -94,8 +94,8 @@ async def test_without_a_leader_the_question_is_asked_once_there_is_one() -> Non
     read = await asked.read()
     assert asked.contexts == []
     asked.leaderless = False
-    asked.barrier.ask_again()
-    asked.barrier.take(ReadState(asked.contexts[0], 1), applied_index=1)
+    asked.barrier.retry_round()
+    asked.barrier.set_read_index(ReadState(asked.contexts[0], 1), applied_index=1)
     await read
 
 
@@ -119,5 +119,5 @@ async def test_rounds_without_an_answer_and_reads_that_time_out_are_counted() ->
     for _ in range(3 * RETRY_TICKS):
         patient.barrier.tick()
     assert (patient.barrier.slow, patient.barrier.failed) == (3, 0)
-    patient.barrier.take(ReadState(patient.contexts[-1], 1), applied_index=1)
+    patient.barrier.set_read_index(ReadState(patient.contexts[-1], 1), applied_index=1)
     await read

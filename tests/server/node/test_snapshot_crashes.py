@@ -3,8 +3,8 @@
 import pytest
 
 from raftkv.raft import Configuration
-from raftkv.server.node.snapshots.snapshot_store import SnapshotStore
 from raftkv.server.node.snapshots.snapshotter import Snapshotter
+from raftkv.server.node.snapshots.store import SnapshotStore
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.snapshots import SnapshotDirectory, UnpublishedSnapshot
 from tests.server.node.install_crashes import kinds

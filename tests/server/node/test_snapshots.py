@@ -10,7 +10,7 @@ from raftkv.errors import NodeStopped, NoSpace, SnapshotDamaged, StorageError
 from raftkv.schema.kv import CompactionRequest, PutRequest, RangeRequest
 from raftkv.server.node.node import Node
 from raftkv.server.node.snapshots import retention as log_tail
-from raftkv.server.node.snapshots import snapshot_store, snapshotter
+from raftkv.server.node.snapshots import snapshotter, store
 from raftkv.trace import SnapshotDamaged as DamageFound
 from raftkv.trace import SnapshotFailed, SnapshotTaken
 from tests.server.node.loopback import LoopbackCluster
@@ -59,7 +59,7 @@ async def test_a_snapshot_is_taken_after_so_many_entries_and_the_log_is_cut(tmp_
         index = await until_snapshot(node)
         assert index > 100
         status = node.status()
-        assert index - 100 - log_tail.MARK_ENTRIES <= status.log.first_index <= index + 1
+        assert index - 100 - log_tail.SAMPLE_ENTRIES <= status.log.first_index <= index + 1
         assert [e.snapshot_index for e in cluster.running[1].events if isinstance(e, SnapshotTaken)]
         assert f"{index:016x}-{2:016x}.snap" in names(cluster, 1)
 
@@ -88,10 +88,10 @@ async def test_a_snapshot_that_is_due_comes_when_the_rest_is_over(
 ) -> None:
     """Also when nothing is written any more: the next start has no more to apply than without a rest."""
     monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
-    monkeypatch.setattr(snapshotter, "QUIET_SECONDS", 3600.0)
+    monkeypatch.setattr(snapshotter, "IDLE_SECONDS", 3600.0)
     async with SimulatedCluster(size=1) as cluster:
         index = await after_a_slow_snapshot(cluster, 0.7, prefix)
-        await asyncio.sleep((snapshotter.REST - 1) * SLOW_SECONDS)
+        await asyncio.sleep((snapshotter.COOLDOWN_RATIO - 1) * SLOW_SECONDS)
         assert await until_snapshot(cluster.node(1)) == index
         await asyncio.sleep(2 * SLOW_SECONDS)
         assert await until_snapshot(cluster.node(1)) == cluster.node(1).status().applied_index
@@ -101,7 +101,7 @@ async def test_a_snapshot_that_is_due_comes_when_the_rest_is_over(
 @on_virtual_time
 async def test_what_does_not_wait_for_the_end_of_a_rest(monkeypatch: pytest.MonkeyPatch, why: str) -> None:
     monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
-    monkeypatch.setattr(snapshotter, "FEW_KEYS", 10)
+    monkeypatch.setattr(snapshotter, "SMALL_STORE_KEYS", 10)
     async with SimulatedCluster(size=1) as cluster:
         index = await after_a_slow_snapshot(cluster, 0.7, b"new" if why == "being filled" else b"k")
         async with asyncio.timeout(SLOW_SECONDS):
@@ -123,10 +123,10 @@ async def test_a_large_store_takes_a_snapshot_early_when_writes_have_stopped(
     async with SimulatedCluster(size=1) as cluster:
         index, node = await after_a_slow_snapshot(cluster, log_share), cluster.node(1)
         for _ in range(6):
-            await asyncio.sleep(0.8 * snapshotter.QUIET_SECONDS)
+            await asyncio.sleep(0.8 * snapshotter.IDLE_SECONDS)
             await put_many(node, 1)
         assert await until_snapshot(node) == index
-        await asyncio.sleep(2.5 * snapshotter.QUIET_SECONDS)
+        await asyncio.sleep(2.5 * snapshotter.IDLE_SECONDS)
         assert await until_snapshot(node) == (node.status().applied_index if taken else index)
 
 
@@ -164,7 +164,7 @@ async def test_a_damaged_snapshot_is_replaced_when_there_is_room_again() -> None
 
 @on_virtual_time
 async def test_a_long_log_is_given_up_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(snapshotter, "CUT_ENTRIES", 30)
+    monkeypatch.setattr(snapshotter, "COMPACT_STEP_ENTRIES", 30)
     monkeypatch.setattr(log_tail, "TAIL_ENTRIES", 0)
     async with SimulatedCluster(size=1) as cluster:
         node = cluster.node(1)
@@ -172,7 +172,7 @@ async def test_a_long_log_is_given_up_in_slices(monkeypatch: pytest.MonkeyPatch)
         taking = asyncio.create_task(node.snapshot_now())
         firsts = {node.status().log.first_index}
         while not taking.done():
-            await asyncio.sleep(snapshotter.CUT_PAUSE / 4)
+            await asyncio.sleep(snapshotter.COMPACT_PAUSE_SECONDS / 4)
             firsts.add(node.status().log.first_index)
         await taking
         assert sorted(firsts) == [1, 31, 61, 91, node.status().applied_index + 1]
@@ -403,7 +403,7 @@ async def test_a_damaged_older_snapshot_that_is_put_aside_does_not_stop_the_memb
         oldest = node._store.kept[0]
         flip(tmp_path / "n1" / "snap" / snapshot_names(cluster, 1)[0], 20_000)
         # as a follower asks that finds the file damaged: for all of it, and for its begin again
-        for offset in (*range(0, oldest.size, snapshot_store.CHUNK_BYTES), 0):
+        for offset in (*range(0, oldest.size, store.CHUNK_BYTES), 0):
             await node.serve_snapshot(oldest.snapshot.index, oldest.snapshot.term, offset)
         while not any(isinstance(e, DamageFound) for e in cluster.running[1].events):
             await asyncio.sleep(0.001)

@@ -9,8 +9,8 @@ import pytest
 from raftkv.raft import ChangeKind, HardState, bootstrap_entry, make_core
 from raftkv.raft.messages import ForwardProposals, Heartbeat
 from raftkv.schema.kv import PutRequest
-from raftkv.server.node.standing import PATIENCE, Standings
-from raftkv.server.node.transport import Standing
+from raftkv.server.node.peers import STALE_AFTER_TIMEOUTS, PeerAdmission
+from raftkv.server.node.transport import PeerAccess
 from raftkv.server.state.auth.store import MEMBER
 from raftkv.server.state.commands import RequestId, encode_command
 from raftkv.trace import PeerRefused, discard
@@ -20,35 +20,39 @@ from tests.server.node.test_members import add_learner, promote, ready_leader, t
 NOBODY = 4711
 
 
-def standings_in(*voters: int) -> Standings:
+def standings_in(*voters: int) -> PeerAdmission:
     """What member 1 makes of others before it hears of a leader; without ``voters`` its log is empty."""
     entries = [bootstrap_entry(voters, b"")] if voters else []
     core = make_core(1, entries, HardState(1, 0, 1) if voters else HardState(), rng=Random(1))
-    return Standings(core, election_ticks=10, emit=discard)
+    return PeerAdmission(core, election_ticks=10, emit=discard)
 
 
 @pytest.mark.parametrize(
     ("voters", "at_first", "later"),
     [
-        ((), Standing.GUEST, Standing.GUEST),  # it joins: who talks to it first tells it who the members are
-        ((1,), Standing.STRANGER, Standing.STRANGER),  # nobody can have been added without its vote
-        ((1, 2, 3), Standing.STRANGER, Standing.GUEST),
+        (
+            (),
+            PeerAccess.REMOTE,
+            PeerAccess.REMOTE,
+        ),  # it joins: who talks to it first tells it who the members are
+        ((1,), PeerAccess.REJECTED, PeerAccess.REJECTED),  # nobody can have been added without its vote
+        ((1, 2, 3), PeerAccess.REJECTED, PeerAccess.REMOTE),
     ],
 )
 def test_whom_a_member_without_a_leader_lets_in(
-    voters: tuple[int, ...], at_first: Standing, later: Standing
+    voters: tuple[int, ...], at_first: PeerAccess, later: PeerAccess
 ) -> None:
     standings = standings_in(*voters)
-    for _ in range(PATIENCE * 10):
-        assert standings.of(NOBODY) is at_first
+    for _ in range(STALE_AFTER_TIMEOUTS * 10):
+        assert standings.access(NOBODY) is at_first
         standings.tick()
-    assert standings.of(NOBODY) is later
-    assert all(standings.of(voter) is Standing.MEMBER for voter in voters)
+    assert standings.access(NOBODY) is later
+    assert all(standings.access(voter) is PeerAccess.MEMBER for voter in voters)
 
 
 async def test_a_command_of_a_guest_is_not_appended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It would say by itself who asks for it, also that a member does."""
-    monkeypatch.setattr(Standings, "_may_need", lambda *_: True)
+    monkeypatch.setattr(PeerAdmission, "_may_need", lambda *_: True)
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await ready_leader(cluster)
         command = encode_command(RequestId(NOBODY, 1, 1), PutRequest(key=b"k", value=b"stranger"), MEMBER)
@@ -65,8 +69,8 @@ async def test_who_hears_a_leader_listens_to_no_stranger(tmp_path: Path) -> None
         leader = await ready_leader(cluster)
         await cluster.converged()
         follower = next(cluster.node(member) for member in cluster.ids if member != leader.member_id)
-        assert follower.standing(leader.member_id) is Standing.MEMBER
-        assert follower.standing(NOBODY) is Standing.STRANGER
+        assert follower.peer_access(leader.member_id) is PeerAccess.MEMBER
+        assert follower.peer_access(NOBODY) is PeerAccess.REJECTED
         follower.receive(Heartbeat(NOBODY, follower.member_id, 1000, 0, 1))
         await follower.read_barrier()
         assert follower.term == leader.term
@@ -85,8 +89,8 @@ async def test_a_member_follows_a_leader_that_was_added_while_it_was_down(tmp_pa
                 await asyncio.sleep(0.01)
             await cluster.stop(old)
         behind = await cluster.start(3)
-        assert behind.standing(4) is Standing.STRANGER
+        assert behind.peer_access(4) is PeerAccess.REJECTED
         while told(cluster, 3) != [(3, False), (4, False), (5, False)]:
             await asyncio.sleep(0.01)
-        assert behind.standing(4) is behind.standing(5) is Standing.MEMBER
-        assert behind.standing(1) is Standing.GUEST  # it was removed, and is told so
+        assert behind.peer_access(4) is behind.peer_access(5) is PeerAccess.MEMBER
+        assert behind.peer_access(1) is PeerAccess.REMOTE  # it was removed, and is told so

@@ -3,7 +3,7 @@
 import asyncio
 
 from raftkv.schema.kv import PutRequest
-from raftkv.server.node.waiters import Waiters
+from raftkv.server.node.proposals import Waiters
 from raftkv.server.state.auth.store import ANONYMOUS
 from raftkv.server.state.commands import Command, decode_command, encode_command
 

@@ -151,7 +151,7 @@ async def test_a_failed_save_ends_the_writer_and_nothing_leaves(action: str) -> 
 async def test_a_mark_returns_when_it_is_durable_and_after_the_writes_before_it() -> None:
     async with running(SimDisk()) as member:
         member.submit(entries=9)
-        marking = asyncio.create_task(member.writer.mark([ref(10)]))
+        marking = asyncio.create_task(member.writer.register_snapshots([ref(10)]))
         await turns(1)
         assert not marking.done()
         await marking
@@ -267,7 +267,7 @@ async def test_votes_wait_too_when_the_reserve_is_used_up() -> None:
 async def test_a_mark_overtakes_entries_that_wait_for_room_because_it_is_what_makes_some() -> None:
     async with running(SimDisk(capacity=FULL)) as member:
         await member.fill()
-        marking = asyncio.create_task(member.writer.mark([ref(2)]))
+        marking = asyncio.create_task(member.writer.register_snapshots([ref(2)]))
         await turns()
         assert marking.done()
         assert (await member.after_power_loss()).snapshots == (ref(2),)
@@ -284,7 +284,7 @@ async def test_a_mark_that_does_not_fit_any_more_does_not_keep_back_a_vote_that_
             term += 1
             member.submit(HardState(term, 3, 0), after=(vote_for(3, term),))
             await turns()
-        marking = asyncio.create_task(member.writer.mark([ref(2)]))
+        marking = asyncio.create_task(member.writer.register_snapshots([ref(2)]))
         await turns()
         assert not marking.done()
         term += 1
@@ -300,7 +300,7 @@ async def test_a_mark_does_not_overtake_a_new_beginning_of_the_log() -> None:
     async with running(SimDisk(capacity=FULL)) as member:
         await member.fill()
         member.submit(HardState(1, 0, 500), entries=5, installed=ref(500))
-        marking = asyncio.create_task(member.writer.mark([ref(500), ref(505)]))
+        marking = asyncio.create_task(member.writer.register_snapshots([ref(500), ref(505)]))
         await turns()
         assert not marking.done()
         member.disk.capacity = None
@@ -314,7 +314,7 @@ async def test_a_batch_saved_after_a_vote_that_went_ahead_does_not_take_the_vote
     async with running(SimDisk(capacity=FULL)) as member:
         await member.fill()
         member.submit(HardState(2, 0, 500), entries=5, installed=ref(500))
-        marking = asyncio.create_task(member.writer.mark([ref(500), ref(505)]))
+        marking = asyncio.create_task(member.writer.register_snapshots([ref(500), ref(505)]))
         await turns(1)
         member.submit(HardState(3, 2, 500), after=(vote_for(2, 3),))
         await turns()

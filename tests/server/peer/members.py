@@ -9,7 +9,7 @@ from typing import Any
 
 from raftkv.raft.messages import AppendEntries, Heartbeat, Message
 from raftkv.raft.types import Entry, PeerEvent
-from raftkv.server.node.transport import Introduction, SnapshotChunk, Standing
+from raftkv.server.node.transport import Introduction, PeerAccess, SnapshotChunk
 from raftkv.server.peer.context import Timing
 from raftkv.server.peer.transport import PeerTransport
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
@@ -17,7 +17,7 @@ from raftkv.server.state.membership import MemberInfo
 from raftkv.trace import Event
 
 CLUSTER = 0xC0FFEE
-QUICK = Timing(connect=5.0, stall=0.2, backoff_first=0.01, backoff_most=0.05)
+QUICK = Timing(connect=5.0, stall=0.2, backoff_first=0.01, backoff_max=0.05)
 PATIENT = QUICK._replace(stall=30.0)
 GIVE_UP_S = 20.0
 N1 = MemberInfo(1, "n1", ("http://127.0.0.1:2380",), ("http://127.0.0.1:2379",), False)
@@ -64,7 +64,7 @@ class Member:
         self.snapshots: dict[tuple[int, int], bytes] = {}
         self.asked: list[tuple[int, int, int]] = []
         self.questions: list[bytes] = []
-        self.standings: dict[int, Standing] = {}
+        self.standings: dict[int, PeerAccess] = {}
         self.answering = asyncio.Event()
         self.answering.set()
         self._changed = asyncio.Event()
@@ -96,8 +96,8 @@ class Member:
         self.reports.append((peer, event))
         self._changed.set()
 
-    def standing(self, peer: int) -> Standing:
-        return self.standings.get(peer, Standing.MEMBER)
+    def peer_access(self, peer: int) -> PeerAccess:
+        return self.standings.get(peer, PeerAccess.MEMBER)
 
     async def serve_snapshot(self, index: int, term: int, offset: int) -> SnapshotChunk | None:
         self.asked.append((index, term, offset))
@@ -107,7 +107,7 @@ class Member:
         data = file[offset : offset + CHUNK]
         return SnapshotChunk(len(file), sha256(file).digest(), offset, data)
 
-    async def answer(self, question: bytes) -> bytes:
+    async def serve_rpc(self, question: bytes) -> bytes:
         self.questions.append(question)
         self._changed.set()
         await self.answering.wait()

@@ -9,7 +9,7 @@ from aiohttp import web
 
 from raftkv.errors import ConfigError, DataDirMismatch
 from raftkv.server.config import Config
-from raftkv.server.peer.bootstrap import Place, find_place, started_before
+from raftkv.server.peer.bootstrap import JoinIds, discover_ids, started_before
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 
 CLUSTER = 0xABC
@@ -69,34 +69,34 @@ def config(*peers: Peer) -> Config:
 async def test_a_member_is_told_by_its_peer_urls_whatever_the_others_are_called(
     peers: tuple[Peer, Peer],
 ) -> None:
-    assert await find_place(config(*peers)) == Place(CLUSTER, 3)
-    assert await find_place(config(*reversed(peers))) == Place(CLUSTER, 3)
+    assert await discover_ids(config(*peers)) == JoinIds(CLUSTER, 3)
+    assert await discover_ids(config(*reversed(peers))) == JoinIds(CLUSTER, 3)
 
 
 async def test_one_answer_is_enough(peers: tuple[Peer, Peer]) -> None:
     for silence in ([], None, {"members": []}, "nonsense"):
         peers[0].members = silence
-        assert await find_place(config(*peers)) == Place(CLUSTER, 3)
+        assert await discover_ids(config(*peers)) == JoinIds(CLUSTER, 3)
 
 
 async def test_members_that_do_not_agree_are_to_be_asked_again(peers: tuple[Peer, Peer]) -> None:
     """One may lag behind and show an earlier member at these URLs, which was removed since."""
     peers[1].members = [*peers[1].members[:2], {"id": 4, "peerURLs": [OWN]}]
     with pytest.raises(ConfigError, match="do not agree"):
-        await find_place(config(*peers))
+        await discover_ids(config(*peers))
 
 
 async def test_another_number_of_members_or_other_urls_are_refused(peers: tuple[Peer, Peer]) -> None:
     with pytest.raises(ConfigError, match="names 2 members, and the cluster has 3"):
-        await find_place(config(peers[0]))
+        await discover_ids(config(peers[0]))
     for peer in peers:
         peer.members[1]["peerURLs"] = ["http://moved:1"]
     with pytest.raises(ConfigError, match="no member at http://moved:1, where"):
-        await find_place(config(*peers))
+        await discover_ids(config(*peers))
     for peer in peers:
         peer.members[1] = "nonsense"
     with pytest.raises(ConfigError, match="no member at , where"):
-        await find_place(config(*peers))
+        await discover_ids(config(*peers))
 
 
 async def test_who_has_been_started_before_does_not_start_with_nothing(peers: tuple[Peer, Peer]) -> None:
@@ -104,13 +104,13 @@ async def test_who_has_been_started_before_does_not_start_with_nothing(peers: tu
     peers[0].members[2]["name"] = "new"
     assert await started_before(3, {1: [peers[0].url]})
     with pytest.raises(DataDirMismatch, match="has been started before"):
-        await find_place(config(*peers))
+        await discover_ids(config(*peers))
 
 
 async def test_a_cluster_that_is_too_new_is_not_joined(peers: tuple[Peer, Peer]) -> None:
     peers[1].level = SUPPORTED_LEVEL + 1
     with pytest.raises(ConfigError, match=f"the cluster is at level {SUPPORTED_LEVEL + 1}"):
-        await find_place(config(*peers))
+        await discover_ids(config(*peers))
 
 
 @pytest.mark.parametrize("cluster", ["", "zz", "0"])
@@ -120,7 +120,7 @@ async def test_a_peer_that_does_not_tell_its_cluster_is_no_help(
     for peer in peers:
         peer.cluster = cluster
     with pytest.raises(ConfigError, match="no member of a running cluster answered"):
-        await find_place(config(*peers))
+        await discover_ids(config(*peers))
 
 
 @pytest.mark.parametrize("number", [None, 0, -1, 2**64, "3", [3]])
@@ -128,4 +128,4 @@ async def test_an_id_that_is_none_is_refused(peers: tuple[Peer, Peer], number: o
     for peer in peers:
         peer.members[2]["id"] = number
     with pytest.raises(ConfigError, match="what answered is no cluster"):
-        await find_place(config(*peers))
+        await discover_ids(config(*peers))

@@ -161,10 +161,10 @@ def test_fast_decoder_validates_entries_as_strictly() -> None:
 
 def fast_decoder_accepts(data: bytes) -> bool:
     """Return whether the fast decoder accepts ``data``, and assert that the checking decoder agrees."""
-    at_once = codec._plain_message(data)
+    at_once = codec._decode_fast(data)
     if at_once is not None:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(codec, "_plain_message", lambda data: None)
+            patch.setattr(codec, "_decode_fast", lambda data: None)
             slowly = decode_message(data)
         assert repr(at_once) == repr(slowly)  # compares types too, because True == 1
     return at_once is not None

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftkv.errors import PeerProtocolError
-from raftkv.server.peer.frames import SIGN_OF_LIFE, FrameReader, frame_header
+from raftkv.server.peer.frames import KEEPALIVE_FRAME, FrameReader, frame_header
 
 PAYLOADS = [b"a", b"", b"bcd", b"\x00\x00\x00\x01", bytes(300)]
 STREAM = b"".join(frame_header(len(payload)) + payload for payload in PAYLOADS)
@@ -47,7 +47,7 @@ def test_a_payload_is_given_as_soon_as_its_last_byte_is_there() -> None:
 
 
 def test_a_sign_of_life_is_no_payload() -> None:
-    assert read_all([SIGN_OF_LIFE * 3]) == []
+    assert read_all([KEEPALIVE_FRAME * 3]) == []
 
 
 def test_the_longest_frame_passes_and_a_longer_one_is_refused_at_its_header() -> None:

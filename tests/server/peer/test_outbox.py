@@ -3,7 +3,7 @@
 import asyncio
 from typing import Any
 
-from raftkv.server.peer.frames import HEADER_BYTES, SIGN_OF_LIFE, FrameReader
+from raftkv.server.peer.frames import HEADER_BYTES, KEEPALIVE_FRAME, FrameReader
 from raftkv.server.peer.outbox import Outbox
 
 
@@ -53,8 +53,8 @@ def test_the_peer_has_taken_what_does_not_wait_any_more() -> None:
 
 def test_a_sign_of_life_is_an_empty_frame() -> None:
     connection = Connection()
-    Outbox(connection).put_sign_of_life()
-    assert connection.written == SIGN_OF_LIFE
+    Outbox(connection).put_keepalive()
+    assert connection.written == KEEPALIVE_FRAME
 
 
 def test_nothing_is_written_to_a_connection_that_closes() -> None:
@@ -63,5 +63,5 @@ def test_nothing_is_written_to_a_connection_that_closes() -> None:
     outbox = Outbox(connection)
     connection.closing = True
     assert outbox.put(b"abc")
-    outbox.put_sign_of_life()
+    outbox.put_keepalive()
     assert connection.written == b""

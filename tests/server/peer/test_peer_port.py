@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from raftkv.raft.messages import Message
-from raftkv.server.node.transport import Standing
+from raftkv.server.node.transport import PeerAccess
 from raftkv.server.peer.codec import encode_message
 from raftkv.server.peer.context import MAX_CAUSES
 from raftkv.server.peer.frames import MAX_FRAME_BYTES, frame_header
@@ -332,12 +332,12 @@ async def test_a_new_stream_of_a_peer_takes_the_place_of_its_old_one() -> None:
 async def test_the_stream_of_a_guest_that_is_a_stranger_now_is_ended() -> None:
     one = Member(1, timing=QUICK._replace(probe=0.02))
     async with running(one), stranger(one) as guest, stranger(one) as peer:
-        one.standings[2] = Standing.GUEST
+        one.standings[2] = PeerAccess.REMOTE
         await guest.begin()
         await peer.begin(HELLO._replace(source=3))
         await guest.say(frames(heartbeat(2, 1, 1)))
         await one.until(lambda: len(one.messages) == 1)
-        one.standings[2] = Standing.STRANGER
+        one.standings[2] = PeerAccess.REJECTED
         await guest.rest()
         refused = PeerRefused(2, "peer 2 is no member of this cluster that member 1 knows")
         assert refused in one.traced(PeerRefused)

@@ -21,7 +21,7 @@ from raftkv.server.peer.snapshots import (
     MAX_NUMBER,
     SIZE_HEADER,
     SNAPSHOT_PATH,
-    Wanted,
+    ChunkRequest,
     fetch,
 )
 from tests.server.peer.members import CHUNK, CLUSTER, GIVE_UP_S, PATIENT, QUICK, Member, running
@@ -119,7 +119,9 @@ async def test_an_answer_cut_at_any_byte_is_no_chunk() -> None:
         requests, _ = one.transport._way_to(3)
         for length in range(0, len(whole), 7):
             async with raw_peer(3, reads=False, answer=whole[:length]) as peer:
-                fetching = asyncio.create_task(fetch(requests, 3, [peer.url], Wanted(20, 3, 0), GIVE_UP_S))
+                fetching = asyncio.create_task(
+                    fetch(requests, 3, [peer.url], ChunkRequest(20, 3, 0), GIVE_UP_S)
+                )
                 while not fetching.done():  # the client may try a second connection
                     for writer in peer.writers[: peer.answered]:
                         writer.close()
@@ -191,7 +193,7 @@ async def fetch_slowly(pieces: Sequence[bytes], pause: float, silence: float) ->
         one.transport.set_peers({3: [NOWHERE]})
         requests, _ = one.transport._way_to(3)
         try:
-            return await fetch(requests, 3, [url], Wanted(20, 3, 0), silence)
+            return await fetch(requests, 3, [url], ChunkRequest(20, 3, 0), silence)
         except PeerUnavailable as error:
             return str(error)
 
@@ -203,13 +205,13 @@ async def test_a_chunk_may_take_longer_than_a_silence_while_it_keeps_coming() ->
 
 
 async def test_a_chunk_that_stops_coming_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftkv.server.peer.snapshots.PATIENCE", 600)
+    monkeypatch.setattr("raftkv.server.peer.snapshots.CHUNK_TIMEOUT_FACTOR", 600)
     why = await fetch_slowly([answer(FILE[:40])[:-1]], pause=0.0, silence=0.1)
     assert str(why).endswith("no answer within 0.1 s")
 
 
 async def test_a_chunk_that_keeps_coming_for_too_long_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftkv.server.peer.snapshots.PATIENCE", 1 / 512)
+    monkeypatch.setattr("raftkv.server.peer.snapshots.CHUNK_TIMEOUT_FACTOR", 1 / 512)
     head = answer(FILE[:1000]).removesuffix(FILE[:1000])
     why = await fetch_slowly([head, *(FILE[at : at + 1] for at in range(1000))], pause=0.02, silence=64.0)
     assert str(why).endswith("no answer within 0.125 s")

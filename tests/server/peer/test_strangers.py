@@ -19,11 +19,11 @@ from raftkv.schema.auth import AuthDisableRequest
 from raftkv.schema.kv import PutRequest
 from raftkv.server.config import Config
 from raftkv.server.main import EventLog, Server, build
-from raftkv.server.node.questions import HashAt, encode_question
+from raftkv.server.node.leader_rpc import HashAt, encode_rpc_request
 from raftkv.server.peer.codec import encode_message
 from raftkv.server.peer.frames import frame_header
 from raftkv.server.peer.handshake import STREAM_PATH, UPGRADE, Hello
-from raftkv.server.peer.questions import ASK_PATH
+from raftkv.server.peer.rpc import RPC_PATH
 from raftkv.server.peer.snapshots import SNAPSHOT_PATH
 from raftkv.server.state.auth.store import MEMBER
 from raftkv.server.state.commands import RequestId, encode_command
@@ -118,8 +118,8 @@ async def test_no_question_of_a_stranger_is_answered(tmp_path: Path) -> None:
     async with serving(tmp_path) as (server, lines):
         url = server.config.listen_peer_urls[0]
         hello = await who_is_there(url)
-        question = encode_question(HashAt(2))
-        for line, body in ((f"GET {SNAPSHOT_PATH}1-1?offset=0", b""), (f"POST {ASK_PATH}", question)):
+        question = encode_rpc_request(HashAt(2))
+        for line, body in ((f"GET {SNAPSHOT_PATH}1-1?offset=0", b""), (f"POST {RPC_PATH}", question)):
             headers = hello.headers() | {"Content-Length": str(len(body))}
             head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
             answer = await answer_to(url, f"{line} HTTP/1.1\r\nHost: x\r\n{head}\r\n", body)

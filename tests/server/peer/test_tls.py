@@ -69,7 +69,7 @@ async def test_members_send_ask_and_fetch_over_tls(authority: Authority) -> None
     await two.until(lambda: bool(two.messages))
     assert two.messages == [heartbeat(1, 2)]
     assert (await two.transport.fetch_snapshot(1, 20, 3, 0)).data == b"snapshot"
-    assert await one.transport.ask(2, b"q", GIVE_UP_S) == b"answer to q"
+    assert await one.transport.call(2, b"q", GIVE_UP_S) == b"answer to q"
     assert await started_before(1, {1: one.urls}, with_(authority.issue("n2", "127.0.0.1")))
     await end(one, two)
 
@@ -170,7 +170,7 @@ async def test_a_member_says_nothing_to_who_is_not_a_peer(
         await one.until(lambda: bool(one.traced(PeerDown)))
         assert reason in one.traced(PeerDown)[0].reason
         with pytest.raises(PeerUnavailable):
-            await one.transport.ask(2, b"secret", GIVE_UP_S)
+            await one.transport.call(2, b"secret", GIVE_UP_S)
         assert two.questions == []
     else:
         await one.connected(2)
@@ -192,7 +192,7 @@ async def test_a_member_whose_certificate_was_revoked_is_left_alone(tmp_path: Pa
     assert "certificate revoked" in one.traced(PeerDown)[0].reason
     assert "certificate revoked" in one.traced(PeerRefused)[0].reason
     with pytest.raises(PeerUnavailable):
-        await two.transport.ask(1, b"vote for me", GIVE_UP_S)
+        await two.transport.call(1, b"vote for me", GIVE_UP_S)
     assert one.questions == []
     await end(one, two, three)
 

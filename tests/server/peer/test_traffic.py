@@ -6,7 +6,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from raftkv.server.peer.ping import PING_PATH
+from raftkv.server.peer.rpc import PING_PATH
 from tests.server.peer.members import CLUSTER, PATIENT, Member, append, heartbeat, running
 
 PROBING = PATIENT._replace(probe=0.01)
@@ -81,7 +81,7 @@ async def test_a_peer_that_knows_no_pings_is_no_failure(monkeypatch: pytest.Monk
         asked.set()
         return web.Response(status=404)
 
-    monkeypatch.setattr("raftkv.server.peer.receiver.answer_ping", older)
+    monkeypatch.setattr("raftkv.server.peer.receiver.serve_ping", older)
     one, two = Member(1, timing=PROBING), Member(2, timing=PROBING)
     async with running(one, two):
         await asked.wait()

@@ -15,7 +15,7 @@ from raftkv.raft.types import PeerEvent
 from raftkv.server.node import thrift
 from raftkv.server.node.transport import Receiver, Transport
 from raftkv.server.peer.codec import encode_message
-from raftkv.server.peer.frames import SIGN_OF_LIFE, frame_header
+from raftkv.server.peer.frames import KEEPALIVE_FRAME, frame_header
 from raftkv.server.peer.handshake import OTHER_ORIGIN, UPGRADE, Hello
 from raftkv.server.peer.transport import PeerTransport
 from raftkv.trace import PeerDown, PeerRefused, PeerUp
@@ -179,7 +179,7 @@ async def test_a_stream_that_lasted_is_opened_again_at_the_same_url_without_a_lo
     async with running(one), raw_peer(3, reads=True) as first, raw_peer(3, reads=True) as second:
         one.transport.set_peers({3: [first.url, second.url]})
         await one.connected(3)
-        await asyncio.sleep(2 * PATIENT.backoff_most)
+        await asyncio.sleep(2 * PATIENT.backoff_max)
         first.writers[0].transport.abort()
         await one.until(lambda: one.reports.count((3, CONNECTED)) == 2)
         assert (first.connections, second.connections) == (2, 0)
@@ -233,7 +233,7 @@ async def test_a_peer_that_is_heard_is_not_gone_though_its_port_is_closed() -> N
 
 async def test_a_peer_that_connects_is_not_kept_waiting_for_the_backoff() -> None:
     """A restarted member hears of the others at once, however long it was away."""
-    one, two = Member(1, timing=QUICK._replace(backoff_most=3600.0)), Member(2)
+    one, two = Member(1, timing=QUICK._replace(backoff_max=3600.0)), Member(2)
     one.transport._local.rng.uniform = lambda low, high: 1e9  # type: ignore[method-assign]
     with socket.create_server(("127.0.0.1", 0)) as free:
         url = f"http://127.0.0.1:{free.getsockname()[1]}"
@@ -398,7 +398,7 @@ async def test_an_idle_stream_gives_signs_of_life_and_stays() -> None:
     one = Member(1)
     async with running(one), raw_peer(3, reads=True) as idle:
         one.transport.set_peers({3: [idle.url]})
-        await idle.until_taken(SIGN_OF_LIFE, times=4)
+        await idle.until_taken(KEEPALIVE_FRAME, times=4)
         assert idle.connections == 1
         assert one.trace == [PeerUp(3)]
 
@@ -409,7 +409,7 @@ async def test_removing_a_peer_ends_its_stream_without_a_report() -> None:
         await one.connected(2, 3)
         reports = list(one.reports)
         two.transport.set_peers({})
-        while 2 in one.transport.guests():
+        while 2 in one.transport.remotes():
             await asyncio.sleep(0.01)
         one.transport.set_peers({3: three.urls})
         one.transport.send([heartbeat(1, 2), heartbeat(1, 3)])
@@ -430,12 +430,12 @@ async def test_a_guest_is_answered_as_long_as_it_sends() -> None:
         await one.connected(2)
         one.transport.send([heartbeat(1, 2, 7)])
         await two.until(lambda: bool(two.messages))
-        assert await one.transport.ask(2, b"question", 5.0) == b"answer to question"
+        assert await one.transport.call(2, b"question", 5.0) == b"answer to question"
         two.transport.set_peers({})
         while one.transport.connected_peers() or two.transport.connected_peers():
             await asyncio.sleep(0.01)
         with pytest.raises(PeerUnavailable):
-            await one.transport.ask(2, b"question", 5.0)
+            await one.transport.call(2, b"question", 5.0)
 
 
 async def test_a_guest_that_becomes_a_peer_hears_where_this_member_is() -> None:
@@ -444,9 +444,9 @@ async def test_a_guest_that_becomes_a_peer_hears_where_this_member_is() -> None:
     async with running(one, two):
         one.transport.set_peers({})
         await one.connected(2)
-        assert two.transport.guests() == []
+        assert two.transport.remotes() == []
         one.transport.set_peers({2: two.urls})
-        while two.transport.guests() != [1]:
+        while two.transport.remotes() != [1]:
             await asyncio.sleep(0.01)
         one.transport.send([heartbeat(1, 2, 7)])
         await two.until(lambda: bool(two.messages))

@@ -10,10 +10,10 @@ from raftkv.errors import BadTransferee, NotLeader, RaftKvError, StorageError
 from raftkv.raft import NO_NODE, ChangeKind, Configuration, Role, Status
 from raftkv.server.auth.tokens import SimpleTokens
 from raftkv.server.config import Config
+from raftkv.server.node.leader_rpc import KeepAlive, RpcRequest, TimeToLive
 from raftkv.server.node.membership import CHANGE_OF
-from raftkv.server.node.questions import KeepAlive, Question, TimeToLive
 from raftkv.server.node.snapshots.snapshotter import Backup
-from raftkv.server.node.tasks.expiry import Expiry
+from raftkv.server.node.tasks.lessor import Lessor
 from raftkv.server.node.tasks.quota import Quota
 from raftkv.server.runtime.metrics import LoopLatency, Metrics
 from raftkv.server.runtime.scheduler import Scheduler
@@ -97,8 +97,8 @@ class FakeNode:
         members = [MemberInfo(MEMBER, "", ("http://127.0.0.1:2380",), (), is_learner=False)]
         self.machine.apply_configuration(1, encode_bootstrap(members))
 
-    def _make_expiry(self) -> Expiry:
-        expiry = Expiry(
+    def _make_expiry(self) -> Lessor:
+        expiry = Lessor(
             self.config,
             asyncio.get_running_loop(),
             self.machine,
@@ -111,7 +111,7 @@ class FakeNode:
         expiry.lead(self.term)
         return expiry
 
-    async def ask_leader_again(self, question: Question) -> Any:
+    async def forward_to_leader_with_retry(self, question: RpcRequest) -> Any:
         if self.fail_question is not None:
             raise self.fail_question
         match question:
@@ -124,7 +124,7 @@ class FakeNode:
     def new_lease_id(self) -> int:
         return 1000 + len(self.machine.leases)
 
-    async def leases_in_order(self) -> list[int]:
+    async def leases_by_deadline(self) -> list[int]:
         return await self.expiry.in_order()
 
     @property

@@ -173,7 +173,7 @@ async def test_a_member_that_only_applies_raises_its_alarm_too(
     small: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its quota may be smaller than that of the member whose clients write."""
-    monkeypatch.setattr("raftkv.server.node.tasks.quota.WATCH_SECONDS", 0.001)
+    monkeypatch.setattr("raftkv.server.node.tasks.quota.CHECK_SECONDS", 0.001)
     watching = asyncio.create_task(small.quota.watch())
     while not small.machine.alarms.raised():
         await small.propose(BIG)

@@ -60,9 +60,9 @@ class MessageTap:
         """See ``Transport``."""
         return self._transport.connection(peer)
 
-    async def ask(self, peer: int, question: bytes, seconds: float) -> bytes:
+    async def call(self, peer: int, request: bytes, seconds: float) -> bytes:
         """See ``Transport``."""
-        return await self._transport.ask(peer, question, seconds)
+        return await self._transport.call(peer, request, seconds)
 
     async def close(self) -> None:
         """See ``Transport``."""
@@ -78,9 +78,9 @@ class _TappedReceiver:
         self.handshake = receiver.handshake
         self.stream_opened = receiver.stream_opened
         self.peer_event = receiver.peer_event
-        self.standing = receiver.standing
+        self.peer_access = receiver.peer_access
         self.serve_snapshot = receiver.serve_snapshot
-        self.answer = receiver.answer
+        self.serve_rpc = receiver.serve_rpc
 
     def receive(self, message: Message) -> None:
         self._transport.notify(message)

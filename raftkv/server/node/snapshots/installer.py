@@ -2,7 +2,7 @@
 
 The InstallSnapshot message is only an offer and carries no data. ``SnapshotFetcher`` downloads the file in
 chunks, verifies it, loads it beside the state that is serving clients, and makes it durable. Only then does
-``Installer`` step the message into the core and, if the core accepts it, replace the state machine.
+``SnapshotFetcher`` step the message into the core and, if the core accepts it, replace the state machine.
 ``raftkv.raft.contract`` specifies this order.
 
 A failed download is retried, and resumes where it stopped as long as the file is the same.
@@ -24,7 +24,7 @@ from raftkv.errors import (
 )
 from raftkv.raft import Status
 from raftkv.raft.messages import InstallSnapshot
-from raftkv.server.node.snapshots.snapshot_store import SnapshotStore
+from raftkv.server.node.snapshots.store import SnapshotStore
 from raftkv.server.node.transport import SnapshotChunk, Transport
 from raftkv.server.runtime import gc
 from raftkv.server.runtime.metrics import LoopLatency
@@ -36,17 +36,17 @@ from raftkv.trace import Emit, SnapshotFailed, SnapshotOffered
 RETRY_SECONDS: Final = 0.25
 """Seconds before a failed fetch is retried; doubles with each consecutive failure."""
 
-RETRY_SECONDS_MOST: Final = 5.0
+MAX_RETRY_SECONDS: Final = 5.0
 """Upper limit of that back-off, in seconds."""
 
-FULL_SECONDS: Final = 10.0
+DISK_FULL_RETRY_SECONDS: Final = 10.0
 """Seconds before a retry after the disk was full: the whole file has to be fetched again."""
 
-PAUSE: Final = 8.0
+LOAD_PAUSE_RATIO: Final = 8.0
 """After a slice of loading that took t, yield the event loop for this many times t."""
 
 
-class Arrived(NamedTuple):
+class FetchedSnapshot(NamedTuple):
     """A downloaded snapshot: the leader's offer, the durable file, and its loaded content."""
 
     message: InstallSnapshot
@@ -58,7 +58,7 @@ class _Superseded(RaftKvError):
     """The offered snapshot is no longer needed."""
 
 
-class Installer:
+class SnapshotFetcher:
     """Downloads and loads one offered snapshot at a time, and passes it to ``on_fetched``."""
 
     def __init__(
@@ -67,7 +67,7 @@ class Installer:
         store: SnapshotStore,
         transport: Transport,
         status: Callable[[], Status],
-        arrived: Callable[[Arrived], None],
+        on_fetched: Callable[[FetchedSnapshot], None],
         discard: Callable[[SnapshotLoader], None],
         latency: LoopLatency,
         emit: Emit,
@@ -76,18 +76,18 @@ class Installer:
         self._store = store
         self._transport = transport
         self._status = status
-        self._arrived = arrived
+        self._on_fetched = on_fetched
         self._discard = discard
         self._latency = latency
         self._emit = emit
         self._offer: InstallSnapshot | None = None
-        self._from: tuple[int, SnapshotRef] | None = None  # the peer and the file being fetched
+        self._source: tuple[int, SnapshotRef] | None = None  # the peer and the file being fetched
         self._incoming: IncomingSnapshot | None = None
         self._wake = asyncio.Event()
         self._failures = 0
 
     @property
-    def is_following(self) -> bool:
+    def is_fetching(self) -> bool:
         """Whether an offered snapshot is being fetched or loaded."""
         return self._offer is not None
 
@@ -108,42 +108,42 @@ class Installer:
             if self._offer is not None:
                 self._emit(SnapshotOffered(self._offer.source, self._offer.snapshot.index))
             while (offer := self._offer) is not None:
-                await self._follow(offer)
+                await self._attempt(offer)
 
-    async def _follow(self, offer: InstallSnapshot) -> None:
+    async def _attempt(self, offer: InstallSnapshot) -> None:
         """Make one attempt to fetch and load the offered snapshot."""
         try:
-            arrived = await self._bring(offer)
+            fetched = await self._fetch_and_load(offer)
         except _Superseded:
             self._forget(offer)
             if self._status().commit_index >= offer.snapshot.index:
-                await self._throw_away()  # otherwise keep it: a later term may offer it again
+                await self._discard_download()  # otherwise keep it: a later term may offer it again
         except PeerUnavailable:
-            await self._pause()
+            await self._back_off()
         except (SnapshotGone, FormatTooNew) as error:
             self._forget(offer)
             self._emit(SnapshotFailed(offer.snapshot.index, str(error)))
         except (SnapshotDamaged, PeerProtocolError, NoSpace) as error:
-            self._from = None
+            self._source = None
             self._emit(SnapshotFailed(offer.snapshot.index, str(error)))
-            await self._pause(FULL_SECONDS if isinstance(error, NoSpace) else 0.0)
+            await self._back_off(DISK_FULL_RETRY_SECONDS if isinstance(error, NoSpace) else 0.0)
         else:
             self._forget(offer)
-            self._arrived(arrived)
+            self._on_fetched(fetched)
 
     def _forget(self, offer: InstallSnapshot) -> None:
         if self._offer is offer:
             self._offer = None
 
-    async def _throw_away(self) -> None:
+    async def _discard_download(self) -> None:
         """Delete the partly downloaded file."""
-        incoming, self._incoming, self._from = self._incoming, None, None
+        incoming, self._incoming, self._source = self._incoming, None, None
         if incoming is not None:
             await self._store.discard(incoming)
 
-    async def _pause(self, at_least: float = 0.0) -> None:
+    async def _back_off(self, at_least: float = 0.0) -> None:
         """Wait before the next attempt, with exponential back-off. A new offer ends the wait."""
-        seconds = max(at_least, min(RETRY_SECONDS_MOST, RETRY_SECONDS * 2**self._failures))
+        seconds = max(at_least, min(MAX_RETRY_SECONDS, RETRY_SECONDS * 2**self._failures))
         self._failures = min(self._failures + 1, 16)
         self._wake.clear()
         try:
@@ -153,43 +153,46 @@ class Installer:
             return
         self._wake.set()
 
-    async def _bring(self, offer: InstallSnapshot) -> Arrived:
+    async def _fetch_and_load(self, offer: InstallSnapshot) -> FetchedSnapshot:
         """Download, verify and load a snapshot. Raises _Superseded as soon as it is no longer needed."""
-        incoming = await self._fetch(offer)
+        incoming = await self._download(offer)
         loader = SnapshotLoader()
         try:
             await self._load(loader, offer, incoming)
             await incoming.finish()
-            self._check(offer)
+            self._check_needed(offer)
             ref = await self._store.publish(incoming)
         except RaftKvError as error:
             self._discard(loader)
             if isinstance(error, PeerProtocolError | FormatTooNew):
                 await self._store.discard(incoming)
             raise
-        self._from = self._incoming = None
-        return Arrived(offer, ref, loader)
+        self._source = self._incoming = None
+        return FetchedSnapshot(offer, ref, loader)
 
-    async def _fetch(self, offer: InstallSnapshot) -> IncomingSnapshot:
+    async def _download(self, offer: InstallSnapshot) -> IncomingSnapshot:
         """Download the part of the file that is still missing."""
         chunk = None
-        if self._from is None or (self._from[0], self._from[1].snapshot) != (offer.source, offer.snapshot):
-            chunk = await self._ask(offer, 0)
-            self._from = offer.source, SnapshotRef(offer.snapshot, chunk.size, chunk.checksum)
-        ref = self._from[1]
+        if self._source is None or (self._source[0], self._source[1].snapshot) != (
+            offer.source,
+            offer.snapshot,
+        ):
+            chunk = await self._fetch_chunk(offer, 0)
+            self._source = offer.source, SnapshotRef(offer.snapshot, chunk.size, chunk.checksum)
+        ref = self._source[1]
         self._incoming = incoming = await self._store.receive(ref)
         if chunk is not None and incoming.offset == 0:
             await incoming.write(0, chunk.data)
         while not incoming.complete:
-            chunk = await self._ask(offer, incoming.offset)
+            chunk = await self._fetch_chunk(offer, incoming.offset)
             if (chunk.size, chunk.checksum) != (ref.size, ref.checksum):
                 raise PeerProtocolError(f"the snapshot file of member {offer.source:x} has changed")
             await incoming.write(chunk.offset, chunk.data)
             self._failures = 0
         return incoming
 
-    async def _ask(self, offer: InstallSnapshot, offset: int) -> SnapshotChunk:
-        self._check(offer)
+    async def _fetch_chunk(self, offer: InstallSnapshot, offset: int) -> SnapshotChunk:
+        self._check_needed(offer)
         snapshot = offer.snapshot
         return await self._transport.fetch_snapshot(offer.source, snapshot.index, snapshot.term, offset)
 
@@ -199,9 +202,9 @@ class Installer:
             async with aclosing(incoming.blocks()) as blocks:
                 async for block in blocks:
                     await self._slice(lambda block=block: loader.add(*block))  # type: ignore[misc]
-                    self._check(offer)
+                    self._check_needed(offer)
             while await self._slice(loader.finish_step):
-                self._check(offer)
+                self._check_needed(offer)
         if loader.state.applied_index > offer.snapshot.index:
             raise PeerProtocolError(f"the snapshot at {offer.snapshot.index} holds later content")
 
@@ -212,10 +215,10 @@ class Installer:
         more = step()
         took = loop.time() - begin
         self._latency.took("snapshot load", took)
-        await asyncio.sleep(PAUSE * took)
+        await asyncio.sleep(LOAD_PAUSE_RATIO * took)
         return more
 
-    def _check(self, offer: InstallSnapshot) -> None:
+    def _check_needed(self, offer: InstallSnapshot) -> None:
         if self._offer is not offer or not needs_file(self._status(), offer):
             raise _Superseded
 

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from raftkv.errors import PeerProtocolError, SnapshotDamaged
 from raftkv.raft import Entry, Snapshot
-from raftkv.server.node.snapshots.snapshot_store import SnapshotStore
+from raftkv.server.node.snapshots.store import SnapshotStore
 from raftkv.server.runtime import gc
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.snapshot import SnapshotLoader
@@ -30,26 +30,26 @@ class Restored(NamedTuple):
     store: SnapshotStore
 
 
-async def restore(wal: Wal, recovered: Recovered, folder: SnapshotDirectory, emit: Emit) -> Restored:
+async def restore(wal: Wal, recovered: Recovered, directory: SnapshotDirectory, emit: Emit) -> Restored:
     """Load a member's state, and delete snapshot files that are not registered in the WAL.
 
     Raises FormatTooNew, StorageError, or SnapshotDamaged if no snapshot is intact and the log does not start
     at its first entry. In that last case nothing on disk is changed.
     """
-    machine, kept, damaged = await load_newest(folder, recovered.snapshots, recovered.base_index)
+    machine, kept, damaged = await load_newest(directory, recovered.snapshots, recovered.base_index)
     snapshot = kept[-1].snapshot if kept else None
     base_index = snapshot.index if snapshot is not None else 0
     for ref, error in damaged:
         emit(DamageFound(error.path, error.reason, base_index))
-        await folder.mark_damaged(ref)
+        await directory.mark_damaged(ref)
     if damaged and kept:
         await wal.register_snapshots(kept)
-    await folder.keep(kept)
-    return Restored(machine, snapshot, recovered.entries_after(base_index), SnapshotStore(folder, kept))
+    await directory.keep(kept)
+    return Restored(machine, snapshot, recovered.entries_after(base_index), SnapshotStore(directory, kept))
 
 
 async def load_newest(
-    folder: SnapshotDirectory, snapshots: Sequence[SnapshotRef], base_index: int
+    directory: SnapshotDirectory, snapshots: Sequence[SnapshotRef], base_index: int
 ) -> tuple[Machine, list[SnapshotRef], list[tuple[SnapshotRef, SnapshotDamaged]]]:
     """Load the newest intact snapshot of a log whose entries follow ``base_index``. Writes nothing.
 
@@ -59,7 +59,7 @@ async def load_newest(
     damaged: list[tuple[SnapshotRef, SnapshotDamaged]] = []
     while kept:
         try:
-            return await load(folder, kept[-1]), kept, damaged
+            return await load(directory, kept[-1]), kept, damaged
         except SnapshotDamaged as found:
             damaged.append((kept.pop(), found))
     if damaged and base_index > 0:
@@ -67,12 +67,12 @@ async def load_newest(
     return Machine(), kept, damaged
 
 
-async def load(folder: SnapshotDirectory, ref: SnapshotRef) -> Machine:
+async def load(directory: SnapshotDirectory, ref: SnapshotRef) -> Machine:
     """Load and verify a snapshot. Raises SnapshotDamaged, FormatTooNew."""
     loader = SnapshotLoader()
     with gc.gc_suspended():
         try:
-            async with aclosing(folder.read(ref)) as blocks:
+            async with aclosing(directory.read(ref)) as blocks:
                 async for block in blocks:
                     loader.add(*block)
             while loader.finish_step():

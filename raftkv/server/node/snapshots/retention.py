@@ -13,14 +13,14 @@ from raftkv.raft import Entry
 ENTRY_BYTES = 128
 """Approximate overhead of an entry in bytes, beside its data: more in memory, less on disk."""
 
-MARK_ENTRIES = 64
-MARK_BYTES = 1 << 20
+SAMPLE_ENTRIES = 64
+SAMPLE_BYTES = 1 << 20
 """The running total is sampled after this many entries or bytes."""
 
 MIN_SNAPSHOT_BYTES = 64 << 20
 """Bytes of log below which size alone never triggers a snapshot."""
 
-MAX_PATIENCE = 8
+MAX_LIMIT_FACTOR = 8
 """Largest factor by which a large snapshot stretches the entry limit (twice this for ``overdue``).
 
 The entries after a snapshot have to be replayed at the next start, however large the snapshot is.
@@ -37,14 +37,14 @@ After a large snapshot the limit is higher: 1.25 times the log size at which the
 """
 
 
-class _Mark(NamedTuple):
+class _Sample(NamedTuple):
     """The applied entries up to ``index`` hold ``total`` bytes."""
 
     index: int  # type: ignore[assignment]  # the paper's name wins over tuple.index
     total: int
 
 
-class LogTail:
+class LogRetention:
     """Tracks the size of the applied log, which starts after ``index``.
 
     ``limit`` is the number of entries after which a snapshot is due while snapshots are small.
@@ -53,18 +53,21 @@ class LogTail:
 
     def __init__(self, limit: int, index: int, newest_size: int) -> None:
         self._limit = limit
-        self._last = _Mark(index, 0)
-        self._marks = deque([self._last])
+        self._last = _Sample(index, 0)
+        self._samples = deque([self._last])
         self._snapshot = self._last
         self._newest_size = newest_size
 
     def applied(self, entries: Sequence[Entry]) -> None:
         """Count entries that were applied."""
         size = sum(len(entry.data) for entry in entries) + ENTRY_BYTES * len(entries)
-        self._last = _Mark(entries[-1].index, self._last.total + size)
-        mark = self._marks[-1]
-        if self._last.index - mark.index >= MARK_ENTRIES or self._last.total - mark.total >= MARK_BYTES:
-            self._marks.append(self._last)
+        self._last = _Sample(entries[-1].index, self._last.total + size)
+        sample = self._samples[-1]
+        if (
+            self._last.index - sample.index >= SAMPLE_ENTRIES
+            or self._last.total - sample.total >= SAMPLE_BYTES
+        ):
+            self._samples.append(self._last)
 
     @property
     def due(self) -> bool:
@@ -90,13 +93,13 @@ class LogTail:
         if self._last.total - self._snapshot.total > max(MIN_SNAPSHOT_BYTES, times * self._newest_size // 2):
             return True
         # A snapshot costs time for all stored data, so a larger one needs more new entries to pay off.
-        patience = max(1, times * min(self._newest_size // MIN_SNAPSHOT_BYTES, MAX_PATIENCE))
-        return self._last.index - self._snapshot.index > patience * self._limit
+        factor = max(1, times * min(self._newest_size // MIN_SNAPSHOT_BYTES, MAX_LIMIT_FACTOR))
+        return self._last.index - self._snapshot.index > factor * self._limit
 
-    def set_mark(self) -> None:
+    def sample(self) -> None:
         """Sample the current position, because a snapshot of it is starting."""
-        if self._last.index > self._marks[-1].index:
-            self._marks.append(self._last)
+        if self._last.index > self._samples[-1].index:
+            self._samples.append(self._last)
 
     def first_index(self, snapshot_index: int, installing: Sequence[int]) -> int:
         """Return the first index to retain once the snapshot at ``snapshot_index`` is published.
@@ -104,29 +107,29 @@ class LogTail:
         ``snapshot_index`` must have been sampled. ``installing`` holds the indexes of the snapshots that
         followers are fetching.
         """
-        end = self._mark_at(snapshot_index)
+        end = self._sample_at(snapshot_index)
         assert end is not None, f"no sample at {snapshot_index}"
         entries = min(TAIL_ENTRIES, self._limit)
         near = [
-            mark.index + 1
-            for mark in self._marks
-            if 0 <= end.index - mark.index <= entries and end.total - mark.total <= TAIL_BYTES
+            sample.index + 1
+            for sample in self._samples
+            if 0 <= end.index - sample.index <= entries and end.total - sample.total <= TAIL_BYTES
         ]
-        most = max(INSTALLING_TAIL_BYTES, self._newest_size * 5 // 4)
+        max_bytes = max(INSTALLING_TAIL_BYTES, self._newest_size * 5 // 4)
         needed = [
-            mark.index + 1
+            sample.index + 1
             for index in installing
-            if (mark := self._mark_at(index)) and 0 <= end.total - mark.total <= most
+            if (sample := self._sample_at(index)) and 0 <= end.total - sample.total <= max_bytes
         ]
         return min(near + needed)
 
     def published(self, snapshot_index: int, size: int, first_index: int) -> None:
         """Record that a snapshot of ``size`` bytes was published and the log starts at ``first_index``."""
-        self._snapshot = self._mark_at(snapshot_index) or self._last
+        self._snapshot = self._sample_at(snapshot_index) or self._last
         self._newest_size = size
-        while len(self._marks) > 1 and self._marks[1].index < first_index:
-            self._marks.popleft()
+        while len(self._samples) > 1 and self._samples[1].index < first_index:
+            self._samples.popleft()
 
-    def _mark_at(self, index: int) -> _Mark | None:
+    def _sample_at(self, index: int) -> _Sample | None:
         """Return the last sample at or before ``index``; None if the log starts later."""
-        return next((mark for mark in reversed(self._marks) if mark.index <= index), None)
+        return next((sample for sample in reversed(self._samples) if sample.index <= index), None)

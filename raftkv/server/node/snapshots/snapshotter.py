@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 
 from raftkv.errors import NodeStopped, NoSpace, RaftKvError
 from raftkv.raft import Consensus, Entry, Part, Snapshot
-from raftkv.server.node.snapshots.retention import LogTail
-from raftkv.server.node.snapshots.snapshot_store import SnapshotStore
+from raftkv.server.node.snapshots.retention import LogRetention
+from raftkv.server.node.snapshots.store import SnapshotStore
 from raftkv.server.node.writer import Writer
 from raftkv.server.runtime.metrics import LoopLatency
 from raftkv.server.state import sections as mvcc
@@ -28,25 +28,25 @@ from raftkv.trace import SnapshotDamaged as DamageFound
 RETRY_SECONDS: Final = 30.0
 """Seconds before a snapshot that failed for lack of disk space is retried."""
 
-PAUSE: Final = 4.0
+DUMP_PAUSE_RATIO: Final = 4.0
 """After a slice of a dump that took t, yield the event loop for this many times t."""
 
-REST: Final = 5.0
+COOLDOWN_RATIO: Final = 5.0
 """After a snapshot that took t, wait this many times t, unless one is overdue or requested (decision 029).
 """
 
-FILLING: Final = 1.25
-FEW_KEYS: Final = 10_000
+GROWTH_RATIO: Final = 1.25
+SMALL_STORE_KEYS: Final = 10_000
 """A store with ``GROWTH_RATIO`` times the keys of its snapshot is being filled, and gets no cooldown.
 
 A snapshot with fewer than ``SMALL_STORE_KEYS`` keys counts as having that many.
 """
 
-QUIET_SECONDS: Final = 5.0
+IDLE_SECONDS: Final = 5.0
 """Seconds without an applied entry after which the member is idle and may take a snapshot early."""
 
-CUT_ENTRIES: Final = 10_000
-CUT_PAUSE: Final = 0.01
+COMPACT_STEP_ENTRIES: Final = 10_000
+COMPACT_PAUSE_SECONDS: Final = 0.01
 """Entries freed from the in-memory log in one step (about 2 ms), and the seconds between two steps."""
 
 INSTALLING: Final = "snapshot"
@@ -67,7 +67,7 @@ class _Dump(NamedTuple):
     keys: int
 
 
-class _Rest(NamedTuple):
+class _Cooldown(NamedTuple):
     """The pause after a snapshot of ``keys`` keys; ``timer`` ends it."""
 
     keys: int
@@ -110,32 +110,32 @@ class Snapshotter:
         self._latency = latency
         self._emit = emit
         newest = store.newest
-        self._tail = LogTail(limit, applied().index, newest.size if newest is not None else 0)
+        self._retention = LogRetention(limit, applied().index, newest.size if newest is not None else 0)
         self._due = asyncio.Event()
-        self._asked: list[asyncio.Future[None]] = []
-        self._read: list[SnapshotDraft] = []
+        self._requests: list[asyncio.Future[None]] = []
+        self._finished_backups: list[SnapshotDraft] = []
         self._not_before = 0.0
-        self._lacked_room = False
-        self._replacement_owed = False
-        self._rest: _Rest | None = None
+        self._disk_was_full = False
+        self._needs_replacement = False
+        self._cooldown: _Cooldown | None = None
         self._clean_up_due = True
         self._suspicious = False
-        store.suspicion = self._suspect
+        store.on_suspect = self._suspect
         self._stopped = False
 
     # ---------------------------------------------------------------- for the Ready loop
 
     def applied(self, entries: Sequence[Entry]) -> None:
         """Count applied entries, and schedule a snapshot if one is due."""
-        self._tail.applied(entries)
-        if self._is_time():
+        self._retention.applied(entries)
+        if self._is_due():
             self._due.set()
 
     def replaced(self, ref: SnapshotRef) -> None:
         """Report that the leader's snapshot replaced the state. A snapshot in progress is then discarded."""
         self._store.replace(ref)
-        self._tail = LogTail(self._limit, ref.snapshot.index, ref.size)
-        self._end_rest()
+        self._retention = LogRetention(self._limit, ref.snapshot.index, ref.size)
+        self._end_cooldown()
 
     def confirm(self) -> None:
         """Report that the replacement is durable, so that the replaced snapshots can be deleted."""
@@ -153,10 +153,10 @@ class Snapshotter:
         """Take a snapshot of the applied state and compact the log. Raises NoSpace, NodeStopped."""
         if self._stopped:
             raise NodeStopped("the member is stopping")
-        asked: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._asked.append(asked)
+        requested: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._requests.append(requested)
         self._due.set()
-        await asked
+        await requested
 
     @asynccontextmanager
     async def backup(self) -> AsyncIterator[Backup]:
@@ -170,101 +170,103 @@ class Snapshotter:
             yield Backup(draft.file, draft.ref.size)
         finally:
             # The task deletes it: the reader could be cancelled a second time while it waited here.
-            self._read.append(draft)
+            self._finished_backups.append(draft)
             self.clean_up()
 
     def stop(self) -> None:
         """Fail pending and later snapshot requests with NodeStopped."""
         self._stopped = True
-        self._end_rest()
-        self._answer(len(self._asked), NodeStopped("the member is stopping"))
+        self._end_cooldown()
+        self._resolve_requests(len(self._requests), NodeStopped("the member is stopping"))
 
     # ---------------------------------------------------------------- the task
 
     async def run(self) -> None:
         """Take snapshots until cancelled. Raises StorageError if the disk fails."""
         while True:
-            is_quiet = await self._wait()
+            is_idle = await self._wait()
             if self._clean_up_due:
                 self._clean_up_due = False
                 await self._clean_up()
             if self._suspicious:
                 self._suspicious = False
-                await self._check()
+                await self._verify_suspect()
             may_try = asyncio.get_running_loop().time() >= self._not_before
-            is_wanted = self._replacement_owed or self._is_time() or (is_quiet and self._is_worthwhile())
-            if self._asked or (is_wanted and may_try):
-                await self._try()
+            is_wanted = self._needs_replacement or self._is_due() or (is_idle and self._is_worthwhile())
+            if self._requests or (is_wanted and may_try):
+                await self._try_snapshot()
 
     async def _wait(self) -> bool:
         """Wait until there may be work; return whether the reason is that the member is idle."""
         index = self._applied().index
         with suppress(TimeoutError):
-            async with asyncio.timeout(QUIET_SECONDS if self._tail.is_large else None):
+            async with asyncio.timeout(IDLE_SECONDS if self._retention.is_large else None):
                 await self._due.wait()
-        is_quiet = not self._due.is_set() and self._applied().index == index
+        is_idle = not self._due.is_set() and self._applied().index == index
         self._due.clear()
-        return is_quiet
+        return is_idle
 
-    def _is_time(self) -> bool:
-        if self._rest is None or self._machine.store.live_keys > FILLING * max(self._rest.keys, FEW_KEYS):
-            return self._tail.due
-        return self._tail.overdue
+    def _is_due(self) -> bool:
+        if self._cooldown is None or self._machine.store.live_keys > GROWTH_RATIO * max(
+            self._cooldown.keys, SMALL_STORE_KEYS
+        ):
+            return self._retention.due
+        return self._retention.overdue
 
     def _is_worthwhile(self) -> bool:
         """Return whether to take a snapshot early. Never during an install, or after the disk was full."""
-        return self._tail.worthwhile and not self._installing() and not self._lacked_room
+        return self._retention.worthwhile and not self._installing() and not self._disk_was_full
 
-    def _begin_rest(self, keys: int, seconds: float) -> None:
-        if self._rest is not None:
-            self._rest.timer.cancel()
-        self._rest = _Rest(keys, asyncio.get_running_loop().call_later(seconds, self._end_rest))
+    def _start_cooldown(self, keys: int, seconds: float) -> None:
+        if self._cooldown is not None:
+            self._cooldown.timer.cancel()
+        self._cooldown = _Cooldown(keys, asyncio.get_running_loop().call_later(seconds, self._end_cooldown))
 
-    def _end_rest(self) -> None:
-        if self._rest is not None:
-            self._rest.timer.cancel()
-            self._rest = None
-        if self._tail.due:
+    def _end_cooldown(self) -> None:
+        if self._cooldown is not None:
+            self._cooldown.timer.cancel()
+            self._cooldown = None
+        if self._retention.due:
             self._due.set()
 
     def _suspect(self) -> None:
         self._suspicious = True
         self._due.set()
 
-    async def _check(self) -> None:
+    async def _verify_suspect(self) -> None:
         """Verify a file that followers are fetching, and take a new snapshot if it is corrupt."""
         error = await self._store.check_suspect()
         if error is not None:
             self._emit(DamageFound(error.path, error.reason, -1))
-            self._replacement_owed = True
-            await self._try()
+            self._needs_replacement = True
+            await self._try_snapshot()
 
-    async def _try(self) -> None:
+    async def _try_snapshot(self) -> None:
         """Take one snapshot. If the disk is full, schedule a retry."""
-        asked = len(self._asked)
+        requested = len(self._requests)
         index = self._applied().index
         try:
-            await self._take()
+            await self._take_snapshot()
         except NoSpace as error:
             self._emit(SnapshotFailed(index, str(error)))
             loop = asyncio.get_running_loop()
             self._not_before = loop.time() + RETRY_SECONDS
             loop.call_later(RETRY_SECONDS, self._due.set)
-            self._lacked_room = True
-            self._answer(asked, error)
+            self._disk_was_full = True
+            self._resolve_requests(requested, error)
         else:
-            self._lacked_room = self._replacement_owed = False
-            self._answer(asked, None)
+            self._disk_was_full = self._needs_replacement = False
+            self._resolve_requests(requested, None)
 
-    def _answer(self, count: int, error: RaftKvError | None) -> None:
-        answered, self._asked = self._asked[:count], self._asked[count:]
-        for future in answered:
+    def _resolve_requests(self, count: int, error: RaftKvError | None) -> None:
+        resolved, self._requests = self._requests[:count], self._requests[count:]
+        for future in resolved:
             if not future.done() and error is not None:
                 future.set_exception(error)
             elif not future.done():
                 future.set_result(None)
 
-    async def _take(self) -> None:
+    async def _take_snapshot(self) -> None:
         """Take a snapshot, unless one exists at this index or the leader's is installed meanwhile."""
         if Part.SNAPSHOTS not in self._core.parts:
             return  # the core could not restart from one, so the whole log is kept
@@ -278,37 +280,39 @@ class Snapshotter:
             return
         ref = await self._store.publish(dump.draft)
         if self._store.replacements != replacements:
-            self._store.give_up(ref)
+            self._store.unpin(ref)
         else:
-            self._begin_rest(dump.keys, REST * (asyncio.get_running_loop().time() - begin))
+            self._start_cooldown(dump.keys, COOLDOWN_RATIO * (asyncio.get_running_loop().time() - begin))
             # No await may come between the check above and the queueing of this record.
-            await self._writer.mark(self._store.kept_with(ref))
+            await self._writer.register_snapshots(self._store.kept_with(ref))
             if self._store.replacements == replacements:
-                await self._count(ref, dump.keys)
+                await self._compact_log(ref, dump.keys)
             else:
-                self._store.overtaken(ref)
+                self._store.keep_until_confirmed(ref)
         await self._clean_up()
 
-    async def _count(self, ref: SnapshotRef, keys: int) -> None:
+    async def _compact_log(self, ref: SnapshotRef, keys: int) -> None:
         """Compact the log up to a snapshot that has just been registered in the WAL."""
         self._store.add(ref)
         snapshot = ref.snapshot
         # Keep entries only for followers that are fetching: one that merely got an offer may be dead.
-        first_index = self._tail.first_index(snapshot.index, self._store.being_served())
-        self._tail.published(snapshot.index, ref.size, first_index)
-        steps = range(self._core.status().log.first_index + CUT_ENTRIES, first_index, CUT_ENTRIES)
+        first_index = self._retention.first_index(snapshot.index, self._store.being_served())
+        self._retention.published(snapshot.index, ref.size, first_index)
+        steps = range(
+            self._core.status().log.first_index + COMPACT_STEP_ENTRIES, first_index, COMPACT_STEP_ENTRIES
+        )
         first_step, *later = *steps, first_index
         self._core.compacted(snapshot, first_step)
         self._wake()
         self._emit(SnapshotTaken(snapshot.index, keys, ref.size, first_index))
         for step in later:
-            await asyncio.sleep(CUT_PAUSE)
+            await asyncio.sleep(COMPACT_PAUSE_SECONDS)
             self._core.compacted(snapshot, step)  # ignored if the leader's snapshot was installed meanwhile
 
     async def _clean_up(self) -> None:
         """Delete unregistered snapshot files, and WAL segments before the oldest registered snapshot."""
-        while self._read:
-            await self._store.discard(self._read.pop())
+        while self._finished_backups:
+            await self._store.discard(self._finished_backups.pop())
         oldest = self._store.oldest_index
         await self._store.prune(self._offered())
         if oldest:
@@ -324,7 +328,7 @@ class Snapshotter:
     async def _dump(self) -> _Dump:
         """Write the applied state to a draft, in slices. Raises NoSpace, and leaves no file behind then."""
         with self._latency.timed("snapshot cut"):
-            self._tail.set_mark()
+            self._retention.sample()
             applied = self._applied()
             view = self._machine.view()
         try:
@@ -353,4 +357,4 @@ class Snapshotter:
             if block is None:
                 return
             await draft.write(Block(*block))
-            await asyncio.sleep(PAUSE * took)
+            await asyncio.sleep(DUMP_PAUSE_RATIO * took)

@@ -18,7 +18,7 @@ from raftkv.server.state.machine import Machine
 NOT_CONNECTED = 0
 
 
-class ClusterLevel:
+class ClusterVersionMonitor:
     """Keeps commands out of the log that a member may not understand, and raises the level when it can.
 
     ``storage_id_of(member)`` returns the id that a member presented, or 0. ``propose`` appends a command to

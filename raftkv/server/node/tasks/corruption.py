@@ -12,18 +12,18 @@ from typing import Any, Final, NamedTuple
 
 from raftkv.errors import Compacted, DataDiffers, FutureRevision, RaftKvError
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
-from raftkv.server.node.questions import HashAt, decode_answer, encode_question
+from raftkv.server.node.leader_rpc import HashAt, decode_rpc_response, encode_rpc_request
 from raftkv.server.node.transport import Transport
 from raftkv.server.runtime.metrics import LoopLatency
 from raftkv.server.state.machine import Machine
 
-ANSWER_SECONDS: Final = 60.0
+RPC_TIMEOUT_SECONDS: Final = 60.0
 """Seconds that a peer may take to hash its store; a slower one is left out of the comparison."""
 
-BEHIND_SECONDS, AGAIN_SECONDS = 5.0, 0.05
+CATCH_UP_SECONDS, POLL_SECONDS = 5.0, 0.05
 """Seconds that a member waits to reach the requested revision, and seconds between two polls."""
 
-UNCLEAR: Final = 0
+UNKNOWN_MEMBER: Final = 0
 """The member id in an alarm when no checksum has a majority."""
 
 
@@ -48,7 +48,7 @@ class CorruptionCheck:
         latency: LoopLatency,
         *,
         peers: Callable[[], Iterable[int]],
-        leads: Callable[[], bool],
+        is_leader: Callable[[], bool],
         propose: Callable[[Any], Awaitable[Any]],
     ) -> None:
         self._member_id = member_id
@@ -56,15 +56,15 @@ class CorruptionCheck:
         self._transport = transport
         self._latency = latency
         self._peers = peers
-        self._leads = leads
+        self._is_leader = is_leader
         self._propose = propose
 
     async def run(self, pause: float) -> None:
         """Compare checksums every ``pause`` seconds while this member is the leader."""
         while True:
             await asyncio.sleep(pause)
-            if self._leads():
-                for member in wrong_ones(await self.checksums()):
+            if self._is_leader():
+                for member in divergent_members(await self.checksums()):
                     alarm = AlarmRequest(AlarmAction.ACTIVATE, member, AlarmType.CORRUPT)
                     if not self._machine.alarms.raised(AlarmType.CORRUPT):
                         await self._propose(alarm)
@@ -74,7 +74,7 @@ class CorruptionCheck:
 
         etcd also refuses to start if one of the other members differs. Here only that member refuses.
         """
-        if {self._member_id, UNCLEAR} & {*wrong_ones(await self.checksums())}:
+        if {self._member_id, UNKNOWN_MEMBER} & {*divergent_members(await self.checksums())}:
             raise DataDiffers(
                 "this member's data differs from that of the others: compare them with raftkv endpoint hashkv "
                 "--cluster, and replace the member that differs (raftkv member remove, then add)"
@@ -85,15 +85,15 @@ class CorruptionCheck:
         revision = self._machine.store.revision
         found = {self._member_id: await self.checksum(revision)}
         for peer in self._peers():
-            found[peer] = await self._ask(peer, revision)
+            found[peer] = await self._fetch_checksum(peer, revision)
         return {member: checksum for member, checksum in found.items() if checksum is not None}
 
     async def checksum(self, revision: int) -> Checksum | None:
         """Return this member's checksum at a revision; None if that is compacted or not reached in time."""
-        for _ in range(int(BEHIND_SECONDS / AGAIN_SECONDS)):
+        for _ in range(int(CATCH_UP_SECONDS / POLL_SECONDS)):
             if self._machine.store.revision >= revision:
                 break
-            await asyncio.sleep(AGAIN_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
         try:
             with self._machine.store.open_hash(revision) as hashing:
                 more = True
@@ -105,10 +105,12 @@ class CorruptionCheck:
             return None
         return Checksum(hashing.compact_revision, hashing.value)
 
-    async def _ask(self, peer: int, revision: int) -> Checksum | None:
+    async def _fetch_checksum(self, peer: int, revision: int) -> Checksum | None:
         try:
-            answer = await self._transport.ask(peer, encode_question(HashAt(revision)), ANSWER_SECONDS)
-            match decode_answer(answer):
+            answer = await self._transport.call(
+                peer, encode_rpc_request(HashAt(revision)), RPC_TIMEOUT_SECONDS
+            )
+            match decode_rpc_response(answer):
                 case [int(compact_revision), int(value)]:
                     return Checksum(compact_revision, value)
         except RaftKvError:
@@ -116,7 +118,7 @@ class CorruptionCheck:
         return None
 
 
-def wrong_ones(checksums: Mapping[int, Checksum]) -> list[int]:
+def divergent_members(checksums: Mapping[int, Checksum]) -> list[int]:
     """Return the members that differ from the majority; ``[UNKNOWN_MEMBER]`` if there is no majority.
 
     Members whose compact revision is not the most common one are ignored.
@@ -132,5 +134,5 @@ def wrong_ones(checksums: Mapping[int, Checksum]) -> list[int]:
         return []
     value, count = values.most_common(1)[0]
     if 2 * count <= len(comparable):
-        return [UNCLEAR]
+        return [UNKNOWN_MEMBER]
     return sorted(member for member, other in comparable.items() if other != value)

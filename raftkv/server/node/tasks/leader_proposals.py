@@ -5,13 +5,13 @@ from typing import Any
 
 from raftkv.errors import NoSpace, NotLeader
 from raftkv.raft import NO_NODE, Consensus, Role
-from raftkv.server.node.tasks.expiry import OwnCommand
-from raftkv.server.node.waiters import Waiters
+from raftkv.server.node.proposals import Waiters
+from raftkv.server.node.tasks.lessor import LeaderCommand
 from raftkv.server.state.commands import encode_command
 from raftkv.server.storage.wal import Wal
 
 
-class OwnCommands:
+class LeaderProposals:
     """Appends commands to the leader's own log. They are never forwarded or resubmitted."""
 
     def __init__(self, core: Consensus, wal: Wal, waiters: Waiters, wake: Callable[[], None]) -> None:
@@ -20,14 +20,14 @@ class OwnCommands:
         self._waiters = waiters
         self._wake = wake
 
-    def leads_in(self) -> int:
+    def leader_term(self) -> int:
         """Return the current term if this member is the leader. Raises NotLeader."""
         status = self._core.status()
         if status.role is not Role.LEADER:
             raise NotLeader(status.leader)
         return status.term
 
-    def propose(self, request: OwnCommand) -> None:
+    def propose(self, request: LeaderCommand) -> None:
         """Append a command without waiting for its result.
 
         Raises NotLeader, LeaderMoving, TooManyRequests or NoSpace, all of which mean that it was not
@@ -35,7 +35,7 @@ class OwnCommands:
         """
         self._append(encode_command(self._waiters.next_id(), request), request.term)
 
-    async def propose_and_wait(self, request: OwnCommand) -> Any:
+    async def propose_and_wait(self, request: LeaderCommand) -> Any:
         """Append a command and return its result. Also raises RequestTimedOut (outcome unknown)."""
         request_id = self._waiters.next_id()
         waiter = self._waiters.open(request_id, b"")  # never resubmitted: it is void in another term
@@ -49,7 +49,7 @@ class OwnCommands:
             del waiter
 
     def _append(self, data: bytes, term: int) -> None:
-        if self.leads_in() != term:
+        if self.leader_term() != term:
             raise NotLeader(NO_NODE)
         if not self._wal.has_space:
             raise NoSpace("no space for the WAL on this member's disk; nothing was written")

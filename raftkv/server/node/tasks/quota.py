@@ -15,7 +15,7 @@ from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server.state.alarms import growth_of
 from raftkv.server.state.machine import Machine
 
-WATCH_SECONDS = 0.5
+CHECK_SECONDS = 0.5
 """Seconds between two checks of the applied data against the limit."""
 
 
@@ -49,7 +49,7 @@ class Quota:
         """
         seen = self._machine.store.writes
         while self._limit >= 0:
-            await asyncio.sleep(WATCH_SECONDS)
+            await asyncio.sleep(CHECK_SECONDS)
             store = self._machine.store
             if store.writes != seen and self._machine.size_bytes >= self._limit:
                 await self._raise_alarm()

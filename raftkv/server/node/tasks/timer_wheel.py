@@ -10,15 +10,15 @@ from math import ceil, floor
 BUCKET_SECONDS = 0.125
 """Width of a bucket in seconds. It is a power of two, so that dividing by it is exact."""
 
-_FREED_AT_ONCE = 5000
+_TIMERS_PER_SLICE = 5000
 
 
-class Countdown:
+class TimerWheel:
     """The deadline of each lease, in seconds on a monotonic clock."""
 
     def __init__(self, now: float) -> None:
         self._deadlines: dict[int, float] = {}
-        self._places: dict[int, int] = {}
+        self._slots: dict[int, int] = {}
         self._buckets: dict[int, dict[int, None]] = {}
         self._next = floor(now / BUCKET_SECONDS)
 
@@ -32,12 +32,12 @@ class Countdown:
     def set(self, lease: int, deadline: float) -> None:
         """Set or replace a lease's timer."""
         self.drop(lease)
-        place = max(self._next, ceil(deadline / BUCKET_SECONDS))
+        slot = max(self._next, ceil(deadline / BUCKET_SECONDS))
         self._deadlines[lease] = deadline
-        self._places[lease] = place
-        bucket = self._buckets.get(place)
+        self._slots[lease] = slot
+        bucket = self._buckets.get(slot)
         if bucket is None:
-            bucket = self._buckets[place] = {}
+            bucket = self._buckets[slot] = {}
         bucket[lease] = None
 
     def drop(self, lease: int) -> None:
@@ -46,30 +46,30 @@ class Countdown:
             self._leave_bucket(lease)
 
     def _leave_bucket(self, lease: int) -> None:
-        place = self._places.pop(lease)
-        bucket = self._buckets[place]
+        slot = self._slots.pop(lease)
+        bucket = self._buckets[slot]
         del bucket[lease]
         if not bucket:
-            del self._buckets[place]
+            del self._buckets[slot]
 
     def discard_step(self) -> bool:
         """Free one slice of a wheel that is no longer used; return whether timers are left."""
-        for _ in range(_FREED_AT_ONCE):
+        for _ in range(_TIMERS_PER_SLICE):
             if not self._deadlines:
                 break
             lease, _ = self._deadlines.popitem()
             self._leave_bucket(lease)
         return bool(self._deadlines)
 
-    def due(self, now: float, most: int) -> list[int]:
+    def due(self, now: float, limit: int) -> list[int]:
         """Remove and return up to ``limit`` leases that are due, oldest bucket first."""
         found: list[int] = []
         last = floor(now / BUCKET_SECONDS)
         if last - self._next > len(self._buckets):  # after a long pause, skip the empty buckets
             self._next = min(last, min(self._buckets, default=last))
-        while self._next <= last and len(found) < most:
+        while self._next <= last and len(found) < limit:
             bucket = self._buckets.get(self._next, {})
-            taken = list(islice(bucket, most - len(found)))
+            taken = list(islice(bucket, limit - len(found)))
             for lease in taken:
                 self.drop(lease)
             found += taken

@@ -6,7 +6,7 @@ from typing import Any, cast
 from raftkv.raft import Message
 from raftkv.raft.messages import TimeoutNow
 from raftkv.server.api.debug.message_tap import MessageTap
-from raftkv.server.node.transport import Receiver, Standing, Transport
+from raftkv.server.node.transport import PeerAccess, Receiver, Transport
 
 
 class FakeTransportAndNode:
@@ -32,12 +32,12 @@ class FakeTransportAndNode:
 
     def peer_event(self, *_: Any) -> None: ...
 
-    def standing(self, peer: int) -> Standing:
-        return Standing.MEMBER
+    def peer_access(self, peer: int) -> PeerAccess:
+        return PeerAccess.MEMBER
 
     async def serve_snapshot(self, *_: Any) -> None: ...
 
-    async def answer(self, question: bytes) -> bytes:
+    async def serve_rpc(self, question: bytes) -> bytes:
         return question[::-1]
 
 
@@ -61,4 +61,4 @@ async def test_messages_always_pass_and_are_shown_while_observed() -> None:
     pass_both()
     assert (one, other) == ([leaves, arrives] * 2, [leaves, arrives])
     assert (behind.sent, behind.received) == ([leaves] * 4, [arrives] * 4)
-    assert await behind.receiver.answer(b"ab") == b"ba"
+    assert await behind.receiver.serve_rpc(b"ab") == b"ba"

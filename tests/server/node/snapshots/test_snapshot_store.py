@@ -1,7 +1,7 @@
 """Which snapshots the log names, and so how far it may be cut."""
 
 from raftkv.raft import Configuration, Snapshot
-from raftkv.server.node.snapshots.snapshot_store import SnapshotStore
+from raftkv.server.node.snapshots.store import SnapshotStore
 from raftkv.server.storage.snapshot_format import SnapshotRef
 
 

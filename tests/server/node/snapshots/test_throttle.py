@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from raftkv.server.node.snapshots.throttle import Throttle
+from raftkv.server.node.snapshots.store import Throttle
 
 
 class Clock:
@@ -24,8 +24,8 @@ class Clock:
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
     clock = Clock()
-    monkeypatch.setattr("raftkv.server.node.snapshots.throttle.asyncio.get_running_loop", lambda: clock)
-    monkeypatch.setattr("raftkv.server.node.snapshots.throttle.asyncio.sleep", clock.sleep)
+    monkeypatch.setattr("raftkv.server.node.snapshots.store.asyncio.get_running_loop", lambda: clock)
+    monkeypatch.setattr("raftkv.server.node.snapshots.store.asyncio.sleep", clock.sleep)
     return clock
 
 

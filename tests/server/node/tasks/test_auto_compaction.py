@@ -14,7 +14,7 @@ from raftkv.server.compaction_policy import (
     Policy,
     policy_of,
 )
-from raftkv.server.node.tasks.auto_compaction import compact_automatically
+from raftkv.server.node.tasks.compactor import compact_automatically
 
 MINUTE = 60.0
 HOUR = 60 * MINUTE

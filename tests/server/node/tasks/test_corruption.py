@@ -11,7 +11,7 @@ from raftkv.errors import ClusterCorrupt, DataDiffers
 from raftkv.schema.kv import CompactionRequest, PutRequest
 from raftkv.schema.maintenance import AlarmMember, AlarmType
 from raftkv.server.node.node import Node
-from raftkv.server.node.tasks.corruption import UNCLEAR, Checksum, wrong_ones
+from raftkv.server.node.tasks.corruption import UNKNOWN_MEMBER, Checksum, divergent_members
 from tests.server.node.loopback import LoopbackCluster
 
 
@@ -50,7 +50,7 @@ async def test_writes_and_compactions_are_no_difference(tmp_path: Path) -> None:
                 await leader.propose(CompactionRequest(answer.header.revision - 5))
         checksums = await leader._corruption.checksums()
         assert len(checksums) > 1
-        assert wrong_ones(checksums) == []
+        assert divergent_members(checksums) == []
         assert leader.machine.alarms.raised() == []
 
 
@@ -65,14 +65,14 @@ A, B, OLDER = Checksum(5, 1), Checksum(5, 2), Checksum(4, 9)
         ({1: A, 2: A, 3: A}, []),
         ({1: A, 2: B, 3: A}, [2]),
         ({1: B, 2: A, 3: A}, [1]),
-        ({1: A, 2: B}, [UNCLEAR]),
-        ({1: A, 2: A, 3: B, 4: B}, [UNCLEAR]),
+        ({1: A, 2: B}, [UNKNOWN_MEMBER]),
+        ({1: A, 2: A, 3: B, 4: B}, [UNKNOWN_MEMBER]),
         ({1: A, 2: A, 3: OLDER}, []),
         ({1: A, 2: A, 3: A, 4: B, 5: Checksum(5, 3)}, [4, 5]),
     ],
 )
 def test_who_is_wrong_is_told_by_the_majority(checksums: dict[int, Checksum], wrong: list[int]) -> None:
-    assert wrong_ones(checksums) == wrong
+    assert divergent_members(checksums) == wrong
 
 
 async def test_a_member_that_differs_refuses_to_serve_and_no_other(tmp_path: Path) -> None:

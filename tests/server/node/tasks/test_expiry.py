@@ -13,9 +13,9 @@ from raftkv.schema.kv import PutRequest
 from raftkv.schema.lease import LeaseCheckpoint, LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server.config import Config
-from raftkv.server.node.tasks import expiry as expiry_module
+from raftkv.server.node.tasks import lessor as expiry_module
 from raftkv.server.node.tasks import timer_wheel as countdown_module
-from raftkv.server.node.tasks.expiry import AGAIN_SECONDS, MOST_EXPIRED, Expiry, LeaseClock
+from raftkv.server.node.tasks.lessor import MAX_REVOKES_PER_CHECK, REVOKE_RETRY_SECONDS, LeaseClock, Lessor
 from raftkv.server.runtime.metrics import LoopLatency
 from raftkv.server.state.commands import CheckpointLeases, ExpireLease, RequestId, encode_command
 from raftkv.server.state.machine import Machine
@@ -46,19 +46,19 @@ class Leader:
         self.fails: RaftKvError | None = None
         self.passes = asyncio.Event()
         self.passes.set()
-        self.expiry = Expiry(
+        self.expiry = Lessor(
             Config(experimental_enable_lease_checkpoint=checkpoints),
             self.clock,  # type: ignore[arg-type]
             self.machine,
             LoopLatency(self.clock.time, discard),
-            leads_in=self.leads_in,
+            leader_term=self.leader_term,
             confirmed=self.confirmed,
             propose=self.propose,
             propose_and_wait=self.propose_and_wait,
         )
         self.expiry._clock = LeaseClock(self.clock.time, inf)  # this leader can always renew
 
-    def leads_in(self) -> int:
+    def leader_term(self) -> int:
         if not self.term:
             raise NotLeader(9)
         return self.term
@@ -185,7 +185,7 @@ async def test_the_countdown_of_an_earlier_term_is_freed_in_steps(
     leader: Leader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """All at once it would hold the loop for a tenth of a second with a million leases."""
-    monkeypatch.setattr(countdown_module, "_FREED_AT_ONCE", 3)
+    monkeypatch.setattr(countdown_module, "_TIMERS_PER_SLICE", 3)
     for lease in range(1, 8):
         leader.grant(lease, 5)
     old = leader.expiry._countdown
@@ -252,7 +252,7 @@ async def test_a_new_leader_gives_all_seconds_and_an_election_time_out(leader: L
 
 async def test_a_new_leader_takes_over_in_slices(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> None:
     """What is granted and revoked between two slices is not undone."""
-    monkeypatch.setattr(expiry_module, "AT_ONCE", 2)
+    monkeypatch.setattr(expiry_module, "LEASES_PER_SLICE", 2)
     for lease in range(1, 8):
         leader.grant(lease, 5)
     leader.lead(5)
@@ -272,9 +272,9 @@ async def test_a_new_leader_takes_over_in_slices(leader: Leader, monkeypatch: py
 
 
 async def test_a_thousand_leases_a_second_are_revoked(leader: Leader) -> None:
-    for lease in range(1, MOST_EXPIRED + 101):
+    for lease in range(1, MAX_REVOKES_PER_CHECK + 101):
         leader.grant(lease, 5)
-    assert len(await leader.look(6.0)) == MOST_EXPIRED
+    assert len(await leader.look(6.0)) == MAX_REVOKES_PER_CHECK
     leader.apply()
     assert len(await leader.look(0.5)) == 100
     leader.apply()
@@ -292,10 +292,10 @@ async def test_a_revocation_that_was_not_possible_is_tried_at_the_next_look(lead
 async def test_a_revocation_without_effect_is_proposed_again(leader: Leader) -> None:
     leader.grant(7, 5)
     assert len(await leader.look(6.0)) == 1
-    assert len(await leader.look(AGAIN_SECONDS - 0.5)) == 1
+    assert len(await leader.look(REVOKE_RETRY_SECONDS - 0.5)) == 1
     assert len(await leader.look(1.0)) == 2
     leader.apply()
-    assert await leader.look(AGAIN_SECONDS + 1) == []
+    assert await leader.look(REVOKE_RETRY_SECONDS + 1) == []
 
 
 @pytest.mark.parametrize("in_log", [False, True])
@@ -310,7 +310,7 @@ async def test_a_lease_that_was_granted_anew_is_not_ended_by_what_ended_the_firs
         leader.log[:0] = [LeaseRevokeRequest(7), *anew]
     else:
         leader.log += anew
-        leader.clock.now += AGAIN_SECONDS
+        leader.clock.now += REVOKE_RETRY_SECONDS
         await leader.expiry._look(3)
         assert len(leader.log) == 4
     leader.apply()
@@ -330,15 +330,15 @@ async def test_under_corrupt_nothing_is_revoked(leader: Leader) -> None:
 async def test_leases_are_listed_by_the_time_at_which_they_are_over(
     leader: Leader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(expiry_module, "AT_ONCE", 2)
+    monkeypatch.setattr(expiry_module, "LEASES_PER_SLICE", 2)
     for lease, seconds in ((1, 30), (2, 10), (3, 20), (4, 40), (5, 5)):
         leader.grant(lease, seconds)
     await leader.expiry.keep_alive(2)
     leader.clock.now += 4.0
     await leader.expiry.keep_alive(5)
-    assert await leader.expiry.in_order() == [5, 2, 3, 1, 4]
+    assert await leader.expiry.by_deadline() == [5, 2, 3, 1, 4]
     leader.lead(0)
-    assert await leader.expiry.in_order() == [1, 2, 3, 4, 5]
+    assert await leader.expiry.by_deadline() == [1, 2, 3, 4, 5]
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from raftkv.errors import QuotaExceeded
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmMember, AlarmRequest, AlarmType
 from raftkv.server.node.node import Node
-from raftkv.server.node.tasks import auto_compaction
+from raftkv.server.node.tasks import compactor as auto_compaction
 from tests.server.node.loopback import LoopbackCluster
 
 

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftkv.server.node.tasks.timer_wheel import BUCKET_SECONDS, Countdown
+from raftkv.server.node.tasks.timer_wheel import BUCKET_SECONDS, TimerWheel
 
 LEASES = st.integers(-2, 5)
 STEPS = st.lists(
@@ -18,7 +18,7 @@ STEPS = st.lists(
 def test_what_is_due_is_told_once_never_early_and_in_time(
     now: float, steps: list[tuple[str, int, float]]
 ) -> None:
-    countdown, deadlines = Countdown(now), dict[int, float]()
+    countdown, deadlines = TimerWheel(now), dict[int, float]()
     for step, number, seconds in steps:
         if step == "set":
             countdown.set(number, now + seconds)
@@ -38,14 +38,14 @@ def test_what_is_due_is_told_once_never_early_and_in_time(
 
 
 def test_what_is_due_first_is_told_first() -> None:
-    countdown = Countdown(0.0)
+    countdown = TimerWheel(0.0)
     for lease, deadline in ((1, 3.0), (2, 1.0), (3, 2.0), (4, 9.0)):
         countdown.set(lease, deadline)
     assert [countdown.due(5.0, 2), countdown.due(5.0, 2), countdown.due(5.0, 2)] == [[2, 3], [1], []]
 
 
 def test_nothing_stays_behind_of_what_was_dropped_or_moved() -> None:
-    countdown = Countdown(0.0)
+    countdown = TimerWheel(0.0)
     for number in range(1000):
         countdown.set(number % 10, 100.0 + number)
     assert len(countdown._buckets) == 10

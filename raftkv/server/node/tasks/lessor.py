@@ -15,42 +15,45 @@ passes the same read barrier, and the time that this takes does not count agains
 import heapq
 from asyncio import AbstractEventLoop, Future, Timeout, sleep, timeout
 from collections.abc import Awaitable, Callable
+from hashlib import blake2b
 from math import ceil
 from typing import Any, TypeAlias
+
+import msgpack
 
 from raftkv.errors import ClusterCorrupt, NodeStopped, NotLeader, RaftKvError, RequestTimedOut
 from raftkv.schema.lease import LeaseCheckpoint
 from raftkv.server.config import Config
-from raftkv.server.node.tasks.timer_wheel import Countdown
+from raftkv.server.node.tasks.timer_wheel import TimerWheel
 from raftkv.server.runtime.metrics import LoopLatency
-from raftkv.server.state.commands import CheckpointLeases, ExpireLease, RaiseLevel, RecordStorage
+from raftkv.server.state.commands import CheckpointLeases, ExpireLease, RaiseLevel, RecordStorage, RequestId
 from raftkv.server.state.leases import Leases
 from raftkv.server.state.machine import Machine
 
-LOOK_SECONDS = 0.5
+CHECK_SECONDS = 0.5
 """Seconds between two checks for expired leases, as in etcd."""
 
-MOST_EXPIRED = 500
+MAX_REVOKES_PER_CHECK = 500
 """Leases revoked per check, as in etcd; the rest wait for the next check."""
 
-EXPIRED_AT_ONCE = 50
+REVOKES_PER_SLICE = 50
 """Revocations proposed in one slice."""
 
-AGAIN_SECONDS = 3.0
+REVOKE_RETRY_SECONDS = 3.0
 """Seconds after which a revocation is proposed again if the lease still exists."""
 
 CHECKPOINT_SECONDS = 300.0
 """Seconds between two checkpoints of a lease's remaining TTL. A lease with less left gets no checkpoint."""
 
-MOST_CHECKPOINTS = 1000
+MAX_CHECKPOINTS_PER_CHECK = 1000
 """Leases checkpointed per check, in one entry; the rest wait for the next check."""
 
-AT_ONCE = 500
+LEASES_PER_SLICE = 500
 """Leases that a new leader takes over, or that are sorted, in one slice."""
 
 NO_TERM = 0
 
-OwnCommand: TypeAlias = ExpireLease | CheckpointLeases | RaiseLevel | RecordStorage
+LeaderCommand: TypeAlias = ExpireLease | CheckpointLeases | RaiseLevel | RecordStorage
 
 
 class LeaseClock:
@@ -73,7 +76,7 @@ class LeaseClock:
         self._stops_at = time + self._allowance
 
 
-class Expiry:
+class Lessor:
     """Tracks lease deadlines while this node is the leader; does nothing on a follower."""
 
     def __init__(
@@ -83,21 +86,21 @@ class Expiry:
         machine: Machine,
         latency: LoopLatency,
         *,
-        leads_in: Callable[[], int],
-        confirmed: Callable[[], Awaitable[None]],
-        propose: Callable[[OwnCommand], None],
-        propose_and_wait: Callable[[OwnCommand], Awaitable[Any]],
+        leader_term: Callable[[], int],
+        read_barrier: Callable[[], Awaitable[None]],
+        propose: Callable[[LeaderCommand], None],
+        propose_and_wait: Callable[[LeaderCommand], Awaitable[Any]],
     ) -> None:
         """``leader_term()`` returns the term or raises NotLeader; ``read_barrier()`` confirms leadership.
 
         ``propose`` and ``propose_and_wait`` are the methods of ``LeaderProposals``.
         """
         self._loop = loop
-        self._clock = LeaseClock(loop.time, LOOK_SECONDS + config.heartbeat_interval / 1000)
+        self._clock = LeaseClock(loop.time, CHECK_SECONDS + config.heartbeat_interval / 1000)
         self._machine = machine
         self._latency = latency
-        self._leads_in = leads_in
-        self._confirm = confirmed
+        self._leader_term = leader_term
+        self._read_barrier = read_barrier
         self._propose = propose
         self._propose_and_wait = propose_and_wait
         self._timeout = config.request_timeout
@@ -106,16 +109,16 @@ class Expiry:
         self._revocations: dict[int, list[Future[None]]] = {}
         self._confirming: dict[Timeout, None] = {}  # barrier waits, which a step-down interrupts
         self._applied_term = NO_TERM
-        self._retired: list[Countdown] = []
+        self._retired: list[TimerWheel] = []
         self._begin(NO_TERM)
 
     def _begin(self, term: int) -> None:
         self._term = term
         self._since = self._clock.now()
-        self._new: list[int] = []  # inherited leases that have no timer yet
-        self._countdown = Countdown(self._clock.now())
-        self._over: dict[int, None] = {}
-        self._checkpoints = Countdown(self._clock.now())
+        self._inherited: list[int] = []  # inherited leases that have no timer yet
+        self._timers = TimerWheel(self._clock.now())
+        self._expired: dict[int, None] = {}
+        self._checkpoints = TimerWheel(self._clock.now())
         self._logged: dict[int, int] = {}  # lease -> number of its last proposed checkpoint
         self._proposed = 0
 
@@ -126,19 +129,19 @@ class Expiry:
 
     # ---------------------------------------------------------------- events from the node
 
-    def lead(self, term: int) -> None:
+    def promote(self, term: int) -> None:
         """Start tracking deadlines: this node has become the leader of ``term``."""
-        self.follow()
+        self.demote()
         self._begin(term)
-        self._new = self._leases.ids()
+        self._inherited = self._leases.ids()
 
-    def follow(self) -> None:
+    def demote(self) -> None:
         """Stop tracking deadlines: this node is not the leader."""
         self._fail_waiting(NotLeader(0))
         confirming, self._confirming = self._confirming, {}
         for wait in confirming:
             wait.reschedule(0)
-        self._retired += [old for old in (self._countdown, self._checkpoints) if len(old)]
+        self._retired += [old for old in (self._timers, self._checkpoints) if len(old)]
         self._begin(NO_TERM)
 
     def stop(self) -> None:
@@ -149,9 +152,9 @@ class Expiry:
         """Update the timers of newly granted and revoked leases. ``term`` is the last applied entry's."""
         self._applied_term = term
         for lease in self._leases.take_changed():
-            self._countdown.drop(lease)
+            self._timers.drop(lease)
             self._checkpoints.drop(lease)
-            self._over.pop(lease, None)
+            self._expired.pop(lease, None)
             self._logged.pop(lease, None)
             for future in self._revocations.pop(lease, ()):
                 if not future.done():
@@ -167,7 +170,7 @@ class Expiry:
                     future.set_exception(error)
 
     def _start(self, lease: int, seconds: float) -> None:
-        self._countdown.set(lease, self._clock.now() + seconds)
+        self._timers.set(lease, self._clock.now() + seconds)
         if self._keeps_checkpoints:
             self._plan_checkpoint(lease, seconds)
 
@@ -186,23 +189,23 @@ class Expiry:
         (nothing was done), RequestTimedOut, NodeStopped.
         """
         self._renew_on_arrival(lease)
-        term = await self._confirmed()
+        term = await self._confirm_leadership()
         while (granted := self._leases.granted(lease)) is not None:
-            if self._is_over(lease):
-                await self._revoked(lease)
+            if self._is_expired(lease):
+                await self._wait_for_revocation(lease)
             elif self._leases.has_checkpoint(lease) or lease in self._logged:
                 await self._clear_checkpoint(lease, term)
             else:
                 self._start(lease, granted)
                 return granted
-            self._check_leads_in(term)
+            self._check_still_leader(term)
         return 0
 
     def _renew_on_arrival(self, lease: int) -> None:
         """Keep a lease from expiring while its keepalive waits; the client is answered after the barrier."""
         granted = self._leases.granted(lease)
-        if granted is not None and self._term != NO_TERM and not self._is_over(lease):
-            self._countdown.set(lease, self._clock.now() + granted)
+        if granted is not None and self._term != NO_TERM and not self._is_expired(lease):
+            self._timers.set(lease, self._clock.now() + granted)
 
     async def time_to_live(self, lease: int) -> tuple[int, int]:
         """Return a lease's remaining whole seconds and its granted TTL; (-1, 0) if it does not exist.
@@ -210,65 +213,65 @@ class Expiry:
         The result assumes that some time has passed, even if a millisecond clock shows none. Raises
         NotLeader, RequestTimedOut, NodeStopped.
         """
-        await self._confirmed()
+        await self._confirm_leadership()
         granted = self._leases.granted(lease)
         if granted is None:
             return -1, 0
         return max(0, ceil(self._deadline(lease) - self._clock.now()) - 1), granted
 
-    async def in_order(self) -> list[int]:
+    async def by_deadline(self) -> list[int]:
         """Return the ids of all leases. On the leader they are sorted by deadline, in slices."""
         leases = self._leases.ids()
         if self._term == NO_TERM:
             return leases
         runs = []
-        for start in range(0, len(leases), AT_ONCE):
-            some = [lease for lease in leases[start : start + AT_ONCE] if lease in self._leases]
+        for start in range(0, len(leases), LEASES_PER_SLICE):
+            some = [lease for lease in leases[start : start + LEASES_PER_SLICE] if lease in self._leases]
             runs.append(sorted((self._deadline(lease), lease) for lease in some))
             await sleep(0)
         ordered: list[int] = []
         for _, lease in heapq.merge(*runs):
             ordered.append(lease)
-            if len(ordered) % AT_ONCE == 0:
+            if len(ordered) % LEASES_PER_SLICE == 0:
                 await sleep(0)
         return ordered
 
-    async def _confirmed(self) -> int:
+    async def _confirm_leadership(self) -> int:
         """Confirm with a majority that this node is still the leader, and return its term.
 
         Raises NotLeader as soon as this node steps down, so that the caller can try the new leader: with a
         stalled disk the barrier would not pass before the request timeout.
         """
-        term = self._leads_in()
+        term = self._leader_term()
         try:
             async with timeout(None) as wait:
                 self._confirming[wait] = None
-                await self._confirm()
+                await self._read_barrier()
         except TimeoutError:
             raise NotLeader(0) from None
         finally:
             self._confirming.pop(wait, None)
-        self._check_leads_in(term)
+        self._check_still_leader(term)
         return term
 
-    def _check_leads_in(self, term: int) -> None:
+    def _check_still_leader(self, term: int) -> None:
         """Raise NotLeader unless this node is the leader of ``term`` and is tracking deadlines for it."""
-        if self._leads_in() != term or self._term != term:
+        if self._leader_term() != term or self._term != term:
             raise NotLeader(0)
 
     def _deadline(self, lease: int) -> float:
         """Return a lease's deadline. An inherited lease without a timer has its full remaining TTL."""
-        if lease in self._over:
+        if lease in self._expired:
             return 0.0
-        deadline = self._countdown.deadline(lease)
+        deadline = self._timers.deadline(lease)
         if deadline is not None:
             return deadline
         return self._since + self._leases.remaining(lease) + self._grace
 
-    def _is_over(self, lease: int) -> bool:
+    def _is_expired(self, lease: int) -> bool:
         return self._deadline(lease) <= self._clock.now()
 
-    async def _revoked(self, lease: int) -> None:
+    async def _wait_for_revocation(self, lease: int) -> None:
         """Wait until a lease is revoked. Raises NotLeader, RequestTimedOut, NodeStopped."""
         future: Future[None] = self._loop.create_future()
         self._revocations.setdefault(lease, []).append(future)
@@ -305,18 +308,18 @@ class Expiry:
     async def run(self) -> None:
         """Check for expired leases periodically, until cancelled."""
         while True:
-            await sleep(LOOK_SECONDS)
+            await sleep(CHECK_SECONDS)
             if self._term == NO_TERM or not self._leases:
                 self._clock.extend()
             elif await self._can_renew():
                 self._clock.extend()
-                await self._look(self._term)
+                await self._expire_due(self._term)
             await self._free_retired()
 
     async def _can_renew(self) -> bool:
         """Pass the barrier that a keepalive must pass; return whether that was possible."""
         try:
-            await self._confirmed()
+            await self._confirm_leadership()
         except (NotLeader, RequestTimedOut, NodeStopped):
             return False
         return True
@@ -329,7 +332,7 @@ class Expiry:
                     del self._retired[0]
             await sleep(0)
 
-    async def _look(self, term: int) -> None:
+    async def _expire_due(self, term: int) -> None:
         if self._applied_term != term:
             return  # entries of earlier leaders, which may renew or revoke leases, are not all applied yet
         await self._take_over(term)
@@ -337,12 +340,12 @@ class Expiry:
             self._machine.alarms.check(ExpireLease(term, 0, 0))
         except ClusterCorrupt:
             return  # each revocation would be rejected when it is applied
-        left = MOST_EXPIRED
+        left = MAX_REVOKES_PER_CHECK
         while self._term == term and left > 0:
             with self._latency.timed("expiry"):
-                due = self._countdown.due(self._clock.now(), min(left, EXPIRED_AT_ONCE))
-                went = all([self._expire(lease) for lease in due])
-            if not due or not went:
+                due = self._timers.due(self._clock.now(), min(left, REVOKES_PER_SLICE))
+                proposed = all([self._expire(lease) for lease in due])
+            if not due or not proposed:
                 break
             left -= len(due)
             await sleep(0)
@@ -352,30 +355,30 @@ class Expiry:
 
     async def _take_over(self, term: int) -> None:
         """Start timers for the leases inherited from earlier leaders, in slices."""
-        while self._term == term and self._new:
+        while self._term == term and self._inherited:
             with self._latency.timed("leases"):
-                some = self._new[-AT_ONCE:]
-                del self._new[-AT_ONCE:]
+                some = self._inherited[-LEASES_PER_SLICE:]
+                del self._inherited[-LEASES_PER_SLICE:]
                 for lease in some:
-                    if lease in self._leases and self._countdown.deadline(lease) is None:
+                    if lease in self._leases and self._timers.deadline(lease) is None:
                         self._start(lease, self._deadline(lease) - self._clock.now())
             await sleep(0)
 
     def _expire(self, lease: int) -> bool:
         """Propose a lease's revocation and schedule a retry; return whether the proposal was appended."""
-        self._over[lease] = None
-        self._countdown.set(lease, self._clock.now() + AGAIN_SECONDS)
+        self._expired[lease] = None
+        self._timers.set(lease, self._clock.now() + REVOKE_RETRY_SECONDS)
         try:
             self._propose(ExpireLease(self._term, lease, self._machine.applied_index))
         except RaftKvError:
-            self._countdown.set(lease, self._clock.now())
+            self._timers.set(lease, self._clock.now())
             return False
         return True
 
     def _log_checkpoints(self) -> None:
         now = self._clock.now()
         checkpoints = []
-        for lease in self._checkpoints.due(now, MOST_CHECKPOINTS):
+        for lease in self._checkpoints.due(now, MAX_CHECKPOINTS_PER_CHECK):
             left = self._deadline(lease) - now
             if left > 0:
                 checkpoints.append(LeaseCheckpoint(lease, ceil(left)))
@@ -389,3 +392,12 @@ class Expiry:
             return  # a missing checkpoint only makes a lease last longer
         for checkpoint in checkpoints:
             self._logged[checkpoint.ID] = self._proposed
+
+
+def lease_id_of(request_id: RequestId) -> int:
+    """Derive a random-looking lease id between 1 and 2**63 - 1 from a request id.
+
+    Collisions between members or restarts are very unlikely, and a simulated run is repeatable.
+    """
+    digest = blake2b(msgpack.packb(request_id), digest_size=8).digest()
+    return (int.from_bytes(digest, "big") >> 1) or 1

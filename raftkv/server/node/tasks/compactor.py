@@ -1,22 +1,61 @@
+"""Compaction of the store's history: when to propose it, and freeing the memory afterwards.
+
+Automatic compaction follows etcd's ``--auto-compaction-mode`` and ``--auto-compaction-retention``. A policy
+counts intervals and never reads a clock. All members run it, so that a new leader continues where the
+previous one stopped, but only the leader proposes.
+
+Applying a compaction only hides old revisions. ``PhysicalCompactor`` frees them in the background.
+"""
+
 import asyncio
+from collections.abc import Awaitable, Callable
 from typing import Final
 
+from raftkv.errors import Compacted, NodeStopped, RaftKvError
+from raftkv.schema.kv import CompactionRequest
+from raftkv.server.compaction_policy import Policy
 from raftkv.server.runtime import gc
 from raftkv.server.runtime.metrics import LoopLatency
 from raftkv.server.state.machine import Machine
 from raftkv.server.state.snapshot import SnapshotLoader
 
-COMPACT_SLICE: Final = 500
+SLICE_REVISIONS: Final = 500
 """Revisions examined in one slice of a physical compaction."""
 
-COMPACT_PAUSE: Final = 0.01
+PAUSE_SECONDS: Final = 0.01
 """Seconds between two slices, as in etcd; also the wait for a scan that still reads compacted revisions."""
 
-COLLECT_EVERY: Final = 50
+SLICES_PER_GC: Final = 50
 """Slices between two young-generation garbage collections: about a second under load."""
 
 
-class Removal:
+async def compact_automatically(
+    policy: Policy,
+    revision: Callable[[], int],
+    is_leader: Callable[[], bool],
+    propose: Callable[[CompactionRequest], Awaitable[object]],
+    sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
+) -> None:
+    """Propose compactions according to ``policy`` until the node stops."""
+    while True:
+        policy.begin(revision())
+        await sleep(policy.pause)
+        due = policy.due(revision())
+        if due is None or not is_leader():
+            continue
+        try:
+            await propose(CompactionRequest(due))
+        except NodeStopped:
+            return
+        except Compacted:
+            policy.done()
+        except RaftKvError:
+            continue  # retried after the next interval
+        else:
+            policy.done()
+
+
+class PhysicalCompactor:
     """Frees compacted revisions, and state that a snapshot replaced, in slices."""
 
     def __init__(self, machine: Machine, latency: LoopLatency) -> None:
@@ -50,11 +89,11 @@ class Removal:
                 with self._latency.timed("compaction"):
                     more = self._remove_some()
                     slices += 1
-                    if slices % COLLECT_EVERY == 0:
+                    if slices % SLICES_PER_GC == 0:
                         gc.collect_young()
-                await asyncio.sleep(COMPACT_PAUSE)
+                await asyncio.sleep(PAUSE_SECONDS)
 
     def _remove_some(self) -> bool:
         if self._discarded and not self._discarded[0].discard_step():
             del self._discarded[0]
-        return self._machine.store.compact_step(COMPACT_SLICE) or bool(self._discarded)
+        return self._machine.store.compact_step(SLICE_REVISIONS) or bool(self._discarded)

@@ -10,7 +10,6 @@ from contextlib import aclosing, asynccontextmanager
 from typing import Final
 
 from raftkv.errors import SnapshotDamaged, StorageError
-from raftkv.server.node.snapshots.throttle import Throttle
 from raftkv.server.node.transport import SnapshotChunk
 from raftkv.server.storage.disk import File
 from raftkv.server.storage.snapshot_format import SnapshotMeta, SnapshotRef
@@ -21,7 +20,7 @@ from raftkv.server.storage.snapshots import (
     UnpublishedSnapshot,
 )
 
-KEPT: Final = 3
+KEPT_SNAPSHOTS: Final = 3
 """Number of snapshots kept. If the newest is corrupt, recovery uses an older one and the log after it."""
 
 CHUNK_BYTES: Final = 256 * 1024
@@ -37,8 +36,23 @@ SERVED_SECONDS: Final = 30.0
 """A file counts as being served for this many seconds after its last chunk was requested."""
 
 
-CHECK_PAUSE: Final = 0.002
+VERIFY_PAUSE_SECONDS: Final = 0.002
 """Seconds between two blocks when a file is read only to verify it."""
+
+
+class Throttle:
+    """Rate limiter for ``rate`` bytes per second, first come, first served. Idle time earns no burst."""
+
+    def __init__(self, rate: int) -> None:
+        self._rate = rate
+        self._free_at = 0.0
+
+    async def take(self, size: int) -> None:
+        """Wait until ``size`` bytes may be sent."""
+        now = asyncio.get_running_loop().time()
+        begins = max(now, self._free_at)
+        self._free_at = begins + size / self._rate
+        await asyncio.sleep(begins - now)
 
 
 class SnapshotStore:
@@ -47,22 +61,22 @@ class SnapshotStore:
     ``on_suspect`` is called when a file may be corrupt. Methods raise StorageError.
     """
 
-    def __init__(self, folder: SnapshotDirectory, kept: Sequence[SnapshotRef]) -> None:
+    def __init__(self, directory: SnapshotDirectory, kept: Sequence[SnapshotRef]) -> None:
         self.kept = tuple(kept)
         self.replacements = 0
         self.chunk_bytes = CHUNK_BYTES
-        self._folder = folder
+        self._directory = directory
         self._files = {_key(ref): ref for ref in kept}
         # Where the WAL may differ from ``kept``: it still registers replaced and corrupt snapshots, and does
         # not register installed ones yet.
         self._replaced: tuple[SnapshotRef, ...] = ()
-        self._unnamed: tuple[SnapshotRef, ...] = ()
-        self._put_aside: tuple[SnapshotRef, ...] = ()
-        self._undecided: dict[tuple[int, int], SnapshotRef] = {}
+        self._unregistered: tuple[SnapshotRef, ...] = ()
+        self._quarantined: tuple[SnapshotRef, ...] = ()
+        self._pinned: dict[tuple[int, int], SnapshotRef] = {}
         self._served: dict[tuple[int, int], float] = {}
         self._sent_whole: list[tuple[int, int]] = []
         self._suspect: SnapshotRef | None = None
-        self.suspicion: Callable[[], None] = lambda: None
+        self.on_suspect: Callable[[], None] = lambda: None
         self._throttle = Throttle(SERVE_BYTES_PER_SECOND)
         self._lock = asyncio.Lock()
 
@@ -73,14 +87,14 @@ class SnapshotStore:
 
     def kept_with(self, ref: SnapshotRef) -> tuple[SnapshotRef, ...]:
         """Return the snapshots to keep once the new snapshot ``ref`` is added."""
-        return (*self.kept, ref)[-KEPT:]
+        return (*self.kept, ref)[-KEPT_SNAPSHOTS:]
 
     def add(self, ref: SnapshotRef) -> None:
         """Add ``ref`` as the newest snapshot, after the WAL has registered exactly ``kept_with(ref)``."""
         self.kept = self.kept_with(ref)
         self.confirm()
         self._files[_key(ref)] = ref
-        self.give_up(ref)
+        self.unpin(ref)
 
     def replace(self, ref: SnapshotRef) -> None:
         """Replace all snapshots by ``ref``.
@@ -89,14 +103,14 @@ class SnapshotStore:
         """
         self._replaced += self.kept
         self.kept = (ref,)
-        self._unnamed += (ref,)
+        self._unregistered += (ref,)
         self.replacements += 1
         self._files[_key(ref)] = ref
-        self.give_up(ref)
+        self.unpin(ref)
 
     def confirm(self) -> None:
         """Report that the WAL now registers only the kept snapshots."""
-        self._replaced = self._put_aside = self._unnamed = ()
+        self._replaced = self._quarantined = self._unregistered = ()
 
     @property
     def oldest_index(self) -> int:
@@ -104,20 +118,22 @@ class SnapshotStore:
 
         An installed snapshot is used immediately, but is registered only when its Write is durable.
         """
-        named = [ref for ref in (*self._replaced, *self._put_aside, *self.kept) if ref not in self._unnamed]
-        return min((ref.snapshot.index for ref in named), default=0)
+        registered = [
+            ref for ref in (*self._replaced, *self._quarantined, *self.kept) if ref not in self._unregistered
+        ]
+        return min((ref.snapshot.index for ref in registered), default=0)
 
-    def overtaken(self, ref: SnapshotRef) -> None:
+    def keep_until_confirmed(self, ref: SnapshotRef) -> None:
         """Report that ``ref`` was replaced while it was being registered.
 
         Its file stays until ``confirm``.
         """
         self._replaced += (ref,)
-        self.give_up(ref)
+        self.unpin(ref)
 
-    def give_up(self, ref: SnapshotRef) -> None:
+    def unpin(self, ref: SnapshotRef) -> None:
         """Allow ``prune`` to delete a published file, unless it is one of the kept snapshots."""
-        self._undecided.pop(_key(ref), None)
+        self._pinned.pop(_key(ref), None)
 
     # ---------------------------------------------------------------- serving
 
@@ -132,14 +148,14 @@ class SnapshotStore:
         self._served[index, term] = asyncio.get_running_loop().time()
         if offset == 0 and (index, term) in self._sent_whole:
             # The whole file was sent before, possibly to this follower, which then found it corrupt.
-            self._look_into(ref)
+            self._report_suspect(ref)
         await self._throttle.take(self.chunk_bytes)
         try:
             data = await self._read(ref, offset)
         except StorageError:
             data = b""
         if not data:  # missing or truncated: without a new snapshot the follower would retry forever
-            self._look_into(ref)
+            self._report_suspect(ref)
             return None
         if offset + len(data) >= ref.size and (index, term) not in self._sent_whole:
             self._sent_whole.append((index, term))
@@ -148,15 +164,15 @@ class SnapshotStore:
     @asynccontextmanager
     async def opened(self, ref: SnapshotRef) -> AsyncIterator[File]:
         """Open a snapshot file for reading. It stays readable even if it is deleted meanwhile."""
-        file = await self._folder.open(ref)
+        file = await self._directory.open(ref)
         try:
             yield file
         finally:
             await file.close()
 
-    def _look_into(self, ref: SnapshotRef) -> None:
+    def _report_suspect(self, ref: SnapshotRef) -> None:
         self._suspect = ref
-        self.suspicion()
+        self.on_suspect()
 
     async def check_suspect(self) -> SnapshotDamaged | None:
         """Verify the suspect file in slices. If it is corrupt, quarantine it and return the error."""
@@ -165,17 +181,17 @@ class SnapshotStore:
             return None
         self._sent_whole = [key for key in self._sent_whole if key != _key(ref)]
         try:
-            async with aclosing(self._folder.read(ref)) as blocks:
+            async with aclosing(self._directory.read(ref)) as blocks:
                 async for _ in blocks:
-                    await asyncio.sleep(CHECK_PAUSE)
+                    await asyncio.sleep(VERIFY_PAUSE_SECONDS)
         except SnapshotDamaged as error:
             async with self._lock:
                 if ref in self.kept:
-                    self._put_aside += (ref,)
+                    self._quarantined += (ref,)
                 self.kept = tuple(kept for kept in self.kept if kept != ref)
                 self._replaced = tuple(kept for kept in self._replaced if kept != ref)
                 self._files.pop(_key(ref), None)
-                await self._folder.mark_damaged(ref)
+                await self._directory.mark_damaged(ref)
             return error
         return None
 
@@ -194,18 +210,18 @@ class SnapshotStore:
     async def create(self, meta: SnapshotMeta) -> SnapshotDraft:
         """Create a draft for a new snapshot."""
         async with self._lock:
-            return await self._folder.create(meta)
+            return await self._directory.create(meta)
 
     async def receive(self, ref: SnapshotRef) -> IncomingSnapshot:
         """Start or resume the download of a snapshot file."""
         async with self._lock:
-            return await self._folder.receive(ref)
+            return await self._directory.receive(ref)
 
     async def publish(self, finished: UnpublishedSnapshot) -> SnapshotRef:
         """Give a file its final name, and protect it from ``prune`` until ``unpin`` is called."""
         async with self._lock:
-            ref = await self._folder.publish(finished)
-            self._undecided[_key(ref)] = ref
+            ref = await self._directory.publish(finished)
+            self._pinned[_key(ref)] = ref
             return ref
 
     async def discard(self, unpublished: UnpublishedSnapshot) -> None:
@@ -220,14 +236,14 @@ class SnapshotStore:
         """
         async with self._lock:
             needed = [*self.being_served(), *offered]
-            counting = {_key(ref): ref for ref in (*self._replaced, *self.kept)}
-            self._files = {key: ref for key, ref in self._files.items() if key[0] in needed} | counting
+            needed_by_wal = {_key(ref): ref for ref in (*self._replaced, *self.kept)}
+            self._files = {key: ref for key, ref in self._files.items() if key[0] in needed} | needed_by_wal
             self._sent_whole = [key for key in self._sent_whole if key in self._files]
-            await self._folder.keep([*self._files.values(), *self._undecided.values()])
+            await self._directory.keep([*self._files.values(), *self._pinned.values()])
 
     async def close(self) -> None:
         """Close the open files."""
-        await self._folder.close()
+        await self._directory.close()
 
 
 def _key(ref: SnapshotRef) -> tuple[int, int]:

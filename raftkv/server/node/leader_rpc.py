@@ -1,0 +1,249 @@
+"""RPCs between members, for requests that are not Raft messages.
+
+A client may contact any member, but only the leader can change the configuration or renew a lease.
+``LeaderRpc`` forwards such requests to it.
+
+On the wire, a request is a msgpack array ``[kind, fields...]``, and a response is ``[0, value]`` or ``[1,
+error, argument]``. An older member rejects a kind that it does not know with NotCapable.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any, NamedTuple, TypeAlias
+
+import msgpack
+
+from raftkv import errors
+from raftkv.errors import (
+    LeaderMoving,
+    NodeStopped,
+    NoLeader,
+    NotLeader,
+    PeerProtocolError,
+    PeerUnavailable,
+    RaftKvError,
+    RequestTimedOut,
+)
+from raftkv.raft import NO_NODE, ChangeKind
+from raftkv.server.node.transport import Transport
+
+
+class ChangeMembers(NamedTuple):
+    """Append a configuration change. Returns nothing: the caller waits for the entry to be applied."""
+
+    change: ChangeKind
+    member: int
+    context: bytes
+
+
+class KeepAlive(NamedTuple):
+    """Renew a lease. Returns its TTL in seconds, or 0 if it does not exist. Idempotent."""
+
+    lease: int
+
+
+class TimeToLive(NamedTuple):
+    """Query a lease.
+
+    Returns [remaining seconds, granted TTL], or [-1, 0] if it does not exist. Idempotent.
+    """
+
+    lease: int
+
+
+class HashAt(NamedTuple):
+    """Hash the receiver's own store up to a revision; the receiver need not be the leader. Idempotent.
+
+    Returns [compact revision, checksum], or None if the revision is not available.
+    """
+
+    revision: int
+
+
+RpcRequest: TypeAlias = ChangeMembers | KeepAlive | TimeToLive | HashAt
+
+_KINDS: dict[int, type[RpcRequest]] = {1: ChangeMembers, 2: KeepAlive, 3: TimeToLive, 4: HashAt}
+"""Request kinds on the wire. A number never changes its meaning, because versions are mixed in an upgrade."""
+
+_NUMBERS = {cls: number for number, cls in _KINDS.items()}
+
+_CHANGES = [change.value for change in ChangeKind]
+
+_ERRORS: dict[str, type[RaftKvError]] = {
+    cls.__name__: cls
+    for cls in (
+        errors.NotLeader,
+        errors.NoLeader,
+        errors.LeaderMoving,
+        errors.ChangeRefused,
+        errors.LearnerNotReady,
+        errors.MemberExist,
+        errors.MemberNotEnoughStarted,
+        errors.MemberNotFound,
+        errors.MemberNotLearner,
+        errors.PeerURLExist,
+        errors.TooManyLearners,
+        errors.TooManyRequests,
+        errors.RequestTimedOut,
+        errors.NotCapable,
+    )
+}
+"""The errors that a response can carry, by class name."""
+
+
+def encode_rpc_request(request: RpcRequest) -> bytes:
+    """Encode a request."""
+    fields: list[Any] = list(request)
+    if isinstance(request, ChangeMembers):
+        fields[0] = request.change.value
+    packed: bytes = msgpack.packb([_NUMBERS[type(request)], *fields])
+    return packed
+
+
+def decode_rpc_request(data: bytes) -> RpcRequest:
+    """Decode a request. Raises NotCapable for a kind from a newer version, or PeerProtocolError."""
+    match _unpack(data):
+        case [int(number), *_] if number not in _KINDS:
+            raise errors.NotCapable(f"RPC kind {number} is not known to this version")
+        case [1, str(change), int(member), bytes(context)] if change in _CHANGES:
+            return ChangeMembers(ChangeKind(change), member, context)
+        case [2, int(lease)]:
+            return KeepAlive(lease)
+        case [3, int(lease)]:
+            return TimeToLive(lease)
+        case [4, int(revision)]:
+            return HashAt(revision)
+    raise PeerProtocolError(f"malformed RPC request: {data[:40]!r}")
+
+
+def encode_rpc_response(value: Any) -> bytes:
+    """Encode a successful response."""
+    packed: bytes = msgpack.packb([0, value])
+    return packed
+
+
+def encode_rpc_error(error: RaftKvError) -> bytes:
+    """Encode an error response. An error that has no wire form is sent as a timeout: outcome unknown."""
+    name = type(error).__name__
+    if name not in _ERRORS:
+        name, error = "RequestTimedOut", errors.RequestTimedOut(f"the leader failed: {error}")
+    arguments = [error.leader] if isinstance(error, errors.NotLeader) else [str(error)]
+    packed: bytes = msgpack.packb([1, name, *arguments])
+    return packed
+
+
+def decode_rpc_response(data: bytes) -> Any:
+    """Return the value in a response, or raise the error that it carries. Raises PeerProtocolError."""
+    match _unpack(data):
+        case [0, value]:
+            return value
+        case [1, "NotLeader", int(leader)]:
+            raise errors.NotLeader(leader)
+        case [1, str(name), str(text)] if name in _ERRORS and name != "NotLeader":
+            raise _ERRORS[name](text)
+    raise PeerProtocolError(f"malformed RPC response: {data[:40]!r}")
+
+
+def _unpack(data: bytes) -> Any:
+    try:
+        return msgpack.unpackb(data)
+    except (ValueError, msgpack.UnpackException) as error:
+        raise PeerProtocolError(f"malformed RPC message: {data[:40]!r}") from error
+
+
+class LeaderRpc:
+    """Forwards requests to the leader, and serves the requests that other members send here.
+
+    ``handle`` executes a request on this node, and raises NotLeader if it is not the leader. ``timeout`` is
+    the seconds to spend on one request, and ``pause`` the seconds between two attempts.
+    """
+
+    def __init__(
+        self,
+        member_id: int,
+        transport: Transport,
+        leader: Callable[[], int],
+        handle: Callable[[RpcRequest], Awaitable[Any]],
+        *,
+        timeout: float,
+        pause: float,
+    ) -> None:
+        self._member_id = member_id
+        self._transport = transport
+        self._leader = leader
+        self._handle = handle
+        self._timeout = timeout
+        self._pause = pause
+        self._changed = asyncio.Event()
+        self._stopping = False
+
+    def leader_changed(self) -> None:
+        """Wake the calls that are waiting for a leader."""
+        self._changed.set()
+
+    def stop(self) -> None:
+        """Fail the calls that are waiting for a leader, and later ones, with NodeStopped."""
+        self._stopping = True
+        self._changed.set()
+
+    async def call(self, request: RpcRequest) -> Any:
+        """Execute a request on the leader at most once, and return the result.
+
+        It is retried only after NotLeader or LeaderMoving, which mean that it was not executed. Raises
+        NoLeader (not executed), PeerUnavailable (outcome unknown), PeerProtocolError, NodeStopped, or the
+        leader's error.
+        """
+        deadline = asyncio.get_running_loop().time() + self._timeout
+        while True:
+            try:
+                return await self._call_once(request, deadline, self._timeout)
+            except (NotLeader, LeaderMoving):
+                await self._pause_before(deadline, NoLeader("none of the members contacted was the leader"))
+
+    async def call_with_retry(self, request: RpcRequest, attempt_seconds: float) -> Any:
+        """Execute an idempotent request on the leader, and retry until it responds.
+
+        Each attempt goes to the current leader and takes at most ``attempt_seconds``. Raises NoLeader,
+        RequestTimedOut, PeerProtocolError, NodeStopped, or the leader's error.
+        """
+        deadline = asyncio.get_running_loop().time() + self._timeout
+        while True:
+            try:
+                return await self._call_once(request, deadline, attempt_seconds)
+            except (NotLeader, LeaderMoving):
+                await self._pause_before(deadline, NoLeader("none of the members contacted was the leader"))
+            except (PeerUnavailable, RequestTimedOut):
+                await self._pause_before(deadline, RequestTimedOut("the leader did not respond"))
+
+    async def _call_once(self, request: RpcRequest, deadline: float, attempt_seconds: float) -> Any:
+        leader = await self._find_leader(deadline)
+        if leader == self._member_id:
+            return await self._handle(request)
+        seconds = min(attempt_seconds, deadline - asyncio.get_running_loop().time())
+        return decode_rpc_response(await self._transport.call(leader, encode_rpc_request(request), seconds))
+
+    async def _pause_before(self, deadline: float, error: RaftKvError) -> None:
+        """Sleep before the next attempt, or raise ``error`` if the deadline has passed."""
+        if asyncio.get_running_loop().time() >= deadline:
+            raise error
+        await asyncio.sleep(self._pause)
+
+    async def serve(self, data: bytes) -> bytes:
+        """Execute another member's encoded request, and return the encoded result or error."""
+        try:
+            return encode_rpc_response(await self._handle(decode_rpc_request(data)))
+        except RaftKvError as error:
+            return encode_rpc_error(error)
+
+    async def _find_leader(self, deadline: float) -> int:
+        try:
+            async with asyncio.timeout_at(deadline):
+                while True:
+                    if self._stopping:
+                        raise NodeStopped("the member is stopping")
+                    self._changed.clear()
+                    if (leader := self._leader()) != NO_NODE:
+                        return leader
+                    await self._changed.wait()
+        except TimeoutError:
+            raise NoLeader("no leader was found in time") from None
