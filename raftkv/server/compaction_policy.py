@@ -107,7 +107,6 @@ def _seconds(retention: str) -> float:
             f"--auto-compaction-retention {retention!r}: use hours (12) or a duration such as 30m or 1h30m"
         )
     if seconds and not MIN_RETENTION_SECONDS <= seconds <= MAX_RETENTION_SECONDS:
-        raise ConfigError(
-            f"--auto-compaction-retention {retention!r}: use 1s to {MAX_RETENTION_SECONDS // HOUR_SECONDS:.0f} hours"
-        )
+        hours = MAX_RETENTION_SECONDS // HOUR_SECONDS
+        raise ConfigError(f"--auto-compaction-retention {retention!r}: use 1s to {hours:.0f} hours")
     return seconds

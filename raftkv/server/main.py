@@ -33,6 +33,7 @@ from raftkv.server.datadir.opening import check_flags, open_log
 from raftkv.server.hooks import LOG, SNAPSHOTS, Hooks
 from raftkv.server.logs.events import EventLog
 from raftkv.server.logs.sink import nonblocking_stderr
+from raftkv.server.node.background import standard_tasks
 from raftkv.server.node.node import Identity, Node
 from raftkv.server.node.snapshots.restore import Restored, restore
 from raftkv.server.peer.transport import PeerTransport
@@ -210,11 +211,12 @@ async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) 
             wal=wal,
             restored=restored,
             transport=tap,
+            tasks=standard_tasks(),
             emit=events.emit,
+            tokens=signed_tokens(config, hooks.time),
             stopwatch=time.perf_counter,
         )
         server.node.metrics.dropped_log_lines = log.dropped_lines
-        choose_tokens(server.node, hooks.time)
         endpoints = hooks.routes(server.node, lambda: names_of(server.node, named), events.emit)
         live = api.LiveFrames(server.node, events, tap, time.perf_counter, hooks.time)
         server.clients, server.metrics_listener = api.build_listeners(
@@ -229,11 +231,10 @@ async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) 
     return server
 
 
-def choose_tokens(node: Node, now: Callable[[], float]) -> None:
-    """Let a node give out signed tokens where ``--auth-token`` wants them. Raises ConfigError."""
-    signed = parse_token_options(node.config.auth_token)
-    if signed is not None:
-        node.tokens = JwtTokens(signed, now)
+def signed_tokens(config: Config, now: Callable[[], float]) -> JwtTokens | None:
+    """Return the JWT provider if ``--auth-token`` asks for one, else None. Raises ConfigError."""
+    options = parse_token_options(config.auth_token)
+    return None if options is None else JwtTokens(options, now)
 
 
 def build_transport(

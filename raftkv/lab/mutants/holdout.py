@@ -17,7 +17,7 @@ from raftkv.raft.progress import Progress
 from raftkv.raft.types import Entry, IndexEntry, visible_at
 from raftkv.schema.kv import Compare, PutRequest
 from raftkv.server.node import writer
-from raftkv.server.node.node import Node
+from raftkv.server.node.loop import ReadyLoop
 from raftkv.server.node.proposals import Proposals, Waiters
 from raftkv.server.node.read_index import ReadBarrier
 from raftkv.server.node.snapshots.snapshotter import Snapshotter
@@ -352,13 +352,13 @@ NODE_MUTANTS = (
 
 def v1_rest_of_a_slice_forgotten(patch: Patch) -> None:
     """Drop the rest of a batch of committed entries after yielding to other tasks."""
-    some = Node._apply_some
+    some = ReadyLoop._apply_committed
 
-    def once(self: Node) -> None:
+    def once(self: ReadyLoop) -> None:
         some(self)
         self._committed.clear()
 
-    patch.set(Node, "_apply_some", once)
+    patch.set(ReadyLoop, "_apply_committed", once)
 
 
 def v2_gap_at_the_bound(patch: Patch) -> None:

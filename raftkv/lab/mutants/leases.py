@@ -41,10 +41,10 @@ def z1_not_reset(patch: Patch) -> None:
 
 def z2_deposed_leader_revokes(patch: Patch) -> None:
     """Propose lease expiry like a client request, so that the next leader applies it too."""
-    make, do = Node._make_expiry, Machine._run_lease
+    make, do = Node._wire_leader_duties, Machine._run_lease
 
-    def with_any_leader(self: Node) -> Lessor:
-        expiry = make(self)
+    def with_any_leader(self: Node) -> None:
+        make(self)
 
         async def carry_through(command: LeaderCommand) -> None:
             with suppress(RaftKvError):
@@ -53,15 +53,14 @@ def z2_deposed_leader_revokes(patch: Patch) -> None:
         def propose(command: LeaderCommand) -> None:
             asyncio.get_running_loop().create_task(carry_through(command))
 
-        expiry._propose = propose
-        return expiry
+        self.lessor._propose = propose
 
     def whoever_proposed(self: Machine, request: LeaseRequest, term: int) -> Any:
         if isinstance(request, ExpireLease):
             request = replace(request, term=term)
         return do(self, request, term)
 
-    patch.set(Node, "_make_expiry", with_any_leader)
+    patch.set(Node, "_wire_leader_duties", with_any_leader)
     patch.set(Machine, "_run_lease", whoever_proposed)
 
 

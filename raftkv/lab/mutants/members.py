@@ -12,7 +12,7 @@ from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import Message, TimeoutNow
 from raftkv.raft.types import NO_NODE, Change, Configuration
-from raftkv.server.node.node import Node
+from raftkv.server.node.loop import ReadyLoop
 
 
 def m1_two_changes_at_once(patch: Patch) -> None:
@@ -47,7 +47,7 @@ def m3_in_force_when_committed(patch: Patch) -> None:
 def m5_removed_leader_stays(patch: Patch) -> None:
     """Keep a removed leader leading, and keep its node running."""
     patch.set(Raft, "leave_when_removed", lambda _: None)
-    patch.set(Node, "_stop_if_removed", lambda _: None)
+    patch.set(ReadyLoop, "_stop_if_removed", lambda _: None)
 
 
 def m6_removed_member_disturbs(patch: Patch) -> None:

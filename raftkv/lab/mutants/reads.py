@@ -9,7 +9,7 @@ from raftkv.raft.core import Raft
 from raftkv.raft.messages import Message, RequestVote
 from raftkv.raft.reads import LeaderLease
 from raftkv.raft.ready import Ready
-from raftkv.server.node.node import Node
+from raftkv.server.node.loop import ReadyLoop
 from raftkv.server.node.read_index import ReadBarrier
 
 
@@ -51,11 +51,11 @@ def r5_lease_outlives_a_pause(patch: Patch) -> None:
     def passed(self: LeaderLease, _intervals: int) -> None:
         self._now += 1
 
-    def next_ready(self: Node) -> Ready | None:
+    def next_ready(self: ReadyLoop) -> Ready | None:
         return self._core.ready()
 
     patch.set(LeaderLease, "passed", passed)
-    patch.set(Node, "_next_ready", next_ready)
+    patch.set(ReadyLoop, "_next_ready", next_ready)
 
 
 def r7_lease_not_waited_out(patch: Patch) -> None:

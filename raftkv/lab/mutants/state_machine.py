@@ -16,7 +16,7 @@ from raftkv.lab.mutants.families import (
 from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.raft.types import Entry, EntryKind, Role
 from raftkv.schema.kv import DeleteRangeRequest, RangeRequest, TxnRequest, TxnResponse
-from raftkv.server.node.node import Node
+from raftkv.server.node.loop import ReadyLoop
 from raftkv.server.node.proposals import Proposals, Waiter, Waiters
 from raftkv.server.service import KvService
 from raftkv.server.state.commands import RequestId
@@ -99,7 +99,7 @@ def a4_retry_applied_twice(patch: Patch) -> None:
 
 def a5_waiter_by_index(patch: Patch) -> None:
     """Match results to proposals by log index, even if another entry was committed at that index."""
-    give, apply, resolve = Proposals.submit, Node._apply, Waiters.resolve
+    give, apply, resolve = Proposals.submit, ReadyLoop._apply, Waiters.resolve
 
     def noting(self: Proposals, waiter: Waiter) -> None:
         give(self, waiter)
@@ -107,7 +107,7 @@ def a5_waiter_by_index(patch: Patch) -> None:
         if status.role is Role.LEADER and waiter.proposed:
             self._waiters.__dict__.setdefault("asked_at", {})[status.log.last_index] = waiter.sequence
 
-    def by_index(self: Node, entry: Entry) -> None:
+    def by_index(self: ReadyLoop, entry: Entry) -> None:
         self._waiters.applied = entry  # type: ignore[attr-defined]
         apply(self, entry)
 
@@ -120,7 +120,7 @@ def a5_waiter_by_index(patch: Patch) -> None:
         resolve(self, applied)
 
     patch.set(Proposals, "submit", noting)
-    patch.set(Node, "_apply", by_index)
+    patch.set(ReadyLoop, "_apply", by_index)
     patch.set(Waiters, "resolve", answer)
 
 

@@ -19,8 +19,7 @@ from raftkv.lab.mutants.mutant import Difficulty, Mutant, Patch
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import InstallSnapshot
 from raftkv.raft.types import Entry, EntryKind, Status
-from raftkv.server.node import node
-from raftkv.server.node.node import Node
+from raftkv.server.node.loop import ReadyLoop
 from raftkv.server.node.snapshots import installer
 from raftkv.server.node.snapshots.snapshotter import Snapshotter
 from raftkv.server.storage import recovery, segments
@@ -117,21 +116,20 @@ def s1_snapshot_over_newer_log(patch: Patch) -> None:
         self._send_append_reply(message.source, index, success=True)
 
     patch.set(installer, "needs_file", needs_file)
-    patch.set(node, "needs_file", needs_file)
     patch.set(Raft, "on_install_snapshot", install)
 
 
 def s4_stale_configuration(patch: Patch) -> None:
     """Write the member's initial configuration into every snapshot."""
-    apply = Node._apply
+    apply = ReadyLoop._apply
 
-    def stale(self: Node, entry: Entry) -> None:
-        before = self._applied.configuration
+    def stale(self: ReadyLoop, entry: Entry) -> None:
+        before = self.applied.configuration
         apply(self, entry)
         if entry.kind == EntryKind.CONFIGURATION and before.voters:
-            self._applied = self._applied._replace(configuration=before)
+            self.applied = self.applied._replace(configuration=before)
 
-    patch.set(Node, "_apply", stale)
+    patch.set(ReadyLoop, "_apply", stale)
 
 
 def s8_snapshot_not_synced(patch: Patch) -> None:

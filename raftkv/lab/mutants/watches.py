@@ -1,6 +1,7 @@
 """Mutants of watches."""
 
 from collections.abc import Iterable, Iterator
+from typing import cast
 
 from raftkv.errors import Compacted
 from raftkv.lab.mutants.families import WATCH_ANOMALIES
@@ -9,6 +10,7 @@ from raftkv.raft import Ready
 from raftkv.raft.types import Entry, EntryKind
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest, TxnRequest
 from raftkv.schema.watch import WatchCreateRequest, WatchResponse
+from raftkv.server.node.loop import ReadyLoop
 from raftkv.server.node.node import Node
 from raftkv.server.service.watch import Watch, WatchStream
 from raftkv.server.state.commands import decode_command
@@ -93,20 +95,21 @@ def t7_silence_for_compacted(patch: Patch) -> None:
 
 def t8_uncommitted_is_shown(patch: Patch) -> None:
     """Send an entry's events to synced watchers when it is appended, and not again when it is applied."""
-    carry_out, tell, at_present = Node._carry_out, Watches._deliver, WatchStream._is_up_to_date
+    carry_out, tell, at_present = ReadyLoop._handle_ready, Watches._deliver, WatchStream._is_up_to_date
 
-    async def early(self: Node, ready: Ready) -> None:
-        if ready.write is not None and not self.watches.behind:
+    async def early(self: ReadyLoop, ready: Ready) -> None:
+        node = cast("Node", self._observer)
+        if ready.write is not None and not node.watches.behind:
             for entry in ready.write.entries:
-                if entry.index == self.applied_index + 1:
-                    _show(self.watches, _predicted(self.machine.store, entry))
+                if entry.index == self.applied.index + 1:
+                    _show(node.watches, _predicted(node.machine.store, entry))
         await carry_out(self, ready)
 
     def once(self: Watches, watcher: Watcher, changes: EventBatch) -> None:
         if _shown_early(self).get(watcher) != changes.revision:
             tell(self, watcher, changes)
 
-    patch.set(Node, "_carry_out", early)
+    patch.set(ReadyLoop, "_handle_ready", early)
 
     def no_further(self: WatchStream, watch: Watch) -> bool:
         ahead = _shown_early(self._node.watches).get(watch, 0) > self._store.revision

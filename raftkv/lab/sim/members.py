@@ -15,6 +15,7 @@ from raftkv.lab.sim.loop import Incarnation
 from raftkv.lab.sim.services import Services
 from raftkv.raft import Consensus, Entry, HardState, Snapshot, bootstrap_entry, make_core
 from raftkv.server.config import Config
+from raftkv.server.node.background import standard_tasks
 from raftkv.server.node.node import Identity, Node
 from raftkv.server.node.snapshots.restore import Restored, restore
 from raftkv.server.node.transport import Transport
@@ -78,8 +79,8 @@ class Sizes(NamedTuple):
         if self.chunk_bytes:
             restored.store.chunk_bytes = self.chunk_bytes
         if self.tiny_slices:
-            node.slice_seconds = -1.0
-            node.slice_keys, node.slice_pause = 1, SLICE_PAUSE_SECONDS
+            node.ready_loop.slice_seconds = -1.0
+            node.ready_loop.slice_keys, node.ready_loop.slice_pause = 1, SLICE_PAUSE_SECONDS
 
 
 DEFAULT_SIZES = Sizes()
@@ -188,6 +189,7 @@ class MemberFactory:
                 wal=wal,
                 restored=restored,
                 transport=transport,
+                tasks=standard_tasks(),
                 emit=emit,
             )
             self._sizes.set_node(running.node, restored)

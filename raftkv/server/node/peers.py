@@ -5,11 +5,14 @@ cluster must reply before its own addition can commit (thesis §4.1), so the lea
 immediately. A removed member stays reachable until it has learned of its removal.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 from raftkv.raft import NO_NODE, Consensus, Entry, EntryKind, Status, decode_configuration
-from raftkv.server.node.transport import PeerAccess
+from raftkv.raft.messages import ForwardProposals
+from raftkv.server.node.peer_gate import PeerGate
+from raftkv.server.node.transport import PeerAccess, Transport
+from raftkv.server.state.commands import is_command
 from raftkv.server.state.membership import MemberChange, MemberInfo, decode_context
 from raftkv.trace import Emit, PeerRefused
 
@@ -20,6 +23,7 @@ From then on it accepts messages from unknown peers.
 """
 
 MAX_LOGGED_PEERS: Final = 64
+"""Non-members whose forwarded proposals are logged; further ones are dropped silently."""
 
 
 class AddressBook:
@@ -64,12 +68,10 @@ class PeerAdmission:
     (thesis §4.1). A member that has a leader will get that entry from it, and needs no other unknown peer.
     """
 
-    def __init__(self, core: Consensus, election_ticks: int, emit: Emit) -> None:
+    def __init__(self, core: Consensus, election_ticks: int) -> None:
         self._core = core
         self._stale_after_ticks = STALE_AFTER_TIMEOUTS * election_ticks
-        self._emit = emit
         self._leaderless_ticks = 0
-        self._logged: set[int] = set()
         self.learn(core.status())
 
     def learn(self, status: Status) -> None:
@@ -98,8 +100,73 @@ class PeerAdmission:
             return False  # no member can have been added without the only voter
         return peer == status.leader or self._leaderless_ticks >= self._stale_after_ticks
 
-    def log_refused_proposals(self, peer: int) -> None:
-        """Log, once per peer, that a non-member forwarded proposals."""
-        if peer not in self._logged and len(self._logged) < MAX_LOGGED_PEERS:
-            self._logged.add(peer)
-            self._emit(PeerRefused(peer, "it forwards proposals but is not a known member"))
+
+class Peers:
+    """Keeps the transport connected to the current members, and checks what arrives from peers.
+
+    ``members()`` returns the members according to the log.
+    """
+
+    def __init__(
+        self,
+        core: Consensus,
+        transport: Transport,
+        gate: PeerGate,
+        addresses: AddressBook,
+        *,
+        members: Callable[[], Iterable[MemberInfo]],
+        election_ticks: int,
+        emit: Emit,
+    ) -> None:
+        self.gate = gate
+        self.addresses = addresses
+        self.urls: Mapping[int, Sequence[str]] = {}
+        """The peers that the transport connects to."""
+        self._core = core
+        self._transport = transport
+        self._members = members
+        self._emit = emit
+        self._admission = PeerAdmission(core, election_ticks)
+        self._logged: set[int] = set()
+
+    def connect(self) -> None:
+        """Connect to the peers that the core sends to, as soon as an entry names them (thesis §4.1)."""
+        status = self._core.status()
+        self._admission.learn(status)
+        urls = self.addresses.peers(status)
+        if urls != self.urls:
+            self.urls = urls
+            self._transport.set_peers(urls)
+
+    def configuration_changed(self) -> None:
+        """Reconnect after a configuration change, or restore the earlier URLs after its rollback."""
+        self.addresses.learn(self._members())
+        self.connect()
+
+    def tick(self) -> None:
+        """Advance by one heartbeat interval. Raises MemberRefused if this member must stop."""
+        self._admission.tick()
+        self.gate.tick()
+
+    def access(self, peer: int) -> PeerAccess:
+        """Return the access that ``peer`` has now."""
+        return PeerAccess.REJECTED if peer in self.gate.rejected else self._admission.access(peer)
+
+    def filter_proposals(self, message: ForwardProposals, *, drop_all: bool) -> ForwardProposals:
+        """Return a message with only those forwarded proposals that may enter the log.
+
+        A command names the user who issued it, so only members are trusted: they have authenticated their
+        clients, and a leader knows all members. An unknown command would stop every member that applies it.
+        """
+        source = message.source
+        if self.access(source) is not PeerAccess.MEMBER:
+            if source not in self._logged and len(self._logged) < MAX_LOGGED_PEERS:
+                self._logged.add(source)
+                self._emit(PeerRefused(source, "it forwards proposals but is not a known member"))
+            return message._replace(commands=())
+        if drop_all:
+            return message._replace(commands=())
+        commands = tuple(data for data in message.commands if is_command(data))
+        if dropped := len(message.commands) - len(commands):
+            self._emit(PeerRefused(source, f"it forwarded {dropped} proposals that are not known commands"))
+        return message._replace(commands=commands)

@@ -5,7 +5,7 @@ Safety rests on the order in ``_write_next``: only when a Write and all earlier 
 messages in ``Write.after`` sent and the core's ``persisted`` called. A failed write or fsync stops the node,
 so nothing is acknowledged that might not be on disk.
 
-The second half of this file handles a full disk and can be skipped at first reading. While entries wait for
+The last section of this file handles a full disk and can be skipped at first reading. While entries wait for
 space, the member must still take part in elections. Its newest term and vote are therefore written ahead of
 the entries, into space reserved for them, and all messages are sent that depend on nothing else.
 Acknowledgements of entries and snapshots keep waiting.
@@ -19,13 +19,15 @@ from typing import NamedTuple
 from raftkv.errors import NoSpace
 from raftkv.raft import Message, Write
 from raftkv.raft.messages import AppendEntriesReply
-from raftkv.server.node.bell import Bell
 from raftkv.server.runtime.metrics import Metrics
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.wal import Wal
 
 RETRY_SECONDS = 0.5
 """Seconds between two attempts to write to a full disk."""
+
+MAX_UNWRITTEN_BYTES = 128 * 1024 * 1024
+"""Bytes of entries that may wait for space on a full disk; beyond this, forwarded proposals are dropped."""
 
 
 class _QueuedWrite(NamedTuple):
@@ -62,7 +64,7 @@ class Writer:
         self._queue: list[_QueuedWrite | _QueuedRegistration] = []
         self.waiting_bytes = 0
         """Bytes of entry data that were submitted and are not durable yet."""
-        self._wake = Bell()
+        self._wake = asyncio.Event()
         self._writing_since: float | None = None
 
     @property
@@ -71,13 +73,21 @@ class Writer:
         since = self._writing_since
         return 0.0 if since is None else asyncio.get_running_loop().time() - since
 
+    @property
+    def is_backlogged(self) -> bool:
+        """Whether the disk is full and too much data is waiting for it.
+
+        The other members commit entries without this disk, so nothing else bounds the queue of a leader.
+        """
+        return not self._wal.has_room and self.waiting_bytes > MAX_UNWRITTEN_BYTES
+
     def submit(self, write: Write, ref: SnapshotRef | None = None) -> None:
         """Queue a Write and return immediately. ``ref`` is the file of its snapshot, already durable."""
         assert (ref and ref.snapshot) == write.snapshot, f"{ref} for {write.snapshot}"
         size = sum([len(entry.data) for entry in write.entries])
         self._queue.append(_QueuedWrite(write, ref, size))
         self.waiting_bytes += size
-        self._wake.ring()
+        self._wake.set()
 
     async def register_snapshots(self, kept: Sequence[SnapshotRef]) -> None:
         """Record in the WAL that exactly the snapshots ``kept`` are valid; return once that is durable.
@@ -86,7 +96,7 @@ class Writer:
         """
         done = asyncio.get_running_loop().create_future()
         self._queue.append(_QueuedRegistration(kept, done))
-        self._wake.ring()
+        self._wake.set()
         await done
 
     async def run(self) -> None:
@@ -141,6 +151,8 @@ class Writer:
         self._queue.remove(registration)
         if not registration.done.done():
             registration.done.set_result(None)
+
+    # ---------------------------------------------------------------- a full disk
 
     async def _wait_for_space(self) -> None:
         """Wait ``RETRY_SECONDS``, and meanwhile handle the writes that fit into the reserved space."""

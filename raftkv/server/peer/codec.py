@@ -86,8 +86,8 @@ def decode_message(data: bytes) -> Message:
         message = _read_message(unpacker)
     except (ValueError, msgpack.UnpackException, RecursionError) as error:
         raise PeerProtocolError(f"malformed msgpack: {type(error).__name__} {error!s:.80}") from None
-    if unpacker.log() != len(data):
-        raise PeerProtocolError(f"{type(message).__name__} followed by {len(data) - unpacker.log()} bytes")
+    if unpacker.tell() != len(data):
+        raise PeerProtocolError(f"{type(message).__name__} followed by {len(data) - unpacker.tell()} bytes")
     return message
 
 
@@ -252,7 +252,7 @@ def _check_configuration(data: bytes) -> None:
             read(unpacker)
     except (_Malformed, ValueError, msgpack.UnpackException, RecursionError):
         fits = False
-    if not fits or unpacker.log() != len(data):
+    if not fits or unpacker.tell() != len(data):
         raise PeerProtocolError(f"AppendEntries: not a configuration: {data[:40]!r}")
 
 

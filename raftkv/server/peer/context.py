@@ -59,7 +59,7 @@ class TransportContext(NamedTuple):
 
     @property
     def client_ssl(self) -> SSLContext | bool:
-        """aiohttp's ``ssl`` argument for requests to peers."""
+        """The ``ssl`` argument of aiohttp for requests to peers."""
         return client_ssl(self.tls)
 
     def hello(self, target: int, urls: Sequence[str] = ()) -> Hello:

@@ -80,7 +80,7 @@ class Install:
             if running.ended:
                 raise StorageError("the follower stopped")
             await asyncio.sleep(0.001)
-        await cluster.node(self.follower)._snapshotter._clean_up()
+        await cluster.node(self.follower).snapshotter._clean_up()
 
     async def forget(self) -> None:
         """Let another member lead, who knows nothing of what the follower acknowledged in the last case."""

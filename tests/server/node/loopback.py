@@ -15,6 +15,7 @@ from raftkv.lab.invariants.checked import CheckedCore
 from raftkv.raft import HardState, Message, PeerEvent, Role, bootstrap_entry, make_core
 from raftkv.raft.messages import InstallSnapshot
 from raftkv.server.config import Config
+from raftkv.server.node.background import standard_tasks
 from raftkv.server.node.node import Identity, Node
 from raftkv.server.node.snapshots.restore import restore
 from raftkv.server.node.transport import Connection, Receiver, SnapshotChunk
@@ -250,6 +251,7 @@ class LoopbackCluster:
             wal=wal,
             restored=restored,
             transport=LoopbackTransport(member, self.network),
+            tasks=standard_tasks(),
             emit=events.append,
         )
         return node, events

@@ -53,7 +53,7 @@ class Run:
         """Start the member and let it lead at once: it is alone."""
         node = await self.cluster.start(1)
         node._core.step(TimeoutNow(2, 1, node.status().term))
-        node._wake.ring()
+        node._wake.set()
         return node
 
     async def recover(self, outcome: Outcome, seed: int) -> None:

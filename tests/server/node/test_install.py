@@ -174,7 +174,7 @@ async def test_files_that_the_log_still_names_stay_until_it_has_forgotten_them(t
         node.wal.save = held_up  # type: ignore[method-assign]
         while not installed(cluster, follower):
             await asyncio.sleep(0.001)
-        node._snapshotter.clean_up()
+        node.snapshotter.clean_up()
         await node._store.prune([])
         await asyncio.sleep(0.05)
         assert old in snapshot_names(cluster, follower)
@@ -313,11 +313,11 @@ async def test_an_arriving_file_goes_when_the_log_catches_up_without_it(tmp_path
         node = await cluster.start(follower)
         await reached.wait()
         assert [name for name in names(cluster, follower) if name.endswith(".part")]
-        status = node._installer._status
-        node._installer._status = lambda: status()._replace(commit_index=10**6)
+        status = node.installer.fetcher._status
+        node.installer.fetcher._status = lambda: status()._replace(commit_index=10**6)
         while [name for name in names(cluster, follower) if name.endswith(".part")]:
             await asyncio.sleep(0.001)
-        node._installer._status, held = status, False
+        node.installer.fetcher._status, held = status, False
         await assert_equal(cluster)
 
 
@@ -468,7 +468,7 @@ async def test_the_replaced_content_is_freed_bit_by_bit(tmp_path: Path) -> None:
         old = node.machine.store
         while not installed(cluster, follower):
             await asyncio.sleep(0.001)
-        while node._removal.discarding:
+        while node.compactor.discarding:
             await asyncio.sleep(0.001)
         assert node.machine.store is not old
         assert list(old.table.walk(b"", None)) == []
@@ -479,13 +479,13 @@ async def test_an_install_while_the_own_snapshot_is_made_drops_the_own(tmp_path:
         _, follower = await leave_behind(cluster)
         node = await cluster.start(follower)
         hold = asyncio.Event()
-        write = node._snapshotter._write
+        write = node.snapshotter._write
 
         async def slow(*arguments: object) -> None:
             await hold.wait()
             await write(*arguments)  # type: ignore[arg-type]
 
-        node._snapshotter._write = slow  # type: ignore[method-assign]
+        node.snapshotter._write = slow  # type: ignore[method-assign]
         own = asyncio.create_task(node.snapshot_now())
         await node.recovered()
         while not installed(cluster, follower):

@@ -33,7 +33,7 @@ async def fill(node, keys=KEYS):
 
 
 def slow_down(node):
-    node.slice_seconds, node.slice_keys, node.slice_pause = -1.0, 1, PAUSE
+    node.ready_loop.slice_seconds, node.ready_loop.slice_keys, node.ready_loop.slice_pause = -1.0, 1, PAUSE
 
 
 async def until(condition):

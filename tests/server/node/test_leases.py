@@ -105,7 +105,7 @@ async def test_a_deposed_leader_neither_keeps_alive_nor_revokes() -> None:
         old = await cluster.leader()
         await grant(cluster.node(old), 7, 2, b"a")
         cluster.network.isolate(old)
-        asked = asyncio.create_task(cluster.node(old)._expiry.keep_alive(7))
+        asked = asyncio.create_task(cluster.node(old).lessor.keep_alive(7))
         others = [member for member in cluster.ids if member != old]
         while not any(cluster.node(member).status().role.value == "leader" for member in others):
             await asyncio.sleep(0.01)

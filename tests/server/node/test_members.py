@@ -204,7 +204,7 @@ async def test_urls_of_a_change_that_is_rolled_back_are_forgotten(tmp_path: Path
             RequestId(9, 9, 9), MemberChangeKind.UPDATE, info(other)._replace(peer_urls=("http://x:1",))
         )
         old._core.propose_change(Change(ChangeKind.UPDATE, other), encode_change(changed))
-        old._wake.ring()
+        old._wake.set()
         transport = old._transport
         assert isinstance(transport, LoopbackTransport)
         while transport.peers[other] != ("http://x:1",):

@@ -183,7 +183,7 @@ async def test_a_member_that_applies_a_long_log_still_hears_others(
             await asyncio.sleep(0)
         assert node.applied_index < puts // 2
         node.receive(RequestPreVote(2, 1, 9, puts, 9))
-        while node._inbox:
+        while node.ready_loop._inbox:
             await asyncio.sleep(0)
         assert node.applied_index < puts, "heard when all was applied"
 
@@ -211,7 +211,7 @@ async def test_a_leader_still_leads_while_it_applies_what_was_committed_together
 
         monkeypatch.setattr(cluster.network, "deliver", noted)
         monkeypatch.setattr(node.machine, "apply_command", slow)
-        monkeypatch.setattr(node, "slice_seconds", -1.0)
+        monkeypatch.setattr(node.ready_loop, "slice_seconds", -1.0)
         await asyncio.gather(*(node.propose(PutRequest(key=b"k%d" % n, value=b"v")) for n in range(50)))
         assert seen.count("a") >= 50
         assert "aaa" not in seen, "no heartbeat left meanwhile"
@@ -315,15 +315,15 @@ async def test_a_leader_without_room_takes_others_proposals_up_to_a_bound(
         await node.read_barrier()
         await cluster.converged()
         monkeypatch.setattr(node.wal._supply, "has_space", False)
-        monkeypatch.setattr(node._hand_over, "transfer_to_best_voter", lambda: False)
+        monkeypatch.setattr(node._transfer, "transfer_to_best_voter", lambda: False)
         taken = []
         for number, waiting in enumerate((MAX_UNWRITTEN_BYTES, MAX_UNWRITTEN_BYTES + 1)):
             node._writer.waiting_bytes += waiting
             command = encode_command(RequestId(source, 999, number), PutRequest(key=b"k", value=b"v"))
             before = node.status().log.last_index
-            node._take_in()
+            node.ready_loop._drain_inbox()
             node.receive(ForwardProposals(source, leader, node.status().term, (command,)))
-            node._take_in()
+            node.ready_loop._drain_inbox()
             taken.append(node.status().log.last_index - before)
             node._writer.waiting_bytes -= waiting
         assert taken == [1, 0]
@@ -390,7 +390,7 @@ async def test_a_leader_that_stops_hands_over_first(tmp_path: Path) -> None:
     """Thesis §3.10: the others need not wait for an election time-out."""
     async with LoopbackCluster(tmp_path, election_timeout=50_000, heartbeat_interval=100) as cluster:
         cluster.node(1)._core.step(TimeoutNow(2, 1, 1))  # the first election, without its time-out
-        cluster.node(1)._wake.ring()
+        cluster.node(1)._wake.set()
         leader = await cluster.leader()
         await cluster.node(leader).propose(PutRequest(key=b"k", value=b"v"))
         await cluster.converged()

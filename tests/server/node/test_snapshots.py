@@ -212,7 +212,7 @@ async def test_a_request_applied_before_the_snapshot_is_a_duplicate_after_it(tmp
         await node.read_barrier()
         revision = node.machine.store.revision
         node._core.propose(command)
-        node._wake.ring()
+        node._wake.set()
         await node.propose(PutRequest(key=b"behind it", value=b"v"))
         assert node.machine.store.revision == revision + 1
 

@@ -13,7 +13,7 @@ from raftkv.server.node.peers import STALE_AFTER_TIMEOUTS, PeerAdmission
 from raftkv.server.node.transport import PeerAccess
 from raftkv.server.state.auth.store import MEMBER
 from raftkv.server.state.commands import RequestId, encode_command
-from raftkv.trace import PeerRefused, discard
+from raftkv.trace import PeerRefused
 from tests.server.node.loopback import LoopbackCluster, info
 from tests.server.node.test_members import add_learner, promote, ready_leader, told
 
@@ -24,7 +24,7 @@ def standings_in(*voters: int) -> PeerAdmission:
     """What member 1 makes of others before it hears of a leader; without ``voters`` its log is empty."""
     entries = [bootstrap_entry(voters, b"")] if voters else []
     core = make_core(1, entries, HardState(1, 0, 1) if voters else HardState(), rng=Random(1))
-    return PeerAdmission(core, election_ticks=10, emit=discard)
+    return PeerAdmission(core, election_ticks=10)
 
 
 @pytest.mark.parametrize(

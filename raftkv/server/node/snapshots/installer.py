@@ -22,16 +22,19 @@ from raftkv.errors import (
     SnapshotDamaged,
     SnapshotGone,
 )
-from raftkv.raft import Status
+from raftkv.raft import Consensus, Status, Write
 from raftkv.raft.messages import InstallSnapshot
+from raftkv.server.node.snapshots.snapshotter import Snapshotter
 from raftkv.server.node.snapshots.store import SnapshotStore
 from raftkv.server.node.transport import SnapshotChunk, Transport
+from raftkv.server.node.writer import Writer
 from raftkv.server.runtime import gc
 from raftkv.server.runtime.metrics import LoopLatency
+from raftkv.server.state.machine import Machine
 from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.snapshots import IncomingSnapshot
-from raftkv.trace import Emit, SnapshotFailed, SnapshotOffered
+from raftkv.trace import Emit, SnapshotFailed, SnapshotInstalled, SnapshotOffered
 
 RETRY_SECONDS: Final = 0.25
 """Seconds before a failed fetch is retried; doubles with each consecutive failure."""
@@ -56,6 +59,95 @@ class FetchedSnapshot(NamedTuple):
 
 class _Superseded(RaftKvError):
     """The offered snapshot is no longer needed."""
+
+
+class Installer:
+    """Passes a fetched snapshot to the core, and replaces the state machine if the core accepts it."""
+
+    def __init__(
+        self,
+        core: Consensus,
+        machine: Machine,
+        *,
+        store: SnapshotStore,
+        snapshotter: Snapshotter,
+        writer: Writer,
+        transport: Transport,
+        discard: Callable[[SnapshotLoader], None],
+        wake: Callable[[], None],
+        latency: LoopLatency,
+        emit: Emit,
+    ) -> None:
+        """``discard`` frees the content of a loader, and ``wake()`` wakes the Ready loop."""
+        self._core = core
+        self._machine = machine
+        self._store = store
+        self._snapshotter = snapshotter
+        self._writer = writer
+        self._discard = discard
+        self._wake = wake
+        self.fetcher = SnapshotFetcher(
+            store=store,
+            transport=transport,
+            status=core.status,
+            on_fetched=self._on_fetched,
+            discard=discard,
+            latency=latency,
+            emit=emit,
+        )
+        self._fetched: FetchedSnapshot | None = None  # waits for the next iteration of the Ready loop
+        self._stepped: FetchedSnapshot | None = None  # given to the core; waits for the next Ready
+        self._write_number = 0  # of the Write that makes an installed snapshot durable
+
+    def offer(self, message: InstallSnapshot) -> None:
+        """Start fetching an offered snapshot, or let the core reply immediately if it does not need it."""
+        if needs_file(self._core.status(), message):
+            self.fetcher.offer(message)
+        else:
+            self._core.step(message)
+
+    def step_fetched(self) -> None:
+        """If a snapshot has been fetched, pass its InstallSnapshot message to the core."""
+        if (fetched := self._fetched) is not None:
+            self.discard_unused()
+            self._stepped, self._fetched = fetched, None
+            self._core.step(fetched.message)
+
+    def install(self, write: Write) -> SnapshotInstalled:
+        """Replace the state machine by the snapshot in ``write``, queue the Write, and return the event."""
+        fetched, self._stepped = self._stepped, None
+        assert fetched is not None, f"no file was fetched for {write.snapshot}"
+        message, ref, loader = fetched
+        assert write.snapshot == message.snapshot == ref.snapshot, f"{ref} for {write.snapshot}"
+        self._machine.adopt(loader)
+        self._discard(loader)
+        self._snapshotter.replaced(ref)
+        self._write_number = write.number
+        self._writer.submit(write, ref)
+        return SnapshotInstalled(message.source, ref.snapshot.index, ref.size)
+
+    def discard_unused(self) -> None:
+        """Drop a snapshot that the core did not accept, because the log caught up or the term ended."""
+        if self._stepped is not None:
+            self._drop(self._stepped)
+            self._stepped = None
+
+    def persisted(self, number: int) -> None:
+        """Release the replaced snapshots once the Write of the installed one is durable."""
+        if 0 < self._write_number <= number:
+            self._write_number = 0
+            self._snapshotter.confirm()
+
+    def _on_fetched(self, fetched: FetchedSnapshot) -> None:
+        if self._fetched is not None:
+            self._drop(self._fetched)
+        self._fetched = fetched
+        self._wake()
+
+    def _drop(self, fetched: FetchedSnapshot) -> None:
+        self._store.unpin(fetched.ref)
+        self._discard(fetched.loader)
+        self._snapshotter.clean_up()
 
 
 class SnapshotFetcher:

@@ -93,9 +93,10 @@ class Snapshotter:
         latency: LoopLatency,
         emit: Emit,
     ) -> None:
-        """``applied()`` describes the applied state, and ``wake()`` wakes the Ready loop.
+        """Take a snapshot about every ``limit`` entries.
 
-        ``installing()`` returns whether a snapshot from the leader is being fetched.
+        ``applied()`` describes the applied state, ``wake()`` wakes the Ready loop, and ``installing()``
+        returns whether a snapshot from the leader is being fetched.
         """
         self._cluster_id = cluster_id
         self._limit = limit
@@ -110,7 +111,7 @@ class Snapshotter:
         self._latency = latency
         self._emit = emit
         newest = store.newest
-        self._retention = LogRetention(limit, applied().index, newest.size if newest is not None else 0)
+        self._retention = LogRetention(limit, *((newest.snapshot.index, newest.size) if newest else (0, 0)))
         self._due = asyncio.Event()
         self._requests: list[asyncio.Future[None]] = []
         self._finished_backups: list[SnapshotDraft] = []

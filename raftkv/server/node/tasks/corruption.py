@@ -76,7 +76,7 @@ class CorruptionCheck:
         """
         if {self._member_id, UNKNOWN_MEMBER} & {*divergent_members(await self.checksums())}:
             raise DataDiffers(
-                "this member's data differs from that of the others: compare them with raftkv endpoint hashkv "
+                "this member's data differs from the others': compare them with raftkv endpoint hashkv "
                 "--cluster, and replace the member that differs (raftkv member remove, then add)"
             )
 

@@ -48,7 +48,7 @@ async def test_writes_and_compactions_are_no_difference(tmp_path: Path) -> None:
             answer = await leader.propose(PutRequest(b"%d" % (number % 7), b"x" * number))
             if number % 20 == 10:
                 await leader.propose(CompactionRequest(answer.header.revision - 5))
-        checksums = await leader._corruption.checksums()
+        checksums = await leader.corruption_check.checksums()
         assert len(checksums) > 1
         assert divergent_members(checksums) == []
         assert leader.machine.alarms.raised() == []
