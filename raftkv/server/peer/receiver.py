@@ -30,7 +30,6 @@ from raftkv.server.peer.handshake import (
     read_hello,
 )
 from raftkv.server.peer.listener import Listener
-from raftkv.server.peer.older import read_body
 from raftkv.server.peer.rpc import PING_PATH, RPC_PATH, RpcServer, serve_ping
 from raftkv.server.peer.snapshots import SNAPSHOT_PATH, SnapshotServer
 from raftkv.server.runtime.metrics import PeerTraffic
@@ -42,7 +41,6 @@ MAX_STREAMS: Final = 64
 
 SHUTDOWN_SECONDS: Final = 1.0
 UPGRADE_REQUIRED: Final = 426
-_TEXT: Final = {"Content-Type": "text/plain; charset=utf-8"}
 
 Members = Callable[[], Sequence[MemberInfo]]
 Version = Callable[[], Mapping[str, str]]
@@ -177,23 +175,14 @@ class PeerServer:
             return answer
         frames = _FrameParser(hello, self._deliver, self._context.traffic.of(hello.source))
         headers = self._context.stream_hello(hello.source, receiver.handshake).headers()
-        if UPGRADE_HEADER in request.headers:
-            response = web.StreamResponse(status=101, headers=headers | UPGRADE)
-            request.protocol.set_parser(frames)  # type: ignore[arg-type]  # as aiohttp's own WebSockets do
-        else:
-            response = web.StreamResponse(headers=headers | _TEXT)
+        response = web.StreamResponse(status=101, headers=headers | UPGRADE)
+        request.protocol.set_parser(frames)  # type: ignore[arg-type]  # as aiohttp's own WebSockets do
         response.force_close()
         if (previous := self._streams.get(hello.source)) is not None:
             previous.cancel()  # now: it must deliver nothing after the new stream is announced
         receiver.stream_opened(hello.source, hello.introduction)
         await response.prepare(request)  # now the peer may send
-        body = None if response.status == 101 else asyncio.create_task(read_body(request.content, frames))
-        try:
-            close_reason = await self._serve_stream(frames, hello)
-        finally:
-            if body is not None:
-                body.cancel()
-        if close_reason:
+        if close_reason := await self._serve_stream(frames, hello):
             await response.write(close_reason.encode())
         return response
 
@@ -201,7 +190,7 @@ class PeerServer:
         """Check a stream's handshake, and return the hello and the receiver. Raises Refused."""
         hello = read_hello(request.headers)
         check_hello(hello, self._context.cluster_id, self._context.member_id)
-        if request.headers.get(UPGRADE_HEADER, UPGRADE[UPGRADE_HEADER]) != UPGRADE[UPGRADE_HEADER]:
+        if request.headers.get(UPGRADE_HEADER) != UPGRADE[UPGRADE_HEADER]:
             raise Refused(UPGRADE_REQUIRED, "a stream begins with an upgrade to tcp", hello.source)
         if self._receiver is not None:
             check_storage(hello, self._receiver.handshake)

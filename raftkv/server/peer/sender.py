@@ -18,7 +18,6 @@ from raftkv.server.node.transport import Connection, Handshake
 from raftkv.server.peer.codec import encode_message
 from raftkv.server.peer.context import RefusalLog, TransportContext, check_storage
 from raftkv.server.peer.handshake import (
-    PROTOCOL_HEADER,
     STREAM_PATH,
     UPGRADE,
     Hello,
@@ -28,7 +27,6 @@ from raftkv.server.peer.handshake import (
     read_hello,
     rejects_data,
 )
-from raftkv.server.peer.older import Chunked, endless_body
 from raftkv.server.peer.outbox import Outbox
 from raftkv.trace import PeerDown, PeerUp
 
@@ -149,10 +147,6 @@ class PeerSender:
             connection = response.connection
             if connection is None or connection.transport is None or connection.protocol is None:
                 return "the peer closed the connection"
-            if _is_older(response):
-                return await self._monitor(
-                    response.content, self._set_up(connection.transport, hello, Chunked)
-                )
             close_reason = aiohttp.StreamReader(
                 connection.protocol, MAX_REASON_BYTES, loop=asyncio.get_running_loop()
             )
@@ -170,20 +164,14 @@ class PeerSender:
         urls = () if self.address.is_remote else self._context.urls()
         headers = self._context.stream_hello(self._peer, self._handshake, urls).headers()
         tls = self._context.client_ssl
-        response = await self._session.post(url, headers=headers | UPGRADE, allow_redirects=False, ssl=tls)
-        if not _is_older(response):
-            return response
-        _abort(response)  # it took the request for a stream without frames
-        return await self._session.post(
-            url, headers=headers, data=endless_body(), allow_redirects=False, ssl=tls
-        )
+        return await self._session.post(url, headers=headers | UPGRADE, allow_redirects=False, ssl=tls)
 
     async def _check_response(self, url: str, response: aiohttp.ClientResponse) -> Hello:
         """Return the peer's hello.
 
         Raises Refused unless it accepted the stream and is the expected member.
         """
-        if response.status != 101 and not _is_older(response):
+        if response.status != 101:
             async with asyncio.timeout(self._context.timing.connect):
                 text = _readable(await response.content.read(MAX_REASON_BYTES))
             reason = f"{url} answered {response.status}: {text}"
@@ -197,16 +185,13 @@ class PeerSender:
         check_storage(hello, self._handshake)
         return hello
 
-    def _set_up(
-        self, transport: asyncio.Transport, hello: Hello, form: type[Chunked] | None = None
-    ) -> Outbox:
+    def _set_up(self, transport: asyncio.Transport, hello: Hello) -> Outbox:
         if _TCP_USER_TIMEOUT is not None:
             milliseconds = int(self._context.timing.stall * 1000)
             connection = transport.get_extra_info("socket")
             with contextlib.suppress(OSError):  # a kernel or sandbox without the option
                 connection.setsockopt(socket.IPPROTO_TCP, _TCP_USER_TIMEOUT, milliseconds)
-        written = transport if form is None else form(transport)
-        self._outbox = Outbox(written, self._context.queue_bytes, self._traffic)
+        self._outbox = Outbox(transport, self._context.queue_bytes, self._traffic)
         self._traffic.connected = True
         self._connection = Connection(asyncio.get_running_loop().time(), hello.level)
         self._logged_down = self._lost = False
@@ -275,11 +260,6 @@ class _CloseReasonParser:
     def feed_eof(self) -> None:
         """Signal that the connection has closed."""
         self._reader.feed_eof()
-
-
-def _is_older(response: aiohttp.ClientResponse) -> bool:
-    """Tell whether a member of the first versions took a stream: since then the answer is 101."""
-    return response.status == 200 and PROTOCOL_HEADER in response.headers
 
 
 def _abort(response: aiohttp.ClientResponse) -> None:

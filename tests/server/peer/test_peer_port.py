@@ -413,17 +413,11 @@ async def test_a_stream_without_an_upgrade_is_refused() -> None:
         assert not one.messages
 
 
-async def test_an_older_member_sends_its_frames_as_the_body_of_a_request() -> None:
+async def test_frames_in_the_body_of_a_plain_request_are_refused() -> None:
     headers = {"Host": "peer", **HELLO.headers(), "Transfer-Encoding": "chunked"}
     lines = [f"POST {STREAM_PATH} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items())]
+    sent = frames(heartbeat(2, 1, 1))
     async with attacked() as (one, _), stranger(one) as peer:
-        await peer.say("\r\n".join([*lines, "", ""]).encode())
-        assert (await peer.answer_head()).startswith(b"HTTP/1.1 200 ")
-        sent = frames(heartbeat(2, 1, 1), heartbeat(2, 1, 2))
-        for piece in (sent[:7], sent[7:]):
-            await peer.say(b"%x\r\n%s\r\n" % (len(piece), piece))
-        await one.until(lambda: len(one.messages) == 2)
-        assert one.messages == [heartbeat(2, 1, 1), heartbeat(2, 1, 2)]
-        wrong = frames(heartbeat(3, 1, 1))
-        await peer.say(b"%x\r\n%s\r\n" % (len(wrong), wrong))
-        assert b"in the stream from" in await peer.rest()
+        await peer.say("\r\n".join([*lines, "", ""]).encode() + b"%x\r\n%s\r\n" % (len(sent), sent))
+        assert (await peer.answer_head()).startswith(b"HTTP/1.1 426 ")
+        assert not one.messages

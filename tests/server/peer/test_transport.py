@@ -14,8 +14,7 @@ from raftkv.raft.messages import AppendEntriesReply, Message
 from raftkv.raft.types import PeerEvent
 from raftkv.server.node import thrift
 from raftkv.server.node.transport import Receiver, Transport
-from raftkv.server.peer.codec import encode_message
-from raftkv.server.peer.frames import KEEPALIVE_FRAME, frame_header
+from raftkv.server.peer.frames import KEEPALIVE_FRAME
 from raftkv.server.peer.handshake import OTHER_ORIGIN, UPGRADE, Hello
 from raftkv.server.peer.transport import PeerTransport
 from raftkv.trace import PeerDown, PeerRefused, PeerUp
@@ -109,20 +108,6 @@ async def test_three_members_deliver_to_each_other_in_order() -> None:
             for source in {1, 2, 3} - {member.member_id}:
                 rounds = [m.round for m in member.messages if m.source == source]  # type: ignore[union-attr]
                 assert rounds == list(range(200))
-
-
-async def test_an_older_member_gets_frames_as_the_body_of_a_request() -> None:
-    headers = "".join(f"{name}: {value}\r\n" for name, value in Hello(CLUSTER, 2, 1).headers().items())
-    answer = f"HTTP/1.1 200 OK\r\n{headers}Transfer-Encoding: chunked\r\n\r\n".encode()
-    one = Member(1)
-    async with running(one), raw_peer(2, reads=True, answer=answer) as peer:
-        one.transport.set_peers({2: [peer.url]})
-        await one.connected(2)
-        one.transport.send([heartbeat(1, 2, 1)])
-        payload = encode_message(heartbeat(1, 2, 1))
-        frame = frame_header(len(payload)) + payload
-        await peer.until_taken(b"\r\n%x\r\n%s\r\n" % (len(frame), frame))
-        assert peer.connections == 2
 
 
 async def test_a_message_of_many_megabytes_arrives_whole_between_small_ones() -> None:
