@@ -49,7 +49,7 @@ PARTS = {
     "propose": r"node/proposals|^Node\.propose ",
     "consensus core": r"raftkv/raft/core",
     "WAL": r"node/writer|storage/disk|concurrent/futures/thread",
-    "wire": r"raftkv/server/peer/|node/notices",
+    "wire": r"raftkv/server/peer/|node/outbound",
     "apply": r"mvcc/machine|^ReadyLoop\._appl",
     "reply": r"schema/json_encode|http/replies|^_encode .*http/gateway|^FastPathConnection\._send ",
     "event loop": r"raftkv/server",

@@ -17,7 +17,7 @@ import pytest
 from raftkv.raft import Role
 from raftkv.server.config import Config
 from raftkv.server.main import EventLog, Server, build
-from raftkv.server.node import notices, thrift
+from raftkv.server.node import outbound
 from tests.server.api.http.client import encode
 from tests.server.test_main import free_port
 
@@ -136,8 +136,8 @@ async def thrifty(leader: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
     for _ in range(2):
         await puts(leader, 1)
         await asyncio.sleep(1.1 * leader.config.heartbeat_interval / 1000)
-    for module, name in ((notices, "WAIT_SECONDS"), (thrift, "WAIT_SECONDS"), (thrift, "RACE_SECONDS")):
-        monkeypatch.setattr(module, name, 3600.0)
+    for name in ("COMMIT_DELAY_SECONDS", "ENTRIES_DELAY_SECONDS", "RACE_SECONDS"):
+        monkeypatch.setattr(outbound, name, 3600.0)
     return leader
 
 

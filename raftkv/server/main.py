@@ -247,7 +247,6 @@ def build_transport(
         emit,
         SystemRandom(),
         members=lambda: tuple(server.node.members()),
-        voters=lambda: server.node.status().configuration.voters,
         version=lambda: {"etcdserver": ETCD_VERSION, "etcdcluster": CLUSTER_VERSION},
         urls=lambda: peer_urls(server.node),
         cluster_level=lambda: server.node.cluster_level,

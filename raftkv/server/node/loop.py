@@ -32,9 +32,9 @@ from raftkv.raft import (
     Write,
     decode_configuration,
 )
-from raftkv.raft.messages import ForwardProposals, InstallSnapshot, ReadIndex
+from raftkv.raft.messages import ForwardProposals, InstallSnapshot
 from raftkv.server.config import Config
-from raftkv.server.node.notices import Notices
+from raftkv.server.node.outbound import Outbound
 from raftkv.server.node.peers import Peers
 from raftkv.server.node.proposals import Proposals, Waiters
 from raftkv.server.node.read_index import ReadBarrier
@@ -90,7 +90,7 @@ class ReadyLoop:
         *,
         wake: asyncio.Event,
         peers: Peers,
-        outbound: Notices,
+        outbound: Outbound,
         writer: Writer,
         proposals: Proposals,
         waiters: Waiters,
@@ -210,12 +210,9 @@ class ReadyLoop:
         for message in inbox:
             if self._peers.access(message.source) is PeerAccess.REJECTED:
                 continue  # it has lost its access since it opened its stream
+            self._outbound.received(message)
             if isinstance(message, ForwardProposals):
-                self._outbound.hurry(message.source)
                 self._core.step(self._peers.filter_proposals(message, drop_all=self._writer.is_backlogged))
-            elif isinstance(message, ReadIndex):
-                self._outbound.tell(message.source)
-                self._core.step(message)
             elif isinstance(message, InstallSnapshot):
                 self._installer.offer(message)
             else:

@@ -35,7 +35,7 @@ from raftkv.server.config import Config
 from raftkv.server.node.leader_rpc import ChangeMembers, HashAt, KeepAlive, LeaderRpc, RpcRequest, TimeToLive
 from raftkv.server.node.loop import ReadyLoop
 from raftkv.server.node.membership import CHANGE_OF, MembershipChanges
-from raftkv.server.node.notices import Notices
+from raftkv.server.node.outbound import Outbound
 from raftkv.server.node.peer_gate import PeerGate
 from raftkv.server.node.peers import AddressBook, Peers
 from raftkv.server.node.proposals import Proposals, Waiters
@@ -465,7 +465,7 @@ class Node:
         self._peers.connect()  # disconnects a removed member once it knows of its removal
         self._transfer.tick(has_room=self.wal.has_room, writing_for=self._writer.writing_for)
         self._waiters.expire()
-        self._outbound.calm()
+        self._outbound.tick()
         self._barrier.tick()
         self.streams.tick(self._loop.time(), has_leader=self.has_leader)
         self.tokens.tick()
@@ -489,8 +489,8 @@ class Node:
         """Create the parts that carry writes and linearizable reads."""
         config, core, loop, wake = self.config, self._core, self._loop, self._wake.set
         timeout = config.request_timeout
-        self._outbound = Notices(loop, self._transport.send)
-        self._writer = Writer(self.wal, self._transport.send, self._on_persisted, self.tally)
+        self._outbound = Outbound(loop, self._transport.send, lambda: core.status().configuration.voters)
+        self._writer = Writer(self.wal, self._outbound.send, self._on_persisted, self.tally)
         self._waiters = Waiters(identity.member_id, identity.boot, loop, timeout, identity.started)
         self._proposals = Proposals(
             loop,

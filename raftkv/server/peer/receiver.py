@@ -62,7 +62,6 @@ class PeerServer:
         self._rpcs = RpcServer(context, self._refusals)
         self._receiver: Receiver | None = None
         self._on_open: Callable[[Hello], None] = lambda hello: None
-        self._heard: Callable[[Message], None] = lambda message: None
         self._on_close: Callable[[int], None] = lambda peer: None
         self._listener: Listener | None = None
         self._handshakes: list[TlsAcceptor[web.RequestHandler]] = []
@@ -101,7 +100,6 @@ class PeerServer:
         self,
         receiver: Receiver,
         on_open: Callable[[Hello], None],
-        heard: Callable[[Message], None],
         on_close: Callable[[int], None],
     ) -> None:
         """Start accepting streams.
@@ -110,7 +108,6 @@ class PeerServer:
         """
         self._receiver = receiver
         self._on_open = on_open
-        self._heard = heard
         self._on_close = on_close
 
     def has_stream_from(self, peer: int) -> bool:
@@ -225,7 +222,6 @@ class PeerServer:
 
     def _deliver(self, message: Message) -> None:
         if self._receiver is not None:
-            self._heard(message)
             self._receiver.receive(message)
 
 

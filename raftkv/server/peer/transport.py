@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
 import aiohttp
@@ -10,7 +10,6 @@ import aiohttp
 from raftkv.errors import PeerUnavailable
 from raftkv.raft.messages import Message
 from raftkv.raft.types import PeerEvent
-from raftkv.server.node.thrift import Thrift
 from raftkv.server.node.transport import Connection, Receiver, SnapshotChunk
 from raftkv.server.peer.context import DEFAULT_TIMING, Timing, TransportContext
 from raftkv.server.peer.handshake import Hello
@@ -45,7 +44,6 @@ class PeerTransport:
         rng: random.Random,
         *,
         members: Members,
-        voters: Callable[[], Collection[int]],
         version: Version,
         urls: Callable[[], Sequence[str]],
         cluster_level: Callable[[], int],
@@ -58,7 +56,6 @@ class PeerTransport:
             member_id, cluster_id, emit, rng, self.traffic, timing, queue_bytes, urls, tls
         )
         self._server = PeerServer(self._context, members, version, cluster_level)
-        self._thrift = Thrift(self._send_now, voters)
         self._urls: dict[int, tuple[str, ...]] = {}
         self._remotes: dict[int, tuple[str, ...]] = {}
         self._peers: dict[int, PeerSender] = {}
@@ -86,7 +83,7 @@ class PeerTransport:
         self._client = PeerClient(self._context)
         self._prober = asyncio.get_running_loop().create_task(self._probe_all(), name="prober")
         self._prober.add_done_callback(_surface_failure)
-        self._server.start(receiver, self._peer_arrived, self._thrift.heard, self._peer_left)
+        self._server.start(receiver, self._peer_arrived, self._peer_left)
         self._connect_peers()
 
     def set_peers(self, peers: Mapping[int, Sequence[str]]) -> None:
@@ -99,11 +96,8 @@ class PeerTransport:
     def send(self, messages: Sequence[Message]) -> None:
         """See ``Transport``."""
         for message in messages:
-            self._thrift.send(message)
-
-    def _send_now(self, message: Message) -> None:
-        if (peer := self._peers.get(message.target)) is not None:
-            peer.send(message)
+            if (peer := self._peers.get(message.target)) is not None:
+                peer.send(message)
 
     async def fetch_snapshot(self, peer: int, index: int, term: int, offset: int) -> SnapshotChunk:
         """See ``Transport``."""
@@ -141,7 +135,6 @@ class PeerTransport:
 
     async def close(self) -> None:
         """See ``Transport``."""
-        self._thrift.flush()
         self._remotes = {}
         self.set_peers({})
         if self._prober is not None:

@@ -17,8 +17,8 @@ from raftkv.errors import (
 from raftkv.raft import EntryKind, PeerEvent, Role
 from raftkv.raft.messages import ForwardProposals, RemovedNotice, RequestPreVote, TimeoutNow
 from raftkv.schema.kv import PutRequest, RangeRequest, TxnRequest
-from raftkv.server.node.node import MAX_UNWRITTEN_BYTES
 from raftkv.server.node.proposals import Waiter
+from raftkv.server.node.writer import MAX_UNWRITTEN_BYTES
 from raftkv.server.state.commands import RequestId, decode_command, encode_command
 from raftkv.server.state.machine import Applied, IsAwaited
 from raftkv.trace import PeerRefused

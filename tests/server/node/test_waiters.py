@@ -1,11 +1,13 @@
 """Proposals that wait for their entries."""
 
 import asyncio
+from pathlib import Path
 
 from raftkv.schema.kv import PutRequest
 from raftkv.server.node.proposals import Waiters
 from raftkv.server.state.auth.store import ANONYMOUS
 from raftkv.server.state.commands import Command, decode_command, encode_command
+from tests.server.node.loopback import LoopbackCluster
 
 
 async def test_the_command_of_own_bytes_is_known_while_somebody_waits() -> None:
@@ -35,3 +37,19 @@ async def test_what_has_no_data_is_no_command() -> None:
     waiters.close(second)
     assert waiters.command_of(b"") is None
     assert not waiters.waiting_bytes
+
+
+async def test_proposals_that_come_one_after_the_other_are_written_together(tmp_path: Path) -> None:
+    clients = 12
+
+    async def put(node: object, turns: int) -> None:
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        await node.propose(PutRequest(key=b"%d" % turns))  # type: ignore[attr-defined]
+
+    async with LoopbackCluster(tmp_path, size=1) as cluster:
+        node = cluster.node(await cluster.leader())
+        await put(node, 0)
+        before = node.wal.counters.batches
+        await asyncio.gather(*(put(node, turns) for turns in range(clients)))
+        assert node.wal.counters.batches - before <= 3, "one alone does not wait, the others make a batch"

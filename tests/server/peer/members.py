@@ -76,7 +76,6 @@ class Member:
             self.emit,
             random.Random(member_id),
             members=lambda: [N1, UNSTARTED],
-            voters=lambda: (1, 2, 3),
             version=lambda: {"etcdserver": "3.5.1", "etcdcluster": "3.5.0"},
             urls=lambda: self.urls,
             cluster_level=lambda: SUPPORTED_LEVEL,

@@ -10,9 +10,8 @@ from typing import Any
 import pytest
 
 from raftkv.errors import PeerUnavailable
-from raftkv.raft.messages import AppendEntriesReply, Message
+from raftkv.raft.messages import Message
 from raftkv.raft.types import PeerEvent
-from raftkv.server.node import thrift
 from raftkv.server.node.transport import Receiver, Transport
 from raftkv.server.peer.frames import KEEPALIVE_FRAME
 from raftkv.server.peer.handshake import OTHER_ORIGIN, UPGRADE, Hello
@@ -544,21 +543,3 @@ async def test_close_may_come_twice_and_nothing_happens_after_it() -> None:
         await two.until(lambda: bool(two.traced(PeerDown)))
         assert one.transport.connected_peers() == []
         assert one.reports == reports
-
-
-async def test_entries_that_wait_for_a_spare_follower_do_not_outlive_the_transport(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(thrift, "WAIT_SECONDS", 3600.0)
-    monkeypatch.setattr(thrift, "RACE_SECONDS", 3600.0)
-    leader, quick, spare = (Member(number, timing=PATIENT) for number in (1, 2, 3))
-    async with running(leader, quick, spare):
-        await leader.connected(2, 3)
-        await quick.connected(1)
-        leader.transport.send([append(1, 2, 100)])
-        quick.transport.send([AppendEntriesReply(2, 1, 1, success=True, index=1, hint_index=0, hint_term=0)])
-        await leader.until(lambda: bool(leader.messages))
-        leader.transport.send([append(1, 3, 100)])
-        assert leader.transport.traffic.of(3).sent_bytes == 0
-        await leader.transport.close()
-        assert leader.transport.traffic.of(3).sent_bytes > 100

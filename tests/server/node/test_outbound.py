@@ -20,7 +20,14 @@ from raftkv.raft.messages import (
     ReadIndex,
     TimeoutNow,
 )
-from raftkv.server.node.thrift import MOST_BYTES, MOST_ENTRIES, RACE_SECONDS, WAIT_SECONDS, Thrift
+from raftkv.server.node.outbound import (
+    COMMIT_DELAY_SECONDS,
+    ENTRIES_DELAY_SECONDS,
+    FULL_BATCH_BYTES,
+    FULL_BATCH_ENTRIES,
+    RACE_SECONDS,
+    Outbound,
+)
 
 P = ParamSpec("P")
 
@@ -28,6 +35,10 @@ P = ParamSpec("P")
 def append(peer: int, first: int, count: int = 1, *, term: int = 1, size: int = 1) -> AppendEntries:
     entries = tuple(Entry(term, index, 0, bytes(size)) for index in range(first, first + count))
     return AppendEntries(1, peer, term, first - 1, term, entries, first - 1)
+
+
+def commit_update(peer: int, commit: int) -> AppendEntries:
+    return AppendEntries(1, peer, 1, commit, 1, (), commit)
 
 
 def has(peer: int, index: int, *, success: bool = True) -> AppendEntriesReply:
@@ -44,25 +55,28 @@ class Leader:
     def __init__(self, voters: Sequence[int] = (1, 2, 3), learners: Sequence[int] = ()) -> None:
         self.sent: list[Message] = []
         self.voters = voters
-        self.thrift = Thrift(self.sent.append, lambda: self.voters)
+        self.outbound = Outbound(asyncio.get_running_loop(), self.sent.extend, lambda: self.voters)
         self._peers = [peer for peer in (*voters, *learners) if peer != 1]
         self.last = 0
+
+    def send(self, *messages: Message) -> None:
+        self.outbound.send(messages)
 
     def put(self) -> list[int]:
         """Send one more entry to all; return for whom something left."""
         self.last += 1
         self.sent.clear()
         for peer in self._peers:
-            self.thrift.send(append(peer, self.last))
+            self.send(append(peer, self.last))
         return sorted({message.target for message in self.sent})
 
     async def race(self, *order: int) -> None:
         """After a pause let an entry go to all, and some acknowledge that."""
-        self.thrift.flush()
+        self.outbound.stop()
         await asyncio.sleep(1.01 * RACE_SECONDS)
         assert self.put() == sorted(self._peers)
         for peer in order:
-            self.thrift.heard(has(peer, self.last))
+            self.outbound.received(has(peer, self.last))
 
 
 def in_simulated_time(test: Callable[P, Awaitable[None]]) -> Callable[P, None]:
@@ -103,7 +117,7 @@ async def test_a_spare_follower_gets_what_came_in_a_moment_as_one_batch() -> Non
     for _ in range(3):
         assert leader.put() == [2]
         leader.sent.clear()
-        await asyncio.sleep(0.35 * WAIT_SECONDS)
+        await asyncio.sleep(0.35 * ENTRIES_DELAY_SECONDS)
     assert leader.sent == [append(3, 2, 3)._replace(commit=3)]
     assert leader.put() == [2]
 
@@ -121,11 +135,11 @@ async def test_one_put_waits_where_the_quick_ones_are_not_enough(
     await leader.race(2, 3)
     leader.voters = voters
     assert leader.put() == [2]
-    await asyncio.sleep(1.01 * WAIT_SECONDS)
+    await asyncio.sleep(1.01 * ENTRIES_DELAY_SECONDS)
     assert leader.sent == [append(peer, 2) for peer in (2, 3, 4)]
     assert leader.put() == [2, 3, 4]
     for peer in order:
-        leader.thrift.heard(has(peer, leader.last))
+        leader.outbound.received(has(peer, leader.last))
     assert leader.put() == at_once
 
 
@@ -133,8 +147,8 @@ async def test_one_put_waits_where_the_quick_ones_are_not_enough(
 async def test_a_follower_that_catches_up_does_not_win_with_old_entries() -> None:
     leader = Leader()
     leader.last = 9
-    leader.thrift.send(append(3, 4)._replace(commit=9))
-    leader.thrift.heard(has(3, 4))
+    leader.send(append(3, 4)._replace(commit=9))
+    leader.outbound.received(has(3, 4))
     assert leader.put() == [2, 3]
 
 
@@ -143,8 +157,8 @@ async def test_neither_an_older_entry_nor_a_refusal_wins_a_race() -> None:
     leader = Leader()
     await leader.race(2, 3)
     await leader.race()
-    leader.thrift.heard(has(2, leader.last - 1))
-    leader.thrift.heard(has(2, leader.last, success=False))
+    leader.outbound.received(has(2, leader.last - 1))
+    leader.outbound.received(has(2, leader.last, success=False))
     assert leader.put() == [2, 3]
 
 
@@ -154,7 +168,7 @@ async def test_a_follower_with_clients_does_not_wait_until_they_are_long_gone(wi
     leader = Leader()
     await leader.race(2, 3)
     assert leader.put() == [2]
-    leader.thrift.heard(wish)
+    leader.outbound.received(wish)
     assert leader.sent[-1] == append(3, 2)
     assert leader.put() == [2, 3]
     await leader.race(2, 3)
@@ -168,18 +182,17 @@ async def test_a_follower_with_clients_does_not_wait_until_they_are_long_gone(wi
     [
         beat(3),
         TimeoutNow(1, 3, 1),
-        append(3, 3, 0),
-        append(3, 3, MOST_ENTRIES),
-        append(3, 3, size=MOST_BYTES),
+        append(3, 3, FULL_BATCH_ENTRIES),
+        append(3, 3, size=FULL_BATCH_BYTES),
     ],
-    ids=["heartbeat", "transfer", "commit", "many", "large"],
+    ids=["heartbeat", "transfer", "many", "large"],
 )
 @in_simulated_time
 async def test_what_does_not_wait_takes_along_what_did(message: Message) -> None:
     leader = Leader()
     await leader.race(2, 3)
     leader.put()
-    leader.thrift.send(message)
+    leader.send(message)
     assert leader.sent == [append(2, 2), append(3, 2), message]
 
 
@@ -187,7 +200,7 @@ async def test_what_does_not_wait_takes_along_what_did(message: Message) -> None
 async def test_a_batch_that_is_full_leaves() -> None:
     leader = Leader()
     await leader.race(2, 3)
-    assert [leader.put() for _ in range(MOST_ENTRIES)] == [[2]] * (MOST_ENTRIES - 1) + [[2, 3]]
+    assert [leader.put() for _ in range(FULL_BATCH_ENTRIES)] == [[2]] * (FULL_BATCH_ENTRIES - 1) + [[2, 3]]
 
 
 @pytest.mark.parametrize("other", [append(3, 3, term=2), append(3, 2), append(3, 4)])
@@ -196,9 +209,96 @@ async def test_only_entries_of_one_term_that_follow_each_other_are_joined(other:
     leader = Leader()
     await leader.race(2, 3)
     leader.put()
-    leader.thrift.send(other)
-    leader.thrift.flush()
+    leader.send(other)
+    leader.outbound.stop()
     assert leader.sent == [append(2, 2), append(3, 2), other]
+
+
+@in_simulated_time
+async def test_stop_sends_deferred_entries_and_nothing_leaves_later() -> None:
+    leader = Leader()
+    await leader.race(2, 3)
+    leader.put()
+    leader.send(commit_update(2, 2), commit_update(3, 2))
+    leader.outbound.stop()
+    assert leader.sent == [append(2, 2), append(3, 2)]
+    await asyncio.sleep(2 * ENTRIES_DELAY_SECONDS)
+    assert leader.sent == [append(2, 2), append(3, 2)]
+
+
+@in_simulated_time
+async def test_commit_update_is_dropped_when_entries_follow_soon() -> None:
+    leader = Leader()
+    leader.send(commit_update(2, 5), commit_update(3, 5), beat(2))
+    leader.send(append(2, 6))
+    assert leader.sent == [beat(2), append(2, 6)]
+    await asyncio.sleep(1.01 * COMMIT_DELAY_SECONDS)
+    assert leader.sent[2:] == [commit_update(3, 5)]
+
+
+@in_simulated_time
+async def test_commit_update_waits_its_full_delay_after_a_dropped_one() -> None:
+    leader = Leader()
+    leader.send(commit_update(2, 5))
+    await asyncio.sleep(0.6 * COMMIT_DELAY_SECONDS)
+    leader.send(append(2, 6), commit_update(2, 6))
+    await asyncio.sleep(0.6 * COMMIT_DELAY_SECONDS)
+    assert leader.sent == [append(2, 6)]
+    await asyncio.sleep(0.6 * COMMIT_DELAY_SECONDS)
+    assert leader.sent[1:] == [commit_update(2, 6)]
+
+
+@in_simulated_time
+async def test_newer_commit_update_replaces_a_waiting_one_and_keeps_its_deadline() -> None:
+    leader = Leader()
+    for commit in (5, 6):
+        leader.send(commit_update(2, commit))
+        await asyncio.sleep(0.6 * COMMIT_DELAY_SECONDS)
+    assert leader.sent == [commit_update(2, 6)]
+
+
+@in_simulated_time
+async def test_commit_update_is_sent_after_the_deferred_entries() -> None:
+    leader = Leader()
+    await leader.race(2, 3)
+    leader.put()
+    leader.send(commit_update(3, 2))
+    assert leader.sent == [append(2, 2)]
+    await asyncio.sleep(1.01 * COMMIT_DELAY_SECONDS)
+    assert leader.sent == [append(2, 2), append(3, 2), commit_update(3, 2)]
+
+
+@in_simulated_time
+async def test_deferred_entries_keep_their_deadline_when_a_commit_update_is_dropped() -> None:
+    leader = Leader()
+    await leader.race(2, 3)
+    leader.put()
+    leader.send(commit_update(3, 2))
+    leader.put()
+    await asyncio.sleep(0.99 * ENTRIES_DELAY_SECONDS)
+    assert leader.sent == [append(2, 3)]
+    await asyncio.sleep(0.02 * ENTRIES_DELAY_SECONDS)
+    assert leader.sent[1:] == [append(3, 2, 2)._replace(commit=2)]
+
+
+@in_simulated_time
+async def test_forwarding_peer_gets_commit_updates_immediately_until_the_next_tick() -> None:
+    leader = Leader()
+    leader.outbound.received(ForwardProposals(2, 1, 1, (b"x",)))
+    leader.send(commit_update(2, 5), commit_update(3, 5))
+    assert leader.sent == [commit_update(2, 5)]
+    leader.outbound.tick()
+    leader.send(commit_update(2, 6))
+    assert leader.sent == [commit_update(2, 5)]
+
+
+@in_simulated_time
+async def test_read_index_request_flushes_the_commit_update_of_its_sender() -> None:
+    leader = Leader()
+    leader.send(commit_update(2, 5), commit_update(3, 5))
+    leader.outbound.received(ReadIndex(2, 1, 1, (7,)))
+    leader.outbound.received(ReadIndex(4, 1, 1, (7,)))
+    assert leader.sent == [commit_update(2, 5)]
 
 
 def said(messages: Iterable[Message], peer: int) -> list[object]:
@@ -219,11 +319,11 @@ def said(messages: Iterable[Message], peer: int) -> list[object]:
 
 PEERS, INDEXES = st.integers(2, 4), st.integers(1, 4)
 STEPS = st.one_of(
-    st.builds(append, PEERS, INDEXES, st.integers(0, 2), term=st.integers(1, 2)),
+    st.builds(append, PEERS, INDEXES, st.integers(1, 2), term=st.integers(1, 2)),
     st.builds(beat, PEERS),
     st.builds(has, PEERS, INDEXES),
     st.builds(ReadIndex, PEERS, st.just(1), st.just(1), st.just(())),
-    st.floats(0, WAIT_SECONDS),
+    st.floats(0, ENTRIES_DELAY_SECONDS),
 )
 
 
@@ -233,16 +333,18 @@ async def test_each_peer_gets_all_in_its_order_and_soon(steps: list[Message | fl
     leader, now = Leader(learners=(4,)), asyncio.get_running_loop().time
     await leader.race(2)
     wanted = [(now(), message) for message in leader.sent]
-    for step in (*steps, 1.01 * WAIT_SECONDS):
+    for step in (*steps, 1.01 * ENTRIES_DELAY_SECONDS):
         if isinstance(step, float):
             await asyncio.sleep(step)
         elif step.source == 1:
             wanted.append((now(), step))
-            leader.thrift.send(step)
+            leader.send(step)
         else:
-            leader.thrift.heard(step)
+            leader.outbound.received(step)
         for peer in (2, 3, 4):
             got = said(leader.sent, peer)
-            due = said([message for at, message in wanted if now() - at > 1.001 * WAIT_SECONDS], peer)
+            due = said(
+                [message for at, message in wanted if now() - at > 1.001 * ENTRIES_DELAY_SECONDS], peer
+            )
             assert got == said([message for _, message in wanted], peer)[: len(got)]
             assert len(got) >= len(due)
