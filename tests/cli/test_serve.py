@@ -94,7 +94,7 @@ def test_a_flag_and_its_variable_together_are_refused(command: Command) -> None:
     [
         (["--election-timeout", "100"], "at least 5 times --heartbeat-interval"),
         (["--heartbeat-interval", "soon"], "it has to be a whole number"),
-        (["--listen-client-urls", "localhost:2379"], "it has to be http://HOST:PORT"),
+        (["--listen-client-urls", "localhost:2379"], "it must be http://HOST:PORT"),
         (["--listen-client-urls", "https://127.0.0.1:1"], "https needs --cert-file and --key-file"),
         (["--initial-cluster", "n1"], "is not NAME=URL"),
         (["--initial-cluster", "n1=http://127.0.0.1:1"], "is not in --initial-cluster"),
@@ -102,7 +102,7 @@ def test_a_flag_and_its_variable_together_are_refused(command: Command) -> None:
         (["--force-new-cluster"], "holds no member to recover"),
         (["--initial-cluster-state", "old"], "use new or existing"),
         (["--log-level", "loud"], "use one of debug, info, warning, error"),
-        (["--max-txn-ops", "0"], "it has to be above 0"),
+        (["--max-txn-ops", "0"], "it must be above 0"),
         (["--quota-backend-bytes", "2G"], "it has to be a whole number"),
         (["--auto-compaction-mode", "hourly"], "use periodic or revision"),
         (["--auto-compaction-retention", "soon"], "use hours"),

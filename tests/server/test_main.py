@@ -205,7 +205,7 @@ async def test_a_used_port_is_named_and_the_folder_is_given_up(
 
 async def test_joining_what_does_not_run_is_refused_clearly(make_config: Callable[..., Config]) -> None:
     config = make_config(initial_cluster_state="existing")
-    with pytest.raises(ConfigError, match="asked were nobody: --initial-cluster names no other member"):
+    with pytest.raises(ConfigError, match="tried: none, --initial-cluster names no other member"):
         await start(config)
     assert not (Path(config.data_folder) / "member" / "wal").exists()
 

@@ -227,7 +227,7 @@ def test_it_does_not_start_without_a_token_that_nobody_else_knows(tmp_path: Path
     assert "use one of them" in refused(tmp_path, chaos_token=TOKEN)
     with pytest.raises(ConfigError, match="needs --enable-raftkv-api"):
         configs(tmp_path, enable_raftkv_api="false")
-    with pytest.raises(ConfigError, match="of no use without --chaos"):
+    with pytest.raises(ConfigError, match="no effect without --chaos"):
         configs(tmp_path, chaos="false")
     assert not (tmp_path / "n1").exists()
 

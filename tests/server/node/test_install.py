@@ -369,7 +369,7 @@ async def test_a_chunk_of_another_file_is_not_mixed_in(tmp_path: Path) -> None:
         await cluster.start(follower)
         await assert_equal(cluster)
         assert [offset for _, _, offset in cluster.network.fetched][:5] == [0, CHUNK, 2 * CHUNK, 0, 2 * CHUNK]
-        assert "another file" in failed(cluster, follower)[0].reason
+        assert "has changed" in failed(cluster, follower)[0].reason
 
 
 async def test_a_snapshot_that_is_gone_meanwhile_gives_way_to_a_newer_offer(tmp_path: Path) -> None:
@@ -543,7 +543,7 @@ async def test_a_request_that_a_snapshot_covers_is_soon_answered_as_unknown(tmp_
             if member != follower:
                 await cut_log(cluster, member)
         cluster.network.heal()
-        with pytest.raises(RequestTimedOut, match="outcome no longer known"):
+        with pytest.raises(RequestTimedOut, match="outcome is no longer known"):
             await put
         assert installed(cluster, follower)
         await assert_equal(cluster)

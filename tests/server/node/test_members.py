@@ -227,7 +227,7 @@ async def test_only_one_change_at_a_time_is_taken(tmp_path: Path) -> None:
         await asyncio.sleep(0)
         with pytest.raises(ChangeRefused, match="not committed yet"):
             await leader.change_members(ChangeKind.ADD_VOTER, info(5))
-        with pytest.raises(ChangeRefused, match="under way"):  # the first learner may be rolled back
+        with pytest.raises(ChangeRefused, match="in progress"):  # the first learner may be rolled back
             await leader.change_members(ChangeKind.ADD_LEARNER, info(5, is_learner=True))
         await changing
         assert leader.waiting == 0
@@ -251,7 +251,7 @@ async def test_a_change_whose_taking_nobody_told_of_is_answered_when_it_is_appli
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await ready_leader(cluster)
         follower = cluster.node(leader.member_id % 3 + 1)
-        answer = leader.answer
+        answer = leader.serve_rpc
 
         async def lost(question: bytes) -> bytes:
             await answer(question)

@@ -177,7 +177,7 @@ async def test_a_member_that_applies_a_long_log_still_hears_others(
         node = cluster.node(1)
         await asyncio.gather(*(node.propose(PutRequest(key=b"k%d" % n, value=b"v")) for n in range(puts)))
         await cluster.stop(1)
-        monkeypatch.setattr("raftkv.server.node.node.SLICE_SECONDS", 0.0001)
+        monkeypatch.setattr("raftkv.server.node.loop.ReadyLoop.slice_seconds", 0.0001)
         node = await cluster.start(1)
         while node.applied_index < puts // 10:
             await asyncio.sleep(0)
@@ -299,7 +299,7 @@ async def test_what_is_no_command_does_not_enter_the_log_by_forwarding(tmp_path:
         while value_at(cluster, leader, b"k") is None:
             await asyncio.sleep(0.01)
         refused = [e for e in cluster.running[leader].events if isinstance(e, PeerRefused)]
-        assert refused == [PeerRefused(source, "2 proposals that are no command known here")]
+        assert refused == [PeerRefused(source, "it forwarded 2 proposals that are not known commands")]
         await cluster.converged()
         assert not any(running._task.done() for running in cluster.running.values())
 

@@ -32,7 +32,7 @@ class Asked:
         return task
 
 
-async def wait(task: "asyncio.Task[None]") -> bool:
+async def is_done(task: "asyncio.Task[None]") -> bool:
     await asyncio.sleep(0)
     return task.done()
 
@@ -41,7 +41,7 @@ async def test_a_read_waits_for_its_index_to_be_applied() -> None:
     asked = Asked()
     read = await asked.read()
     asked.barrier.set_read_index(ReadState(asked.contexts[0], 7), applied_index=6)
-    assert not await wait(read)
+    assert not await is_done(read)
     asked.barrier.release(7)
     await read
 
@@ -52,7 +52,7 @@ async def test_a_read_that_comes_during_a_round_waits_for_the_next() -> None:
     second = await asked.read()
     asked.barrier.set_read_index(ReadState(asked.contexts[0], 7), applied_index=7)
     await first
-    assert not await wait(second)
+    assert not await is_done(second)
     asked.barrier.set_read_index(ReadState(asked.contexts[1], 7), applied_index=7)
     await second
 
@@ -64,7 +64,7 @@ async def test_an_answer_to_an_earlier_start_of_the_member_answers_nothing() -> 
     read = await later.read()
     assert earlier.contexts[0] != later.contexts[0]
     later.barrier.set_read_index(ReadState(earlier.contexts[0], 1), applied_index=9)
-    assert not await wait(read)
+    assert not await is_done(read)
     read.cancel()
 
 
@@ -73,7 +73,7 @@ async def test_an_answer_to_a_question_asked_again_is_of_no_use() -> None:
     read = await asked.read()
     asked.barrier.retry_round()
     asked.barrier.set_read_index(ReadState(asked.contexts[0], 1), applied_index=9)
-    assert not await wait(read)
+    assert not await is_done(read)
     asked.barrier.set_read_index(ReadState(asked.contexts[1], 9), applied_index=9)
     await read
 

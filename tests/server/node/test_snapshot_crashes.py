@@ -73,7 +73,7 @@ def old_files_first(monkeypatch: pytest.MonkeyPatch) -> None:
 
     async def prune_first(self: SnapshotStore, finished: UnpublishedSnapshot) -> SnapshotRef:
         ref = await publish(self, finished)
-        await self._folder.keep([ref])
+        await self._directory.keep([ref])
         return ref
 
     monkeypatch.setattr(SnapshotStore, "publish", prune_first)

@@ -127,5 +127,5 @@ async def test_a_peer_that_does_not_tell_its_cluster_is_no_help(
 async def test_an_id_that_is_none_is_refused(peers: tuple[Peer, Peer], number: object) -> None:
     for peer in peers:
         peer.members[2]["id"] = number
-    with pytest.raises(ConfigError, match="what answered is no cluster"):
+    with pytest.raises(ConfigError, match="invalid member id"):
         await discover_ids(config(*peers))

@@ -50,7 +50,7 @@ def test_another_cluster_is_refused_with_both_ids() -> None:
 
 def test_a_stream_meant_for_another_member_is_refused() -> None:
     refused = refusal(HELLO._replace(target=3))
-    assert (refused.status, refused.reason) == (412, "peer 1 means member 3, this is member 2")
+    assert (refused.status, refused.reason) == (412, "peer 1 expects member 3, this is member 2")
 
 
 def test_an_incompatible_protocol_is_refused_first_and_names_both_versions() -> None:
@@ -63,7 +63,7 @@ def test_an_incompatible_protocol_is_refused_first_and_names_both_versions() -> 
 
 
 def test_a_second_process_with_this_members_id_is_refused() -> None:
-    assert refusal(HELLO._replace(source=2)).reason == "another process says to be member 2 too"
+    assert refusal(HELLO._replace(source=2)).reason == "another process also claims to be member 2"
 
 
 @pytest.mark.parametrize(

@@ -283,9 +283,9 @@ async def test_the_sender_of_a_bad_frame_tells_the_reason_too(monkeypatch: pytes
             b"412",
             f"peer 2 belongs to cluster bad, this member 1 to cluster c0ffee. {OTHER_ORIGIN}",
         ),
-        (HELLO._replace(target=7), b"412", "peer 2 means member 7, this is member 1"),
-        (HELLO._replace(source=1), b"412", "another process says to be member 1 too"),
-        (HELLO._replace(cluster_id=0), b"400", "header Raftkv-Cluster-Id is not a number that fits: 0"),
+        (HELLO._replace(target=7), b"412", "peer 2 expects member 7, this is member 1"),
+        (HELLO._replace(source=1), b"412", "another process also claims to be member 1"),
+        (HELLO._replace(cluster_id=0), b"400", "header Raftkv-Cluster-Id is not a valid number: 0"),
     ],
 )
 async def test_a_refused_handshake_is_answered_with_the_reason(hello: Hello, status: bytes, why: str) -> None:
@@ -339,7 +339,7 @@ async def test_the_stream_of_a_guest_that_is_a_stranger_now_is_ended() -> None:
         await one.until(lambda: len(one.messages) == 1)
         one.standings[2] = PeerAccess.REJECTED
         await guest.rest()
-        refused = PeerRefused(2, "peer 2 is no member of this cluster that member 1 knows")
+        refused = PeerRefused(2, "peer 2 is not a member of this cluster, as far as member 1 knows")
         assert refused in one.traced(PeerRefused)
         await peer.say(frames(heartbeat(3, 1, 2)))
         await one.until(lambda: len(one.messages) == 2)

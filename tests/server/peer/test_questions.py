@@ -55,7 +55,7 @@ async def test_many_questions_are_under_way_at_once() -> None:
 async def test_who_can_not_be_reached_is_unavailable() -> None:
     one = Member(1)
     async with running(one):
-        with pytest.raises(PeerUnavailable, match="no way to member 9"):
+        with pytest.raises(PeerUnavailable, match="no address of member 9"):
             await one.transport.call(9, b"q", PATIENCE)
         one.transport.set_peers({2: [NOWHERE]})
         with pytest.raises(PeerUnavailable, match=r"127\.0\.0\.1:1"):
@@ -76,7 +76,7 @@ async def test_an_answer_that_does_not_come_in_time_is_given_up() -> None:
     ("sent", "why"),
     [
         (answer(b"yes", source=4), "is member 4, not 3"),
-        (answer(b"", length=MAX_RPC_RESPONSE_BYTES + 1), f"an answer of {MAX_RPC_RESPONSE_BYTES + 1} bytes"),
+        (answer(b"", length=MAX_RPC_RESPONSE_BYTES + 1), f"a response of {MAX_RPC_RESPONSE_BYTES + 1} bytes"),
         (answer(b"yes").replace(b"Content-Length: 3\r\n", b"Connection: close\r\n"), "of None bytes"),
         (b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n", "its version is older"),
         (b"HTTP/1.1 503 Busy\r\nContent-Length: 5\r\n\r\nlater", "answered 503: later"),
@@ -116,7 +116,7 @@ async def test_a_question_cut_off_is_not_heard_and_leaves_nothing_under_way() ->
     async with attacked() as (one, _):
         assert b"200" not in await exchange(one, question(b"half", length=8))
         assert one.questions == []
-        assert one.transport._port._questions._under_way == 0
+        assert one.transport._server._rpcs._in_flight == 0
 
 
 async def test_no_more_questions_are_answered_at_once_than_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:

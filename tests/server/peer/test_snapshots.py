@@ -56,10 +56,10 @@ async def test_a_file_arrives_chunk_by_chunk_over_one_connection() -> None:
     one.snapshots[20, 3] = FILE
     async with running(one, two):
         await two.connected(1)
-        before = len(one.transport._port._listener.connections)  # type: ignore[union-attr]
+        before = len(one.transport._server._listener.connections)  # type: ignore[union-attr]
         assert await fetch_all(two, 1, len(FILE)) == FILE
         assert [offset for _, _, offset in one.asked] == list(range(0, len(FILE), CHUNK))
-        after = len(one.transport._port._listener.connections)  # type: ignore[union-attr]
+        after = len(one.transport._server._listener.connections)  # type: ignore[union-attr]
         assert after <= before + 1
 
 
@@ -92,7 +92,7 @@ async def test_a_snapshot_that_is_not_there_is_gone() -> None:
 async def test_a_peer_that_is_not_known_or_not_there_is_unavailable() -> None:
     one = Member(1)
     async with running(one):
-        with pytest.raises(PeerUnavailable, match="no way to member 9"):
+        with pytest.raises(PeerUnavailable, match="no address of member 9"):
             await one.transport.fetch_snapshot(9, 20, 3, 0)
         one.transport.set_peers({2: [NOWHERE]})
         with pytest.raises(PeerUnavailable, match=r"127\.0\.0\.1:1"):
@@ -116,7 +116,7 @@ async def test_an_answer_cut_at_any_byte_is_no_chunk() -> None:
     one = Member(1, timing=PATIENT)
     async with running(one):
         one.transport.set_peers({3: [NOWHERE]})
-        requests, _ = one.transport._way_to(3)
+        requests, _ = one.transport._client_for(3)
         for length in range(0, len(whole), 7):
             async with raw_peer(3, reads=False, answer=whole[:length]) as peer:
                 fetching = asyncio.create_task(
@@ -134,10 +134,10 @@ async def test_an_answer_cut_at_any_byte_is_no_chunk() -> None:
     ("sent", "why"),
     [
         (answer(FILE[:40]).replace(FILE[:1], b"\xff", 1), None),
-        (answer(FILE[:40], **{CRC_HEADER: "00000000"}), "a chunk arrived damaged at offset 0"),
-        (answer(FILE[:40], **{CRC_HEADER: ""}), "does not say which file it is of"),
-        (answer(FILE[:40], **{CHECKSUM_HEADER: "ab"}), "does not say which file it is of"),
-        (answer(FILE[:40], **{SIZE_HEADER: "-5"}), "does not say which file it is of"),
+        (answer(FILE[:40], **{CRC_HEADER: "00000000"}), "the chunk at offset 0 arrived corrupted"),
+        (answer(FILE[:40], **{CRC_HEADER: ""}), "does not identify its snapshot file"),
+        (answer(FILE[:40], **{CHECKSUM_HEADER: "ab"}), "does not identify its snapshot file"),
+        (answer(FILE[:40], **{SIZE_HEADER: "-5"}), "does not identify its snapshot file"),
         (answer(FILE[:40], **{SIZE_HEADER: "39"}), "a chunk beyond the end of a file of 39 bytes"),
         (answer(b""), "a chunk of 0 bytes"),
         (answer(bytes(MAX_CHUNK_BYTES + 1)), f"a chunk of {MAX_CHUNK_BYTES + 1} bytes"),
@@ -191,7 +191,7 @@ async def fetch_slowly(pieces: Sequence[bytes], pause: float, silence: float) ->
     one = Member(1, timing=PATIENT)
     async with slow_peer(pieces, pause) as url, running(one):
         one.transport.set_peers({3: [NOWHERE]})
-        requests, _ = one.transport._way_to(3)
+        requests, _ = one.transport._client_for(3)
         try:
             return await fetch(requests, 3, [url], ChunkRequest(20, 3, 0), silence)
         except PeerUnavailable as error:
@@ -297,4 +297,4 @@ async def test_a_request_that_ends_at_any_byte_leaves_nothing_under_way() -> Non
         async with stranger(one) as someone:
             await someone.say(whole)
         assert (await exchange(one, whole)).startswith(b"HTTP/1.1 200")
-        assert one.transport._port._snapshots._under_way == 0
+        assert one.transport._server._snapshots._in_flight == 0

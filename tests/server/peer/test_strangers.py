@@ -110,7 +110,7 @@ async def test_no_message_of_a_stranger_has_an_effect(tmp_path: Path) -> None:
         after = server.node.status()
         assert (after.term, after.vote, after.role) == (before.term, before.vote, before.role)
         assert server.node.machine.store.revision == 3
-        reason = f"peer {NOBODY:x} is no member of this cluster that member {member:x} knows"
+        reason = f"peer {NOBODY:x} is not a member of this cluster, as far as member {member:x} knows"
         assert lines.getvalue().count(reason) == 1
 
 
@@ -124,4 +124,4 @@ async def test_no_question_of_a_stranger_is_answered(tmp_path: Path) -> None:
             head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
             answer = await answer_to(url, f"{line} HTTP/1.1\r\nHost: x\r\n{head}\r\n", body)
             assert answer.startswith(b"HTTP/1.1 403 "), line
-        assert f"refused: peer {NOBODY:x} is no member" in lines.getvalue()
+        assert f"refused: peer {NOBODY:x} is not a member" in lines.getvalue()

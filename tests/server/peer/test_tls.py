@@ -87,7 +87,7 @@ async def test_who_is_kept_from_asking_by_certificates_does_not_begin_anew(
         with_(authority.issue("n4", "127.0.0.1")),
         with_(authority.issue("n2", "127.0.0.1"), "n9"),
     ):
-        with pytest.raises(ConfigError, match="can tell whether this one has been started before"):
+        with pytest.raises(ConfigError, match="can confirm that this one has not been started before"):
             await started_before(2, {1: one.urls}, tls)
     await end(one)
     assert not await started_before(2, {1: one.urls}, with_(stranger)), "nobody is there"

@@ -65,7 +65,7 @@ async def test_a_peer_that_left_the_cluster_is_not_connected_any_more() -> None:
 async def test_a_ping_of_another_cluster_is_refused() -> None:
     one = Member(1)
     async with running(one), aiohttp.ClientSession() as session:
-        headers = Member(2, CLUSTER + 1).transport._local.hello(1).headers()
+        headers = Member(2, CLUSTER + 1).transport._context.hello(1).headers()
         async with session.get(one.urls[0] + PING_PATH, headers=headers) as reply:
             assert reply.status == 412
         async with session.get(one.urls[0] + PING_PATH) as reply:

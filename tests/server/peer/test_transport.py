@@ -204,7 +204,7 @@ async def test_a_peer_that_is_heard_is_not_gone_though_its_port_is_closed() -> N
     async with running(one, two):
         await one.connected(2)
         await two.connected(1)
-        await two.transport._port.close()
+        await two.transport._server.close()
         await one.until(lambda: len(one.traced(PeerDown)) == 1)
         for number in range(5):
             one.reports.clear()
@@ -218,7 +218,7 @@ async def test_a_peer_that_is_heard_is_not_gone_though_its_port_is_closed() -> N
 async def test_a_peer_that_connects_is_not_kept_waiting_for_the_backoff() -> None:
     """A restarted member hears of the others at once, however long it was away."""
     one, two = Member(1, timing=QUICK._replace(backoff_max=3600.0)), Member(2)
-    one.transport._local.rng.uniform = lambda low, high: 1e9  # type: ignore[method-assign]
+    one.transport._context.rng.uniform = lambda low, high: 1e9  # type: ignore[method-assign]
     with socket.create_server(("127.0.0.1", 0)) as free:
         url = f"http://127.0.0.1:{free.getsockname()[1]}"
     async with running(one):
@@ -254,8 +254,8 @@ async def test_a_member_at_the_url_of_another_is_refused() -> None:
         one.transport.set_peers({3: two.urls})
         await one.until(lambda: bool(one.traced(PeerRefused)))
         await two.until(lambda: bool(two.traced(PeerRefused)))
-        assert two.traced(PeerRefused) == [PeerRefused(1, "peer 1 means member 3, this is member 2")]
-        assert "peer 1 means member 3, this is member 2" in one.traced(PeerRefused)[0].reason
+        assert two.traced(PeerRefused) == [PeerRefused(1, "peer 1 expects member 3, this is member 2")]
+        assert "peer 1 expects member 3, this is member 2" in one.traced(PeerRefused)[0].reason
 
 
 async def test_a_server_that_is_no_peer_is_refused_with_its_answer() -> None:
@@ -521,7 +521,7 @@ async def test_an_own_bug_in_a_peers_task_is_not_swallowed() -> None:
     failures: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda loop, context: failures.append(context))
     one = Member(1)
-    one.transport._local.rng.uniform = lambda low, high: 1 / 0  # type: ignore[method-assign]
+    one.transport._context.rng.uniform = lambda low, high: 1 / 0  # type: ignore[method-assign]
     async with running(one):
         one.transport.set_peers({2: [NOWHERE]})
         await one.until(lambda: bool(one.traced(PeerDown)))

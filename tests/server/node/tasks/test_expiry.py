@@ -52,7 +52,7 @@ class Leader:
             self.machine,
             LoopLatency(self.clock.time, discard),
             leader_term=self.leader_term,
-            confirmed=self.confirmed,
+            read_barrier=self.read_barrier,
             propose=self.propose,
             propose_and_wait=self.propose_and_wait,
         )
@@ -63,7 +63,7 @@ class Leader:
             raise NotLeader(9)
         return self.term
 
-    async def confirmed(self) -> None:
+    async def read_barrier(self) -> None:
         await self.passes.wait()
 
     def propose(self, command: Any) -> None:
@@ -93,13 +93,13 @@ class Leader:
         """Let time pass and look once; return what was proposed, as if the leader had seen nothing."""
         self.clock.now += seconds
         if self.term:
-            await self.expiry._look(self.term)
+            await self.expiry._expire_due(self.term)
         return [replace(command, seen=0) for command in self.log]
 
     def lead(self, term: int, *, applied: bool = True) -> None:
         """Lead in a term, or follow in 0; ``applied``: an entry of that term is applied already."""
         self.term = term
-        self.expiry.lead(term) if term else self.expiry.follow()
+        self.expiry.promote(term) if term else self.expiry.demote()
         if applied:
             self.expiry.applied(term)
 
@@ -188,7 +188,7 @@ async def test_the_countdown_of_an_earlier_term_is_freed_in_steps(
     monkeypatch.setattr(countdown_module, "_TIMERS_PER_SLICE", 3)
     for lease in range(1, 8):
         leader.grant(lease, 5)
-    old = leader.expiry._countdown
+    old = leader.expiry._timers
     leader.lead(0)
     leader.lead(5)
     assert len(old) == 7
@@ -311,7 +311,7 @@ async def test_a_lease_that_was_granted_anew_is_not_ended_by_what_ended_the_firs
     else:
         leader.log += anew
         leader.clock.now += REVOKE_RETRY_SECONDS
-        await leader.expiry._look(3)
+        await leader.expiry._expire_due(3)
         assert len(leader.log) == 4
     leader.apply()
     assert leader.machine.leases.ids() == [7]

@@ -8,8 +8,8 @@ import pytest
 from raftkv.errors import QuotaExceeded
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmMember, AlarmRequest, AlarmType
+from raftkv.server import compaction_policy
 from raftkv.server.node.node import Node
-from raftkv.server.node.tasks import compactor as auto_compaction
 from tests.server.node.loopback import LoopbackCluster
 
 
@@ -51,7 +51,7 @@ async def test_alarms_outlast_restarts_from_the_log_and_from_a_snapshot(tmp_path
 
 
 async def test_the_leader_compacts_automatically(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(auto_compaction, "REVISION_PAUSE", 0.05)
+    monkeypatch.setattr(compaction_policy, "REVISION_CHECK_SECONDS", 0.05)
     settings = {"auto_compaction_mode": "revision", "auto_compaction_retention": "3"}
     async with LoopbackCluster(tmp_path, **settings) as cluster:
         await fill(cluster.node(await cluster.leader()))
