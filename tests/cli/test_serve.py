@@ -93,7 +93,7 @@ def test_a_flag_and_its_variable_together_are_refused(command: Command) -> None:
     ("words", "text"),
     [
         (["--election-timeout", "100"], "at least 5 times --heartbeat-interval"),
-        (["--heartbeat-interval", "soon"], "it has to be a whole number"),
+        (["--heartbeat-interval", "soon"], "it must be a whole number"),
         (["--listen-client-urls", "localhost:2379"], "it must be http://HOST:PORT"),
         (["--listen-client-urls", "https://127.0.0.1:1"], "https needs --cert-file and --key-file"),
         (["--initial-cluster", "n1"], "is not NAME=URL"),
@@ -103,7 +103,7 @@ def test_a_flag_and_its_variable_together_are_refused(command: Command) -> None:
         (["--initial-cluster-state", "old"], "use new or existing"),
         (["--log-level", "loud"], "use one of debug, info, warning, error"),
         (["--max-txn-ops", "0"], "it must be above 0"),
-        (["--quota-backend-bytes", "2G"], "it has to be a whole number"),
+        (["--quota-backend-bytes", "2G"], "it must be a whole number"),
         (["--auto-compaction-mode", "hourly"], "use periodic or revision"),
         (["--auto-compaction-retention", "soon"], "use hours"),
         (["--name", ""], "--name is empty"),

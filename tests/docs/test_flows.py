@@ -21,7 +21,7 @@ from raftkv.server.service.cluster import ClusterService
 from raftkv.server.service.kv import KvService
 from raftkv.server.service.watch import WatchService
 from tests.server.node.loopback import LoopbackCluster
-from tests.server.node.test_install import assert_equal, cluster_of, leave_behind
+from tests.server.node.snapshots.test_installer import assert_equal, cluster_of, leave_behind
 
 CONCEPTS = Path(__file__).parent.parent.parent / "docs" / "concepts"
 

@@ -180,12 +180,12 @@ ELSEWHERE = [
     (
         "A5",
         "a client gets the result of another client's entry",
-        "tests/server/node/test_node.py: test_what_a_deposed_leader_took_applies_exactly_once",
+        "tests/server/node/test_node.py: test_proposals_of_a_deposed_leader_apply_exactly_once",
     ),
     (
         "A6",
         "a timeout is reported as a failure",
-        "tests/server/node/test_node.py: test_time_outs_are_unknown_not_failed",
+        "tests/server/node/test_node.py: test_isolated_leader_times_out_with_unknown_outcome",
     ),
     (
         "K1",
@@ -233,13 +233,12 @@ ELSEWHERE = [
     (
         "T8",
         "a watch delivers uncommitted changes",
-        "tests/server/node/test_watch.py: "
-        "test_a_thousand_watchers_are_told_the_true_events_when_a_leader_is_killed",
+        "tests/server/node/test_watch.py: test_thousand_watchers_get_the_right_events_across_a_leader_crash",
     ),
     (
         "Z1",
         "a new leader expires leases too early",
-        "tests/server/node/test_leases.py: test_a_new_leader_gives_all_seconds_again",
+        "tests/server/node/test_leases.py: test_new_leader_grants_the_full_ttl_again",
     ),
     (
         "Z2",
@@ -249,7 +248,7 @@ ELSEWHERE = [
     (
         "Z4",
         "a follower expires leases by its own clock",
-        "tests/server/node/test_leases.py: test_a_lease_ends_with_its_keys_in_one_revision_on_every_member",
+        "tests/server/node/test_leases.py: test_lease_and_its_keys_expire_in_one_revision_on_every_member",
     ),
     (
         "Z5",
@@ -259,7 +258,7 @@ ELSEWHERE = [
     (
         "N2",
         "one slow peer blocks all the others",
-        "tests/server/peer/test_transport.py: test_a_blocked_peer_harms_nobody_else_and_takes_bounded_memory",
+        "tests/server/peer/test_transport.py: test_blocked_peer_delays_no_other_and_takes_bounded_memory",
     ),
 ]
 """Bugs outside the core: catalogue id, description, and the test that catches it."""

@@ -1,4 +1,4 @@
-"""The configuration: what can't work is refused before anything is touched, naming the flag."""
+"""The configuration: an invalid value is rejected before anything is written, and the flag is named."""
 
 import pytest
 
@@ -22,7 +22,7 @@ def test_defaults_are_etcds() -> None:
     assert defaults.request_timeout == 7.0
 
 
-def test_the_initial_cluster_follows_name_and_peer_urls_where_it_is_not_given() -> None:
+def test_initial_cluster_defaults_to_the_name_and_peer_urls() -> None:
     only = config(name="n1", initial_advertise_peer_urls="http://127.0.0.1:1")
     assert dict(only.initial_cluster) == {"n1": ("http://127.0.0.1:1",)}
 
@@ -67,7 +67,7 @@ def test_several_urls_of_a_name_are_joined() -> None:
         ({"no_such": "1"}, "--no-such"),
     ],
 )
-def test_what_can_not_work_is_refused_by_flag(given: dict[str, str], flag: str) -> None:
+def test_invalid_value_is_rejected_with_its_flag(given: dict[str, str], flag: str) -> None:
     with pytest.raises(ConfigError) as refused:
         config(**given).check_initial_cluster()
     assert flag in str(refused.value)
@@ -76,7 +76,7 @@ def test_what_can_not_work_is_refused_by_flag(given: dict[str, str], flag: str) 
 @pytest.mark.parametrize(
     ("heartbeat", "election", "seconds"), [(100, 1000, 2), (10, 100, 1), (100, 2000, 3), (500, 5000, 8)]
 )
-def test_a_lease_has_one_and_a_half_election_time_outs_at_least(
+def test_minimum_lease_ttl_is_one_and_a_half_election_timeouts(
     heartbeat: int, election: int, seconds: int
 ) -> None:
     made = config(heartbeat_interval=str(heartbeat), election_timeout=str(election))
@@ -84,7 +84,7 @@ def test_a_lease_has_one_and_a_half_election_time_outs_at_least(
 
 
 def test_ids_are_etcds() -> None:
-    """Seen on a real etcd 3.5.1 started with these URLs and the token t1."""
+    """The ids are those of a real etcd 3.5.1 that was started with these URLs."""
     urls = [f"http://127.0.0.1:{port}" for port in (12380, 22380, 32380)]
     ids = [member_id([url], "etcd-cluster-1") for url in urls]
     assert [f"{i:x}" for i in ids] == ["8211f1d0f64f3269", "91bc3c398fb3c146", "fd422379fda50e48"]

@@ -1,4 +1,4 @@
-"""A member put together: what it refuses to start with, and that it leaves nothing behind."""
+"""A fully built member: the conditions under which it refuses to start, and its cleanup."""
 
 import asyncio
 import io
@@ -25,7 +25,7 @@ def free_port() -> int:
 
 @pytest.fixture
 def make_config(tmp_path: Path) -> Callable[..., Config]:
-    """One member of a cluster of its own, on free ports; anything can be replaced."""
+    """Return a factory of single-member configurations on free ports; any flag can be overridden."""
 
     def make(**changes: str) -> Config:
         client, peer = f"http://127.0.0.1:{free_port()}", f"http://127.0.0.1:{free_port()}"
@@ -45,7 +45,7 @@ def make_config(tmp_path: Path) -> Callable[..., Config]:
 
 
 class Running:
-    """A server that runs in this loop, and what it logged."""
+    """A server that runs in this event loop, and its log."""
 
     def __init__(self, server: Server, lines: io.StringIO) -> None:
         self.server = server
@@ -89,7 +89,7 @@ async def test_a_restarted_member_keeps_its_data_and_its_ids(make_config: Callab
     await running.stop()
 
 
-async def test_what_happens_in_a_member_is_told_to_who_asks(make_config: Callable[..., Config]) -> None:
+async def test_trace_endpoint_streams_the_members_events(make_config: Callable[..., Config]) -> None:
     config = make_config()
     running = await start(config)
     await put(config, "a2V5")
@@ -105,7 +105,7 @@ async def test_what_happens_in_a_member_is_told_to_who_asks(make_config: Callabl
     assert "a slow step held the loop" in running.lines.getvalue()
 
 
-async def test_who_watches_is_served_on_urls_of_its_own(make_config: Callable[..., Config]) -> None:
+async def test_metrics_are_served_on_the_metrics_urls(make_config: Callable[..., Config]) -> None:
     url = f"http://127.0.0.1:{free_port()}"
     config = make_config(listen_metrics_urls=url)
     running = await start(config)
@@ -119,7 +119,7 @@ async def test_who_watches_is_served_on_urls_of_its_own(make_config: Callable[..
         probe.bind(("127.0.0.1", int(url.rsplit(":", 1)[1])))
 
 
-async def test_urls_that_can_t_be_bound_are_named_with_their_flag(make_config: Callable[..., Config]) -> None:
+async def test_bind_error_names_the_flag(make_config: Callable[..., Config]) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{taken.getsockname()[1]}"
@@ -140,7 +140,7 @@ async def test_a_stopped_server_leaves_no_task_and_no_port(make_config: Callable
             probe.bind(("127.0.0.1", int(url.rsplit(":", 1)[1])))
 
 
-async def test_a_changed_member_list_is_no_obstacle_with_state_existing(
+async def test_changed_initial_cluster_is_accepted_with_state_existing(
     make_config: Callable[..., Config],
 ) -> None:
     config = make_config()
@@ -155,7 +155,7 @@ async def test_a_changed_member_list_is_no_obstacle_with_state_existing(
     await (await start(changed)).stop()
 
 
-async def test_snapshots_without_a_log_are_neither_removed_nor_begun_anew_beside(
+async def test_snapshots_without_a_wal_are_kept_and_the_start_is_refused(
     make_config: Callable[..., Config], tmp_path: Path
 ) -> None:
     config = make_config(snapshot_count="5")
@@ -172,14 +172,14 @@ async def test_snapshots_without_a_log_are_neither_removed_nor_begun_anew_beside
     assert sorted((tmp_path / "n1" / "member" / "snap").iterdir()) == snapshots
 
 
-async def test_a_second_process_on_the_folder_is_refused(make_config: Callable[..., Config]) -> None:
+async def test_second_process_on_the_data_directory_is_refused(make_config: Callable[..., Config]) -> None:
     running = await start(make_config())
     with pytest.raises(DataDirInUse):
         await start(make_config())
     await running.stop()
 
 
-async def test_a_folder_that_can_not_be_made_is_named(
+async def test_uncreatable_data_directory_is_named_in_the_error(
     make_config: Callable[..., Config], tmp_path: Path
 ) -> None:
     (tmp_path / "file").write_text("")
@@ -188,7 +188,7 @@ async def test_a_folder_that_can_not_be_made_is_named(
 
 
 @pytest.mark.parametrize("kind", ["client", "peer"])
-async def test_a_used_port_is_named_and_the_folder_is_given_up(
+async def test_port_in_use_is_named_and_the_data_directory_is_released(
     make_config: Callable[..., Config], kind: str
 ) -> None:
     with socket.socket() as taken:
@@ -203,7 +203,7 @@ async def test_a_used_port_is_named_and_the_folder_is_given_up(
     await (await start(make_config())).stop()
 
 
-async def test_joining_what_does_not_run_is_refused_clearly(make_config: Callable[..., Config]) -> None:
+async def test_joining_a_cluster_that_is_not_running_is_refused(make_config: Callable[..., Config]) -> None:
     config = make_config(initial_cluster_state="existing")
     with pytest.raises(ConfigError, match="tried: none, --initial-cluster names no other member"):
         await start(config)
@@ -230,7 +230,7 @@ def test_json_log_lines_hold_the_event(make_config: Callable[..., Config]) -> No
     assert line["msg"] == "gave 7 its vote for term 3"
 
 
-def test_why_a_member_failed_is_an_error_and_that_it_was_told_to_stop_is_none(
+def test_failure_is_logged_as_an_error_and_a_requested_stop_is_not(
     make_config: Callable[..., Config],
 ) -> None:
     lines = io.StringIO()
@@ -250,7 +250,7 @@ def test_only_the_wanted_levels_are_logged(make_config: Callable[..., Config]) -
     assert "leader" not in lines.getvalue()
 
 
-async def test_an_own_bug_that_nobody_awaits_stops_the_member(make_config: Callable[..., Config]) -> None:
+async def test_unhandled_assertion_in_raftkv_stops_the_member(make_config: Callable[..., Config]) -> None:
     config = make_config()
     running = await start(config)
     await put(config, "a2V5")
@@ -263,12 +263,14 @@ async def test_an_own_bug_that_nobody_awaits_stops_the_member(make_config: Calla
 
 
 class _Gap:
-    """Looks like an entry that does not follow."""
+    """A fake entry whose index leaves a gap."""
 
     index = 9
 
 
-async def test_a_library_s_assertion_does_not_stop_the_member(make_config: Callable[..., Config]) -> None:
+async def test_unhandled_assertion_in_a_library_does_not_stop_the_member(
+    make_config: Callable[..., Config],
+) -> None:
     config = make_config()
     running = await start(config)
     try:
@@ -315,7 +317,7 @@ async def test_a_member_that_lost_its_data_does_not_start_as_if_new(
         await running.stop()
 
 
-async def test_a_member_that_is_checked_against_the_rules_serves_too(
+async def test_member_serves_with_check_rules(
     make_config: Callable[..., Config],
 ) -> None:
     config = make_config(check_rules="true")
@@ -324,9 +326,7 @@ async def test_a_member_that_is_checked_against_the_rules_serves_too(
     await running.stop()
 
 
-async def test_a_member_that_anybody_can_reach_and_use_says_so(
-    make_config: Callable[..., Config], tmp_path: Path
-) -> None:
+async def test_open_client_port_logs_a_warning(make_config: Callable[..., Config], tmp_path: Path) -> None:
     config = make_config()
     running = await start(config)
     await put(config, "a2V5")
@@ -342,10 +342,10 @@ async def test_a_member_that_anybody_can_reach_and_use_says_so(
 
 
 @pytest.mark.parametrize("flags", [{}, {"peer_auto_tls": "true"}])
-async def test_a_peer_port_that_anybody_can_reach_says_so(
+async def test_open_peer_port_logs_a_warning(
     make_config: Callable[..., Config], flags: dict[str, str]
 ) -> None:
-    """A certificate that each member makes for itself says nothing of who asks."""
+    """A self-signed certificate does not authenticate a peer."""
     scheme = "https" if flags else "http"
     urls = f"{scheme}://127.0.0.1:{free_port()},{scheme}://0.0.0.0:{free_port()}"
     advertised = urls.partition(",")[0]

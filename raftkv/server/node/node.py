@@ -189,8 +189,8 @@ class Node:
         """The number of proposals that this member has in flight."""
         return len(self._waiters)
 
-    async def propose(self, request: Any, asker: Asker = NOBODY) -> Any:
-        """Replicate a request on behalf of ``asker`` and return the state machine's response.
+    async def propose(self, request: Any, caller: Asker = NOBODY) -> Any:
+        """Replicate a request on behalf of ``caller`` and return the state machine's response.
 
         Waits for a leader up to the request timeout. Raises RequestError (rejected by the state machine);
         TooManyRequests, NoSpace or NotCapable (not appended); RequestTimedOut or NodeStopped (outcome
@@ -202,19 +202,19 @@ class Node:
         self._cluster_version.check(request)
         if self.machine.auth.enabled:
             is_large = self.machine.is_large(request, SLICE_KEYS)
-            await (self._check_permission_in_slices if is_large else self._check_permission)(request, asker)
-        return await self._proposals.propose(request, asker)
+            await (self._check_permission_in_slices if is_large else self._check_permission)(request, caller)
+        return await self._proposals.propose(request, caller)
 
-    async def _check_permission(self, request: Any, asker: Asker) -> None:
+    async def _check_permission(self, request: Any, caller: Asker) -> None:
         """Reject a request that would be denied when applied, so that such requests cannot fill the log.
 
         This member may be behind, so a denial is final only after a read barrier.
         """
         try:
-            self.machine.check_asker(request, asker)
+            self.machine.check_asker(request, caller)
         except RequestError:
             await self.read_barrier()
-            self.machine.check_asker(request, asker)
+            self.machine.check_asker(request, caller)
 
     async def _check_permission_in_slices(self, request: Any, caller: Asker) -> None:
         """Check a large request in slices: it may need permission for every key of a large lease."""

@@ -29,7 +29,7 @@ ENTRIES_DELAY_SECONDS: Final = 0.010
 follower of the fastest majority stalls."""
 
 RACE_SECONDS: Final = 0.1
-"""Seconds after which the fastest majority is measured again. Writes that are further apart never wait."""
+"""Seconds between two measurements of the fastest majority. Writes that are further apart never wait."""
 
 FULL_BATCH_ENTRIES: Final = 64
 FULL_BATCH_BYTES: Final = 32 * 1024

@@ -1,6 +1,6 @@
-"""A cluster of real nodes in one event loop: real log, core and state machine; the network is a list.
+"""A cluster of real nodes in one event loop, with a real WAL, core and state machine and a fake network.
 
-Messages travel through the frame codec, one turn of the loop later, unless a link is cut.
+Messages pass through the codec and arrive one event-loop iteration later, unless their link is cut.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ CLUSTER_ID = 77
 
 
 class Network:
-    """Who is there, and which links are cut."""
+    """The running members, and the links that are cut."""
 
     def __init__(self) -> None:
         self.receivers: dict[int, Receiver] = {}
@@ -41,11 +41,11 @@ class Network:
         self.levels: dict[int, int] = {}
         self.offers: list[InstallSnapshot] = []
         self.fetched: list[tuple[int, int, int]] = []
-        self.asked: list[tuple[int, int, bytes]] = []
+        self.rpcs: list[tuple[int, int, bytes]] = []
         self.on_chunk: Callable[[SnapshotChunk], SnapshotChunk] = lambda chunk: chunk
 
     def isolate(self, member: int) -> None:
-        """Cut every link of ``member``, also to members that come later."""
+        """Cut every link of ``member``, including those to members that join later."""
         self.isolated.add(member)
 
     def heal(self) -> None:
@@ -54,24 +54,24 @@ class Network:
         self.isolated.clear()
 
     def deliver(self, frame: bytes, link: tuple[int, int]) -> None:
-        """Hand a frame to its target, if it is there and the link is whole."""
+        """Deliver a frame if its target is running and the link is up."""
         receiver = self.receivers.get(link[1])
-        if receiver is not None and self.is_whole(link):
+        if receiver is not None and self.is_up(link):
             message = decode_message(frame)
             if isinstance(message, InstallSnapshot):
                 self.offers.append(message)
             receiver.receive(message)
 
-    def is_whole(self, link: tuple[int, int]) -> bool:
-        """Whether messages pass from the one to the other member."""
+    def is_up(self, link: tuple[int, int]) -> bool:
+        """Return whether messages pass from the first member of ``link`` to the second."""
         return link not in self.cut and not self.isolated & set(link)
 
     async def fetch(self, link: tuple[int, int], index: int, term: int, offset: int) -> SnapshotChunk:
-        """Let the second member of ``link`` serve the first; ``on_chunk`` may fail or change the answer."""
+        """Fetch a chunk from the second member of ``link``; ``on_chunk`` may raise or alter it."""
         await asyncio.sleep(0)
         receiver = self.receivers.get(link[1])
-        if receiver is None or not self.is_whole(link) or not self.is_whole(link[::-1]):
-            raise PeerUnavailable(f"no way from {link[0]} to {link[1]}")
+        if receiver is None or not self.is_up(link) or not self.is_up(link[::-1]):
+            raise PeerUnavailable(f"no route from {link[0]} to {link[1]}")
         self.fetched.append((*link, offset))
         chunk = await receiver.serve_snapshot(index, term, offset)
         if chunk is None:
@@ -79,21 +79,21 @@ class Network:
             raise SnapshotGone(f"{link[1]} has no snapshot {index}-{term} at {offset}")
         return self.on_chunk(chunk)
 
-    async def call(self, link: tuple[int, int], question: bytes) -> bytes:
-        """Let the second member of ``link`` answer the first."""
+    async def call(self, link: tuple[int, int], request: bytes) -> bytes:
+        """Send an RPC from the first member of ``link`` to the second."""
         await asyncio.sleep(0)
         receiver = self.receivers.get(link[1])
-        if receiver is None or not self.is_whole(link):
-            raise PeerUnavailable(f"no way from {link[0]} to {link[1]}")
-        self.asked.append((*link, question))
-        answer = await receiver.serve_rpc(question)
-        if not self.is_whole(link[::-1]):
-            raise PeerUnavailable(f"no way from {link[1]} to {link[0]}")
+        if receiver is None or not self.is_up(link):
+            raise PeerUnavailable(f"no route from {link[0]} to {link[1]}")
+        self.rpcs.append((*link, request))
+        answer = await receiver.serve_rpc(request)
+        if not self.is_up(link[::-1]):
+            raise PeerUnavailable(f"no route from {link[1]} to {link[0]}")
         return answer
 
 
 def info(member: int, *, is_learner: bool = False) -> MemberInfo:
-    """Return what a configuration entry says of a member."""
+    """Return a member's description for a configuration entry."""
     return MemberInfo(member, "", (f"http://n{member}:1",), (), is_learner)
 
 
@@ -126,18 +126,18 @@ class LoopbackTransport:
         return await self._network.fetch((self._member, peer), index, term, offset)
 
     def connection(self, peer: int) -> Connection | None:
-        whole = peer in self._network.receivers and self._network.is_whole((self._member, peer))
+        whole = peer in self._network.receivers and self._network.is_up((self._member, peer))
         return Connection(since=0.0, level=self._network.levels.get(peer, SUPPORTED_LEVEL)) if whole else None
 
-    async def call(self, peer: int, question: bytes, seconds: float) -> bytes:
-        return await self._network.call((self._member, peer), question)
+    async def call(self, peer: int, request: bytes, seconds: float) -> bytes:
+        return await self._network.call((self._member, peer), request)
 
     async def close(self) -> None:
         self._network.receivers.pop(self._member, None)
 
 
 class Running:
-    """One node that runs, and how to end it."""
+    """A running node, with its events and resources."""
 
     def __init__(self, node: Node, events: list[Event], resources: AsyncExitStack) -> None:
         self.node = node
@@ -151,11 +151,11 @@ class Running:
         return self._task.done()
 
     def reason(self) -> BaseException | None:
-        """Return why the node stopped; None where it was told to."""
+        """Return the exception that stopped the node; None if it was cancelled."""
         return None if self._task.cancelled() else self._task.exception()
 
     async def until_ended(self) -> None:
-        """Wait until the node ends by itself; raises what ends it."""
+        """Wait until the node stops by itself, and raise its exception."""
         await asyncio.shield(self._task)
 
     async def end(self) -> None:
@@ -166,7 +166,7 @@ class Running:
 
 
 class LoopbackCluster:
-    """Members 1..n over one ``Network``, each with a log of its own under ``root``."""
+    """Members 1..n on one ``Network``, each with its own WAL under ``root``."""
 
     segment_bytes = 1 << 20
     level = SUPPORTED_LEVEL
@@ -195,7 +195,7 @@ class LoopbackCluster:
         return FileDisk()
 
     async def start(self, member: int) -> Node:
-        """Start a member from its log, or from the beginning; when that fails nothing stays open."""
+        """Start a member from its WAL, or bootstrap it. On failure nothing stays open."""
         async with AsyncExitStack() as resources:
             node, events = await self._build(member, resources)
             self.running[member] = Running(node, events, resources.pop_all())
@@ -207,7 +207,7 @@ class LoopbackCluster:
         if await Wal.exists(disk, directory):
             return await Wal.open(disk, directory, segment_bytes=self.segment_bytes)
         hard_state, entries = HardState(), []
-        if member in self.ids:  # others join with nothing
+        if member in self.ids:  # other members join with an empty log
             members = [info(m) for m in self.ids]
             hard_state, entries = (
                 HardState(1, 0, 1),
@@ -242,7 +242,7 @@ class LoopbackCluster:
             election_ticks=config.election_ticks,
             emit=events.append,
         )
-        # Every rule about one member is checked at every call, in every test of the node.
+        # Every node test checks all single-member invariants at every call of the core.
         core = CheckedCore(core, recovered.hard_state, restored.entries, restored.snapshot)
         node = Node(
             config,
@@ -257,11 +257,11 @@ class LoopbackCluster:
         return node, events
 
     async def stop(self, member: int) -> None:
-        """End a member; its log stays."""
+        """Stop a member and keep its data."""
         await self.running.pop(member).end()
 
     async def leader(self) -> int:
-        """Wait for a member that leads and that a majority of those that run follows."""
+        """Wait for a leader that a majority follows, and return its id."""
         while True:
             leaders = [m for m, r in self.running.items() if r.node.status().role is Role.LEADER]
             for leader in leaders:
@@ -271,7 +271,7 @@ class LoopbackCluster:
             await asyncio.sleep(0.01)
 
     async def converged(self) -> None:
-        """Wait until every running member has applied the same log to its end."""
+        """Wait until all running members have the same log and have applied all of it."""
         while True:
             states = [r.node.status() for r in self.running.values()]
             marks = {

@@ -1,4 +1,4 @@
-"""The loopback cluster over simulated disks: the log and the snapshots of a member on one disk."""
+"""The loopback cluster on simulated disks, one per member for its WAL and its snapshots."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -14,7 +14,7 @@ from tests.server.node.loopback import LoopbackCluster
 
 
 def on_virtual_time(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
-    """Make a test run in a loop whose clock jumps to the next timer."""
+    """Run a test in an event loop whose clock jumps to the next timer."""
 
     @wraps(test)
     def run(*args: Any, **kwargs: Any) -> None:
@@ -30,7 +30,7 @@ def on_virtual_time(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[
 
 
 class SimulatedCluster(LoopbackCluster):
-    """Members whose disks can be crashed, filled and damaged."""
+    """Members whose disks can be crashed, filled and corrupted."""
 
     segment_bytes = 1 << 16
 
@@ -42,12 +42,12 @@ class SimulatedCluster(LoopbackCluster):
         return self.disks[member]
 
     async def crash(self, member: int) -> None:
-        """End a member whose disk is gone: nothing it still does has an effect."""
+        """Stop a member whose disk has crashed, so that nothing it still does takes effect."""
         running = self.running.pop(member)
         with suppress(DiskCrashed):
             await running.end()
-        running.reason()  # it is known
+        running.reason()  # mark the exception as retrieved
 
     def used(self, member: int) -> int:
-        """Return the bytes that the files of a member's disk take."""
+        """Return the bytes used on a member's disk."""
         return sum(len(inode.live) for inode in self.disks[member].names.values())

@@ -1,4 +1,4 @@
-"""A member that applies a large command: Raft goes on, and nobody sees half of the command."""
+"""Applying a large command in slices: Raft keeps running, and no reader sees half of the command."""
 
 import asyncio
 import gc
@@ -15,7 +15,7 @@ from raftkv.server.service.kv import RANGE_SLICE_KEYS
 from raftkv.server.state.auth.store import Principal
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS, finish
 from tests.server.node.simulated import SimulatedCluster, on_virtual_time
-from tests.server.node.test_install import cut_log, installed
+from tests.server.node.snapshots.test_installer import cut_log, installed
 from tests.server.state.requests import EVERYTHING, delete, nested, put, read
 
 KEYS = 200
@@ -80,7 +80,7 @@ async def test_the_leader_stays_and_commits_while_all_members_apply(request_):
 
 
 @on_virtual_time
-async def test_a_snapshot_and_a_stop_in_the_middle_lose_nothing():
+async def test_snapshot_and_stop_during_a_large_command_lose_nothing():
     async with SimulatedCluster(1) as cluster:
         node = cluster.node(await cluster.leader())
         await fill(node)

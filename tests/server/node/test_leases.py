@@ -1,4 +1,4 @@
-"""Leases in a cluster on virtual time: they end by the leader's clock, for all members alike."""
+"""Leases in a cluster on virtual time: they expire by the leader's clock, on all members alike."""
 
 import asyncio
 
@@ -16,7 +16,7 @@ from raftkv.server.state.commands import ExpireLease, RequestId, decode_command,
 from tests.server.node.simulated import SimulatedCluster, on_virtual_time
 
 GRACE = 0.1
-"""The election time-out of these clusters, in seconds."""
+"""The election timeout of these clusters, in seconds."""
 
 
 async def grant(node: Node, lease: int, seconds: int, *keys: bytes) -> None:
@@ -26,7 +26,7 @@ async def grant(node: Node, lease: int, seconds: int, *keys: bytes) -> None:
 
 
 async def new_leader(cluster: SimulatedCluster) -> Node:
-    """Let another member lead."""
+    """Transfer leadership to another member and return it."""
     old = await cluster.leader()
     cluster.node(old).transfer_leadership(old % len(cluster.ids) + 1)
     while (leader := await cluster.leader()) == old:
@@ -48,7 +48,7 @@ def expiries(node: Node) -> list[int]:
 
 
 @on_virtual_time
-async def test_a_lease_ends_with_its_keys_in_one_revision_on_every_member() -> None:
+async def test_lease_and_its_keys_expire_in_one_revision_on_every_member() -> None:
     async with SimulatedCluster() as cluster:
         follower = cluster.node(await cluster.leader() % 3 + 1)
         await grant(follower, 7, 5, b"a", b"b", b"c")
@@ -70,7 +70,7 @@ async def test_a_lease_ends_with_its_keys_in_one_revision_on_every_member() -> N
 
 
 @on_virtual_time
-async def test_any_member_keeps_a_lease_alive_and_knows_how_long_it_has_left() -> None:
+async def test_any_member_serves_keepalive_and_time_to_live() -> None:
     async with SimulatedCluster() as cluster:
         await cluster.leader()
         await grant(cluster.node(1), 7, 5, b"a")
@@ -86,7 +86,7 @@ async def test_any_member_keeps_a_lease_alive_and_knows_how_long_it_has_left() -
 
 
 @on_virtual_time
-async def test_a_new_leader_gives_all_seconds_again() -> None:
+async def test_new_leader_grants_the_full_ttl_again() -> None:
     async with SimulatedCluster() as cluster:
         await grant(cluster.node(await cluster.leader()), 7, 5, b"a")
         for _ in range(3):
@@ -120,7 +120,7 @@ async def test_a_deposed_leader_neither_keeps_alive_nor_revokes() -> None:
 
 
 @on_virtual_time
-async def test_a_question_finds_the_new_leader() -> None:
+async def test_forwarded_request_finds_the_new_leader() -> None:
     async with SimulatedCluster() as cluster:
         old = await cluster.leader()
         await grant(cluster.node(old), 7, 60, b"a")
@@ -132,7 +132,7 @@ async def test_a_question_finds_the_new_leader() -> None:
 
 
 @on_virtual_time
-async def test_without_a_leader_leases_go_on() -> None:
+async def test_leases_do_not_expire_without_a_leader() -> None:
     async with SimulatedCluster() as cluster:
         leader = await cluster.leader()
         await grant(cluster.node(leader), 7, 2, b"a")
@@ -165,7 +165,7 @@ async def test_an_expiry_that_is_forwarded_from_an_earlier_term_is_void() -> Non
 
 
 @on_virtual_time
-async def test_leases_outlast_restarts_from_the_log_and_from_a_snapshot() -> None:
+async def test_leases_survive_restarts_from_the_log_and_from_a_snapshot() -> None:
     async with SimulatedCluster(size=1) as cluster:
         await cluster.leader()
         await grant(cluster.node(1), 7, 60, b"a")
@@ -183,7 +183,7 @@ async def test_leases_outlast_restarts_from_the_log_and_from_a_snapshot() -> Non
 
 
 @on_virtual_time
-async def test_a_checkpoint_bounds_what_a_new_leader_gives() -> None:
+async def test_checkpoint_limits_the_ttl_that_a_new_leader_grants() -> None:
     before, lessor.CHECKPOINT_SECONDS = lessor.CHECKPOINT_SECONDS, 3.0
     try:
         async with SimulatedCluster(experimental_enable_lease_checkpoint=True) as cluster:
@@ -203,7 +203,7 @@ async def test_a_checkpoint_bounds_what_a_new_leader_gives() -> None:
 
 
 @on_virtual_time
-async def test_members_pick_ids_of_their_own() -> None:
+async def test_members_generate_distinct_lease_ids() -> None:
     async with SimulatedCluster() as cluster:
         picked = [cluster.node(member).new_lease_id() for member in cluster.ids for _ in range(50)]
         assert len(set(picked)) == 150

@@ -1,4 +1,4 @@
-"""The node: what a client is told holds, whatever happens to the leader meanwhile."""
+"""The node: a response to a client stays true, whatever happens to the leader."""
 
 import asyncio
 import gc
@@ -27,12 +27,12 @@ from tests.server.state.requests import put, read
 
 
 def value_at(cluster: LoopbackCluster, member: int, key: bytes) -> bytes | None:
-    """The value of a key in one member's own store."""
+    """Return the value of a key in one member's local store."""
     kvs = cluster.node(member).machine.store.range(RangeRequest(key=key)).kvs
     return kvs[0].value if kvs else None
 
 
-async def test_a_put_on_any_member_is_answered_once_it_is_applied_there(tmp_path: Path) -> None:
+async def test_put_on_any_member_returns_once_it_is_applied_there(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         await cluster.leader()
         for member in cluster.ids:
@@ -52,7 +52,7 @@ async def test_a_single_member_leads_and_commits_alone(tmp_path: Path) -> None:
 
 
 async def test_a_proposal_without_a_leader_waits_for_one(tmp_path: Path) -> None:
-    """Nothing was appended, so the member itself may try again once somebody leads."""
+    """Nothing was appended, so the member can safely resubmit once there is a leader."""
     async with LoopbackCluster(tmp_path, size=3) as cluster:
         for member in (2, 3):
             await cluster.stop(member)
@@ -64,8 +64,8 @@ async def test_a_proposal_without_a_leader_waits_for_one(tmp_path: Path) -> None
         assert (await put).header.revision == 2
 
 
-async def test_time_outs_are_unknown_not_failed(tmp_path: Path) -> None:
-    """Cut off, the leader can't say what becomes of its proposal; after the heal it may well happen."""
+async def test_isolated_leader_times_out_with_unknown_outcome(tmp_path: Path) -> None:
+    """An isolated leader cannot know the outcome: the proposal may still commit after the partition."""
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
         cluster.network.isolate(leader)
@@ -73,13 +73,13 @@ async def test_time_outs_are_unknown_not_failed(tmp_path: Path) -> None:
         node._waiters._timeout = 0.05
         with pytest.raises(RequestTimedOut):
             await node.propose(PutRequest(key=b"k", value=b"v"))
-        assert node.metrics.failed_proposals >= 1  # the publication of its name may be another
+        assert node.metrics.failed_proposals >= 1  # publishing its name may have failed too
         cluster.network.heal()
         await cluster.leader()
 
 
-async def test_what_a_deposed_leader_took_applies_exactly_once(tmp_path: Path) -> None:
-    """The old leader's suffix is dropped; the member proposes again, and the id applies only once."""
+async def test_proposals_of_a_deposed_leader_apply_exactly_once(tmp_path: Path) -> None:
+    """The old leader's entries are overwritten; it resubmits them, and each request id applies once."""
     async with LoopbackCluster(tmp_path) as cluster:
         old = await cluster.leader()
         cluster.network.isolate(old)
@@ -109,7 +109,7 @@ async def test_a_linearizable_read_on_any_member_sees_every_acknowledged_put(tmp
             assert value_at(cluster, reader, b"k") == b"%d" % i
 
 
-async def test_a_cut_off_leader_serves_no_linearizable_read(tmp_path: Path) -> None:
+async def test_isolated_leader_serves_no_linearizable_read(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
         cluster.network.isolate(leader)
@@ -119,7 +119,7 @@ async def test_a_cut_off_leader_serves_no_linearizable_read(tmp_path: Path) -> N
         assert cluster.node(leader).reads_slow_and_failed[1] == 1
 
 
-async def test_reads_that_wait_share_a_round(tmp_path: Path) -> None:
+async def test_concurrent_reads_share_a_round(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
         await cluster.node(leader).propose(PutRequest(key=b"k", value=b"v"))
@@ -139,7 +139,7 @@ async def test_all_members_learn_all_names_and_client_urls(tmp_path: Path) -> No
                 await asyncio.sleep(0.01)
 
 
-async def test_a_restarted_member_has_what_it_acknowledged(tmp_path: Path) -> None:
+async def test_acknowledged_writes_survive_a_restart(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         await cluster.leader()
         for i in range(10):
@@ -154,7 +154,7 @@ async def test_a_restarted_member_has_what_it_acknowledged(tmp_path: Path) -> No
             assert cluster.node(member).machine.store.revision == 11
 
 
-async def test_an_orderly_restart_serves_what_was_applied_before_any_leader_is_heard(tmp_path: Path) -> None:
+async def test_clean_restart_recovers_the_applied_state_without_a_leader(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
         await cluster.node(leader).propose(PutRequest(key=b"k", value=b"v"))
@@ -168,10 +168,10 @@ async def test_an_orderly_restart_serves_what_was_applied_before_any_leader_is_h
         assert value_at(cluster, leader, b"k") == b"v"
 
 
-async def test_a_member_that_applies_a_long_log_still_hears_others(
+async def test_member_processes_messages_while_it_replays_a_long_log(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Else it gives no vote meanwhile, and after a restart of all there is no leader for as long."""
+    """Otherwise it cannot vote, and after a full restart there is no leader until the replay ends."""
     puts = 3000
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
@@ -185,13 +185,13 @@ async def test_a_member_that_applies_a_long_log_still_hears_others(
         node.receive(RequestPreVote(2, 1, 9, puts, 9))
         while node.ready_loop._inbox:
             await asyncio.sleep(0)
-        assert node.applied_index < puts, "heard when all was applied"
+        assert node.applied_index < puts, "the message waited until the whole log was applied"
 
 
-async def test_a_leader_still_leads_while_it_applies_what_was_committed_together(
+async def test_leader_sends_heartbeats_while_it_applies_a_large_batch(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A few slow entries are enough to take longer than an election time-out."""
+    """A few slow entries can take longer than an election timeout."""
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
         node = cluster.node(leader)
@@ -206,7 +206,7 @@ async def test_a_leader_still_leads_while_it_applies_what_was_committed_together
         def slow(index: int, data: bytes, term: int, is_awaited: IsAwaited) -> Applied:
             nonlocal seen
             seen += "a"
-            node._core.tick()  # it took a heartbeat interval
+            node._core.tick()  # as if applying took a heartbeat interval
             return apply(index, data, term, is_awaited)
 
         monkeypatch.setattr(cluster.network, "deliver", noted)
@@ -214,10 +214,10 @@ async def test_a_leader_still_leads_while_it_applies_what_was_committed_together
         monkeypatch.setattr(node.ready_loop, "slice_seconds", -1.0)
         await asyncio.gather(*(node.propose(PutRequest(key=b"k%d" % n, value=b"v")) for n in range(50)))
         assert seen.count("a") >= 50
-        assert "aaa" not in seen, "no heartbeat left meanwhile"
+        assert "aaa" not in seen, "no heartbeat was sent between the entries"
 
 
-async def test_whoever_waits_is_told_when_the_member_stops(tmp_path: Path) -> None:
+async def test_waiting_requests_fail_when_the_member_stops(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         for member in (2, 3):
             await cluster.stop(member)
@@ -248,7 +248,7 @@ async def test_request_ids_differ_between_two_starts_of_a_member(tmp_path: Path)
         assert len({request_id.boot for request_id in ids}) == 2
 
 
-async def test_a_client_that_goes_away_leaves_no_waiter(tmp_path: Path) -> None:
+async def test_cancelled_client_leaves_no_waiter(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         for member in (2, 3):
             await cluster.stop(member)
@@ -261,7 +261,7 @@ async def test_a_client_that_goes_away_leaves_no_waiter(tmp_path: Path) -> None:
         assert cluster.node(1).waiting == before - 1
 
 
-async def test_nothing_is_kept_for_a_client_that_goes_away_as_its_txn_is_answered(tmp_path: Path) -> None:
+async def test_txn_is_closed_if_its_client_is_cancelled_as_the_result_arrives(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
         await node.propose(PutRequest(key=b"k", value=b"v"))
@@ -275,8 +275,8 @@ async def test_nothing_is_kept_for_a_client_that_goes_away_as_its_txn_is_answere
         assert node.machine.store.readers == 0
 
 
-async def test_a_failing_disk_ends_the_node(tmp_path: Path) -> None:
-    """A member that can't keep its promises must not go on making them."""
+async def test_disk_failure_stops_the_node(tmp_path: Path) -> None:
+    """A member that cannot make writes durable must not acknowledge any more."""
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
         running = cluster.running[leader]
@@ -288,7 +288,7 @@ async def test_a_failing_disk_ends_the_node(tmp_path: Path) -> None:
             await put
 
 
-async def test_what_is_no_command_does_not_enter_the_log_by_forwarding(tmp_path: Path) -> None:
+async def test_forwarded_garbage_does_not_enter_the_log(tmp_path: Path) -> None:
     """Once committed it would stop every member, and again at every start."""
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
@@ -304,10 +304,10 @@ async def test_what_is_no_command_does_not_enter_the_log_by_forwarding(tmp_path:
         assert not any(running._task.done() for running in cluster.running.values())
 
 
-async def test_a_leader_without_room_takes_others_proposals_up_to_a_bound(
+async def test_leader_with_a_full_disk_accepts_forwarded_proposals_up_to_a_limit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its followers commit them without it: they would pile up in memory as long as its disk is full."""
+    """The followers commit the entries without it, so they would pile up in its memory."""
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
         node = cluster.node(leader)
@@ -330,7 +330,7 @@ async def test_a_leader_without_room_takes_others_proposals_up_to_a_bound(
         await cluster.converged()
 
 
-async def test_a_proposal_lost_on_its_way_to_the_same_leader_is_made_again(tmp_path: Path) -> None:
+async def test_lost_forwarded_proposal_is_resubmitted_on_reconnect(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
         follower = next(m for m in cluster.ids if m != leader)
@@ -344,7 +344,7 @@ async def test_a_proposal_lost_on_its_way_to_the_same_leader_is_made_again(tmp_p
         assert (await put).header.revision == 2
 
 
-async def test_proposals_that_wait_are_bounded_in_number(tmp_path: Path) -> None:
+async def test_pending_proposals_are_bounded_in_number(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, max_pending_writes=1) as cluster:
         for member in (2, 3):
             await cluster.stop(member)
@@ -357,7 +357,7 @@ async def test_proposals_that_wait_are_bounded_in_number(tmp_path: Path) -> None
         await asyncio.wait({put})
 
 
-async def test_proposals_that_wait_are_bounded_in_bytes(tmp_path: Path) -> None:
+async def test_pending_proposals_are_bounded_in_bytes(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, max_uncommitted_bytes=1000) as cluster:
         for member in (2, 3):
             await cluster.stop(member)
@@ -386,10 +386,10 @@ async def test_a_refused_proposal_leaves_no_data_behind(tmp_path: Path) -> None:
             gc.enable()
 
 
-async def test_a_leader_that_stops_hands_over_first(tmp_path: Path) -> None:
-    """Thesis §3.10: the others need not wait for an election time-out."""
+async def test_stopping_leader_transfers_leadership_first(tmp_path: Path) -> None:
+    """Thesis §3.10: the other members need not wait for an election timeout."""
     async with LoopbackCluster(tmp_path, election_timeout=50_000, heartbeat_interval=100) as cluster:
-        cluster.node(1)._core.step(TimeoutNow(2, 1, 1))  # the first election, without its time-out
+        cluster.node(1)._core.step(TimeoutNow(2, 1, 1))  # skip the timeout of the first election
         cluster.node(1)._wake.set()
         leader = await cluster.leader()
         await cluster.node(leader).propose(PutRequest(key=b"k", value=b"v"))
@@ -401,14 +401,14 @@ async def test_a_leader_that_stops_hands_over_first(tmp_path: Path) -> None:
         assert response.header.revision == 3
 
 
-async def test_handing_over_where_there_is_nobody_returns_at_once(tmp_path: Path) -> None:
+async def test_transfer_before_stop_returns_immediately_in_a_single_member_cluster(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         await cluster.node(1).propose(PutRequest(key=b"k", value=b"v"))
         await cluster.node(1).transfer_before_stop(seconds=30)
         assert cluster.node(1).status().role is Role.LEADER
 
 
-async def test_a_member_that_was_removed_stops_for_good(tmp_path: Path) -> None:
+async def test_removed_notice_stops_the_member(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         await cluster.leader()
         running = cluster.running[1]
@@ -419,8 +419,8 @@ async def test_a_member_that_was_removed_stops_for_good(tmp_path: Path) -> None:
         assert stopped.group_contains(MemberRemoved)
 
 
-async def test_a_leader_that_stops_hands_over_to_a_member_that_is_there(tmp_path: Path) -> None:
-    """Another one that has just ended may have all of the log as well."""
+async def test_stopping_leader_transfers_to_a_connected_member(tmp_path: Path) -> None:
+    """A member that has just stopped may have an equally long log."""
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
         await cluster.node(leader).propose(PutRequest(b"k", b"v"))

@@ -1,4 +1,4 @@
-"""Who gets entries at once, who a moment later, and that nothing else happens to them."""
+"""The outbound delays: which messages wait, for how long, and that no entry is lost or reordered."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -41,16 +41,16 @@ def commit_update(peer: int, commit: int) -> AppendEntries:
     return AppendEntries(1, peer, 1, commit, 1, (), commit)
 
 
-def has(peer: int, index: int, *, success: bool = True) -> AppendEntriesReply:
+def ack(peer: int, index: int, *, success: bool = True) -> AppendEntriesReply:
     return AppendEntriesReply(peer, 1, 1, success, index, 0, 0)
 
 
-def beat(peer: int) -> Heartbeat:
+def heartbeat(peer: int) -> Heartbeat:
     return Heartbeat(1, peer, 1, 0, 0)
 
 
 class Leader:
-    """Member 1, and what left it."""
+    """The outbound side of member 1, and the messages that it has sent."""
 
     def __init__(self, voters: Sequence[int] = (1, 2, 3), learners: Sequence[int] = ()) -> None:
         self.sent: list[Message] = []
@@ -63,7 +63,7 @@ class Leader:
         self.outbound.send(messages)
 
     def put(self) -> list[int]:
-        """Send one more entry to all; return for whom something left."""
+        """Send one more entry to all peers; return those to which something was sent immediately."""
         self.last += 1
         self.sent.clear()
         for peer in self._peers:
@@ -71,12 +71,12 @@ class Leader:
         return sorted({message.target for message in self.sent})
 
     async def race(self, *order: int) -> None:
-        """After a pause let an entry go to all, and some acknowledge that."""
+        """Start a new race, which the peers in ``order`` acknowledge in that order."""
         self.outbound.stop()
         await asyncio.sleep(1.01 * RACE_SECONDS)
         assert self.put() == sorted(self._peers)
         for peer in order:
-            self.outbound.received(has(peer, self.last))
+            self.outbound.received(ack(peer, self.last))
 
 
 def in_simulated_time(test: Callable[P, Awaitable[None]]) -> Callable[P, None]:
@@ -89,7 +89,7 @@ def in_simulated_time(test: Callable[P, Awaitable[None]]) -> Callable[P, None]:
 
 
 @pytest.mark.parametrize(
-    ("voters", "learners", "order", "at_once"),
+    ("voters", "learners", "order", "immediate"),
     [
         ((1, 2, 3), (), (3, 2), [3]),
         ((1, 2, 3), (), (), [2, 3]),
@@ -102,16 +102,16 @@ def in_simulated_time(test: Callable[P, Awaitable[None]]) -> Callable[P, None]:
     ],
 )
 @in_simulated_time
-async def test_the_first_that_make_a_majority_get_entries_at_once(
-    voters: Sequence[int], learners: Sequence[int], order: Sequence[int], at_once: list[int]
+async def test_fastest_majority_gets_entries_immediately(
+    voters: Sequence[int], learners: Sequence[int], order: Sequence[int], immediate: list[int]
 ) -> None:
     leader = Leader(voters, learners)
     await leader.race(*order)
-    assert leader.put() == at_once
+    assert leader.put() == immediate
 
 
 @in_simulated_time
-async def test_a_spare_follower_gets_what_came_in_a_moment_as_one_batch() -> None:
+async def test_spare_follower_gets_deferred_entries_as_one_batch() -> None:
     leader = Leader()
     await leader.race(2, 3)
     for _ in range(3):
@@ -123,13 +123,13 @@ async def test_a_spare_follower_gets_what_came_in_a_moment_as_one_batch() -> Non
 
 
 @pytest.mark.parametrize(
-    ("voters", "order", "at_once"),
+    ("voters", "order", "immediate"),
     [((1, 2, 3), (3,), [3]), ((1, 2, 3, 4), (2, 4, 3), [2, 4])],
-    ids=["the quick one fell silent", "a learner was promoted"],
+    ids=["the fast follower stalled", "a learner was promoted"],
 )
 @in_simulated_time
-async def test_one_put_waits_where_the_quick_ones_are_not_enough(
-    voters: Sequence[int], order: Sequence[int], at_once: list[int]
+async def test_new_race_starts_when_the_fastest_followers_do_not_commit(
+    voters: Sequence[int], order: Sequence[int], immediate: list[int]
 ) -> None:
     leader = Leader(learners=(4,))
     await leader.race(2, 3)
@@ -139,8 +139,8 @@ async def test_one_put_waits_where_the_quick_ones_are_not_enough(
     assert leader.sent == [append(peer, 2) for peer in (2, 3, 4)]
     assert leader.put() == [2, 3, 4]
     for peer in order:
-        leader.outbound.received(has(peer, leader.last))
-    assert leader.put() == at_once
+        leader.outbound.received(ack(peer, leader.last))
+    assert leader.put() == immediate
 
 
 @in_simulated_time
@@ -148,27 +148,27 @@ async def test_a_follower_that_catches_up_does_not_win_with_old_entries() -> Non
     leader = Leader()
     leader.last = 9
     leader.send(append(3, 4)._replace(commit=9))
-    leader.outbound.received(has(3, 4))
+    leader.outbound.received(ack(3, 4))
     assert leader.put() == [2, 3]
 
 
 @in_simulated_time
-async def test_neither_an_older_entry_nor_a_refusal_wins_a_race() -> None:
+async def test_old_index_and_rejection_do_not_win_a_race() -> None:
     leader = Leader()
     await leader.race(2, 3)
     await leader.race()
-    leader.outbound.received(has(2, leader.last - 1))
-    leader.outbound.received(has(2, leader.last, success=False))
+    leader.outbound.received(ack(2, leader.last - 1))
+    leader.outbound.received(ack(2, leader.last, success=False))
     assert leader.put() == [2, 3]
 
 
-@pytest.mark.parametrize("wish", [ForwardProposals(3, 1, 1, (b"x",)), ReadIndex(3, 1, 1, (7,))])
+@pytest.mark.parametrize("incoming", [ForwardProposals(3, 1, 1, (b"x",)), ReadIndex(3, 1, 1, (7,))])
 @in_simulated_time
-async def test_a_follower_with_clients_does_not_wait_until_they_are_long_gone(wish: Message) -> None:
+async def test_follower_with_clients_is_not_deferred_for_two_races(incoming: Message) -> None:
     leader = Leader()
     await leader.race(2, 3)
     assert leader.put() == [2]
-    leader.outbound.received(wish)
+    leader.outbound.received(incoming)
     assert leader.sent[-1] == append(3, 2)
     assert leader.put() == [2, 3]
     await leader.race(2, 3)
@@ -180,7 +180,7 @@ async def test_a_follower_with_clients_does_not_wait_until_they_are_long_gone(wi
 @pytest.mark.parametrize(
     "message",
     [
-        beat(3),
+        heartbeat(3),
         TimeoutNow(1, 3, 1),
         append(3, 3, FULL_BATCH_ENTRIES),
         append(3, 3, size=FULL_BATCH_BYTES),
@@ -188,7 +188,7 @@ async def test_a_follower_with_clients_does_not_wait_until_they_are_long_gone(wi
     ids=["heartbeat", "transfer", "many", "large"],
 )
 @in_simulated_time
-async def test_what_does_not_wait_takes_along_what_did(message: Message) -> None:
+async def test_immediate_message_flushes_deferred_entries_first(message: Message) -> None:
     leader = Leader()
     await leader.race(2, 3)
     leader.put()
@@ -197,7 +197,7 @@ async def test_what_does_not_wait_takes_along_what_did(message: Message) -> None
 
 
 @in_simulated_time
-async def test_a_batch_that_is_full_leaves() -> None:
+async def test_full_batch_is_sent_immediately() -> None:
     leader = Leader()
     await leader.race(2, 3)
     assert [leader.put() for _ in range(FULL_BATCH_ENTRIES)] == [[2]] * (FULL_BATCH_ENTRIES - 1) + [[2, 3]]
@@ -205,7 +205,7 @@ async def test_a_batch_that_is_full_leaves() -> None:
 
 @pytest.mark.parametrize("other", [append(3, 3, term=2), append(3, 2), append(3, 4)])
 @in_simulated_time
-async def test_only_entries_of_one_term_that_follow_each_other_are_joined(other: AppendEntries) -> None:
+async def test_only_consecutive_entries_of_one_term_are_merged(other: AppendEntries) -> None:
     leader = Leader()
     await leader.race(2, 3)
     leader.put()
@@ -229,9 +229,9 @@ async def test_stop_sends_deferred_entries_and_nothing_leaves_later() -> None:
 @in_simulated_time
 async def test_commit_update_is_dropped_when_entries_follow_soon() -> None:
     leader = Leader()
-    leader.send(commit_update(2, 5), commit_update(3, 5), beat(2))
+    leader.send(commit_update(2, 5), commit_update(3, 5), heartbeat(2))
     leader.send(append(2, 6))
-    assert leader.sent == [beat(2), append(2, 6)]
+    assert leader.sent == [heartbeat(2), append(2, 6)]
     await asyncio.sleep(1.01 * COMMIT_DELAY_SECONDS)
     assert leader.sent[2:] == [commit_update(3, 5)]
 
@@ -301,9 +301,9 @@ async def test_read_index_request_flushes_the_commit_update_of_its_sender() -> N
     assert leader.sent == [commit_update(2, 5)]
 
 
-def said(messages: Iterable[Message], peer: int) -> list[object]:
-    """Return what ``peer`` is told, however entries are put into messages."""
-    told: list[object] = []
+def received_by(messages: Iterable[Message], peer: int) -> list[object]:
+    """Return the entries and other messages for ``peer``, regardless of how entries are batched."""
+    reported: list[object] = []
     for message in messages:
         if message.target != peer:
             continue
@@ -311,17 +311,17 @@ def said(messages: Iterable[Message], peer: int) -> list[object]:
             assert [entry.index for entry in message.entries] == [
                 message.prev_index + 1 + place for place in range(len(message.entries))
             ]
-            told += [(message.term, entry) for entry in message.entries]
+            reported += [(message.term, entry) for entry in message.entries]
         else:
-            told.append(message)
-    return told
+            reported.append(message)
+    return reported
 
 
 PEERS, INDEXES = st.integers(2, 4), st.integers(1, 4)
 STEPS = st.one_of(
     st.builds(append, PEERS, INDEXES, st.integers(1, 2), term=st.integers(1, 2)),
-    st.builds(beat, PEERS),
-    st.builds(has, PEERS, INDEXES),
+    st.builds(heartbeat, PEERS),
+    st.builds(ack, PEERS, INDEXES),
     st.builds(ReadIndex, PEERS, st.just(1), st.just(1), st.just(())),
     st.floats(0, ENTRIES_DELAY_SECONDS),
 )
@@ -329,7 +329,7 @@ STEPS = st.one_of(
 
 @given(st.lists(STEPS, min_size=10, max_size=60))
 @in_simulated_time
-async def test_each_peer_gets_all_in_its_order_and_soon(steps: list[Message | float]) -> None:
+async def test_each_peer_gets_everything_in_order_and_within_the_delay(steps: list[Message | float]) -> None:
     leader, now = Leader(learners=(4,)), asyncio.get_running_loop().time
     await leader.race(2)
     wanted = [(now(), message) for message in leader.sent]
@@ -342,9 +342,9 @@ async def test_each_peer_gets_all_in_its_order_and_soon(steps: list[Message | fl
         else:
             leader.outbound.received(step)
         for peer in (2, 3, 4):
-            got = said(leader.sent, peer)
-            due = said(
+            got = received_by(leader.sent, peer)
+            due = received_by(
                 [message for at, message in wanted if now() - at > 1.001 * ENTRIES_DELAY_SECONDS], peer
             )
-            assert got == said([message for _, message in wanted], peer)[: len(got)]
+            assert got == received_by([message for _, message in wanted], peer)[: len(got)]
             assert len(got) >= len(due)

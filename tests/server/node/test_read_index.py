@@ -1,4 +1,4 @@
-"""The read barrier: a read passes only on an answer to a question asked after it, by this start."""
+"""The read barrier: a read passes only with a read index that this process requested after it began."""
 
 import asyncio
 
@@ -9,8 +9,8 @@ from raftkv.raft import ReadState
 from raftkv.server.node.read_index import RETRY_TICKS, ReadBarrier
 
 
-class Asked:
-    """A barrier whose questions are kept in ``contexts``; there may be no leader to ask."""
+class Harness:
+    """A barrier whose read-index requests are recorded in ``contexts``."""
 
     def __init__(self, boot: int = 1, timeout: float = 60.0) -> None:
         self.contexts: list[int] = []
@@ -38,28 +38,28 @@ async def is_done(task: "asyncio.Task[None]") -> bool:
 
 
 async def test_a_read_waits_for_its_index_to_be_applied() -> None:
-    asked = Asked()
-    read = await asked.read()
-    asked.barrier.set_read_index(ReadState(asked.contexts[0], 7), applied_index=6)
+    harness = Harness()
+    read = await harness.read()
+    harness.barrier.set_read_index(ReadState(harness.contexts[0], 7), applied_index=6)
     assert not await is_done(read)
-    asked.barrier.release(7)
+    harness.barrier.release(7)
     await read
 
 
 async def test_a_read_that_comes_during_a_round_waits_for_the_next() -> None:
-    asked = Asked()
-    first = await asked.read()
-    second = await asked.read()
-    asked.barrier.set_read_index(ReadState(asked.contexts[0], 7), applied_index=7)
+    harness = Harness()
+    first = await harness.read()
+    second = await harness.read()
+    harness.barrier.set_read_index(ReadState(harness.contexts[0], 7), applied_index=7)
     await first
     assert not await is_done(second)
-    asked.barrier.set_read_index(ReadState(asked.contexts[1], 7), applied_index=7)
+    harness.barrier.set_read_index(ReadState(harness.contexts[1], 7), applied_index=7)
     await second
 
 
-async def test_an_answer_to_an_earlier_start_of_the_member_answers_nothing() -> None:
-    """It may come late, and its index may be behind what was acknowledged meanwhile."""
-    earlier, later = Asked(boot=1), Asked(boot=2)
+async def test_reply_from_before_a_restart_is_ignored() -> None:
+    """Its index may be older than writes that were acknowledged since."""
+    earlier, later = Harness(boot=1), Harness(boot=2)
     await earlier.read()
     read = await later.read()
     assert earlier.contexts[0] != later.contexts[0]
@@ -68,53 +68,53 @@ async def test_an_answer_to_an_earlier_start_of_the_member_answers_nothing() -> 
     read.cancel()
 
 
-async def test_an_answer_to_a_question_asked_again_is_of_no_use() -> None:
-    asked = Asked()
-    read = await asked.read()
-    asked.barrier.retry_round()
-    asked.barrier.set_read_index(ReadState(asked.contexts[0], 1), applied_index=9)
+async def test_reply_to_a_retried_round_is_ignored() -> None:
+    harness = Harness()
+    read = await harness.read()
+    harness.barrier.retry_round()
+    harness.barrier.set_read_index(ReadState(harness.contexts[0], 1), applied_index=9)
     assert not await is_done(read)
-    asked.barrier.set_read_index(ReadState(asked.contexts[1], 9), applied_index=9)
+    harness.barrier.set_read_index(ReadState(harness.contexts[1], 9), applied_index=9)
     await read
 
 
-async def test_a_round_without_an_answer_is_asked_again_after_some_ticks() -> None:
-    asked = Asked()
-    read = await asked.read()
+async def test_round_without_a_reply_is_retried() -> None:
+    harness = Harness()
+    read = await harness.read()
     for _ in range(RETRY_TICKS):
-        asked.barrier.tick()
-    assert len(asked.contexts) == 2
-    asked.barrier.set_read_index(ReadState(asked.contexts[1], 1), applied_index=1)
+        harness.barrier.tick()
+    assert len(harness.contexts) == 2
+    harness.barrier.set_read_index(ReadState(harness.contexts[1], 1), applied_index=1)
     await read
 
 
-async def test_without_a_leader_the_question_is_asked_once_there_is_one() -> None:
-    asked = Asked()
-    asked.leaderless = True
-    read = await asked.read()
-    assert asked.contexts == []
-    asked.leaderless = False
-    asked.barrier.retry_round()
-    asked.barrier.set_read_index(ReadState(asked.contexts[0], 1), applied_index=1)
+async def test_round_starts_once_there_is_a_leader() -> None:
+    harness = Harness()
+    harness.leaderless = True
+    read = await harness.read()
+    assert harness.contexts == []
+    harness.leaderless = False
+    harness.barrier.retry_round()
+    harness.barrier.set_read_index(ReadState(harness.contexts[0], 1), applied_index=1)
     await read
 
 
-async def test_a_read_that_waits_too_long_is_told_so() -> None:
-    asked = Asked(timeout=-1.0)
-    read = await asked.read()
-    asked.barrier.tick()
+async def test_read_times_out() -> None:
+    harness = Harness(timeout=-1.0)
+    read = await harness.read()
+    harness.barrier.tick()
     with pytest.raises(RequestTimedOut):
         await read
 
 
-async def test_rounds_without_an_answer_and_reads_that_time_out_are_counted() -> None:
-    asked = Asked(timeout=0.0)
-    read = await asked.read()
-    asked.barrier.tick()
+async def test_slow_rounds_and_timed_out_reads_are_counted() -> None:
+    harness = Harness(timeout=0.0)
+    read = await harness.read()
+    harness.barrier.tick()
     with pytest.raises(RequestTimedOut):
         await read
-    assert (asked.barrier.slow, asked.barrier.failed) == (0, 1)
-    patient = Asked()
+    assert (harness.barrier.slow, harness.barrier.failed) == (0, 1)
+    patient = Harness()
     read = await patient.read()
     for _ in range(3 * RETRY_TICKS):
         patient.barrier.tick()

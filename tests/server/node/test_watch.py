@@ -1,4 +1,4 @@
-"""Watchers of real nodes, while leaders are killed and snapshots installed: each is told the true events."""
+"""Watchers on real nodes receive exactly the right events, through leader crashes and snapshot installs."""
 
 import asyncio
 from contextlib import suppress
@@ -14,8 +14,8 @@ from raftkv.server.service import WatchService
 from raftkv.server.service.watch import MAX_QUEUED_REPLIES
 from raftkv.server.state.mvcc.versions import MOD
 from tests.server.node.loopback import LoopbackCluster
-from tests.server.node.test_install import cut_log, installed
-from tests.server.node.test_snapshots import put_many
+from tests.server.node.snapshots.test_installer import cut_log, installed
+from tests.server.node.snapshots.test_snapshotter import put_many
 from tests.server.node.watching import Watching, changes_of
 
 WATCHERS = 1000
@@ -25,7 +25,7 @@ WRITES = 600
 
 
 async def write(node: Node, first: int, step: int) -> None:
-    """Put and delete all over the keys; what fails with its leader may have happened or not."""
+    """Put and delete across the keys. A request that fails with its leader has an unknown outcome."""
     for number in range(first, WRITES, step):
         key = b"key/%02d" % (number * 7 % KEYS)
         request = DeleteRangeRequest(key) if number % 5 == 4 else PutRequest(key, b"%d" % number)
@@ -34,7 +34,7 @@ async def write(node: Node, first: int, step: int) -> None:
 
 
 def watchers_of(node: Node) -> list[Watching]:
-    """Return 200 slow watchers of everything, and of the others most of one key each, some of a range."""
+    """Return 200 slow watchers of all keys and 800 others, most of one key and some of a range."""
     service, watchers = WatchService(node), []
     for number in range(WATCHERS):
         key = b"key/%02d" % (number % KEYS)
@@ -47,7 +47,7 @@ def watchers_of(node: Node) -> list[Watching]:
     return watchers
 
 
-async def test_a_thousand_watchers_are_told_the_true_events_when_a_leader_is_killed(tmp_path: Path) -> None:
+async def test_thousand_watchers_get_the_right_events_across_a_leader_crash(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
         watched, other = (member for member in cluster.ids if member != leader)
@@ -64,17 +64,17 @@ async def test_a_thousand_watchers_are_told_the_true_events_when_a_leader_is_kil
         changes = changes_of(node)
         assert len({version[MOD] for version in changes}) > MAX_QUEUED_REPLIES * 2
         slow = [watcher for watcher in watchers if watcher.slow]
-        assert not any(len(watcher.told) > 100 for watcher in slow)
-        await asyncio.gather(*(watcher.until_told(changes) for watcher in watchers))
+        assert not any(len(watcher.reported) > 100 for watcher in slow)
+        await asyncio.gather(*(watcher.until_received(changes) for watcher in watchers))
         for watcher in watchers:
-            assert watcher.told == watcher.expected(changes)
+            assert watcher.reported == watcher.expected(changes)
         for watcher in watchers:
             await watcher.stop()
         assert len(node.watches._keys) == len(node.watches._ranges) == node.watches.synced == 0
 
 
 @pytest.mark.parametrize("compacted", [False, True])
-async def test_watchers_go_on_in_a_snapshot_or_are_told_that_they_lost(
+async def test_watchers_continue_after_an_install_or_are_cancelled_as_compacted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, compacted: bool
 ) -> None:
     monkeypatch.setattr(installer, "RETRY_SECONDS", 0.001)
@@ -108,11 +108,11 @@ async def test_watchers_go_on_in_a_snapshot_or_are_told_that_they_lost(
                     await asyncio.sleep(0.01)
                 assert watcher.compacted == writer.machine.store.compact_revision
                 if not watcher.slow:
-                    assert [revision for revision, _ in watcher.told] == list(range(2, before + 1))
+                    assert [revision for revision, _ in watcher.reported] == list(range(2, before + 1))
             else:
-                await watcher.until_told(changes)
-                assert watcher.told == watcher.expected(changes)
-        await future.until_told(changes)
-        assert future.told == future.expected(changes) != []
+                await watcher.until_received(changes)
+                assert watcher.reported == watcher.expected(changes)
+        await future.until_received(changes)
+        assert future.reported == future.expected(changes) != []
         for watcher in [*watchers, future]:
             await watcher.stop()

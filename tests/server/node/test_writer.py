@@ -1,4 +1,4 @@
-"""The writer: what leaves, and when; on a full disk too, and whatever a crash makes of it."""
+"""The writer sends a message only when its Write is durable, also on a full disk and across crashes."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -27,18 +27,18 @@ from raftkv.server.storage.wal import Recovered, Wal
 from tests.server.storage.logs import DIRECTORY, SEGMENT, abandon, create, entry, ref
 
 FULL = 2 * SEGMENT
-"""Room for the first two segments and nothing else."""
+"""Disk capacity for exactly the first two segments."""
 
 
 @pytest.fixture(autouse=True)
-def retry_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Look for room whenever others run, and not only twice a second."""
+def retry_immediately(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Retry a full disk at every event-loop iteration instead of twice a second."""
     monkeypatch.setattr(writer_module, "RETRY_SECONDS", 0)
     monkeypatch.setattr(wal_module, "RETRY_SECONDS", 0)
 
 
 class Member:
-    """A writer over a log on a simulated disk, and what came of it."""
+    """A writer on a simulated disk, with the messages that it sent and the Writes that it reported."""
 
     def __init__(self, disk: SimDisk, wal: Wal) -> None:
         self.disk = disk
@@ -61,7 +61,7 @@ class Member:
         after: tuple[Message, ...] = (),
         installed: SnapshotRef | None = None,
     ) -> None:
-        """Submit the next Write; entries are of 100 bytes and follow the last ones."""
+        """Submit the next Write, with ``entries`` further entries of 100 bytes each."""
         if installed is not None:
             self.last_index = installed.snapshot.index
         new = tuple(entry(self.last_index + 1 + i, size=100) for i in range(entries))
@@ -71,13 +71,13 @@ class Member:
         self.writer.submit(Write(self.number, hard_state, 0, new, after, snapshot), installed)
 
     async def fill(self) -> None:
-        """Submit entries until they wait for room."""
+        """Submit entries until the disk is full and they wait."""
         while self.wal.has_space or len(self.persisted) == self.number:
             self.submit(entries=1)
             await turns(30)
 
     async def after_power_loss(self) -> Recovered:
-        """Return what a start would find if the power were lost now, on a disk with room."""
+        """Return the state that recovery would find after a power loss now, given enough disk space."""
         disk = self.disk.power_loss(Outcome.NOTHING)
         disk.capacity = None
         wal, recovered = await Wal.open(disk, DIRECTORY, segment_bytes=SEGMENT)
@@ -93,7 +93,7 @@ async def turns(count: int = 60) -> None:
 
 @asynccontextmanager
 async def running(disk: SimDisk) -> AsyncIterator[Member]:
-    """Run a member on a new log until the block ends, or its writer fails: then raise what failed."""
+    """Run a writer on a new WAL until the block ends. If the writer failed, raise its exception."""
     member = Member(disk, await create(disk))
     task = asyncio.create_task(member.writer.run())
     try:
@@ -114,7 +114,7 @@ def acknowledge(index: int, term: int = 1) -> AppendEntriesReply:
     return AppendEntriesReply(1, 2, term, success=True, index=index, hint_index=0, hint_term=0)
 
 
-async def test_what_is_submitted_during_a_save_is_the_next_batch() -> None:
+async def test_writes_submitted_during_an_fsync_form_the_next_batch() -> None:
     async with running(SimDisk()) as member:
         before = member.wal.counters.batches
         member.submit(entries=1)
@@ -126,7 +126,7 @@ async def test_what_is_submitted_during_a_save_is_the_next_batch() -> None:
         assert member.persisted == [1, 6]
 
 
-async def test_messages_leave_in_order_and_only_once_their_write_is_durable() -> None:
+async def test_messages_are_sent_in_order_and_only_once_their_write_is_durable() -> None:
     async with running(SimDisk()) as member:
         member.submit(HardState(2, 3, 0), after=(vote_for(3, 2),))
         member.submit(entries=1, after=(acknowledge(2),))
@@ -138,7 +138,7 @@ async def test_messages_leave_in_order_and_only_once_their_write_is_durable() ->
 
 
 @pytest.mark.parametrize("action", ["write", "sync"])
-async def test_a_failed_save_ends_the_writer_and_nothing_leaves(action: str) -> None:
+async def test_failed_write_stops_the_writer_and_sends_nothing(action: str) -> None:
     disk = SimDisk()
     with pytest.raises(StorageError, match="input/output error"):
         async with running(disk) as member:
@@ -148,19 +148,19 @@ async def test_a_failed_save_ends_the_writer_and_nothing_leaves(action: str) -> 
             assert (member.sent, member.persisted) == ([], [])
 
 
-async def test_a_mark_returns_when_it_is_durable_and_after_the_writes_before_it() -> None:
+async def test_registration_returns_once_it_and_earlier_writes_are_durable() -> None:
     async with running(SimDisk()) as member:
         member.submit(entries=9)
-        marking = asyncio.create_task(member.writer.register_snapshots([ref(10)]))
+        registering = asyncio.create_task(member.writer.register_snapshots([ref(10)]))
         await turns(1)
-        assert not marking.done()
-        await marking
+        assert not registering.done()
+        await registering
         recovered = await member.after_power_loss()
         assert recovered.snapshots == (ref(10),)
         assert len(recovered.entries) == 10
 
 
-async def test_a_snapshot_that_is_installed_begins_the_log_anew() -> None:
+async def test_installed_snapshot_resets_the_log() -> None:
     async with running(SimDisk()) as member:
         member.submit(entries=3)
         member.submit(HardState(1, 0, 50), entries=2, after=(acknowledge(52),), installed=ref(50))
@@ -171,7 +171,7 @@ async def test_a_snapshot_that_is_installed_begins_the_log_anew() -> None:
         assert member.sent == [acknowledge(52)]
 
 
-async def test_while_entries_wait_for_room_votes_and_heartbeats_go_on() -> None:
+async def test_votes_and_heartbeats_continue_on_a_full_disk() -> None:
     async with running(SimDisk(capacity=FULL)) as member:
         await member.fill()
         done = list(member.persisted)
@@ -192,9 +192,7 @@ async def test_while_entries_wait_for_room_votes_and_heartbeats_go_on() -> None:
         assert (await member.after_power_loss()).hard_state[:2] == (5, 3)
 
 
-async def test_nothing_that_waits_for_room_is_acknowledged_until_there_is_some_and_then_it_is_by_itself() -> (
-    None
-):
+async def test_waiting_entries_are_acknowledged_only_once_there_is_space() -> None:
     async with running(SimDisk(capacity=FULL)) as member:
         await member.fill()
         waiting = acknowledge(member.last_index)
@@ -204,14 +202,14 @@ async def test_nothing_that_waits_for_room_is_acknowledged_until_there_is_some_a
         member.disk.capacity = None
         await turns(200)
         assert member.writer.waiting_bytes == 0
-        assert member.sent == [vote_for(2, 4), waiting], "each message leaves once"
+        assert member.sent == [vote_for(2, 4), waiting], "each message is sent once"
         assert member.persisted[-1] == member.number
         recovered = await member.after_power_loss()
         assert len(recovered.entries) == member.last_index
 
 
-async def test_the_commit_index_saved_ahead_of_entries_is_none_of_theirs() -> None:
-    """The log on the disk may still end in entries that a Write in the queue replaces."""
+async def test_vote_written_ahead_does_not_advance_the_commit_index() -> None:
+    """The log on disk may still end in entries that a queued Write replaces."""
     async with running(SimDisk(capacity=FULL)) as member:
         await member.fill()
         member.submit(HardState(6, 2, member.last_index), entries=1)
@@ -219,7 +217,7 @@ async def test_the_commit_index_saved_ahead_of_entries_is_none_of_theirs() -> No
         assert (await member.after_power_loss()).hard_state == HardState(6, 2, 1)
 
 
-async def test_what_each_heartbeat_brings_does_not_pile_up_in_a_long_wait() -> None:
+async def test_heartbeat_writes_do_not_pile_up_on_a_full_disk() -> None:
     async with running(SimDisk(capacity=FULL)) as member:
         await member.fill()
         member.submit(entries=1, after=(acknowledge(member.last_index + 1),))
@@ -239,7 +237,7 @@ async def test_what_each_heartbeat_brings_does_not_pile_up_in_a_long_wait() -> N
         assert (len(recovered.entries), recovered.hard_state) == (member.last_index, HardState(1, 0, 499))
 
 
-async def test_every_vote_of_a_long_wait_is_durable_before_it_leaves() -> None:
+async def test_every_vote_on_a_full_disk_is_durable_before_it_is_sent() -> None:
     async with running(SimDisk(capacity=FULL)) as member:
         await member.fill()
         for term in range(2, 6):
@@ -264,57 +262,57 @@ async def test_votes_wait_too_when_the_reserve_is_used_up() -> None:
         assert member.sent[-1] == vote_for(3, term)
 
 
-async def test_a_mark_overtakes_entries_that_wait_for_room_because_it_is_what_makes_some() -> None:
+async def test_registration_overtakes_waiting_entries_because_it_frees_space() -> None:
     async with running(SimDisk(capacity=FULL)) as member:
         await member.fill()
-        marking = asyncio.create_task(member.writer.register_snapshots([ref(2)]))
+        registering = asyncio.create_task(member.writer.register_snapshots([ref(2)]))
         await turns()
-        assert marking.done()
+        assert registering.done()
         assert (await member.after_power_loss()).snapshots == (ref(2),)
         await member.wal.release(2)
         assert member.persisted[-1] < member.number
 
 
-async def test_a_mark_that_does_not_fit_any_more_does_not_keep_back_a_vote_that_does() -> None:
+async def test_registration_that_does_not_fit_does_not_block_a_vote() -> None:
     async with running(SimDisk(capacity=FULL)) as member:
         await member.fill()
-        mark_bytes = BATCH_HEADER_BYTES + len(encode_snapshots([ref(2)], reset=False))
+        record_bytes = BATCH_HEADER_BYTES + len(encode_snapshots([ref(2)], reset=False))
         segment, term = member.wal._segment, 1
-        while segment.size - segment.offset >= mark_bytes:
+        while segment.size - segment.offset >= record_bytes:
             term += 1
             member.submit(HardState(term, 3, 0), after=(vote_for(3, term),))
             await turns()
-        marking = asyncio.create_task(member.writer.register_snapshots([ref(2)]))
+        registering = asyncio.create_task(member.writer.register_snapshots([ref(2)]))
         await turns()
-        assert not marking.done()
+        assert not registering.done()
         term += 1
         member.submit(HardState(term, 3, 0), after=(vote_for(3, term),))
         await turns()
         assert member.sent[-1] == vote_for(3, term)
         assert (await member.after_power_loss()).hard_state[:2] == (term, 3)
         member.disk.capacity = None
-        await marking
+        await registering
 
 
-async def test_a_mark_does_not_overtake_a_new_beginning_of_the_log() -> None:
+async def test_registration_does_not_overtake_a_snapshot_install() -> None:
     async with running(SimDisk(capacity=FULL)) as member:
         await member.fill()
         member.submit(HardState(1, 0, 500), entries=5, installed=ref(500))
-        marking = asyncio.create_task(member.writer.register_snapshots([ref(500), ref(505)]))
+        registering = asyncio.create_task(member.writer.register_snapshots([ref(500), ref(505)]))
         await turns()
-        assert not marking.done()
+        assert not registering.done()
         member.disk.capacity = None
         await turns(200)
-        assert marking.done()
+        assert registering.done()
         assert (await member.after_power_loss()).snapshots == (ref(500), ref(505))
 
 
-async def test_a_batch_saved_after_a_vote_that_went_ahead_does_not_take_the_vote_back() -> None:
-    """The mark parts the queue, so that a Write of an older term is saved alone."""
+async def test_later_batch_does_not_undo_a_vote_that_was_written_ahead() -> None:
+    """The registration splits the queue, so that a Write of an older term is written alone."""
     async with running(SimDisk(capacity=FULL)) as member:
         await member.fill()
         member.submit(HardState(2, 0, 500), entries=5, installed=ref(500))
-        marking = asyncio.create_task(member.writer.register_snapshots([ref(500), ref(505)]))
+        registering = asyncio.create_task(member.writer.register_snapshots([ref(500), ref(505)]))
         await turns(1)
         member.submit(HardState(3, 2, 500), after=(vote_for(2, 3),))
         await turns()
@@ -325,7 +323,7 @@ async def test_a_batch_saved_after_a_vote_that_went_ahead_does_not_take_the_vote
             disks.append(member.disk.power_loss(Outcome.NOTHING))
             disks[-1].capacity = None
             await turns(1)
-        assert marking.done()
+        assert registering.done()
         assert member.persisted[-1] == member.number
         for disk in disks:
             wal, recovered = await Wal.open(disk, DIRECTORY, segment_bytes=SEGMENT)
@@ -333,7 +331,7 @@ async def test_a_batch_saved_after_a_vote_that_went_ahead_does_not_take_the_vote
             assert recovered.hard_state[:2] == (3, 2)
 
 
-async def test_a_crash_at_any_io_call_of_a_full_disk_breaks_nothing_that_a_message_said() -> None:
+async def test_crash_at_any_io_call_on_a_full_disk_keeps_every_acknowledgement() -> None:
     crash_at, waited, ended = 0, False, False
     while not ended:
         crash_at += 1
@@ -354,7 +352,7 @@ async def test_a_crash_at_any_io_call_of_a_full_disk_breaks_nothing_that_a_messa
 
 
 async def full_and_free_again(member: Member) -> bool:
-    """Vote and acknowledge while the disk is filled, full, and free again; return whether some waited."""
+    """Vote and acknowledge while the disk fills up and is freed; return whether any Write waited."""
     term, waited = 1, False
     for capacity in (FULL, FULL, FULL, None, None, FULL + SEGMENT):
         member.disk.capacity = capacity
@@ -373,7 +371,7 @@ async def full_and_free_again(member: Member) -> bool:
 
 
 async def check_promises(disk: SimDisk, sent: Sequence[Message]) -> None:
-    """Start on ``disk`` and check that all that the messages said is still so."""
+    """Recover from ``disk`` and check that every sent vote and acknowledgement still holds."""
     if not await Wal.exists(disk, DIRECTORY):
         assert sent == []
         return

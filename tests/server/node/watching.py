@@ -1,4 +1,4 @@
-"""Watch streams of real nodes and what they should have told."""
+"""Watch streams on real nodes, and the events that they should receive."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -9,12 +9,12 @@ from raftkv.server.service import WatchService
 from raftkv.server.state.mvcc.bounds import Bounds, bounds
 from raftkv.server.state.mvcc.versions import KEY, MOD, Version
 
-Told = list[tuple[int, bytes]]
+Received = list[tuple[int, bytes]]
 """(revision, key) of each event."""
 
 
 class Watching:
-    """One stream with one watch. A slow one takes the next replies only when ``go_on`` is set."""
+    """One stream with one watch. A slow one reads further replies only once ``go_on`` is set."""
 
     def __init__(self, service: WatchService, key: bytes, end: bytes, start: int, *, slow: bool) -> None:
         self._bounds: Bounds = bounds(key, end)
@@ -23,7 +23,7 @@ class Watching:
         self._start = start
         self.slow = slow
         self.go_on = asyncio.Event()
-        self.told: Told = []
+        self.reported: Received = []
         self.compacted = 0
         self.created = asyncio.Event()
         self._task = asyncio.create_task(self._take())
@@ -38,11 +38,11 @@ class Watching:
                     self.created.set()
                 self.compacted = reply.response.compact_revision or self.compacted
                 versions = reply.changes.versions if reply.changes is not None else []
-                self.told += [(version[MOD], version[KEY]) for version in versions]
+                self.reported += [(version[MOD], version[KEY]) for version in versions]
             if self.slow:
                 await self.go_on.wait()
 
-    def expected(self, changes: list[Version]) -> Told:
+    def expected(self, changes: list[Version]) -> Received:
         start, end = self._bounds
         return [
             (version[MOD], version[KEY])
@@ -50,11 +50,11 @@ class Watching:
             if version[MOD] >= self._start and start <= version[KEY] and (end is None or version[KEY] < end)
         ]
 
-    async def until_told(self, changes: list[Version]) -> None:
-        """Wait until as much was told as should be, or more."""
+    async def until_received(self, changes: list[Version]) -> None:
+        """Wait until at least the expected number of events has arrived."""
         self.go_on.set()
         wanted = len(self.expected(changes))
-        while len(self.told) < wanted and not self._task.done():
+        while len(self.reported) < wanted and not self._task.done():
             await asyncio.sleep(0.01)
 
     async def stop(self) -> None:
@@ -63,5 +63,5 @@ class Watching:
 
 
 def changes_of(node: Node) -> list[Version]:
-    """Return all changes that a node's store still has."""
+    """Return all changes that a node's store has not compacted."""
     return node.machine.store.table.changes.read((0, 0), node.machine.store.revision, 1_000_000)

@@ -1,4 +1,4 @@
-"""Members on loopback for the tests of the transport: a PeerTransport each, and what it told."""
+"""Test members on loopback: each has a PeerTransport and records what it delivers."""
 
 import asyncio
 import random
@@ -19,14 +19,14 @@ from raftkv.trace import Event
 CLUSTER = 0xC0FFEE
 QUICK = Timing(connect=5.0, stall=0.2, backoff_first=0.01, backoff_max=0.05)
 PATIENT = QUICK._replace(stall=30.0)
-GIVE_UP_S = 20.0
+TIMEOUT_SECONDS = 20.0
 N1 = MemberInfo(1, "n1", ("http://127.0.0.1:2380",), ("http://127.0.0.1:2379",), False)
 CHUNK = 1000
 UNSTARTED = MemberInfo(2, "", ("http://127.0.0.1:22380",), (), True)
 
 
 class FakeHandshake:
-    """Accepts any storage but that of the peers in ``recorded``, and keeps the reported refusals."""
+    """Accepts any storage id unless ``recorded`` has another one, and records refusals."""
 
     def __init__(self, changed=lambda: None) -> None:
         self.introduction = Introduction()
@@ -63,8 +63,8 @@ class Member:
         self.urls: list[str] = []
         self.snapshots: dict[tuple[int, int], bytes] = {}
         self.asked: list[tuple[int, int, int]] = []
-        self.questions: list[bytes] = []
-        self.standings: dict[int, PeerAccess] = {}
+        self.rpcs: list[bytes] = []
+        self.access: dict[int, PeerAccess] = {}
         self.answering = asyncio.Event()
         self.answering.set()
         self._changed = asyncio.Event()
@@ -96,7 +96,7 @@ class Member:
         self._changed.set()
 
     def peer_access(self, peer: int) -> PeerAccess:
-        return self.standings.get(peer, PeerAccess.MEMBER)
+        return self.access.get(peer, PeerAccess.MEMBER)
 
     async def serve_snapshot(self, index: int, term: int, offset: int) -> SnapshotChunk | None:
         self.asked.append((index, term, offset))
@@ -107,7 +107,7 @@ class Member:
         return SnapshotChunk(len(file), sha256(file).digest(), offset, data)
 
     async def serve_rpc(self, question: bytes) -> bytes:
-        self.questions.append(question)
+        self.rpcs.append(question)
         self._changed.set()
         await self.answering.wait()
         return b"answer to " + question
@@ -120,8 +120,8 @@ class Member:
         return [event for event in self.trace if type(event) is kind]
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        """Wait until something this member was told makes the condition true."""
-        async with asyncio.timeout(GIVE_UP_S):
+        """Wait until the condition holds; it is checked after each event of this member."""
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while not condition():
                 self._changed.clear()
                 await self._changed.wait()

@@ -1,4 +1,4 @@
-"""Who a member is that joins: what the running members say against what its flags say."""
+"""Joining a cluster: the member list of the running members is checked against the flags."""
 
 import json
 from collections.abc import AsyncIterator, Callable
@@ -19,7 +19,7 @@ Serve = Callable[..., Any]
 
 
 class Peer:
-    """A peer port that says whatever a test wants to GET /members."""
+    """A fake peer port with a configurable response to GET /members."""
 
     def __init__(self) -> None:
         self.url = ""
@@ -66,27 +66,27 @@ def config(*peers: Peer) -> Config:
     )
 
 
-async def test_a_member_is_told_by_its_peer_urls_whatever_the_others_are_called(
+async def test_member_is_identified_by_its_peer_urls_not_by_names(
     peers: tuple[Peer, Peer],
 ) -> None:
     assert await discover_ids(config(*peers)) == JoinIds(CLUSTER, 3)
     assert await discover_ids(config(*reversed(peers))) == JoinIds(CLUSTER, 3)
 
 
-async def test_one_answer_is_enough(peers: tuple[Peer, Peer]) -> None:
+async def test_one_response_is_enough(peers: tuple[Peer, Peer]) -> None:
     for silence in ([], None, {"members": []}, "nonsense"):
         peers[0].members = silence
         assert await discover_ids(config(*peers)) == JoinIds(CLUSTER, 3)
 
 
-async def test_members_that_do_not_agree_are_to_be_asked_again(peers: tuple[Peer, Peer]) -> None:
-    """One may lag behind and show an earlier member at these URLs, which was removed since."""
+async def test_disagreeing_members_are_an_error(peers: tuple[Peer, Peer]) -> None:
+    """A lagging member may still list a removed member with the same URLs."""
     peers[1].members = [*peers[1].members[:2], {"id": 4, "peerURLs": [OWN]}]
     with pytest.raises(ConfigError, match="do not agree"):
         await discover_ids(config(*peers))
 
 
-async def test_another_number_of_members_or_other_urls_are_refused(peers: tuple[Peer, Peer]) -> None:
+async def test_different_member_count_or_urls_are_rejected(peers: tuple[Peer, Peer]) -> None:
     with pytest.raises(ConfigError, match="names 2 members, and the cluster has 3"):
         await discover_ids(config(peers[0]))
     for peer in peers:
@@ -99,7 +99,7 @@ async def test_another_number_of_members_or_other_urls_are_refused(peers: tuple[
         await discover_ids(config(*peers))
 
 
-async def test_who_has_been_started_before_does_not_start_with_nothing(peers: tuple[Peer, Peer]) -> None:
+async def test_member_that_ran_before_cannot_start_empty(peers: tuple[Peer, Peer]) -> None:
     assert not await started_before(3, {1: [peers[0].url]})
     peers[0].members[2]["name"] = "new"
     assert await started_before(3, {1: [peers[0].url]})
@@ -114,9 +114,7 @@ async def test_a_cluster_that_is_too_new_is_not_joined(peers: tuple[Peer, Peer])
 
 
 @pytest.mark.parametrize("cluster", ["", "zz", "0"])
-async def test_a_peer_that_does_not_tell_its_cluster_is_no_help(
-    peers: tuple[Peer, Peer], cluster: str
-) -> None:
+async def test_response_without_a_cluster_id_is_ignored(peers: tuple[Peer, Peer], cluster: str) -> None:
     for peer in peers:
         peer.cluster = cluster
     with pytest.raises(ConfigError, match="no member of a running cluster answered"):
@@ -124,7 +122,7 @@ async def test_a_peer_that_does_not_tell_its_cluster_is_no_help(
 
 
 @pytest.mark.parametrize("number", [None, 0, -1, 2**64, "3", [3]])
-async def test_an_id_that_is_none_is_refused(peers: tuple[Peer, Peer], number: object) -> None:
+async def test_invalid_member_id_is_rejected(peers: tuple[Peer, Peer], number: object) -> None:
     for peer in peers:
         peer.members[2]["id"] = number
     with pytest.raises(ConfigError, match="invalid member id"):

@@ -1,4 +1,4 @@
-"""A stream cut anywhere gives the same payloads; a frame too long is refused before it is held."""
+"""Framing: a stream split anywhere gives the same payloads, and an oversized frame is rejected early."""
 
 import itertools
 
@@ -20,7 +20,7 @@ def read_all(pieces: list[bytes], reader: FrameReader | None = None) -> list[byt
 
 
 @pytest.mark.parametrize("cut", range(len(STREAM) + 1))
-def test_a_stream_cut_in_two_at_any_byte_gives_the_same_payloads(cut: int) -> None:
+def test_stream_split_at_any_byte_gives_the_same_payloads(cut: int) -> None:
     assert read_all([STREAM[:cut], STREAM[cut:]]) == EXPECTED
 
 
@@ -39,14 +39,14 @@ def test_any_payloads_in_any_pieces_come_out_in_order(payloads: list[bytes], dat
     assert reader.unfinished_bytes == 0
 
 
-def test_a_payload_is_given_as_soon_as_its_last_byte_is_there() -> None:
+def test_payload_is_yielded_as_soon_as_it_is_complete() -> None:
     reader = FrameReader()
     assert read_all([frame_header(2) + b"a"], reader) == []
     assert read_all([b"b" + frame_header(9)], reader) == [b"ab"]
     assert reader.unfinished_bytes == 4
 
 
-def test_a_sign_of_life_is_no_payload() -> None:
+def test_keepalive_frame_is_not_a_payload() -> None:
     assert read_all([KEEPALIVE_FRAME * 3]) == []
 
 
@@ -56,7 +56,7 @@ def test_the_longest_frame_passes_and_a_longer_one_is_refused_at_its_header() ->
         read_all([frame_header(11)], FrameReader(max_frame_bytes=10))
 
 
-def test_payloads_before_a_refused_frame_are_still_given() -> None:
+def test_payloads_before_an_oversized_frame_are_still_yielded() -> None:
     taken = []
     with pytest.raises(PeerProtocolError):
         taken.extend(FrameReader(max_frame_bytes=10).feed(frame_header(1) + b"a"))

@@ -1,4 +1,4 @@
-"""Who may talk to whom."""
+"""The peer handshake: parsing its headers, and the reasons to refuse a peer."""
 
 import pytest
 from hypothesis import given
@@ -16,7 +16,7 @@ def refusal(hello: Hello) -> Refused:
     return caught.value
 
 
-def test_a_hello_comes_out_of_its_headers_as_it_went_in() -> None:
+def test_hello_round_trips_through_headers() -> None:
     assert read_hello(HELLO.headers()) == HELLO
     largest = Hello(2**64 - 1, 2**64 - 1, 2**64 - 2, 3, "0.9.1", ("http://a:1", "http://[::1]:2380"), 9)
     assert read_hello(largest.headers()) == largest
@@ -25,11 +25,11 @@ def test_a_hello_comes_out_of_its_headers_as_it_went_in() -> None:
 @pytest.mark.parametrize(
     "urls", ["nonsense", "http://a:1/x", "http://a:1,ftp://b:2", "file:///etc", ",", "http://" + "a" * 9999]
 )
-def test_urls_that_can_not_be_used_are_no_urls(urls: str) -> None:
+def test_invalid_peer_urls_are_ignored(urls: str) -> None:
     assert read_hello({**HELLO.headers(), "Raftkv-Peer-Urls": urls}) == HELLO
 
 
-def test_who_announces_no_level_is_of_the_first_version() -> None:
+def test_missing_level_means_the_first_version() -> None:
     headers = HELLO.headers()
     del headers["Raftkv-Level"]
     assert read_hello(headers).level == 1
@@ -38,7 +38,7 @@ def test_who_announces_no_level_is_of_the_first_version() -> None:
             read_hello({**headers, "Raftkv-Level": wrong})
 
 
-def test_a_fitting_peer_is_taken() -> None:
+def test_matching_peer_is_accepted() -> None:
     check_hello(HELLO, cluster_id=0xAB, member_id=0x2)
 
 
@@ -70,7 +70,7 @@ def test_a_second_process_with_this_members_id_is_refused() -> None:
     "name", ["Raftkv-Cluster-Id", "Raftkv-Source-Id", "Raftkv-Target-Id", "Raftkv-Protocol"]
 )
 @pytest.mark.parametrize("value", ["", "0", "-1", "zz", "1" * 21, "1" * 5000, "18446744073709551616f", None])
-def test_a_header_that_is_missing_or_no_number_is_refused(name: str, value: str | None) -> None:
+def test_missing_or_invalid_header_is_refused(name: str, value: str | None) -> None:
     headers = HELLO.headers()
     del headers[name]
     if value is not None:
@@ -82,7 +82,7 @@ def test_a_header_that_is_missing_or_no_number_is_refused(name: str, value: str 
 
 
 @given(st.text(max_size=60))
-def test_what_a_stranger_says_reaches_the_log_as_plain_ascii(text: str) -> None:
+def test_untrusted_text_reaches_the_log_as_printable_ascii(text: str) -> None:
     """A reason goes to a log line: no line break or escape sequence may come through."""
     with pytest.raises(Refused) as caught:
         read_hello({**HELLO.headers(), "Raftkv-Cluster-Id": "x" + text})

@@ -1,4 +1,4 @@
-"""The handshake of a stream: storage ids, starts, and refusals that no retry can overcome."""
+"""The handshake of a stream: storage ids, restarts, and permanent refusals."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What one stream sends: in order, bounded, and never into a connection that closes."""
+"""The outbox writes frames in order, up to a limit, and never to a closing connection."""
 
 import asyncio
 from typing import Any
@@ -8,7 +8,7 @@ from raftkv.server.peer.outbox import Outbox
 
 
 class Connection(asyncio.WriteTransport):
-    """What was written, and how much of it the peer did not take yet."""
+    """A fake connection that records its writes and has a settable buffer size."""
 
     def __init__(self) -> None:
         self.written = b""
@@ -25,7 +25,7 @@ class Connection(asyncio.WriteTransport):
         return self.closing
 
 
-def test_frames_leave_in_order() -> None:
+def test_frames_are_written_in_order() -> None:
     connection = Connection()
     outbox = Outbox(connection)
     payloads = [b"one", b"two", b"three"]
@@ -33,7 +33,7 @@ def test_frames_leave_in_order() -> None:
     assert list(FrameReader().feed(connection.written)) == payloads
 
 
-def test_what_would_exceed_the_limit_is_not_taken() -> None:
+def test_frame_that_would_exceed_the_limit_is_rejected() -> None:
     connection = Connection()
     outbox = Outbox(connection, limit_bytes=20)
     connection.waiting = 4
@@ -43,7 +43,7 @@ def test_what_would_exceed_the_limit_is_not_taken() -> None:
     assert connection.written == b"\0\0\0\x0c" + bytes(12)
 
 
-def test_the_peer_has_taken_what_does_not_wait_any_more() -> None:
+def test_taken_bytes_are_those_that_left_the_buffer() -> None:
     connection = Connection()
     outbox = Outbox(connection)
     outbox.put(bytes(100 - HEADER_BYTES))
@@ -51,14 +51,14 @@ def test_the_peer_has_taken_what_does_not_wait_any_more() -> None:
     assert (outbox.waiting_bytes, outbox.taken_bytes) == (70, 30)
 
 
-def test_a_sign_of_life_is_an_empty_frame() -> None:
+def test_keepalive_is_an_empty_frame() -> None:
     connection = Connection()
     Outbox(connection).put_keepalive()
     assert connection.written == KEEPALIVE_FRAME
 
 
 def test_nothing_is_written_to_a_connection_that_closes() -> None:
-    """Uvloop's transports raise then, and a member must not end because a peer's connection did."""
+    """Uvloop's transports would raise, and a closed peer connection must not stop the member."""
     connection = Connection()
     outbox = Outbox(connection)
     connection.closing = True

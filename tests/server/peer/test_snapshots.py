@@ -1,4 +1,4 @@
-"""Snapshot files between members: what arrives is what was there, or the chunk is asked for again."""
+"""Snapshot transfer: a chunk arrives intact or the fetch fails."""
 
 import asyncio
 import random
@@ -24,15 +24,22 @@ from raftkv.server.peer.snapshots import (
     ChunkRequest,
     fetch,
 )
-from tests.server.peer.members import CHUNK, CLUSTER, GIVE_UP_S, PATIENT, QUICK, Member, running
-from tests.server.peer.test_peer_port import HELLO, attacked, exchange, request, say_and_hang_up, stranger
+from tests.server.peer.members import CHUNK, CLUSTER, PATIENT, QUICK, TIMEOUT_SECONDS, Member, running
+from tests.server.peer.test_receiver import (
+    HELLO,
+    attacked,
+    exchange,
+    raw_client,
+    request,
+    send_and_half_close,
+)
 from tests.server.peer.test_transport import NOWHERE, raw_peer
 
 FILE = random.Random(1).randbytes(10 * CHUNK + 17)
 
 
 def answer(data: bytes, source: int = 3, **changes: str) -> bytes:
-    """A chunk as a peer of bare sockets answers it; headers can be replaced, or removed with ""."""
+    """Return a raw chunk response. A header in ``changes`` is replaced, or removed if it is ""."""
     headers = Hello(CLUSTER, source, 1).headers() | {
         SIZE_HEADER: str(len(FILE)),
         CHECKSUM_HEADER: sha256(FILE).hexdigest(),
@@ -63,7 +70,7 @@ async def test_a_file_arrives_chunk_by_chunk_over_one_connection() -> None:
         assert after <= before + 1
 
 
-async def test_a_chunk_names_its_file_and_its_place() -> None:
+async def test_chunk_identifies_its_file_and_offset() -> None:
     one, two = Member(1), Member(2)
     one.snapshots[20, 3] = FILE
     async with running(one, two):
@@ -71,7 +78,7 @@ async def test_a_chunk_names_its_file_and_its_place() -> None:
         assert chunk == SnapshotChunk(len(FILE), sha256(FILE).digest(), 500, FILE[500 : 500 + CHUNK])
 
 
-async def test_several_followers_fetch_at_once() -> None:
+async def test_several_followers_fetch_concurrently() -> None:
     one, *others = members = [Member(number) for number in (1, 2, 3, 4)]
     one.snapshots[20, 3] = FILE
     async with running(*members):
@@ -79,7 +86,7 @@ async def test_several_followers_fetch_at_once() -> None:
         assert files == [FILE] * 3
 
 
-async def test_a_snapshot_that_is_not_there_is_gone() -> None:
+async def test_missing_snapshot_raises_snapshot_gone() -> None:
     one, two = Member(1), Member(2)
     one.snapshots[20, 3] = FILE
     async with running(one, two):
@@ -89,7 +96,7 @@ async def test_a_snapshot_that_is_not_there_is_gone() -> None:
         assert one.reports.count((2, PeerEvent.SNAPSHOT_FAILED)) == 3
 
 
-async def test_a_peer_that_is_not_known_or_not_there_is_unavailable() -> None:
+async def test_unknown_or_unreachable_peer_is_unavailable() -> None:
     one = Member(1)
     async with running(one):
         with pytest.raises(PeerUnavailable, match="no address of member 9"):
@@ -101,7 +108,7 @@ async def test_a_peer_that_is_not_known_or_not_there_is_unavailable() -> None:
         await one.transport.fetch_snapshot(2, 20, 3, 0)
 
 
-async def test_the_next_url_is_asked_after_a_failure() -> None:
+async def test_next_url_is_used_after_a_failure() -> None:
     one, two = Member(1), Member(2)
     one.snapshots[20, 3] = FILE
     async with running(one, two):
@@ -111,7 +118,7 @@ async def test_the_next_url_is_asked_after_a_failure() -> None:
         assert (await two.transport.fetch_snapshot(1, 20, 3, 0)).data == FILE[:CHUNK]
 
 
-async def test_an_answer_cut_at_any_byte_is_no_chunk() -> None:
+async def test_response_truncated_at_any_byte_is_rejected() -> None:
     whole = answer(FILE[:40])
     one = Member(1, timing=PATIENT)
     async with running(one):
@@ -120,7 +127,7 @@ async def test_an_answer_cut_at_any_byte_is_no_chunk() -> None:
         for length in range(0, len(whole), 7):
             async with raw_peer(3, reads=False, answer=whole[:length]) as peer:
                 fetching = asyncio.create_task(
-                    fetch(requests, 3, [peer.url], ChunkRequest(20, 3, 0), GIVE_UP_S)
+                    fetch(requests, 3, [peer.url], ChunkRequest(20, 3, 0), TIMEOUT_SECONDS)
                 )
                 while not fetching.done():  # the client may try a second connection
                     for writer in peer.writers[: peer.answered]:
@@ -148,7 +155,7 @@ async def test_an_answer_cut_at_any_byte_is_no_chunk() -> None:
         (b"SSH-2.0-OpenSSH_9.2\r\n", None),
     ],
 )
-async def test_an_answer_that_no_peer_gives_is_no_chunk(sent: bytes, why: str | None) -> None:
+async def test_invalid_chunk_response_is_rejected(sent: bytes, why: str | None) -> None:
     one = Member(1, timing=PATIENT)
     async with running(one), raw_peer(3, reads=False, answer=sent) as peer:
         one.transport.set_peers({3: [peer.url]})
@@ -156,7 +163,7 @@ async def test_an_answer_that_no_peer_gives_is_no_chunk(sent: bytes, why: str | 
             await one.transport.fetch_snapshot(3, 20, 3, 0)
 
 
-async def test_a_peer_that_does_not_answer_is_given_up() -> None:
+async def test_fetch_from_a_silent_peer_times_out() -> None:
     one = Member(1, timing=QUICK)
     async with running(one), raw_peer(3, reads=True, answer=b"") as peer:
         one.transport.set_peers({3: [peer.url]})
@@ -166,7 +173,7 @@ async def test_a_peer_that_does_not_answer_is_given_up() -> None:
 
 @asynccontextmanager
 async def slow_peer(pieces: Sequence[bytes], pause: float) -> AsyncIterator[str]:
-    """Yield the URL of a peer that answers piece by piece, and then keeps the connection open."""
+    """Yield the URL of a peer that responds piece by piece and then keeps the connection open."""
     answering: list[asyncio.Task[None]] = []
 
     async def trickle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -187,7 +194,7 @@ async def slow_peer(pieces: Sequence[bytes], pause: float) -> AsyncIterator[str]
 
 
 async def fetch_slowly(pieces: Sequence[bytes], pause: float, silence: float) -> SnapshotChunk | str:
-    """Return the chunk that comes of these pieces, or why none did."""
+    """Return the chunk that these pieces form, or the error message."""
     one = Member(1, timing=PATIENT)
     async with slow_peer(pieces, pause) as url, running(one):
         one.transport.set_peers({3: [NOWHERE]})
@@ -198,19 +205,19 @@ async def fetch_slowly(pieces: Sequence[bytes], pause: float, silence: float) ->
             return str(error)
 
 
-async def test_a_chunk_may_take_longer_than_a_silence_while_it_keeps_coming() -> None:
+async def test_chunk_may_exceed_the_idle_timeout_while_it_makes_progress() -> None:
     head = answer(FILE[:125]).removesuffix(FILE[:125])
     chunk = await fetch_slowly([head, *(FILE[at : at + 1] for at in range(125))], pause=0.02, silence=2.0)
     assert chunk == SnapshotChunk(len(FILE), sha256(FILE).digest(), 0, FILE[:125])
 
 
-async def test_a_chunk_that_stops_coming_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_stalled_chunk_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftkv.server.peer.snapshots.CHUNK_TIMEOUT_FACTOR", 600)
     why = await fetch_slowly([answer(FILE[:40])[:-1]], pause=0.0, silence=0.1)
     assert str(why).endswith("no answer within 0.1 s")
 
 
-async def test_a_chunk_that_keeps_coming_for_too_long_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_trickling_chunk_hits_the_overall_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftkv.server.peer.snapshots.CHUNK_TIMEOUT_FACTOR", 1 / 512)
     head = answer(FILE[:1000]).removesuffix(FILE[:1000])
     why = await fetch_slowly([head, *(FILE[at : at + 1] for at in range(1000))], pause=0.02, silence=64.0)
@@ -241,7 +248,7 @@ def get(name: str, hello: Hello = HELLO) -> bytes:
         ("", b"400"),
     ],
 )
-async def test_only_a_snapshot_s_name_and_a_place_in_it_are_answered(name: str, status: bytes) -> None:
+async def test_only_a_valid_snapshot_name_and_offset_are_served(name: str, status: bytes) -> None:
     async with attacked() as (one, _):
         one.snapshots[20, 3] = FILE
         reply = await exchange(one, get(name))
@@ -253,7 +260,7 @@ async def test_only_a_snapshot_s_name_and_a_place_in_it_are_answered(name: str, 
     "hello",
     [HELLO._replace(cluster_id=0xBAD), HELLO._replace(target=7), HELLO._replace(source=1)],
 )
-async def test_who_is_no_peer_gets_no_snapshot(hello: Hello) -> None:
+async def test_fetch_with_a_wrong_hello_is_refused(hello: Hello) -> None:
     async with attacked() as (one, _):
         one.snapshots[20, 3] = FILE
         assert (await exchange(one, get("14-3?offset=0", hello))).startswith(b"HTTP/1.1 412")
@@ -267,7 +274,7 @@ async def test_other_methods_are_refused() -> None:
         assert b"Allow: GET" in reply
 
 
-async def test_no_more_chunks_are_read_at_once_than_the_limit() -> None:
+async def test_fetches_beyond_the_concurrency_limit_are_refused() -> None:
     async with attacked() as (one, _):
         release = asyncio.Event()
         waiting = 0
@@ -288,13 +295,13 @@ async def test_no_more_chunks_are_read_at_once_than_the_limit() -> None:
             assert reply.startswith(b"HTTP/1.1 404")
 
 
-async def test_a_request_that_ends_at_any_byte_leaves_nothing_under_way() -> None:
+async def test_request_truncated_at_any_byte_frees_its_slot() -> None:
     whole = get("14-3?offset=0")
     async with attacked() as (one, _):
         one.snapshots[20, 3] = FILE
         for length in range(0, len(whole), 5):
-            await say_and_hang_up(one, whole[:length])
-        async with stranger(one) as someone:
-            await someone.say(whole)
+            await send_and_half_close(one, whole[:length])
+        async with raw_client(one) as client:
+            await client.send(whole)
         assert (await exchange(one, whole)).startswith(b"HTTP/1.1 200")
         assert one.transport._server._snapshots._in_flight == 0

@@ -1,7 +1,7 @@
-"""A stranger at the peer port of a real member: he knows its address, and so the ids that /members tells.
+"""A non-member at the peer port of a real member, knowing only its address and the ids from /members.
 
-He says to be a member that there is not. Who says to be one that there is gets in, unless certificates are
-asked for: see SECURITY.md.
+It presents a member id that does not exist. A sender that presents an existing id is accepted unless peer
+certificates are required: see SECURITY.md.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ HIGH = 1000
 
 @asynccontextmanager
 async def serving(folder: Path) -> AsyncIterator[tuple[Server, io.StringIO]]:
-    """A member that leads a cluster of its own, and what it logs."""
+    """Run a single-member cluster; yield the server and its log."""
     client, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
     config = Config.from_flags(
         {
@@ -59,15 +59,15 @@ async def serving(folder: Path) -> AsyncIterator[tuple[Server, io.StringIO]]:
         await task
 
 
-async def who_is_there(url: str) -> Hello:
-    """Return what a stranger says, after all that he can learn by asking."""
+async def guess_hello(url: str) -> Hello:
+    """Return the best hello that a non-member can build from the response to GET /members."""
     async with aiohttp.ClientSession() as session, session.get(f"{url}/members") as answer:
         cluster = int(answer.headers["X-Etcd-Cluster-Id"], 16)
         return Hello(cluster, NOBODY, (await answer.json())[0]["id"])
 
 
 async def answer_to(url: str, request: str, body: bytes) -> bytes:
-    """Send a request and, without waiting for an answer, a body; return the head of the answer."""
+    """Send a request and its body without waiting; return the headers of the response."""
     host, port = url.removeprefix("http://").split(":")
     reader, writer = await asyncio.open_connection(host, int(port))
     try:
@@ -78,7 +78,7 @@ async def answer_to(url: str, request: str, body: bytes) -> bytes:
 
 
 def commands(member: int) -> Message:
-    """What the first who tried this sent: it turned auth off, and wrote."""
+    """Return forwarded proposals that would disable auth and write a key; this once worked."""
     wanted = (AuthDisableRequest(), PutRequest(b"a", b"by a stranger"))
     data = (encode_command(RequestId(NOBODY, 1, i), one, MEMBER) for i, one in enumerate(wanted, 1))
     return ForwardProposals(NOBODY, member, 2, tuple(data))
@@ -89,10 +89,10 @@ def entries(member: int) -> Message:
     return AppendEntries(NOBODY, member, HIGH, 1, 1, (Entry(HIGH, 2, EntryKind.COMMAND, data),), 2)
 
 
-async def test_no_message_of_a_stranger_has_an_effect(tmp_path: Path) -> None:
+async def test_messages_of_a_non_member_have_no_effect(tmp_path: Path) -> None:
     async with serving(tmp_path) as (server, lines):
         url = server.config.listen_peer_urls[0]
-        hello, before = await who_is_there(url), server.node.status()
+        hello, before = await guess_hello(url), server.node.status()
         head = "".join(f"{name}: {value}\r\n" for name, value in (hello.headers() | UPGRADE).items())
         member = hello.target
         for message in (
@@ -106,7 +106,7 @@ async def test_no_message_of_a_stranger_has_an_effect(tmp_path: Path) -> None:
             frame = frame_header(len(payload)) + payload
             answer = await answer_to(url, f"POST {STREAM_PATH} HTTP/1.1\r\nHost: x\r\n{head}\r\n", frame)
             assert answer.startswith(b"HTTP/1.1 403 "), message
-        await server.node.propose(PutRequest(key=b"b", value=b"v"))  # it still leads, and in its term
+        await server.node.propose(PutRequest(key=b"b", value=b"v"))  # still the leader, in the same term
         after = server.node.status()
         assert (after.term, after.vote, after.role) == (before.term, before.vote, before.role)
         assert server.node.machine.store.revision == 3
@@ -114,10 +114,10 @@ async def test_no_message_of_a_stranger_has_an_effect(tmp_path: Path) -> None:
         assert lines.getvalue().count(reason) == 1
 
 
-async def test_no_question_of_a_stranger_is_answered(tmp_path: Path) -> None:
+async def test_rpcs_and_fetches_of_a_non_member_are_refused(tmp_path: Path) -> None:
     async with serving(tmp_path) as (server, lines):
         url = server.config.listen_peer_urls[0]
-        hello = await who_is_there(url)
+        hello = await guess_hello(url)
         question = encode_rpc_request(HashAt(2))
         for line, body in ((f"GET {SNAPSHOT_PATH}1-1?offset=0", b""), (f"POST {RPC_PATH}", question)):
             headers = hello.headers() | {"Content-Length": str(len(body))}

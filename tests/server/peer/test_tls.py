@@ -1,4 +1,4 @@
-"""Members at https: they know each other by certificates, and strangers get nothing."""
+"""Peers over TLS: members authenticate each other by certificate, and all others are refused."""
 
 import asyncio
 import ssl
@@ -16,8 +16,8 @@ from raftkv.tls.config import TlsConfig, TlsContexts
 from raftkv.tls.contexts import Allowed, Files
 from raftkv.trace import PeerDown, PeerRefused
 from tests.authority import Authority
-from tests.server.peer.members import GIVE_UP_S, PATIENT, QUICK, Member, heartbeat
-from tests.server.peer.test_peer_port import frames, request
+from tests.server.peer.members import PATIENT, QUICK, TIMEOUT_SECONDS, Member, heartbeat
+from tests.server.peer.test_receiver import frames, request
 
 HTTPS = ("https://127.0.0.1:0",)
 
@@ -44,19 +44,19 @@ async def introduce(*members: Member) -> None:
 
 
 async def end(*members: Member) -> None:
-    """End members, once nobody calls anybody any more.
+    """Close members after disconnecting them from each other.
 
-    A port that closes forgets to close what it has accepted in the same moment (CPython's issue 109564).
+    A closing server leaks a connection that it accepts at the same moment (CPython issue 109564).
     """
     for member in members:
         member.transport.set_peers({})
-    for _ in range(5):  # turns of the event loop until what was accepted is somebody's
+    for _ in range(5):  # event-loop iterations until accepted connections have a handler
         await asyncio.sleep(0)
     for member in members:
         await member.transport.close()
 
 
-async def test_members_send_ask_and_fetch_over_tls(authority: Authority) -> None:
+async def test_streams_rpcs_and_fetches_work_over_tls(authority: Authority) -> None:
     one, two = (
         Member(n, timing=PATIENT, tls=with_(authority.issue(f"n{n}", "127.0.0.1"), "n1", "n2"))
         for n in (1, 2)
@@ -69,15 +69,15 @@ async def test_members_send_ask_and_fetch_over_tls(authority: Authority) -> None
     await two.until(lambda: bool(two.messages))
     assert two.messages == [heartbeat(1, 2)]
     assert (await two.transport.fetch_snapshot(1, 20, 3, 0)).data == b"snapshot"
-    assert await one.transport.call(2, b"q", GIVE_UP_S) == b"answer to q"
+    assert await one.transport.call(2, b"q", TIMEOUT_SECONDS) == b"answer to q"
     assert await started_before(1, {1: one.urls}, with_(authority.issue("n2", "127.0.0.1")))
     await end(one, two)
 
 
-async def test_who_is_kept_from_asking_by_certificates_does_not_begin_anew(
+async def test_empty_member_does_not_start_if_certificates_block_its_check(
     authority: Authority, tmp_path: Path
 ) -> None:
-    """It had started with nothing, and voted once more as soon as its certificate was renewed."""
+    """A wiped member would otherwise start, and vote a second time once its certificate is renewed."""
     one = Member(1, timing=PATIENT, tls=with_(authority.issue("n1", "127.0.0.1"), "n1", "n2"))
     await one.start(HTTPS)
     stranger = Authority(tmp_path).issue("n2", "127.0.0.1")._replace(authorities=authority.path)
@@ -90,11 +90,13 @@ async def test_who_is_kept_from_asking_by_certificates_does_not_begin_anew(
         with pytest.raises(ConfigError, match="can confirm that this one has not been started before"):
             await started_before(2, {1: one.urls}, tls)
     await end(one)
-    assert not await started_before(2, {1: one.urls}, with_(stranger)), "nobody is there"
+    assert not await started_before(2, {1: one.urls}, with_(stranger)), "no member is running"
 
 
-async def test_a_stranger_gets_nothing_and_does_no_harm(authority: Authority, tmp_path: Path) -> None:
-    """It knows the cluster's id and both members', which is all that is needed without TLS."""
+async def test_client_without_a_valid_certificate_gets_nothing_and_does_no_harm(
+    authority: Authority, tmp_path: Path
+) -> None:
+    """The client knows the cluster id and both member ids, which would be enough without TLS."""
     loose_ends: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: loose_ends.append(context))
     member = Member(1, timing=PATIENT, tls=with_(authority.issue("n1", "127.0.0.1"), "n1", "n2"))
@@ -105,8 +107,8 @@ async def test_a_stranger_gets_nothing_and_does_no_harm(authority: Authority, tm
     strangers = {
         "without TLS": None,
         "without a certificate": authority.calling(),
-        "of another authority": authority.calling(other),
-        "whose certificate is over": authority.calling(authority.issue("n2", days=-1, file="late")),
+        "from another CA": authority.calling(other),
+        "with an expired certificate": authority.calling(authority.issue("n2", days=-1, file="late")),
         "with a client's certificate": authority.calling(authority.issue("alice")),
     }
     for name, context in strangers.items():
@@ -116,8 +118,12 @@ async def test_a_stranger_gets_nothing_and_does_no_harm(authority: Authority, tm
             request(method="GET", path="/members"),
             b"\0" * 1000,
         ):
-            assert await said_to(address.hostname, address.port, context, words) in (b"", None), name
-    assert await said_to(address.hostname, address.port, authority.calling(authority.issue("n2")), request())
+            assert await exchange_over_tls(address.hostname, address.port, context, words) in (b"", None), (
+                name
+            )
+    assert await exchange_over_tls(
+        address.hostname, address.port, authority.calling(authority.issue("n2")), request()
+    )
     assert member.messages == member.asked == loose_ends == []
     refused = [event.reason for event in member.traced(PeerRefused)]
     assert any("did not return a certificate" in reason for reason in refused), refused
@@ -125,19 +131,19 @@ async def test_a_stranger_gets_nothing_and_does_no_harm(authority: Authority, tm
     await end(member)
 
 
-async def said_to(
+async def exchange_over_tls(
     host: str | None, port: int | None, tls: ssl.SSLContext | None, words: bytes
 ) -> bytes | None:
-    """Say something and return what comes back, None when there was no connection."""
+    """Send data and return the response; None if the connection fails."""
     try:
         reader, writer = await asyncio.open_connection(host, port, ssl=tls)
     except OSError:
         return None
     try:
         writer.write(words)
-        async with asyncio.timeout(GIVE_UP_S):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             heard = await reader.read(1000)
-        return heard if tls is not None else b""  # without TLS it is an alert, or nothing
+        return heard if tls is not None else b""  # without TLS: an alert, or nothing
     except OSError:
         return None
     finally:
@@ -157,7 +163,7 @@ async def said_to(
     ],
     ids=["good", "another host", "over", "another name", "another authority"],
 )
-async def test_a_member_says_nothing_to_who_is_not_a_peer(
+async def test_member_sends_nothing_to_a_server_with_a_bad_certificate(
     authority: Authority, tmp_path: Path, theirs: tuple[str, str, float, bool], reason: str
 ) -> None:
     name, host, days, is_strange = theirs
@@ -170,15 +176,15 @@ async def test_a_member_says_nothing_to_who_is_not_a_peer(
         await one.until(lambda: bool(one.traced(PeerDown)))
         assert reason in one.traced(PeerDown)[0].reason
         with pytest.raises(PeerUnavailable):
-            await one.transport.call(2, b"secret", GIVE_UP_S)
-        assert two.questions == []
+            await one.transport.call(2, b"secret", TIMEOUT_SECONDS)
+        assert two.rpcs == []
     else:
         await one.connected(2)
     await end(one, two)
 
 
-async def test_a_member_whose_certificate_was_revoked_is_left_alone(tmp_path: Path) -> None:
-    """It may neither call nor be called; the others go on."""
+async def test_member_with_a_revoked_certificate_is_cut_off(tmp_path: Path) -> None:
+    """It is refused in both directions, and the other members stay connected."""
     authority = Authority(tmp_path)
     lost, good = (authority.issue(name, "127.0.0.1") for name in ("n2", "n3"))
     own = authority.issue("n1", "127.0.0.1")._replace(revoked=authority.revoke(lost))
@@ -192,12 +198,12 @@ async def test_a_member_whose_certificate_was_revoked_is_left_alone(tmp_path: Pa
     assert "certificate revoked" in one.traced(PeerDown)[0].reason
     assert "certificate revoked" in one.traced(PeerRefused)[0].reason
     with pytest.raises(PeerUnavailable):
-        await two.transport.call(1, b"vote for me", GIVE_UP_S)
-    assert one.questions == []
+        await two.transport.call(1, b"vote for me", TIMEOUT_SECONDS)
+    assert one.rpcs == []
     await end(one, two, three)
 
 
-async def test_who_never_shakes_hands_is_counted_and_left(authority: Authority) -> None:
+async def test_unfinished_tls_handshakes_are_limited_and_time_out(authority: Authority) -> None:
     quick = QUICK._replace(connect=0.5)
     member = Member(1, timing=quick, tls=with_(authority.issue("n1", "127.0.0.1")))
     await member.start(HTTPS)
@@ -205,19 +211,19 @@ async def test_who_never_shakes_hands_is_counted_and_left(authority: Authority) 
     opened = [
         await asyncio.open_connection(address.hostname, address.port) for _ in range(MAX_CONNECTIONS + 1)
     ]
-    async with asyncio.timeout(GIVE_UP_S):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         with suppress(ConnectionResetError):
-            assert await opened[0][0].read() == b"", "one too many"
+            assert await opened[0][0].read() == b"", "the oldest is closed at the limit"
         with suppress(ConnectionResetError):
-            assert await opened[-1][0].read() == b"", "its time is over"
+            assert await opened[-1][0].read() == b"", "the others time out"
     for _, writer in opened:
         writer.close()
     await end(member)
 
 
-async def test_who_never_shakes_hands_keeps_no_member_out(authority: Authority) -> None:
-    """A member that was started again could not tell the others anything, and there was no leader."""
-    patient = PATIENT._replace(connect=2 * GIVE_UP_S)
+async def test_unfinished_tls_handshakes_do_not_lock_out_a_member(authority: Authority) -> None:
+    """Otherwise a restarted member cannot reach the others, and the cluster may have no leader."""
+    patient = PATIENT._replace(connect=2 * TIMEOUT_SECONDS)
     one, two = (
         Member(number, timing=patient, tls=with_(authority.issue(f"n{number}", "127.0.0.1")))
         for number in (1, 2)

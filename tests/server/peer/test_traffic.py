@@ -1,4 +1,4 @@
-"""What a transport counts: bytes, losses, and round trips, for each peer."""
+"""The transport's metrics per peer: bytes, dropped messages and round-trip times."""
 
 import asyncio
 
@@ -29,7 +29,7 @@ async def test_round_trips_are_measured_both_ways_and_take_time() -> None:
         assert 0 < one.transport.traffic.of(2).round_trips.sum < 20
 
 
-async def test_what_is_sent_arrives_and_is_counted_on_both_sides() -> None:
+async def test_bytes_are_counted_on_both_sides() -> None:
     one, two = Member(1, timing=PATIENT), Member(2, timing=PATIENT)
     async with running(one, two):
         await one.connected(2)
@@ -42,7 +42,7 @@ async def test_what_is_sent_arrives_and_is_counted_on_both_sides() -> None:
         assert one.transport.traffic.of(2).dropped == 0
 
 
-async def test_messages_to_a_peer_that_is_gone_are_counted_as_lost() -> None:
+async def test_messages_to_a_disconnected_peer_are_counted_as_dropped() -> None:
     one, two = Member(1, timing=PATIENT), Member(2, timing=PATIENT)
     async with running(one, two):
         await one.connected(2)
@@ -54,7 +54,7 @@ async def test_messages_to_a_peer_that_is_gone_are_counted_as_lost() -> None:
         assert traffic.dropped == 2
 
 
-async def test_a_peer_that_left_the_cluster_is_not_connected_any_more() -> None:
+async def test_removed_peer_is_marked_as_disconnected() -> None:
     one, two = Member(1, timing=PATIENT), Member(2, timing=PATIENT)
     async with running(one, two):
         await one.connected(2)
@@ -74,7 +74,7 @@ async def test_a_ping_of_another_cluster_is_refused() -> None:
             assert (reply.status, reply.headers["Allow"]) == (405, "GET")
 
 
-async def test_a_peer_that_knows_no_pings_is_no_failure(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_peer_without_ping_support_stays_connected(monkeypatch: pytest.MonkeyPatch) -> None:
     asked = asyncio.Event()
 
     def older(request: web.BaseRequest, local: object) -> web.Response:

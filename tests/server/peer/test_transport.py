@@ -1,4 +1,4 @@
-"""Transports on loopback: delivery, refusals, broken and blocked streams, and what close leaves."""
+"""Transports on loopback: delivery, refusals, broken and blocked streams, and cleanup."""
 
 import asyncio
 import socket
@@ -17,14 +17,23 @@ from raftkv.server.peer.frames import KEEPALIVE_FRAME
 from raftkv.server.peer.handshake import OTHER_ORIGIN, UPGRADE, Hello
 from raftkv.server.peer.transport import PeerTransport
 from raftkv.trace import PeerDown, PeerRefused, PeerUp
-from tests.server.peer.members import CLUSTER, GIVE_UP_S, PATIENT, QUICK, Member, append, heartbeat, running
+from tests.server.peer.members import (
+    CLUSTER,
+    PATIENT,
+    QUICK,
+    TIMEOUT_SECONDS,
+    Member,
+    append,
+    heartbeat,
+    running,
+)
 
 UNREACHABLE, CONNECTED = PeerEvent.UNREACHABLE, PeerEvent.CONNECTED
 NOWHERE = "http://127.0.0.1:1"
 
 
 class RawPeer:
-    """A peer port of bare sockets: answers a handshake with ``answer`` and then reads only if told."""
+    """A raw peer port that responds to a handshake with ``answer``, and then reads only if ``reads``."""
 
     def __init__(self, answer: bytes, *, reads: bool) -> None:
         self.answer = answer
@@ -47,7 +56,7 @@ class RawPeer:
             self.grew.set()
 
     async def until_taken(self, wanted: bytes, times: int = 1) -> None:
-        async with asyncio.timeout(GIVE_UP_S):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while self.taken.count(wanted) < times:
                 self.grew.clear()
                 await self.grew.wait()
@@ -77,12 +86,12 @@ def open_sockets() -> set[str]:
     for descriptor in Path("/proc/self/fd").iterdir():
         try:
             links.add(str(descriptor.readlink()))
-        except FileNotFoundError:  # the descriptor that listed the folder
+        except FileNotFoundError:  # the descriptor that listed the directory
             continue
     return {link for link in links if link.startswith("socket:")}
 
 
-def test_the_transport_and_the_test_receiver_fulfil_the_ports() -> None:
+def test_transport_and_test_receiver_implement_the_protocols() -> None:
     async def check() -> None:
         member = Member(1)
         transport: Transport = member.transport
@@ -119,7 +128,7 @@ async def test_a_message_of_many_megabytes_arrives_whole_between_small_ones() ->
         assert two.messages == sent
 
 
-async def test_a_stream_coming_up_is_reported_and_told() -> None:
+async def test_new_stream_is_reported_and_logged() -> None:
     one, two = Member(1), Member(2)
     async with running(one, two):
         await one.connected(2)
@@ -127,7 +136,7 @@ async def test_a_stream_coming_up_is_reported_and_told() -> None:
         assert one.trace == [PeerUp(2)]
 
 
-async def test_a_message_to_nobody_is_dropped_in_silence() -> None:
+async def test_message_to_an_unknown_peer_is_dropped_silently() -> None:
     one, two = Member(1), Member(2)
     async with running(one, two):
         await one.connected(2)
@@ -137,7 +146,7 @@ async def test_a_message_to_nobody_is_dropped_in_silence() -> None:
         assert (9, UNREACHABLE) not in one.reports
 
 
-async def test_a_peer_that_is_not_there_is_told_once_and_reported_for_each_loss_noticed() -> None:
+async def test_unreachable_peer_is_logged_once_and_reported_for_each_loss() -> None:
     one = Member(1)
     async with running(one):
         one.transport.set_peers({2: [NOWHERE]})
@@ -158,7 +167,7 @@ async def test_the_next_url_is_tried_when_one_fails() -> None:
         await one.connected(2)
 
 
-async def test_a_stream_that_lasted_is_opened_again_at_the_same_url_without_a_long_wait() -> None:
+async def test_long_lived_stream_is_reopened_at_the_same_url() -> None:
     one = Member(1, timing=PATIENT)
     async with running(one), raw_peer(3, reads=True) as first, raw_peer(3, reads=True) as second:
         one.transport.set_peers({3: [first.url, second.url]})
@@ -182,14 +191,14 @@ async def test_a_restarted_peer_is_connected_to_again() -> None:
             await one.until(lambda: one.reports[-1] == (2, CONNECTED))
             one.transport.send([heartbeat(1, 2, 2)])
             await again.until(lambda: bool(again.messages))
-            assert again.messages == [heartbeat(1, 2, 2)], "what was sent while it was away stays lost"
+            assert again.messages == [heartbeat(1, 2, 2)], "messages sent while it was down stay lost"
             await again.transport.close()
             await one.until(lambda: len(one.traced(PeerDown)) == 2)
         finally:
             await again.transport.close()
 
 
-async def test_a_peer_whose_port_is_closed_and_that_sends_nothing_is_gone() -> None:
+async def test_silent_peer_with_a_closed_port_is_reported_as_gone() -> None:
     one, two = Member(1), Member(2)
     async with running(one, two):
         await one.connected(2)
@@ -199,7 +208,7 @@ async def test_a_peer_whose_port_is_closed_and_that_sends_nothing_is_gone() -> N
         await one.until(lambda: (2, PeerEvent.GONE) in one.reports)
 
 
-async def test_a_peer_that_is_heard_is_not_gone_though_its_port_is_closed() -> None:
+async def test_sending_peer_with_a_closed_port_is_not_reported_as_gone() -> None:
     one, two = Member(1), Member(2)
     async with running(one, two):
         await one.connected(2)
@@ -215,8 +224,8 @@ async def test_a_peer_that_is_heard_is_not_gone_though_its_port_is_closed() -> N
         await one.until(lambda: heartbeat(2, 1, 7) in one.messages)
 
 
-async def test_a_peer_that_connects_is_not_kept_waiting_for_the_backoff() -> None:
-    """A restarted member hears of the others at once, however long it was away."""
+async def test_incoming_stream_cuts_the_reconnect_backoff_short() -> None:
+    """The others reconnect to a restarted member immediately, however long it was down."""
     one, two = Member(1, timing=QUICK._replace(backoff_max=3600.0)), Member(2)
     one.transport._context.rng.uniform = lambda low, high: 1e9  # type: ignore[method-assign]
     with socket.create_server(("127.0.0.1", 0)) as free:
@@ -232,14 +241,14 @@ async def test_a_peer_that_connects_is_not_kept_waiting_for_the_backoff() -> Non
             await two.transport.close()
 
 
-async def test_a_peer_of_another_cluster_is_refused_and_told_once_on_both_sides() -> None:
+async def test_peer_of_another_cluster_is_refused_and_logged_once_on_both_sides() -> None:
     reason = f"peer 2 belongs to cluster bad, this member 1 to cluster c0ffee. {OTHER_ORIGIN}"
     one, two = Member(1), Member(2, cluster_id=0xBAD)
     async with running(one, two):
         one.transport.set_peers({})
         await one.until(lambda: bool(one.traced(PeerRefused)))
         await two.until(lambda: bool(two.traced(PeerRefused)))
-        for _ in range(3):  # it tries again and again, which only the reports show
+        for _ in range(3):  # it keeps retrying, which only the reports show
             reported = len(two.reports)
             two.transport.send([heartbeat(2, 1)])
             await two.until(lambda reported=reported: len(two.reports) > reported)  # type: ignore[misc]
@@ -258,7 +267,7 @@ async def test_a_member_at_the_url_of_another_is_refused() -> None:
         assert "peer 1 expects member 3, this is member 2" in one.traced(PeerRefused)[0].reason
 
 
-async def test_a_server_that_is_no_peer_is_refused_with_its_answer() -> None:
+async def test_other_http_server_is_refused_with_its_response() -> None:
     one = Member(1)
     async with (
         running(one),
@@ -280,7 +289,7 @@ async def test_a_redirection_is_not_followed() -> None:
 
 
 async def test_a_stream_that_another_member_answers_is_refused() -> None:
-    """Such as a port handed over by a proxy to the wrong place: the sender looks at the answer too."""
+    """A proxy may forward to the wrong member, so the sender checks the response too."""
     one = Member(1)
     async with running(one), raw_peer(5, reads=True) as other:
         one.transport.set_peers({3: [other.url]})
@@ -309,7 +318,7 @@ async def test_a_stream_that_another_cluster_answers_is_refused() -> None:
         b"HTTP/1.1 500 Oops\r\nContent-Length: 9999\r\n\r\n" + b"\x1b[31m" * 100,
     ],
 )
-async def test_whatever_a_wrong_server_answers_the_member_goes_on(answer: bytes) -> None:
+async def test_garbage_from_a_wrong_server_does_not_affect_other_peers(answer: bytes) -> None:
     one, two = Member(1, timing=QUICK._replace(connect=0.2)), Member(2)
     async with running(one, two), raw_peer(3, reads=True, answer=answer) as wrong:
         one.transport.set_peers({2: two.urls, 3: [wrong.url]})
@@ -322,8 +331,8 @@ async def test_whatever_a_wrong_server_answers_the_member_goes_on(answer: bytes)
         await two.until(lambda: bool(two.messages))
 
 
-async def test_a_blocked_peer_harms_nobody_else_and_takes_bounded_memory() -> None:
-    """One peer takes the stream and never reads: what waits is bounded, the others get everything."""
+async def test_blocked_peer_delays_no_other_and_takes_bounded_memory() -> None:
+    """One peer accepts the stream and never reads. Its queue is bounded, and the others get everything."""
     limit = 1024 * 1024
     one, two = Member(1, timing=PATIENT, queue_bytes=limit), Member(2)
     async with running(one, two), raw_peer(3, reads=False) as blocked:
@@ -332,15 +341,15 @@ async def test_a_blocked_peer_harms_nobody_else_and_takes_bounded_memory() -> No
         for number in range(400):
             one.transport.send([append(1, 3, 64 * 1024), heartbeat(1, 2, number)])
             await two.until(lambda number=number: len(two.messages) == number + 1)  # type: ignore[misc]
-        assert one.reports.count((3, UNREACHABLE)) > 1, "each time that something was lost"
+        assert one.reports.count((3, UNREACHABLE)) > 1, "every loss is reported"
         assert 0 < one.transport.waiting_bytes(3) <= limit
         assert one.transport.connected_peers() == [2, 3]
 
 
-async def test_a_transport_that_writes_to_its_peers_in_turn_is_found_out(
+async def test_head_of_line_blocking_mutant_is_caught(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """N2: while one peer takes nothing, nothing leaves for anybody; the test above sees it."""
+    """N2: while one peer is blocked, nothing is sent to any peer. The test above must catch that."""
     send = PeerTransport.send
 
     def in_turn(self: PeerTransport, messages: Sequence[Message]) -> None:
@@ -351,12 +360,12 @@ async def test_a_transport_that_writes_to_its_peers_in_turn_is_found_out(
             waiting.clear()
 
     monkeypatch.setattr(PeerTransport, "send", in_turn)
-    monkeypatch.setattr("tests.server.peer.members.GIVE_UP_S", 1.0)
+    monkeypatch.setattr("tests.server.peer.members.TIMEOUT_SECONDS", 1.0)
     with pytest.raises(TimeoutError):
-        await test_a_blocked_peer_harms_nobody_else_and_takes_bounded_memory()
+        await test_blocked_peer_delays_no_other_and_takes_bounded_memory()
 
 
-async def test_a_stream_whose_writing_stalls_is_given_up_and_opened_again() -> None:
+async def test_stalled_stream_is_closed_and_reopened() -> None:
     one = Member(1)
     async with running(one), raw_peer(3, reads=False) as blocked:
         one.transport.set_peers({3: [blocked.url]})
@@ -367,10 +376,10 @@ async def test_a_stream_whose_writing_stalls_is_given_up_and_opened_again() -> N
         assert one.reports == [(3, CONNECTED), (3, UNREACHABLE)]
         await one.connected(3)
         assert blocked.connections == 2
-        assert one.transport.waiting_bytes(3) == 0, "what waited for the broken stream is gone"
+        assert one.transport.waiting_bytes(3) == 0, "the broken stream's queue is dropped"
 
 
-async def test_a_peer_that_accepts_and_never_answers_is_given_up() -> None:
+async def test_handshake_with_a_silent_peer_times_out() -> None:
     one = Member(1, timing=QUICK._replace(connect=0.1))
     async with running(one), raw_peer(3, reads=True, answer=b"") as silent:
         one.transport.set_peers({3: [silent.url]})
@@ -378,7 +387,7 @@ async def test_a_peer_that_accepts_and_never_answers_is_given_up() -> None:
         assert one.traced(PeerDown) == [PeerDown(3, f"{silent.url}: no answer within 0.1 s")]
 
 
-async def test_an_idle_stream_gives_signs_of_life_and_stays() -> None:
+async def test_idle_stream_sends_keepalives_and_stays_open() -> None:
     one = Member(1)
     async with running(one), raw_peer(3, reads=True) as idle:
         one.transport.set_peers({3: [idle.url]})
@@ -400,12 +409,12 @@ async def test_removing_a_peer_ends_its_stream_without_a_report() -> None:
         await three.until(lambda: bool(three.messages))
         assert one.transport.connected_peers() == [3]
         assert one.reports == reports
-        assert one.traced(PeerUp).count(PeerUp(3)) == 1, "the stream that stays was left alone"
+        assert one.traced(PeerUp).count(PeerUp(3)) == 1, "the other stream was not reopened"
         assert not two.messages
 
 
-async def test_a_guest_is_answered_as_long_as_it_sends() -> None:
-    """A member that lags behind has to answer a leader that it has not heard of (thesis §4.1)."""
+async def test_remote_is_reachable_while_its_stream_is_open() -> None:
+    """A lagging member must reply to a leader that it does not know yet (thesis §4.1)."""
     one, two = Member(1), Member(2)
     async with running(one, two):
         one.transport.set_peers({})
@@ -422,8 +431,8 @@ async def test_a_guest_is_answered_as_long_as_it_sends() -> None:
             await one.transport.call(2, b"question", 5.0)
 
 
-async def test_a_guest_that_becomes_a_peer_hears_where_this_member_is() -> None:
-    """Then it can answer too, when it is the one that lags behind."""
+async def test_remote_that_becomes_a_peer_is_sent_this_members_urls() -> None:
+    """It can then reply too, if it is the one that lags."""
     one, two = Member(1), Member(2)
     async with running(one, two):
         one.transport.set_peers({})
@@ -436,8 +445,8 @@ async def test_a_guest_that_becomes_a_peer_hears_where_this_member_is() -> None:
         await two.until(lambda: bool(two.messages))
 
 
-async def test_a_peer_that_moved_is_reached_where_it_says_to_be() -> None:
-    """What this member has of a peer's URLs may be behind: the news comes from a leader it can't answer."""
+async def test_moved_peer_is_reached_at_the_urls_in_its_handshake() -> None:
+    """The stored URLs may be stale, and the update may come from the very leader that has moved."""
     one, two = Member(1), Member(2)
     async with running(two):
         try:
@@ -474,12 +483,12 @@ async def test_peers_set_before_the_start_are_connected_to_at_the_start() -> Non
         try:
             await one.start()
             await one.connected(2)
-            await two.connected(1)  # a connection that comes in while the port closes would be left open
+            await two.connected(1)  # a connection accepted while the port closes would leak
         finally:
             await one.transport.close()
 
 
-async def test_a_member_that_listens_but_has_not_started_takes_no_stream() -> None:
+async def test_member_refuses_streams_until_it_is_started() -> None:
     one, two = Member(1), Member(2)
     urls = await two.transport.listen(["http://127.0.0.1:0"])
     async with running(one):
@@ -491,7 +500,7 @@ async def test_a_member_that_listens_but_has_not_started_takes_no_stream() -> No
         await two.transport.close()
         again = Member(2)
         await again.transport.listen(urls)
-        await one.until(lambda: len(one.traced(PeerRefused)) == 2)  # it was fine in between
+        await one.until(lambda: len(one.traced(PeerRefused)) == 2)  # logged again after a successful stream
         await again.transport.close()
 
 
@@ -517,7 +526,7 @@ async def test_close_leaves_no_task_and_no_socket() -> None:
     assert open_sockets() == sockets
 
 
-async def test_an_own_bug_in_a_peers_task_is_not_swallowed() -> None:
+async def test_internal_error_in_a_sender_task_is_not_swallowed() -> None:
     failures: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda loop, context: failures.append(context))
     one = Member(1)
@@ -525,13 +534,13 @@ async def test_an_own_bug_in_a_peers_task_is_not_swallowed() -> None:
     async with running(one):
         one.transport.set_peers({2: [NOWHERE]})
         await one.until(lambda: bool(one.traced(PeerDown)))
-        async with asyncio.timeout(GIVE_UP_S):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while not failures:
                 await asyncio.sleep(0)
     assert type(failures[0]["exception"]) is ZeroDivisionError
 
 
-async def test_close_may_come_twice_and_nothing_happens_after_it() -> None:
+async def test_close_is_idempotent_and_final() -> None:
     one, two = Member(1), Member(2)
     async with running(one, two):
         await one.connected(2)

@@ -1,9 +1,9 @@
-"""When a snapshot is due, and where the log begins after it."""
+"""When a snapshot is due, and how much of the log is retained after it."""
 
 import pytest
 
 from raftkv.raft import Entry, EntryKind
-from raftkv.server.node.snapshots import retention as log_tail
+from raftkv.server.node.snapshots import retention
 from raftkv.server.node.snapshots.retention import ENTRY_BYTES, SAMPLE_ENTRIES, LogRetention
 
 
@@ -27,8 +27,8 @@ def test_a_snapshot_is_due_after_more_entries_than_the_limit() -> None:
     assert tail.due
 
 
-def test_a_snapshot_is_due_after_so_many_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+def test_snapshot_is_due_after_enough_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(retention, "MIN_SNAPSHOT_BYTES", 10_000)
     tail = LogRetention(100_000, 0, 0)
     tail.applied(entries(1, 10, 1000 - ENTRY_BYTES))
     assert not tail.due
@@ -36,9 +36,9 @@ def test_a_snapshot_is_due_after_so_many_bytes(monkeypatch: pytest.MonkeyPatch) 
     assert tail.due
 
 
-def test_a_large_snapshot_is_not_made_again_for_little_log(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Half its size has to have been written: else most of what is written are snapshots."""
-    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+def test_large_snapshot_is_not_repeated_for_a_short_log(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The log must reach half the snapshot's size, or snapshots would be most of the data written."""
+    monkeypatch.setattr(retention, "MIN_SNAPSHOT_BYTES", 10_000)
     tail = LogRetention(100_000, 0, newest_size=100_000)
     tail.applied(entries(1, 49, 1000 - ENTRY_BYTES))
     assert not tail.due
@@ -47,8 +47,8 @@ def test_a_large_snapshot_is_not_made_again_for_little_log(monkeypatch: pytest.M
 
 
 def test_many_entries_alone_do_not_make_a_large_snapshot_due(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Else a put costs the more the longer the history: a snapshot of all of it after so many entries."""
-    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+    """Otherwise the cost per put would grow with the size of the store."""
+    monkeypatch.setattr(retention, "MIN_SNAPSHOT_BYTES", 10_000)
     tail = LogRetention(10, 0, newest_size=100_000)
     tail.applied(entries(1, 49, 1000 - ENTRY_BYTES))
     assert not tail.due
@@ -56,10 +56,10 @@ def test_many_entries_alone_do_not_make_a_large_snapshot_due(monkeypatch: pytest
     assert tail.due
 
 
-def test_a_large_snapshot_waits_for_more_entries_but_not_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
-    """They are applied again at the next start."""
-    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
-    for newest_size, most in ((19_999, 10), (20_000, 20), (10_000_000, log_tail.MAX_LIMIT_FACTOR * 10)):
+def test_large_snapshot_stretches_the_entry_limit_up_to_a_maximum(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The entries are replayed at the next start."""
+    monkeypatch.setattr(retention, "MIN_SNAPSHOT_BYTES", 10_000)
+    for newest_size, most in ((19_999, 10), (20_000, 20), (10_000_000, retention.MAX_LIMIT_FACTOR * 10)):
         tail = LogRetention(10, 0, newest_size)
         tail.applied(entries(1, most, 0))
         assert not tail.due
@@ -81,7 +81,7 @@ def test_a_large_snapshot_waits_for_more_entries_but_not_for_ever(monkeypatch: p
 def test_a_large_snapshot_is_overdue_after_twice_the_log(
     monkeypatch: pytest.MonkeyPatch, newest_size: int, limit: int, entry_bytes: int, counts: tuple[int, int]
 ) -> None:
-    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+    monkeypatch.setattr(retention, "MIN_SNAPSHOT_BYTES", 10_000)
     tail = LogRetention(limit, 0, newest_size)
     due, overdue = counts
     for index in range(1, overdue + 1):
@@ -89,7 +89,7 @@ def test_a_large_snapshot_is_overdue_after_twice_the_log(
         assert (tail.due, tail.overdue) == (index >= due, index >= overdue)
 
 
-def test_what_came_while_a_snapshot_was_made_counts_for_the_next() -> None:
+def test_entries_applied_during_a_snapshot_count_for_the_next() -> None:
     tail = grown(200, limit=100)
     tail.applied(entries(201, 60))
     tail.published(200, 5000, tail.first_index(200, []))
@@ -99,7 +99,7 @@ def test_what_came_while_a_snapshot_was_made_counts_for_the_next() -> None:
 
 
 def test_the_tail_is_bounded_in_entries(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_tail, "TAIL_ENTRIES", 300)
+    monkeypatch.setattr(retention, "TAIL_ENTRIES", 300)
     first = grown(2000).first_index(2000, [])
     assert 2000 - 300 < first <= 2000 - 300 + SAMPLE_ENTRIES + 10
 
@@ -109,35 +109,37 @@ def test_the_tail_is_no_longer_than_the_log_between_two_snapshots() -> None:
 
 
 def test_the_tail_is_bounded_in_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_tail, "TAIL_BYTES", 100_000)
+    monkeypatch.setattr(retention, "TAIL_BYTES", 100_000)
     first = grown(2000, size=1000 - ENTRY_BYTES).first_index(2000, [])
     assert 1900 < first <= 1901 + SAMPLE_ENTRIES + 10
 
 
 def test_entries_larger_than_the_tail_leave_none() -> None:
     tail = LogRetention(1000, 0, 0)
-    tail.applied([Entry(1, 1, EntryKind.COMMAND, bytes(log_tail.TAIL_BYTES))])
+    tail.applied([Entry(1, 1, EntryKind.COMMAND, bytes(retention.TAIL_BYTES))])
     tail.sample()
     assert tail.first_index(1, []) == 2
 
 
-def test_a_follower_that_fetches_an_older_snapshot_finds_the_log_behind_it() -> None:
+def test_log_is_retained_for_a_follower_that_fetches_an_older_snapshot() -> None:
     tail = grown(2000, limit=50)
     assert tail.first_index(2000, [1500]) <= 1501
     assert tail.first_index(2000, [1800, 1200]) <= 1201
 
 
-def test_too_much_log_is_not_kept_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_tail, "INSTALLING_TAIL_BYTES", 200_000)
+def test_log_retained_for_a_fetching_follower_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(retention, "INSTALLING_TAIL_BYTES", 200_000)
     tail = grown(2000, limit=50, size=1000 - ENTRY_BYTES)
     assert tail.first_index(2000, [500]) > 1950
     assert 1800 < tail.first_index(2000, [500, 1920]) <= 1921
 
 
-def test_the_log_at_which_a_snapshot_is_overdue_is_not_too_much(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
-    monkeypatch.setattr(log_tail, "INSTALLING_TAIL_BYTES", 20_000)
-    monkeypatch.setattr(log_tail, "TAIL_ENTRIES", 0)
+def test_fetching_follower_may_retain_the_log_until_a_snapshot_is_overdue(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(retention, "MIN_SNAPSHOT_BYTES", 10_000)
+    monkeypatch.setattr(retention, "INSTALLING_TAIL_BYTES", 20_000)
+    monkeypatch.setattr(retention, "TAIL_ENTRIES", 0)
     tail = LogRetention(1000, 500, newest_size=100_000)
     tail.applied(entries(501, 110, 1000 - ENTRY_BYTES))
     assert tail.overdue
@@ -145,7 +147,7 @@ def test_the_log_at_which_a_snapshot_is_overdue_is_not_too_much(monkeypatch: pyt
     assert (tail.first_index(610, []), tail.first_index(610, [500])) == (611, 501)
 
 
-def test_what_was_given_up_is_never_promised_again() -> None:
+def test_compacted_entries_are_never_retained_again() -> None:
     tail = grown(2000, limit=50)
     tail.published(2000, 5000, tail.first_index(2000, []))
     tail.applied(entries(2001, 500))

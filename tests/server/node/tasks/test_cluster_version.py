@@ -1,4 +1,4 @@
-"""Several nodes of different versions: what some of them do not know is not proposed."""
+"""Mixed-version clusters: a command that some member does not know is not proposed."""
 
 import asyncio
 from pathlib import Path
@@ -14,7 +14,7 @@ from tests.server.node.loopback import LoopbackCluster
 
 
 class OldCluster(LoopbackCluster):
-    """Its log was begun by the first version."""
+    """A cluster that was bootstrapped by the first version."""
 
     level = FIRST_LEVEL
 
@@ -24,7 +24,7 @@ async def raised(node: Node) -> None:
         await asyncio.sleep(0.01)
 
 
-async def test_a_new_cluster_can_do_all_at_once_though_a_member_has_never_been_up(tmp_path: Path) -> None:
+async def test_new_cluster_starts_at_the_full_level_even_with_a_member_down(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         await cluster.stop(3)
         leader = cluster.node(await cluster.leader())
@@ -41,7 +41,7 @@ async def test_the_level_rises_once_the_last_old_member_is_gone(tmp_path: Path) 
                 await cluster.node(member).propose(LeaseGrantRequest(60, 7))
         await leader.propose(PutRequest(key=b"k", value=b"v"))
         await cluster.stop(3)
-        await asyncio.sleep(0.2)  # a member that is down may come back as it was
+        await asyncio.sleep(0.2)  # a member that is down may come back with its old version
         assert cluster.node(1).cluster_level == FIRST_LEVEL
         cluster.network.levels[3] = SUPPORTED_LEVEL
         await cluster.start(3)
@@ -52,7 +52,7 @@ async def test_the_level_rises_once_the_last_old_member_is_gone(tmp_path: Path) 
         assert len({cluster.node(member).machine.digest() for member in cluster.ids}) == 1
 
 
-async def test_a_raised_level_outlives_a_restart(tmp_path: Path) -> None:
+async def test_raised_level_survives_a_restart(tmp_path: Path) -> None:
     async with OldCluster(tmp_path, size=1) as cluster:
         await raised(cluster.node(1))
         await cluster.node(1).propose(LeaseGrantRequest(60, 7))
@@ -60,4 +60,4 @@ async def test_a_raised_level_outlives_a_restart(tmp_path: Path) -> None:
         await cluster.stop(1)
         node = await cluster.start(1)
         assert node.status().snapshot is not None
-        assert node.cluster_level == SUPPORTED_LEVEL, "by the snapshot alone"
+        assert node.cluster_level == SUPPORTED_LEVEL, "the snapshot must hold the level"

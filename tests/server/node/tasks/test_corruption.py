@@ -1,4 +1,4 @@
-"""Members that hold something else than the others are found, and writes stop until somebody has looked."""
+"""The corruption check finds members whose data differs, and its alarm stops writes."""
 
 import asyncio
 from contextlib import nullcontext
@@ -15,8 +15,8 @@ from raftkv.server.node.tasks.corruption import UNKNOWN_MEMBER, Checksum, diverg
 from tests.server.node.loopback import LoopbackCluster
 
 
-def rot(node: Node) -> None:
-    """Let a member store something else from now on than it is told."""
+def corrupt(node: Node) -> None:
+    """Make a member store a wrong value for every put from now on."""
     store = node.machine.store
     put = store.put
     store.put = lambda request: put(replace(request, value=b"rotten"))  # type: ignore[method-assign]
@@ -29,19 +29,19 @@ async def alarms(cluster: LoopbackCluster, member: int = 1) -> list[AlarmMember]
     return found
 
 
-async def test_a_member_that_differs_is_named_and_nothing_is_written_any_more(tmp_path: Path) -> None:
+async def test_divergent_member_raises_an_alarm_that_stops_writes(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, experimental_corrupt_check_time="50ms") as cluster:
         leader = await cluster.leader()
-        rotten = next(member for member in cluster.ids if member != leader)
+        divergent = next(member for member in cluster.ids if member != leader)
         await cluster.node(leader).propose(PutRequest(b"a", b"1"))
-        rot(cluster.node(rotten))
+        corrupt(cluster.node(divergent))
         await cluster.node(leader).propose(PutRequest(b"b", b"1"))
-        assert [alarm.memberID for alarm in await alarms(cluster)] == [rotten]
+        assert [alarm.memberID for alarm in await alarms(cluster)] == [divergent]
         with pytest.raises(ClusterCorrupt):
             await cluster.node(leader).propose(PutRequest(b"c", b"1"))
 
 
-async def test_writes_and_compactions_are_no_difference(tmp_path: Path) -> None:
+async def test_writes_and_compactions_raise_no_false_alarm(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, experimental_corrupt_check_time="10ms") as cluster:
         leader = cluster.node(await cluster.leader())
         for number in range(200):
@@ -71,17 +71,17 @@ A, B, OLDER = Checksum(5, 1), Checksum(5, 2), Checksum(4, 9)
         ({1: A, 2: A, 3: A, 4: B, 5: Checksum(5, 3)}, [4, 5]),
     ],
 )
-def test_who_is_wrong_is_told_by_the_majority(checksums: dict[int, Checksum], wrong: list[int]) -> None:
+def test_majority_decides_which_members_diverge(checksums: dict[int, Checksum], wrong: list[int]) -> None:
     assert divergent_members(checksums) == wrong
 
 
-async def test_a_member_that_differs_refuses_to_serve_and_no_other(tmp_path: Path) -> None:
+async def test_initial_check_stops_only_the_divergent_member(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, experimental_initial_corrupt_check=True) as cluster:
         leader = await cluster.leader()
-        rotten = next(member for member in cluster.ids if member != leader)
-        rot(cluster.node(rotten))
+        divergent = next(member for member in cluster.ids if member != leader)
+        corrupt(cluster.node(divergent))
         await cluster.node(leader).propose(PutRequest(b"a", b"1"))
         for member in cluster.ids:
-            expected = pytest.raises(DataDiffers, match="hashkv") if member == rotten else nullcontext()
+            expected = pytest.raises(DataDiffers, match="hashkv") if member == divergent else nullcontext()
             with expected:
                 await cluster.node(member).ready()

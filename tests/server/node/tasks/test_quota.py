@@ -1,4 +1,4 @@
-"""The quota and automatic compaction in a cluster: what one member decides holds for all."""
+"""The quota and automatic compaction in a cluster: one member's decision applies to all."""
 
 import asyncio
 from pathlib import Path
@@ -20,13 +20,13 @@ async def until_raised(cluster: LoopbackCluster, *alarms: AlarmMember) -> None:
 
 
 async def fill(node: Node) -> None:
-    """Propose, past the service's check, until the quota is passed."""
+    """Propose puts, bypassing the service's check, until the quota is exceeded."""
     for number in range(5):
         await node.propose(PutRequest(b"k%d" % number, b"v" * 1000))
 
 
-async def test_each_member_that_is_over_its_quota_raises_its_alarm_on_all(tmp_path: Path) -> None:
-    """Also followers, whose clients write nothing."""
+async def test_each_member_over_quota_raises_a_cluster_wide_alarm(tmp_path: Path) -> None:
+    """This includes followers that get no client writes."""
     async with LoopbackCluster(tmp_path, quota_backend_bytes=4000) as cluster:
         leader = await cluster.leader()
         await fill(cluster.node(leader))
@@ -37,7 +37,7 @@ async def test_each_member_that_is_over_its_quota_raises_its_alarm_on_all(tmp_pa
             await running.node.propose(DeleteRangeRequest(b"k"))
 
 
-async def test_alarms_outlast_restarts_from_the_log_and_from_a_snapshot(tmp_path: Path) -> None:
+async def test_alarms_survive_restarts_from_the_log_and_from_a_snapshot(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         await cluster.leader()
         await cluster.node(1).propose(AlarmRequest(AlarmAction.ACTIVATE, 5, AlarmType.CORRUPT))

@@ -1,4 +1,4 @@
-"""What strangers and broken peers may do to the peer port, byte by byte."""
+"""The peer port against malformed input from unknown and broken peers."""
 
 import asyncio
 import random
@@ -19,7 +19,7 @@ from raftkv.server.peer.listener import MAX_CONNECTIONS
 from raftkv.server.peer.receiver import MAX_STREAMS
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 from raftkv.trace import PeerRefused
-from tests.server.peer.members import CLUSTER, GIVE_UP_S, QUICK, Member, heartbeat, running
+from tests.server.peer.members import CLUSTER, QUICK, TIMEOUT_SECONDS, Member, heartbeat, running
 
 HELLO = Hello(CLUSTER, source=2, target=1)
 TAKEN = b"HTTP/1.1 101 "
@@ -36,34 +36,34 @@ def frames(*messages: Message) -> bytes:
     return b"".join(frame_header(len(payload)) + payload for payload in encoded)
 
 
-class Stranger:
-    """A bare connection to a member's peer port."""
+class RawClient:
+    """A raw connection to a member's peer port."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader = reader
         self.writer = writer
 
-    async def say(self, *pieces: bytes) -> None:
+    async def send(self, *pieces: bytes) -> None:
         for piece in pieces:
             self.writer.write(piece)
             await self.writer.drain()
 
-    async def answer_head(self) -> bytes:
-        return await self.hear(b"\r\n\r\n")
+    async def response_head(self) -> bytes:
+        return await self.read_until(b"\r\n\r\n")
 
     async def begin(self, hello: Hello = HELLO) -> None:
-        """Begin a stream: nothing may be sent on it before the member has taken it."""
-        await self.say(request(hello))
-        assert (await self.answer_head()).startswith(TAKEN)
+        """Open a stream and wait until the member accepts it; no frame may be sent earlier."""
+        await self.send(request(hello))
+        assert (await self.response_head()).startswith(TAKEN)
 
-    async def hear(self, text: bytes) -> bytes:
-        """Return what comes until and with ``text``."""
-        async with asyncio.timeout(GIVE_UP_S):
+    async def read_until(self, text: bytes) -> bytes:
+        """Read up to and including ``text``."""
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             return await self.reader.readuntil(text)
 
     async def rest(self) -> bytes:
-        """Return all that comes until the member closes the connection."""
-        async with asyncio.timeout(GIVE_UP_S):
+        """Read until the member closes the connection."""
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             try:
                 return await self.reader.read()
             except ConnectionResetError:
@@ -71,40 +71,40 @@ class Stranger:
 
 
 @asynccontextmanager
-async def stranger(member: Member) -> AsyncIterator[Stranger]:
+async def raw_client(member: Member) -> AsyncIterator[RawClient]:
     parts = urlsplit(member.urls[0])
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
     try:
-        yield Stranger(reader, writer)
+        yield RawClient(reader, writer)
     finally:
         writer.transport.abort()
 
 
 async def exchange(member: Member, *pieces: bytes) -> bytes:
-    """Say something and return all that the member answers until it closes."""
-    async with stranger(member) as someone:
-        await someone.say(*pieces)
-        return await someone.rest()
+    """Send data and return everything that the member sends until it closes the connection."""
+    async with raw_client(member) as client:
+        await client.send(*pieces)
+        return await client.rest()
 
 
-async def ask_version(member: Member) -> bytes:
-    """Return the answer to GET /version, b"" where the connection is not taken."""
+async def get_version(member: Member) -> bytes:
+    """Return the response to GET /version; b"" if the connection is not accepted."""
     try:
         return await exchange(member, b"GET /version HTTP/1.0\r\n\r\n")
     except ConnectionError:
         return b""
 
 
-async def say_and_hang_up(member: Member, *pieces: bytes) -> bytes:
-    """Say something, say that no more will come, and return what the member still answers."""
-    async with stranger(member) as someone:
-        await someone.say(*pieces)
-        someone.writer.write_eof()
-        return await someone.rest()
+async def send_and_half_close(member: Member, *pieces: bytes) -> bytes:
+    """Send data, half-close the connection, and return the member's response."""
+    async with raw_client(member) as client:
+        await client.send(*pieces)
+        client.writer.write_eof()
+        return await client.rest()
 
 
 async def assert_unharmed(one: Member, two: Member) -> None:
-    """A message from the well-behaved peer still arrives, over the stream it had all along."""
+    """Assert that a message from the well-behaved peer still arrives over its original stream."""
     before = len(one.messages)
     two.transport.send([heartbeat(two.member_id, 1, 99)])
     await one.until(lambda: len(one.messages) == before + 1)
@@ -114,7 +114,7 @@ async def assert_unharmed(one: Member, two: Member) -> None:
 
 @asynccontextmanager
 async def attacked() -> AsyncIterator[tuple[Member, Member]]:
-    """Member 1, whose port is attacked, and member 3, which must not notice."""
+    """Yield member 1, which gets the bad input, and member 3, which must be unaffected."""
     one, three = Member(1), Member(3)
     async with running(one, three):
         await three.connected(1)
@@ -158,31 +158,31 @@ async def test_other_methods_and_paths_are_refused(line: bytes, status: bytes, a
         assert one.traced(PeerRefused) == []
 
 
-async def test_a_stream_cut_into_two_pieces_at_any_byte_is_delivered() -> None:
+async def test_stream_split_at_any_byte_is_delivered() -> None:
     sent = [heartbeat(2, 1, 1), heartbeat(2, 1, 2)]
     whole = frames(*sent)
     one = Member(1)
     async with running(one):
         for cut in range(1, len(whole)):
             one.messages.clear()
-            async with stranger(one) as peer:
+            async with raw_client(one) as peer:
                 await peer.begin()
-                await peer.say(whole[:cut])
+                await peer.send(whole[:cut])
                 await asyncio.sleep(0)
-                await peer.say(whole[cut:])
+                await peer.send(whole[cut:])
                 await one.until(lambda: len(one.messages) == 2)
                 assert one.messages == sent
 
 
-async def test_a_request_cut_into_two_pieces_at_any_byte_begins_a_stream() -> None:
+async def test_request_split_at_any_byte_opens_a_stream() -> None:
     one = Member(1)
     async with running(one):
         for cut in range(1, len(request())):
-            async with stranger(one) as peer:
-                await peer.say(request()[:cut])
+            async with raw_client(one) as peer:
+                await peer.send(request()[:cut])
                 await asyncio.sleep(0)
-                await peer.say(request()[cut:])
-                assert (await peer.answer_head()).startswith(TAKEN)
+                await peer.send(request()[cut:])
+                assert (await peer.response_head()).startswith(TAKEN)
 
 
 async def test_a_stream_that_ends_at_any_byte_delivers_only_whole_messages() -> None:
@@ -192,9 +192,9 @@ async def test_a_stream_that_ends_at_any_byte_delivers_only_whole_messages() -> 
         for length in range(len(body)):
             one.messages.clear()
             whole = int(length >= middle)
-            async with stranger(one) as peer:
+            async with raw_client(one) as peer:
                 await peer.begin()
-                await peer.say(body[:length])
+                await peer.send(body[:length])
                 await one.until(lambda whole=whole: len(one.messages) == whole)  # type: ignore[misc]
                 peer.writer.write_eof()
                 await peer.rest()
@@ -205,7 +205,7 @@ async def test_a_stream_that_ends_at_any_byte_delivers_only_whole_messages() -> 
 async def test_a_request_that_ends_at_any_byte_does_no_harm() -> None:
     async with attacked() as (one, _):
         for length in range(0, len(request()), 3):
-            await say_and_hang_up(one, request()[:length])
+            await send_and_half_close(one, request()[:length])
         assert one.traced(PeerRefused) == []
 
 
@@ -213,8 +213,8 @@ async def test_a_request_that_ends_at_any_byte_does_no_harm() -> None:
 async def test_random_bytes_do_no_harm(seed: int) -> None:
     garbage = random.Random(seed).randbytes(5000)
     async with attacked() as (one, _):
-        assert not (await say_and_hang_up(one, garbage)).startswith(b"HTTP/1.1 2")
-        assert not (await say_and_hang_up(one, b"POST " + garbage)).startswith(b"HTTP/1.1 2")
+        assert not (await send_and_half_close(one, garbage)).startswith(b"HTTP/1.1 2")
+        assert not (await send_and_half_close(one, b"POST " + garbage)).startswith(b"HTTP/1.1 2")
 
 
 @pytest.mark.parametrize(
@@ -228,9 +228,9 @@ async def test_random_bytes_do_no_harm(seed: int) -> None:
         b"POST /raftkv/peer/stream/v1 HTTP/1.1\r\nContent-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n",
     ],
 )
-async def test_what_is_no_request_of_ours_does_no_harm(garbage: bytes) -> None:
+async def test_malformed_http_does_no_harm(garbage: bytes) -> None:
     async with attacked() as (one, _):
-        assert b" 200 " not in (await say_and_hang_up(one, garbage))[:20]
+        assert b" 200 " not in (await send_and_half_close(one, garbage))[:20]
 
 
 @pytest.mark.parametrize(
@@ -248,21 +248,21 @@ async def test_what_is_no_request_of_ours_does_no_harm(garbage: bytes) -> None:
         (frames(heartbeat(2, 4)), "a message from 2 to 4 in the stream from 2 to 1"),
     ],
 )
-async def test_a_stream_that_no_peer_sends_is_ended_with_the_reason(body: bytes, why: str) -> None:
-    """What came before the bad frame is delivered, what comes after it is not; told once."""
+async def test_invalid_frame_closes_the_stream_with_the_reason(body: bytes, why: str) -> None:
+    """Messages before the bad frame are delivered and later ones are not. The reason is logged once."""
     good, late = heartbeat(2, 1, 1), heartbeat(2, 1, 2)
     async with attacked() as (one, _):
         for _ in range(3):
             one.messages.clear()
-            async with stranger(one) as peer:
+            async with raw_client(one) as peer:
                 await peer.begin()
-                await peer.say(frames(good) + body + frames(late))
+                await peer.send(frames(good) + body + frames(late))
                 assert why.encode() == await peer.rest()
             assert one.messages == [good]
         assert one.traced(PeerRefused) == [PeerRefused(2, why)]
 
 
-async def test_the_sender_of_a_bad_frame_tells_the_reason_too(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_sender_of_a_bad_frame_logs_the_reason_too(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftkv.server.peer.sender.encode_message", lambda message: b"\x93\x63\x01")
     one, two = Member(1), Member(2)
     async with running(one, two):
@@ -291,100 +291,105 @@ async def test_the_sender_of_a_bad_frame_tells_the_reason_too(monkeypatch: pytes
 async def test_a_refused_handshake_is_answered_with_the_reason(hello: Hello, status: bytes, why: str) -> None:
     async with attacked() as (one, _):
         for _ in range(3):
-            async with stranger(one) as peer:
-                await peer.say(request(hello), frames(heartbeat(2, 1)))
-                assert (await peer.hear(why.encode())).startswith(b"HTTP/1.1 " + status)
+            async with raw_client(one) as peer:
+                await peer.send(request(hello), frames(heartbeat(2, 1)))
+                assert (await peer.read_until(why.encode())).startswith(b"HTTP/1.1 " + status)
         assert [event.reason for event in one.traced(PeerRefused)] == [why]
         assert not one.messages
 
 
-async def test_a_cause_is_told_again_after_the_peer_was_fine() -> None:
+async def test_refusal_is_logged_again_after_a_successful_stream() -> None:
     async with attacked() as (one, _):
         for _ in range(2):
             await exchange(one, request(HELLO._replace(target=7)))
-            async with stranger(one) as peer:
+            async with raw_client(one) as peer:
                 await peer.begin()
                 peer.writer.write_eof()
                 await peer.rest()
         assert len(one.traced(PeerRefused)) == 2
 
 
-async def test_strangers_do_not_fill_the_log_with_causes_of_their_own_making() -> None:
+async def test_number_of_logged_refusals_is_bounded() -> None:
     async with attacked() as (one, _):
         for number in range(MAX_CAUSES + 20):
             await exchange(one, request(HELLO._replace(cluster_id=number + 1)))
         assert len(one.traced(PeerRefused)) == MAX_CAUSES
 
 
-async def test_a_new_stream_of_a_peer_takes_the_place_of_its_old_one() -> None:
-    async with attacked() as (one, _), stranger(one) as old, stranger(one) as new, stranger(one) as newest:
+async def test_new_stream_of_a_peer_replaces_its_old_one() -> None:
+    async with (
+        attacked() as (one, _),
+        raw_client(one) as old,
+        raw_client(one) as new,
+        raw_client(one) as newest,
+    ):
         await old.begin()
         await new.begin()
-        await new.say(frames(heartbeat(2, 1, 1)))
+        await new.send(frames(heartbeat(2, 1, 1)))
         await old.rest()
         await one.until(lambda: one.messages == [heartbeat(2, 1, 1)])
-        await new.say(frames(heartbeat(2, 1, 2)))
+        await new.send(frames(heartbeat(2, 1, 2)))
         await one.until(lambda: len(one.messages) == 2)
         await newest.begin()
         await new.rest()
 
 
-async def test_the_stream_of_a_guest_that_is_a_stranger_now_is_ended() -> None:
+async def test_stream_is_closed_when_a_remote_loses_its_access() -> None:
     one = Member(1, timing=QUICK._replace(probe=0.02))
-    async with running(one), stranger(one) as guest, stranger(one) as peer:
-        one.standings[2] = PeerAccess.REMOTE
-        await guest.begin()
+    async with running(one), raw_client(one) as remote, raw_client(one) as peer:
+        one.access[2] = PeerAccess.REMOTE
+        await remote.begin()
         await peer.begin(HELLO._replace(source=3))
-        await guest.say(frames(heartbeat(2, 1, 1)))
+        await remote.send(frames(heartbeat(2, 1, 1)))
         await one.until(lambda: len(one.messages) == 1)
-        one.standings[2] = PeerAccess.REJECTED
-        await guest.rest()
+        one.access[2] = PeerAccess.REJECTED
+        await remote.rest()
         refused = PeerRefused(2, "peer 2 is not a member of this cluster, as far as member 1 knows")
         assert refused in one.traced(PeerRefused)
-        await peer.say(frames(heartbeat(3, 1, 2)))
+        await peer.send(frames(heartbeat(3, 1, 2)))
         await one.until(lambda: len(one.messages) == 2)
 
 
-async def test_no_more_streams_are_taken_than_the_limit() -> None:
+async def test_streams_beyond_the_limit_are_refused() -> None:
     async with attacked() as (one, _):
-        async with AsyncExitStack() as crowd:
+        async with AsyncExitStack() as connections:
             heads = []
-            for number in [*range(MAX_STREAMS), 0]:  # the last is a peer whose older stream gives way
-                peer = await crowd.enter_async_context(stranger(one))
-                await peer.say(request(HELLO._replace(source=100 + number)))
-                heads.append((await peer.answer_head())[9:12])
-        assert heads == [b"101"] * (MAX_STREAMS - 1) + [b"503", b"101"]  # one was there before
+            for number in [*range(MAX_STREAMS), 0]:  # the last one replaces its peer's earlier stream
+                peer = await connections.enter_async_context(raw_client(one))
+                await peer.send(request(HELLO._replace(source=100 + number)))
+                heads.append((await peer.response_head())[9:12])
+        assert heads == [b"101"] * (MAX_STREAMS - 1) + [b"503", b"101"]  # member 3 has a stream too
 
 
 async def test_a_connection_that_makes_no_request_in_time_is_dropped() -> None:
     one = Member(1, timing=QUICK._replace(connect=0.1))
     async with running(one):
         for said in (b"", b"POST /raftkv", request()[:-2]):
-            async with stranger(one) as someone:
-                await someone.say(said)
-                assert await someone.rest() in {b"", b"(reset)"}
-        async with stranger(one) as peer:  # one that made its request stays
+            async with raw_client(one) as client:
+                await client.send(said)
+                assert await client.rest() in {b"", b"(reset)"}
+        async with raw_client(one) as peer:  # a connection that has sent its request stays open
             await peer.begin()
             await asyncio.sleep(0.2)
-            await peer.say(frames(heartbeat(2, 1)))
+            await peer.send(frames(heartbeat(2, 1)))
             await one.until(lambda: len(one.messages) == 1)
 
 
 async def test_more_connections_than_the_limit_are_dropped() -> None:
-    async with attacked() as (one, _), AsyncExitStack() as crowd:
-        for _ in range(MAX_CONNECTIONS - 1):  # and the well-behaved peer's
-            await crowd.enter_async_context(stranger(one))
-        async with stranger(one) as late:
+    async with attacked() as (one, _), AsyncExitStack() as connections:
+        for _ in range(MAX_CONNECTIONS - 1):  # the well-behaved peer has one too
+            await connections.enter_async_context(raw_client(one))
+        async with raw_client(one) as late:
             late.writer.write(b"GET /version HTTP/1.0\r\n\r\n")
             assert b"200" not in await late.rest()
-        await crowd.aclose()
-        async with asyncio.timeout(GIVE_UP_S):  # the crowd leaves, and there is room again
-            while b" 200 OK" not in await ask_version(one):
+        await connections.aclose()
+        async with asyncio.timeout(TIMEOUT_SECONDS):  # connections are accepted again once the others close
+            while b" 200 OK" not in await get_version(one):
                 await asyncio.sleep(0)
 
 
-async def test_an_own_bug_in_the_receiver_is_not_swallowed() -> None:
-    """Aiohttp would log it and go on: it goes to the loop's exception handler, which ends the member."""
+async def test_internal_error_in_the_receiver_is_not_swallowed() -> None:
+    """Aiohttp would only log it. It must reach the event loop's exception handler."""
     failures: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda loop, context: failures.append(context))
     one, two = Member(1), Member(2)
@@ -396,16 +401,16 @@ async def test_an_own_bug_in_the_receiver_is_not_swallowed() -> None:
     assert [type(failure["exception"]) for failure in failures][:1] == [ZeroDivisionError]
 
 
-async def test_what_is_sent_before_the_stream_is_taken_is_not_looked_at() -> None:
-    async with attacked() as (one, _), stranger(one) as peer:
-        await peer.say(request() + frames(heartbeat(2, 1, 1)))
-        assert (await peer.answer_head()).startswith(TAKEN)
-        await peer.say(frames(heartbeat(2, 1, 2)))
+async def test_frames_sent_before_the_upgrade_is_accepted_are_ignored() -> None:
+    async with attacked() as (one, _), raw_client(one) as peer:
+        await peer.send(request() + frames(heartbeat(2, 1, 1)))
+        assert (await peer.response_head()).startswith(TAKEN)
+        await peer.send(frames(heartbeat(2, 1, 2)))
         await one.until(lambda: bool(one.messages))
         assert one.messages == [heartbeat(2, 1, 2)]
 
 
-async def test_a_stream_without_an_upgrade_is_refused() -> None:
+async def test_upgrade_to_another_protocol_is_refused() -> None:
     async with attacked() as (one, _):
         answer = await exchange(one, request(HELLO, Upgrade="websocket"))
         assert answer.startswith(b"HTTP/1.1 426 ")
@@ -417,7 +422,7 @@ async def test_frames_in_the_body_of_a_plain_request_are_refused() -> None:
     headers = {"Host": "peer", **HELLO.headers(), "Transfer-Encoding": "chunked"}
     lines = [f"POST {STREAM_PATH} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items())]
     sent = frames(heartbeat(2, 1, 1))
-    async with attacked() as (one, _), stranger(one) as peer:
-        await peer.say("\r\n".join([*lines, "", ""]).encode() + b"%x\r\n%s\r\n" % (len(sent), sent))
-        assert (await peer.answer_head()).startswith(b"HTTP/1.1 426 ")
+    async with attacked() as (one, _), raw_client(one) as peer:
+        await peer.send("\r\n".join([*lines, "", ""]).encode() + b"%x\r\n%s\r\n" % (len(sent), sent))
+        assert (await peer.response_head()).startswith(b"HTTP/1.1 426 ")
         assert not one.messages

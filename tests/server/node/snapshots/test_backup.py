@@ -1,4 +1,4 @@
-"""Backups of a living node: one moment of it in a file that does not stay."""
+"""Backups of a running node: a point-in-time view in a temporary file."""
 
 import asyncio
 from pathlib import Path
@@ -11,7 +11,7 @@ from raftkv.server.state.machine import Machine
 from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.storage.snapshot_format import SnapshotDecoder
 from tests.server.node.loopback import LoopbackCluster
-from tests.server.node.test_snapshots import names, put_many
+from tests.server.node.snapshots.test_snapshotter import names, put_many
 
 
 async def digest_of(backup: Backup) -> bytes:
@@ -32,7 +32,7 @@ async def until_no_file_is_left(cluster: LoopbackCluster, member: int = 1) -> No
             await asyncio.sleep(0.001)
 
 
-async def test_a_backup_is_what_was_applied_and_writes_go_on(tmp_path: Path) -> None:
+async def test_backup_holds_the_applied_state_while_writes_continue(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
         await put_many(node, 2000, size=500)
@@ -43,7 +43,7 @@ async def test_a_backup_is_what_was_applied_and_writes_go_on(tmp_path: Path) -> 
         await until_no_file_is_left(cluster)
 
 
-async def test_several_backups_at_once_have_files_of_their_own(tmp_path: Path) -> None:
+async def test_concurrent_backups_use_separate_files(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
         await put_many(node, 100)
@@ -55,7 +55,7 @@ async def test_several_backups_at_once_have_files_of_their_own(tmp_path: Path) -
 
 @pytest.mark.parametrize("turns", [0, 1, 2, 3, 5, 10])
 async def test_a_reader_that_is_cancelled_twice_leaves_no_file(tmp_path: Path, turns: int) -> None:
-    """A client that goes away ends a call twice: its reply can't be written, and then it is cancelled."""
+    """A disconnecting client ends a call twice: writing the reply fails, and then it is cancelled."""
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
         await node.propose(PutRequest(b"a", b"1"))
@@ -77,7 +77,7 @@ async def test_a_reader_that_is_cancelled_twice_leaves_no_file(tmp_path: Path, t
 
 
 @pytest.mark.parametrize("turns", [1, 2, 4, 8, 16, 32, 64])
-async def test_a_reader_that_goes_while_the_file_is_made_leaves_none(tmp_path: Path, turns: int) -> None:
+async def test_reader_cancelled_during_the_dump_leaves_no_file(tmp_path: Path, turns: int) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
         await put_many(node, 1000, size=2000)

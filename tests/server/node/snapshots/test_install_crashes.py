@@ -1,11 +1,11 @@
-"""A follower that crashes anywhere in an install ends up as the others, whatever its disk kept."""
+"""A follower that crashes at any point of an install converges, whatever its disk kept."""
 
 from itertools import cycle
 
 import pytest
 
 from raftkv.server.node.snapshots import store as snapshot_store
-from tests.server.node.install_crashes import OUTCOMES, Case, Install, kinds
+from tests.server.node.snapshots.install_crashes import OUTCOMES, Case, Install, kinds
 
 HIT = (
     "create .part",

@@ -1,4 +1,4 @@
-"""Changes of the members: in force when appended, answered when applied, and nobody is forgotten."""
+"""Membership changes: they take effect when appended and return when applied."""
 
 import asyncio
 from pathlib import Path
@@ -27,27 +27,27 @@ from tests.server.node.loopback import LoopbackCluster, LoopbackTransport, info
 
 
 async def ready_leader(cluster: LoopbackCluster) -> Node:
-    """Return the leader once it has committed an entry of its own term: before, it takes no change."""
+    """Return the leader once it has committed an entry of its term; it accepts no change before that."""
     leader = cluster.node(await cluster.leader())
     await leader.read_barrier()
     return leader
 
 
 async def published(node: Node) -> None:
-    """Return once a member has told its name: until then it has a proposal of its own under way."""
+    """Wait until a member has published its name. Until then it has its own proposal in flight."""
     while not is_published(node.config, node.member_id, node.machine):
         await asyncio.sleep(0.01)
 
 
 async def add_learner(cluster: LoopbackCluster, member: int) -> None:
-    """Start a member with nothing and let it join."""
+    """Start an empty member and add it as a learner."""
     await cluster.start(member)
     leader = await ready_leader(cluster)
     await leader.change_members(ChangeKind.ADD_LEARNER, info(member, is_learner=True))
 
 
 async def promote(cluster: LoopbackCluster, member: int) -> None:
-    """Let a learner vote as soon as it has caught up."""
+    """Promote a learner as soon as it has caught up."""
     leader = cluster.node(await cluster.leader())
     while True:
         try:
@@ -58,8 +58,8 @@ async def promote(cluster: LoopbackCluster, member: int) -> None:
             return
 
 
-def told(cluster: LoopbackCluster, member: int) -> list[tuple[int, bool]]:
-    """Return (id, whether a learner) of the members as one of them has applied them."""
+def applied_members(cluster: LoopbackCluster, member: int) -> list[tuple[int, bool]]:
+    """Return (id, is_learner) for each member, as applied by ``member``."""
     members = cluster.node(member).machine.membership.members()
     return [(one.id, one.is_learner) for one in members]
 
@@ -70,17 +70,17 @@ async def test_a_learner_gets_the_log_and_votes_once_it_is_promoted(tmp_path: Pa
         await leader.propose(PutRequest(key=b"k", value=b"before"))
         await add_learner(cluster, 4)
         await cluster.converged()
-        assert told(cluster, 4) == [(1, False), (2, False), (3, False), (4, True)]
+        assert applied_members(cluster, 4) == [(1, False), (2, False), (3, False), (4, True)]
         assert cluster.node(4).status().configuration.learners == (4,)
         await promote(cluster, 4)
         await cluster.converged()
         for member in (1, 2, 3, 4):
-            assert told(cluster, member) == [(1, False), (2, False), (3, False), (4, False)]
+            assert applied_members(cluster, member) == [(1, False), (2, False), (3, False), (4, False)]
             assert cluster.node(member).status().configuration.voters == (1, 2, 3, 4)
         assert len({cluster.node(member).machine.digest() for member in (1, 2, 3, 4)}) == 1
 
 
-async def test_who_is_listed_as_a_voter_is_none_that_refuses_as_a_learner(tmp_path: Path) -> None:
+async def test_member_listed_as_a_voter_no_longer_acts_as_a_learner(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         await add_learner(cluster, 4)
         await cluster.converged()
@@ -90,19 +90,19 @@ async def test_who_is_listed_as_a_voter_is_none_that_refuses_as_a_learner(tmp_pa
         while any(member.is_learner for member in learner.members()):
             assert learner.is_learner
             await asyncio.sleep(0)
-        assert learner.machine.membership.members()[3].is_learner  # in force, and not applied yet
+        assert learner.machine.membership.members()[3].is_learner  # appended but not applied yet
         assert not learner.is_learner
         await promoting
 
 
-async def test_a_joined_member_is_still_one_after_a_restart_of_all(tmp_path: Path) -> None:
+async def test_added_member_survives_a_full_cluster_restart(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         await add_learner(cluster, 4)
         await promote(cluster, 4)
         await cluster.converged()
         for member in (1, 2, 3, 4):
             await cluster.stop(member)
-        for member in (4, 1, 2):  # three of four: not without the new one
+        for member in (4, 1, 2):  # a majority of four that needs the new member
             await cluster.start(member)
         leader = cluster.node(await cluster.leader())
         await leader.propose(PutRequest(key=b"k", value=b"v"))
@@ -110,7 +110,7 @@ async def test_a_joined_member_is_still_one_after_a_restart_of_all(tmp_path: Pat
 
 
 async def test_the_second_voter_is_reached_before_its_addition_is_committed(tmp_path: Path) -> None:
-    """§4.1: it takes force when appended, and can't be committed without the new voter's answer."""
+    """Thesis §4.1: the change takes effect when appended, and needs the new voter to commit."""
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         leader = await ready_leader(cluster)
         adding = asyncio.create_task(leader.change_members(ChangeKind.ADD_VOTER, info(2)))
@@ -131,8 +131,8 @@ async def test_the_second_voter_is_reached_before_its_addition_is_committed(tmp_
         assert [member.id for member in cluster.node(2).members()] == [1, 2]
 
 
-async def test_the_second_voter_is_not_forgotten_when_the_first_one_starts_anew(tmp_path: Path) -> None:
-    """What was answered has to hold, although nobody could commit it yet."""
+async def test_second_voter_survives_a_restart_of_the_first(tmp_path: Path) -> None:
+    """The change was acknowledged, so it must hold even though it is not committed yet."""
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         leader = await ready_leader(cluster)
         await leader.change_members(ChangeKind.ADD_VOTER, info(2))
@@ -156,7 +156,7 @@ async def test_the_second_voter_is_not_forgotten_when_the_first_one_starts_anew(
         (ChangeKind.UPDATE, info(4)._replace(peer_urls=("http://n1:1",)), PeerURLExist),
     ],
 )
-async def test_what_does_not_fit_the_members_is_refused_and_not_appended(
+async def test_invalid_change_is_rejected_and_not_appended(
     tmp_path: Path, kind: ChangeKind, member: MemberInfo, error: type[Exception]
 ) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
@@ -169,7 +169,7 @@ async def test_what_does_not_fit_the_members_is_refused_and_not_appended(
         assert leader.status().configuration_index == before
 
 
-async def test_a_removed_id_never_comes_back_and_the_only_voter_stays(tmp_path: Path) -> None:
+async def test_removed_id_cannot_return_and_the_only_voter_cannot_leave(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         leader = await ready_leader(cluster)
         with pytest.raises(MemberNotEnoughStarted):
@@ -180,7 +180,7 @@ async def test_a_removed_id_never_comes_back_and_the_only_voter_stays(tmp_path: 
             await leader.change_members(ChangeKind.ADD_LEARNER, info(4, is_learner=True))
 
 
-async def test_a_learner_stays_one_when_its_urls_change_and_all_reach_it_there(tmp_path: Path) -> None:
+async def test_url_update_keeps_a_learner_and_reaches_all_members(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         await add_learner(cluster, 4)
         leader = await ready_leader(cluster)
@@ -217,7 +217,7 @@ async def test_urls_of_a_change_that_is_rolled_back_are_forgotten(tmp_path: Path
         assert old.status().log.last_index > log_end
 
 
-async def test_only_one_change_at_a_time_is_taken(tmp_path: Path) -> None:
+async def test_only_one_change_at_a_time_is_accepted(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await ready_leader(cluster)
         await published(leader)
@@ -233,12 +233,12 @@ async def test_only_one_change_at_a_time_is_taken(tmp_path: Path) -> None:
         assert leader.waiting == 0
 
 
-async def test_a_follower_has_the_leader_change_the_members(tmp_path: Path) -> None:
+async def test_follower_forwards_a_change_to_the_leader(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await ready_leader(cluster)
         follower = cluster.node(leader.member_id % 3 + 1)
         while not all(member.name for member in follower.machine.membership.members()):
-            await asyncio.sleep(0.01)  # each member tells its name when it has started
+            await asyncio.sleep(0.01)  # each member publishes its name at startup
         members = await follower.change_members(ChangeKind.ADD_LEARNER, info(4, is_learner=True))
         assert [member.id for member in members] == [1, 2, 3, 4]
         assert members == follower.machine.membership.members()
@@ -247,7 +247,7 @@ async def test_a_follower_has_the_leader_change_the_members(tmp_path: Path) -> N
         assert follower.waiting == 0
 
 
-async def test_a_change_whose_taking_nobody_told_of_is_answered_when_it_is_applied(tmp_path: Path) -> None:
+async def test_change_completes_when_applied_even_if_the_rpc_response_is_lost(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await ready_leader(cluster)
         follower = cluster.node(leader.member_id % 3 + 1)
@@ -262,7 +262,7 @@ async def test_a_change_whose_taking_nobody_told_of_is_answered_when_it_is_appli
         assert [member.id for member in members] == [1, 2, 3, 4]
 
 
-async def test_a_removed_member_hears_of_it_and_stops_and_the_others_go_on(tmp_path: Path) -> None:
+async def test_removed_member_stops_and_the_others_continue(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await ready_leader(cluster)
         gone = leader.member_id % 3 + 1
@@ -274,9 +274,9 @@ async def test_a_removed_member_hears_of_it_and_stops_and_the_others_go_on(tmp_p
         assert [member.id for member in leader.machine.membership.members()] == sorted({1, 2, 3} - {gone})
 
 
-async def test_a_leader_that_removes_itself_hands_over(tmp_path: Path) -> None:
-    # From then on it needs both of the others, not one. Should a busy machine let it miss one of them for an
-    # election time-out, it steps down and the outcome is not known: the time-out has to be long.
+async def test_leader_that_removes_itself_transfers_leadership(tmp_path: Path) -> None:
+    # After the change the leader needs both other members. If a busy machine delays one of them for an
+    # election timeout, the leader steps down and the outcome is unknown, so use a long timeout.
     async with LoopbackCluster(tmp_path, election_timeout=3000) as cluster:
         first = (await ready_leader(cluster)).member_id
         await cluster.node(first).change_members(ChangeKind.REMOVE, info(first))
@@ -289,7 +289,7 @@ async def test_a_leader_that_removes_itself_hands_over(tmp_path: Path) -> None:
 
 
 async def test_a_member_that_has_applied_nothing_takes_no_snapshot(tmp_path: Path) -> None:
-    """It would stand for index 0 and for no members, and a log that names it could not be opened."""
+    """The snapshot would have index 0 and no members, and a WAL that registers it could not be opened."""
     async with LoopbackCluster(tmp_path) as cluster:
         joiner = await cluster.start(4)
         await joiner.snapshot_now()

@@ -1,4 +1,4 @@
-"""Crash a lone member at an I/O call while it takes snapshots, start it again, and look what it has."""
+"""Crash a single member at an I/O call while it takes snapshots, restart it, and check its data."""
 
 import asyncio
 from collections.abc import Iterator
@@ -10,7 +10,7 @@ from raftkv.schema.kv import PutRequest
 from raftkv.server.node.node import Node
 from raftkv.trace import SnapshotDamaged
 from tests.server.node.simulated import SimulatedCluster
-from tests.server.node.test_snapshots import values
+from tests.server.node.snapshots.test_snapshotter import values
 
 OUTCOMES = [
     (Outcome.NOTHING, 0),
@@ -20,11 +20,11 @@ OUTCOMES = [
     (Outcome.SECTORS, 1),
 ]
 ROUNDS = 5
-"""Snapshots in one run: enough that files and segments are given up in it."""
+"""Snapshots per run: enough for snapshot files and WAL segments to be deleted."""
 
 
 class Run:
-    """One run of the member on one disk: ``acknowledged`` has what was promised."""
+    """One run of the member on one disk. ``acknowledged`` holds the acknowledged writes."""
 
     def __init__(self, disk: SimDisk) -> None:
         self.disk = disk
@@ -42,7 +42,7 @@ class Run:
                 await node.snapshot_now()
                 await self.put(node, b"behind %d" % i, b"v")
         except (StorageError, NodeStopped):
-            assert self.disk.fenced, "only the crash may make it fail"
+            assert self.disk.fenced, "only the crash may cause a failure"
         return self.disk.fenced
 
     async def put(self, node: Node, key: bytes, value: bytes) -> None:
@@ -50,20 +50,20 @@ class Run:
         self.acknowledged[key] = value
 
     async def start(self) -> Node:
-        """Start the member and let it lead at once: it is alone."""
+        """Start the member and make it the leader without waiting for an election timeout."""
         node = await self.cluster.start(1)
         node._core.step(TimeoutNow(2, 1, node.status().term))
         node._wake.set()
         return node
 
     async def recover(self, outcome: Outcome, seed: int) -> None:
-        """Start from what a power loss left; raises AssertionError when something promised is missing."""
+        """Restart after a power loss. Raises AssertionError if an acknowledged write is missing."""
         after = Run(self.disk.power_loss(outcome, seed))
         try:
             node = await after.start()
             await node.read_barrier()
             damage = [e for e in after.cluster.running[1].events if isinstance(e, SnapshotDamaged)]
-            assert not damage, f"a snapshot that counts is damaged: {damage}"
+            assert not damage, f"a registered snapshot is corrupt: {damage}"
             held = values(node)
             missing = {key for key, value in self.acknowledged.items() if held.get(key) != value}
             assert not missing, f"{sorted(missing)} were acknowledged"
@@ -79,9 +79,9 @@ class Run:
 
 
 async def crashes(stride: int = 1) -> tuple[int, list[str]]:
-    """Crash at every so-manieth call with every outcome; return the number of cases and the calls.
+    """Crash at every ``stride``-th call with every outcome; return the number of cases and the calls.
 
-    Raises what the first case raises that loses something.
+    Raises AssertionError for the first case that loses data.
     """
     cases = 0
     for step in steps(stride):

@@ -1,4 +1,4 @@
-"""A member that crashes while it takes snapshots has everything it acknowledged; and mutants that do not."""
+"""A crash during a snapshot loses no acknowledged write, and the check catches mutants that do."""
 
 import pytest
 
@@ -7,8 +7,8 @@ from raftkv.server.node.snapshots.snapshotter import Snapshotter
 from raftkv.server.node.snapshots.store import SnapshotStore
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.snapshots import SnapshotDirectory, UnpublishedSnapshot
-from tests.server.node.install_crashes import kinds
-from tests.server.node.snapshot_crashes import crashes
+from tests.server.node.snapshots.install_crashes import kinds
+from tests.server.node.snapshots.snapshot_crashes import crashes
 
 HIT = (
     "create .draft",
@@ -24,7 +24,7 @@ HIT = (
 )
 
 
-async def test_a_crash_at_every_call_of_an_own_snapshot_loses_nothing() -> None:
+async def test_crash_at_every_io_call_of_a_snapshot_loses_nothing() -> None:
     cases, steps = await crashes(stride=2)
     hit = kinds(steps)
     assert cases > 200
@@ -32,7 +32,7 @@ async def test_a_crash_at_every_call_of_an_own_snapshot_loses_nothing() -> None:
 
 
 def without_sync(monkeypatch: pytest.MonkeyPatch) -> None:
-    """S8: the file gets its name before its content is durable."""
+    """S8: the file is renamed before its content is durable."""
 
     async def no_sync(self: UnpublishedSnapshot) -> None:
         return
@@ -41,7 +41,7 @@ def without_sync(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def named_early(monkeypatch: pytest.MonkeyPatch) -> None:
-    """S8: the log names the file before its name is durable."""
+    """S8: the WAL registers the file before the rename is durable."""
 
     async def no_directory_sync(self: SnapshotDirectory, finished: UnpublishedSnapshot) -> SnapshotRef:
         ref = finished.ref
@@ -55,7 +55,7 @@ def named_early(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def log_cut_first(monkeypatch: pytest.MonkeyPatch) -> None:
-    """S8: the log is cut before the snapshot that stands for it is there."""
+    """S8: WAL segments are deleted before the snapshot that covers them exists."""
     dump = Snapshotter._dump
 
     async def cut_first(self: Snapshotter) -> object:
@@ -68,7 +68,7 @@ def log_cut_first(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def old_files_first(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Older snapshots go before the log names the new one."""
+    """Older snapshots are deleted before the WAL registers the new one."""
     publish = SnapshotStore.publish
 
     async def prune_first(self: SnapshotStore, finished: UnpublishedSnapshot) -> SnapshotRef:
@@ -80,7 +80,7 @@ def old_files_first(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def stale_configuration(monkeypatch: pytest.MonkeyPatch) -> None:
-    """S4: the snapshot is made without the members as of its index."""
+    """S4: the snapshot lacks the configuration as of its index."""
     init = Snapshotter.__init__
 
     def forgetful(self: Snapshotter, *arguments: object, **named: object) -> None:
@@ -94,7 +94,7 @@ def stale_configuration(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     "mutant", [without_sync, named_early, log_cut_first, old_files_first, stale_configuration]
 )
-async def test_a_mutant_is_found(mutant: object, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_crash_check_catches_the_mutant(mutant: object, monkeypatch: pytest.MonkeyPatch) -> None:
     assert callable(mutant)
     mutant(monkeypatch)
     with pytest.raises(AssertionError):

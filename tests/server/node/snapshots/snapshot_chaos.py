@@ -1,6 +1,6 @@
-"""Crashes, cuts and full disks at random, with snapshots all the time: nothing acknowledged is lost.
+"""Random crashes and partitions with frequent snapshots: no acknowledged write may be lost.
 
-``python -m tests.server.node.snapshot_chaos SEED SECONDS`` plays for longer than the tests do.
+``python -m tests.server.node.snapshots.snapshot_chaos SEED SECONDS`` runs longer than the tests do.
 """
 
 import asyncio
@@ -14,24 +14,24 @@ from raftkv.schema.kv import CompactionRequest, PutRequest
 from raftkv.server.node.transport import SnapshotChunk
 from raftkv.trace import SnapshotInstalled, SnapshotTaken
 from tests.server.node.simulated import SimulatedCluster
-from tests.server.node.test_snapshots import values
+from tests.server.node.snapshots.test_snapshotter import values
 
 WRITERS = 8
 
 
 class Chaos:
-    """One run; ``acknowledged`` has, for each key, the highest number that was promised."""
+    """One run. ``acknowledged`` holds the highest acknowledged value of each key."""
 
     def __init__(self, seed: int, snapshot_count: int = 10) -> None:
         self.random = Random(seed)
         self.cluster = SimulatedCluster(snapshot_count=snapshot_count)
         self.acknowledged: dict[bytes, int] = {}
         self.attempted: dict[bytes, int] = {}
-        self.told: Counter[str] = Counter()
+        self.reported: Counter[str] = Counter()
         self.over = False
 
     async def play(self, seconds: float) -> None:
-        """Write and break things for so long, then heal and compare."""
+        """Write and inject faults for ``seconds``, then heal the cluster and compare the members."""
         loop = asyncio.get_running_loop()
         async with self.cluster:
             self.cluster.network.on_chunk = self.sometimes_fail
@@ -54,7 +54,7 @@ class Chaos:
         return chunk
 
     async def write(self, number: int) -> None:
-        """Put growing numbers under one key, at any member that runs."""
+        """Put increasing numbers under one key, through random running members."""
         key = b"writer %d" % number
         count = 0
         while not self.over:
@@ -71,7 +71,7 @@ class Chaos:
                 self.acknowledged[key] = count
 
     async def crash(self) -> None:
-        """End a member in the middle of something, lose what was not synced, and start it again."""
+        """Crash a random member, lose its unsynced data, and restart it."""
         member = self.random.choice(sorted(self.cluster.running))
         await self.crash_one(member)
         await asyncio.sleep(self.random.choice([0.0, 0.3, 0.8]))
@@ -86,7 +86,7 @@ class Chaos:
         self.cluster.disks[member] = disk.power_loss(outcome, self.random.randrange(100))
 
     async def isolate(self) -> None:
-        """Cut a member off for long enough that the others give up the log that it lacks."""
+        """Isolate a member for long enough that the others compact the entries it lacks."""
         self.cluster.network.isolate(self.random.choice(list(self.cluster.ids)))
         await asyncio.sleep(self.random.uniform(0.1, 0.8))
         self.cluster.network.heal()
@@ -101,7 +101,7 @@ class Chaos:
 
     def note(self, member: int) -> None:
         for event in self.cluster.running[member].events:
-            self.told[type(event).__name__] += 1
+            self.reported[type(event).__name__] += 1
 
     def check(self) -> None:
         nodes = [self.cluster.node(member) for member in sorted(self.cluster.running)]
@@ -112,15 +112,15 @@ class Chaos:
         held = values(nodes[0])
         for key, number in self.acknowledged.items():
             assert number <= int(held[key]) <= self.attempted[key], f"{key!r}: {held[key]!r}, not {number}"
-        assert self.told["SnapshotDamaged"] == 0, "a snapshot that counts was damaged"
-        assert all(node.status().log.first_index > 1 for node in nodes), "a log was never cut"
+        assert self.reported["SnapshotDamaged"] == 0, "a registered snapshot was corrupt"
+        assert all(node.status().log.first_index > 1 for node in nodes), "a log was never compacted"
 
 
 async def main(seed: int, seconds: float) -> None:
     chaos = Chaos(seed)
     await chaos.play(seconds)
-    told = {kind.__name__: chaos.told[kind.__name__] for kind in (SnapshotTaken, SnapshotInstalled)}
-    sys.stdout.write(f"seed {seed}: {sum(chaos.acknowledged.values())} acknowledged, {told}\n")
+    reported = {kind.__name__: chaos.reported[kind.__name__] for kind in (SnapshotTaken, SnapshotInstalled)}
+    sys.stdout.write(f"seed {seed}: {sum(chaos.acknowledged.values())} acknowledged, {reported}\n")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Proposals that wait for their entries."""
+"""Proposals and their waiters."""
 
 import asyncio
 from pathlib import Path
@@ -10,7 +10,7 @@ from raftkv.server.state.commands import Command, decode_command, encode_command
 from tests.server.node.loopback import LoopbackCluster
 
 
-async def test_the_command_of_own_bytes_is_known_while_somebody_waits() -> None:
+async def test_own_command_need_not_be_decoded_while_its_waiter_is_open() -> None:
     waiters = Waiters(1, 2, asyncio.get_running_loop(), 60.0)
     requests = [PutRequest(b"a", b"1"), PutRequest(b"b", b"2")]
     opened = []
@@ -26,10 +26,10 @@ async def test_the_command_of_own_bytes_is_known_while_somebody_waits() -> None:
     waiters.close(opened[0])
     assert waiters.command_of(opened[0].data) is None
     assert waiters.command_of(opened[1].data) is not None
-    assert waiters.command_of(bytes(bytearray(opened[1].data))) is None  # as it comes from another member
+    assert waiters.command_of(bytes(bytearray(opened[1].data))) is None  # a copy, as from another member
 
 
-async def test_what_has_no_data_is_no_command() -> None:
+async def test_waiter_without_data_has_no_command() -> None:
     waiters = Waiters(1, 2, asyncio.get_running_loop(), 60.0)
     first, second = (waiters.open(waiters.next_id(), b"") for _ in range(2))
     waiters.close(first)
@@ -39,7 +39,7 @@ async def test_what_has_no_data_is_no_command() -> None:
     assert not waiters.waiting_bytes
 
 
-async def test_proposals_that_come_one_after_the_other_are_written_together(tmp_path: Path) -> None:
+async def test_proposals_in_consecutive_loop_iterations_share_a_batch(tmp_path: Path) -> None:
     clients = 12
 
     async def put(node: object, turns: int) -> None:
@@ -52,4 +52,4 @@ async def test_proposals_that_come_one_after_the_other_are_written_together(tmp_
         await put(node, 0)
         before = node.wal.counters.batches
         await asyncio.gather(*(put(node, turns) for turns in range(clients)))
-        assert node.wal.counters.batches - before <= 3, "one alone does not wait, the others make a batch"
+        assert node.wal.counters.batches - before <= 3, "the first goes alone, the others form a batch"

@@ -1,4 +1,4 @@
-"""A leader's snapshot on a member that is too far behind: it arrives whole, or is brought again."""
+"""Installing the leader's snapshot on a lagging member: it arrives intact or is fetched again."""
 
 import asyncio
 from collections.abc import Sequence
@@ -10,8 +10,7 @@ from raftkv.errors import PeerUnavailable, RequestTimedOut, StorageError
 from raftkv.raft import ChangeKind, Write
 from raftkv.raft.messages import AppendEntriesReply
 from raftkv.schema.kv import CompactionRequest, PutRequest, RangeRequest
-from raftkv.server.node.snapshots import installer, snapshotter
-from raftkv.server.node.snapshots import retention as log_tail
+from raftkv.server.node.snapshots import installer, retention, snapshotter
 from raftkv.server.node.snapshots import store as snapshot_store
 from raftkv.server.node.transport import SnapshotChunk
 from raftkv.server.peer.codec import decode_message
@@ -22,14 +21,14 @@ from raftkv.trace import SnapshotDamaged as DamageFound
 from raftkv.trace import SnapshotFailed, SnapshotInstalled, SnapshotTaken
 from tests.server.node.loopback import LoopbackCluster, Network, info
 from tests.server.node.simulated import SimulatedCluster, on_virtual_time
-from tests.server.node.test_snapshots import flip, names, put_many, snapshot_names, values
+from tests.server.node.snapshots.test_snapshotter import flip, names, put_many, snapshot_names, values
 
 CHUNK = 4096
 
 
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Small chunks, no tail, and short pauses."""
+    """Use small chunks and short retry delays."""
     monkeypatch.setattr(snapshot_store, "CHUNK_BYTES", CHUNK)
     monkeypatch.setattr(installer, "RETRY_SECONDS", 0.001)
     monkeypatch.setattr(installer, "MAX_RETRY_SECONDS", 0.01)
@@ -40,7 +39,7 @@ def cluster_of(tmp_path: Path, size: int = 3) -> LoopbackCluster:
 
 
 async def cut_log(cluster: LoopbackCluster, member: int) -> None:
-    """Take a snapshot and keep no entry before it."""
+    """Take a snapshot and compact the whole log before it."""
     node = cluster.node(member)
     await node.snapshot_now()
     snapshot = node.status().snapshot
@@ -49,7 +48,7 @@ async def cut_log(cluster: LoopbackCluster, member: int) -> None:
 
 
 async def leave_behind(cluster: LoopbackCluster, count: int = 300) -> tuple[int, int]:
-    """Stop a follower and let the others cut what it lacks off their logs; return (leader, follower)."""
+    """Stop a follower and compact the entries it lacks on the others; return (leader, follower)."""
     leader = await cluster.leader()
     follower = next(m for m in cluster.ids if m != leader)
     await put_many(cluster.node(leader), 10, prefix=b"before")
@@ -95,7 +94,7 @@ async def test_a_follower_that_is_behind_the_log_gets_a_snapshot_and_catches_up(
         assert len(node.machine.membership.members()) == 3
 
 
-async def test_it_starts_again_from_what_it_installed(tmp_path: Path) -> None:
+async def test_follower_restarts_from_the_installed_snapshot(tmp_path: Path) -> None:
     async with cluster_of(tmp_path) as cluster:
         leader, follower = await leave_behind(cluster)
         await cluster.start(follower)
@@ -114,7 +113,7 @@ async def test_it_starts_again_from_what_it_installed(tmp_path: Path) -> None:
 
 
 def lose_first_success(network: Network, member: int) -> list[AppendEntriesReply]:
-    """Let the first message get lost in which ``member`` says what it holds; return it once it is."""
+    """Drop the first successful AppendEntriesReply of ``member``; the returned list then holds it."""
     deliver, lost = network.deliver, list[AppendEntriesReply]()
 
     def losing(frame: bytes, link: tuple[int, int]) -> None:
@@ -128,8 +127,8 @@ def lose_first_success(network: Network, member: int) -> list[AppendEntriesReply
     return lost
 
 
-async def test_a_learner_whose_answer_to_the_snapshot_is_lost_is_not_offered_it_again(tmp_path: Path) -> None:
-    """The snapshot tells it who its peers are: that ends its stream to the leader, and what waits there."""
+async def test_lost_snapshot_acknowledgement_does_not_cause_a_second_offer(tmp_path: Path) -> None:
+    """The snapshot changes the learner's peers, which closes its stream and drops the queued reply."""
     async with cluster_of(tmp_path) as cluster:
         leader = cluster.node(await cluster.leader())
         await put_many(leader, 100)
@@ -142,10 +141,10 @@ async def test_a_learner_whose_answer_to_the_snapshot_is_lost_is_not_offered_it_
         (answer,), (event,) = lost, installed(cluster, 4)
         assert answer.index >= event.snapshot_index
         offered = [(offer.source, offer.term) for offer in cluster.network.offers]
-        assert len(offered) == len(set(offered)), "waited until the leader gave the snapshot up"
+        assert len(offered) == len(set(offered)), "the leader had to time out and offer again"
 
 
-async def test_files_that_the_installed_snapshot_replaced_go(tmp_path: Path) -> None:
+async def test_replaced_snapshot_files_are_deleted(tmp_path: Path) -> None:
     async with cluster_of(tmp_path) as cluster:
         _, follower = await leave_behind(cluster)
         node = await cluster.start(follower)
@@ -158,8 +157,8 @@ async def test_files_that_the_installed_snapshot_replaced_go(tmp_path: Path) -> 
         assert all(ref.snapshot.index >= event.snapshot_index for ref in node._store.kept)
 
 
-async def test_files_that_the_log_still_names_stay_until_it_has_forgotten_them(tmp_path: Path) -> None:
-    """A crash before the log's new beginning is durable finds the old snapshot."""
+async def test_replaced_files_stay_until_the_install_is_durable(tmp_path: Path) -> None:
+    """Recovery from a crash before that point needs the old snapshot."""
     async with cluster_of(tmp_path) as cluster:
         _, follower = await leave_behind(cluster)
         (old,) = snapshot_names(cluster, follower)
@@ -185,7 +184,7 @@ async def test_files_that_the_log_still_names_stay_until_it_has_forgotten_them(t
 
 
 async def test_an_empty_follower_gets_everything(tmp_path: Path) -> None:
-    """It has the first entry of its log and nothing else."""
+    """The follower has only the bootstrap entry."""
     async with cluster_of(tmp_path) as cluster:
         await cluster.stop(3)
         for path in sorted((tmp_path / "n3").rglob("*"), reverse=True):
@@ -199,7 +198,7 @@ async def test_an_empty_follower_gets_everything(tmp_path: Path) -> None:
         assert installed(cluster, 3)
 
 
-async def test_several_followers_at_once_share_one_file(tmp_path: Path) -> None:
+async def test_concurrent_followers_fetch_the_same_file(tmp_path: Path) -> None:
     async with cluster_of(tmp_path, size=5) as cluster:
         leader = await cluster.leader()
         behind = [m for m in cluster.ids if m != leader][:2]
@@ -216,7 +215,7 @@ async def test_several_followers_at_once_share_one_file(tmp_path: Path) -> None:
 
 
 class Cuts:
-    """Fails each chunk once, at the first attempt, and counts."""
+    """Fails the first attempt to fetch each chunk."""
 
     def __init__(self) -> None:
         self.seen: set[int] = set()
@@ -240,8 +239,8 @@ async def test_a_connection_that_breaks_at_every_chunk_costs_only_that_chunk(tmp
         assert offsets == sorted([*cuts.seen, *cuts.seen])
 
 
-async def test_a_chunk_that_arrives_damaged_is_never_installed(tmp_path: Path) -> None:
-    """The first five attempts have a flipped bit somewhere; what is installed in the end is right."""
+async def test_corrupted_chunk_is_never_installed(tmp_path: Path) -> None:
+    """Each of the first five attempts has a flipped bit."""
     async with cluster_of(tmp_path) as cluster:
         _, follower = await leave_behind(cluster)
         places = iter((20_000, 12_345, 5000, 4095, 3))
@@ -264,8 +263,8 @@ async def test_a_chunk_that_arrives_damaged_is_never_installed(tmp_path: Path) -
         assert place == -1
 
 
-async def test_a_file_that_is_damaged_at_the_leader_gives_way_to_a_new_snapshot(tmp_path: Path) -> None:
-    """The follower never installs it; asked for it again, the leader looks and takes another one."""
+async def test_leader_replaces_its_corrupt_snapshot(tmp_path: Path) -> None:
+    """The follower's second fetch makes the leader verify the file and take a new snapshot."""
     async with cluster_of(tmp_path) as cluster:
         leader, follower = await leave_behind(cluster)
         path = tmp_path / f"n{leader}" / "snap" / snapshot_names(cluster, leader)[-1]
@@ -274,16 +273,14 @@ async def test_a_file_that_is_damaged_at_the_leader_gives_way_to_a_new_snapshot(
         await assert_equal(cluster)
         assert len(installed(cluster, follower)) == 1
         assert failed(cluster, follower)
-        (told,) = [e for e in cluster.running[leader].events if isinstance(e, DamageFound)]
-        assert (told.path, told.fallback_index) == (str(path), -1)
+        (reported,) = [e for e in cluster.running[leader].events if isinstance(e, DamageFound)]
+        assert (reported.path, reported.fallback_index) == (str(path), -1)
         assert path.with_name(path.name + ".damaged").exists()
 
 
 @pytest.mark.parametrize("left", [None, 0, CHUNK, CHUNK + 1])
-async def test_a_file_that_is_gone_or_cut_short_at_the_leader_gives_way_to_a_new_snapshot(
-    tmp_path: Path, left: int | None
-) -> None:
-    """A leader that goes on offering what it can't send would leave the follower behind for ever."""
+async def test_leader_replaces_its_missing_or_truncated_snapshot(tmp_path: Path, left: int | None) -> None:
+    """A leader that kept offering a file it cannot send would leave the follower behind forever."""
     async with cluster_of(tmp_path) as cluster:
         leader, follower = await leave_behind(cluster)
         path = tmp_path / f"n{leader}" / "snap" / snapshot_names(cluster, leader)[-1]
@@ -294,11 +291,11 @@ async def test_a_file_that_is_gone_or_cut_short_at_the_leader_gives_way_to_a_new
         await cluster.start(follower)
         await assert_equal(cluster)
         assert len(installed(cluster, follower)) == 1 and failed(cluster, follower)
-        (told,) = [e for e in cluster.running[leader].events if isinstance(e, DamageFound)]
-        assert (told.path, told.fallback_index) == (str(path), -1)
+        (reported,) = [e for e in cluster.running[leader].events if isinstance(e, DamageFound)]
+        assert (reported.path, reported.fallback_index) == (str(path), -1)
 
 
-async def test_an_arriving_file_goes_when_the_log_catches_up_without_it(tmp_path: Path) -> None:
+async def test_partial_download_is_deleted_when_the_log_catches_up(tmp_path: Path) -> None:
     async with cluster_of(tmp_path) as cluster:
         _, follower = await leave_behind(cluster)
         reached, held = asyncio.Event(), True
@@ -321,7 +318,7 @@ async def test_an_arriving_file_goes_when_the_log_catches_up_without_it(tmp_path
         await assert_equal(cluster)
 
 
-async def test_without_room_for_the_file_the_follower_goes_on_and_tries_again(
+async def test_follower_with_a_full_disk_keeps_running_and_retries(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(installer, "DISK_FULL_RETRY_SECONDS", 0.01)
@@ -341,7 +338,7 @@ async def test_without_room_for_the_file_the_follower_goes_on_and_tries_again(
 
 
 @pytest.mark.parametrize("action", ["create", "write", "sync", "rename"])
-async def test_a_failing_disk_ends_a_follower_in_the_middle_of_an_install(action: str) -> None:
+async def test_disk_failure_during_an_install_stops_the_follower(action: str) -> None:
     async with SimulatedCluster(snapshot_count=20) as cluster:
         _, follower = await leave_behind(cluster)
         fault = StorageError(f"{action} failed: input/output error")
@@ -355,7 +352,7 @@ async def test_a_failing_disk_ends_a_follower_in_the_middle_of_an_install(action
 
 
 async def test_a_chunk_of_another_file_is_not_mixed_in(tmp_path: Path) -> None:
-    """The first chunk is asked for again, and tells which file it is that the leader has now."""
+    """The follower fetches the first chunk again to learn which file the leader has now."""
     async with cluster_of(tmp_path) as cluster:
         _, follower = await leave_behind(cluster)
         answers = 0
@@ -372,7 +369,7 @@ async def test_a_chunk_of_another_file_is_not_mixed_in(tmp_path: Path) -> None:
         assert "has changed" in failed(cluster, follower)[0].reason
 
 
-async def test_a_snapshot_that_is_gone_meanwhile_gives_way_to_a_newer_offer(tmp_path: Path) -> None:
+async def test_deleted_snapshot_is_followed_by_a_newer_offer(tmp_path: Path) -> None:
     async with cluster_of(tmp_path) as cluster:
         leader, follower = await leave_behind(cluster)
         store = cluster.node(leader)._store
@@ -396,7 +393,7 @@ async def test_a_snapshot_that_is_gone_meanwhile_gives_way_to_a_newer_offer(tmp_
         assert installed(cluster, follower)
 
 
-async def test_a_leader_change_in_the_middle_begins_anew_at_the_new_leader(tmp_path: Path) -> None:
+async def test_download_restarts_from_the_new_leader_after_a_leader_change(tmp_path: Path) -> None:
     async with cluster_of(tmp_path) as cluster:
         leader, follower = await leave_behind(cluster)
         reached = asyncio.Event()
@@ -419,7 +416,7 @@ async def test_a_leader_change_in_the_middle_begins_anew_at_the_new_leader(tmp_p
 
 
 @pytest.mark.parametrize("offset", [0, 2 * CHUNK])
-async def test_a_follower_that_restarts_in_the_middle_begins_anew(tmp_path: Path, offset: int) -> None:
+async def test_download_restarts_after_a_follower_restart(tmp_path: Path, offset: int) -> None:
     async with cluster_of(tmp_path) as cluster:
         _, follower = await leave_behind(cluster)
         reached = asyncio.Event()
@@ -440,7 +437,7 @@ async def test_a_follower_that_restarts_in_the_middle_begins_anew(tmp_path: Path
         assert len(installed(cluster, follower)) == 1
 
 
-async def test_a_leader_that_restarts_in_the_middle_is_no_obstacle(tmp_path: Path) -> None:
+async def test_install_completes_after_a_leader_restart(tmp_path: Path) -> None:
     async with cluster_of(tmp_path) as cluster:
         leader, follower = await leave_behind(cluster)
         reached = asyncio.Event()
@@ -461,7 +458,7 @@ async def test_a_leader_that_restarts_in_the_middle_is_no_obstacle(tmp_path: Pat
         assert installed(cluster, follower)
 
 
-async def test_the_replaced_content_is_freed_bit_by_bit(tmp_path: Path) -> None:
+async def test_replaced_state_is_freed_in_slices(tmp_path: Path) -> None:
     async with cluster_of(tmp_path) as cluster:
         _, follower = await leave_behind(cluster)
         node = await cluster.start(follower)
@@ -474,7 +471,7 @@ async def test_the_replaced_content_is_freed_bit_by_bit(tmp_path: Path) -> None:
         assert list(old.table.walk(b"", None)) == []
 
 
-async def test_an_install_while_the_own_snapshot_is_made_drops_the_own(tmp_path: Path) -> None:
+async def test_install_discards_a_local_snapshot_in_progress(tmp_path: Path) -> None:
     async with cluster_of(tmp_path) as cluster:
         _, follower = await leave_behind(cluster)
         node = await cluster.start(follower)
@@ -501,8 +498,8 @@ async def test_an_install_while_the_own_snapshot_is_made_drops_the_own(tmp_path:
         await assert_equal(cluster)
 
 
-async def test_a_snapshot_that_the_log_caught_up_with_is_dropped(tmp_path: Path) -> None:
-    """Of an offer that comes late the core says what it has; nothing is fetched, loaded or replaced."""
+async def test_late_offer_is_answered_without_a_fetch(tmp_path: Path) -> None:
+    """The core replies with its log position; nothing is fetched, loaded or replaced."""
     async with cluster_of(tmp_path) as cluster:
         _, follower = await leave_behind(cluster)
         node = await cluster.start(follower)
@@ -516,8 +513,8 @@ async def test_a_snapshot_that_the_log_caught_up_with_is_dropped(tmp_path: Path)
         assert len(installed(cluster, follower)) == 1
 
 
-async def test_reads_and_watchers_of_the_old_store_are_not_served_the_new_one(tmp_path: Path) -> None:
-    """A scan that began before the swap goes on at its revision; a later one sees the new content."""
+async def test_install_replaces_the_store_object(tmp_path: Path) -> None:
+    """Open scans keep the old store, and later ones see the new content."""
     async with cluster_of(tmp_path) as cluster:
         _, follower = await leave_behind(cluster)
         node = await cluster.start(follower)
@@ -528,8 +525,8 @@ async def test_reads_and_watchers_of_the_old_store_are_not_served_the_new_one(tm
         assert values(node).keys() >= {b"k%d" % i for i in range(300)}
 
 
-async def test_a_request_that_a_snapshot_covers_is_soon_answered_as_unknown(tmp_path: Path) -> None:
-    """It happened, but what came of it is not in the snapshot; it happened only once."""
+async def test_request_included_in_a_snapshot_fails_fast_with_unknown_outcome(tmp_path: Path) -> None:
+    """The request was applied exactly once, but the snapshot does not hold its response."""
     async with cluster_of(tmp_path) as cluster:
         leader = await cluster.leader()
         await cluster.converged()
@@ -551,7 +548,7 @@ async def test_a_request_that_a_snapshot_covers_is_soon_answered_as_unknown(tmp_
         assert kv.version == 1
 
 
-async def test_a_follower_that_installs_takes_requests(tmp_path: Path) -> None:
+async def test_follower_accepts_requests_during_an_install(tmp_path: Path) -> None:
     async with cluster_of(tmp_path) as cluster:
         _, follower = await leave_behind(cluster)
         node = await cluster.start(follower)
@@ -563,7 +560,7 @@ async def test_a_follower_that_installs_takes_requests(tmp_path: Path) -> None:
 async def test_the_log_of_a_leader_with_a_dead_follower_stays_bounded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """In memory and on the disk: 60 values of 1 MiB, and never more than a few of them held."""
+    """After 60 values of 1 MiB, the log holds only a few of them, in memory and on disk."""
     monkeypatch.setattr("raftkv.server.node.snapshots.retention.MIN_SNAPSHOT_BYTES", 4 << 20)
     monkeypatch.setattr("raftkv.server.node.snapshots.retention.TAIL_BYTES", 4 << 20)
     async with LoopbackCluster(tmp_path) as cluster:
@@ -583,10 +580,10 @@ async def test_the_log_of_a_leader_with_a_dead_follower_stays_bounded(
         assert most_disk < 45 << 20
 
 
-async def test_a_snapshot_that_is_overtaken_while_the_log_takes_note_of_it_stays_until_then(
+async def test_snapshot_replaced_during_its_registration_stays_until_confirmed(
     tmp_path: Path,
 ) -> None:
-    """The log names it until its new beginning is durable: a crash before must find it whole."""
+    """The WAL registers it until the install is durable, so recovery may need its file."""
     async with cluster_of(tmp_path) as cluster:
         _, follower = await leave_behind(cluster)
         cluster.network.isolate(follower)
@@ -607,7 +604,7 @@ async def test_a_snapshot_that_is_overtaken_while_the_log_takes_note_of_it_stays
             await save(writes, refs)
 
         node.wal.register_snapshots, node.wal.save = slow_mark, slow_save  # type: ignore[method-assign]
-        node._store.kept = node._store.kept[:-1]  # so that there is something to take a snapshot of
+        node._store.kept = node._store.kept[:-1]  # so that a new snapshot is needed
         own = asyncio.create_task(node.snapshot_now())
         await marked.wait()
         cluster.network.heal()
@@ -623,12 +620,12 @@ async def test_a_snapshot_that_is_overtaken_while_the_log_takes_note_of_it_stays
 
 
 @on_virtual_time
-async def test_a_leaders_snapshot_stays_that_comes_while_the_log_is_given_up_in_slices(
+async def test_snapshot_installed_during_a_sliced_log_compaction_stays(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(snapshotter, "COMPACT_STEP_ENTRIES", 30)
     monkeypatch.setattr(snapshotter, "COMPACT_PAUSE_SECONDS", 10.0)
-    monkeypatch.setattr(log_tail, "TAIL_ENTRIES", 0)
+    monkeypatch.setattr(retention, "TAIL_ENTRIES", 0)
     async with SimulatedCluster() as cluster:
         leader = await cluster.leader()
         follower = next(m for m in cluster.ids if m != leader)
@@ -656,13 +653,13 @@ async def test_a_leaders_snapshot_stays_that_comes_while_the_log_is_given_up_in_
 
 @on_virtual_time
 async def test_a_member_that_fetches_a_snapshot_takes_no_early_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It applies nothing meanwhile, as when writes have stopped; but what it holds is about to go."""
+    """The member looks idle because it applies nothing, but its state is about to be replaced."""
 
     def fail(_: SnapshotChunk) -> SnapshotChunk:
         raise PeerUnavailable("not yet")
 
-    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
-    monkeypatch.setattr(log_tail, "TAIL_ENTRIES", 0)
+    monkeypatch.setattr(retention, "MIN_SNAPSHOT_BYTES", 10_000)
+    monkeypatch.setattr(retention, "TAIL_ENTRIES", 0)
     async with SimulatedCluster() as cluster:
         leader = await cluster.leader()
         follower = next(m for m in cluster.ids if m != leader)

@@ -1,7 +1,7 @@
-"""Crash a follower at an I/O call of an install, start it again, and see that it ends up as the others.
+"""Crash a follower at an I/O call of a snapshot install, restart it, and check that it converges.
 
-``python -m tests.server.node.install_crashes`` tries every call with every outcome and prints a table; the tests try
-every call with one outcome each.
+``python -m tests.server.node.snapshots.install_crashes`` tries every call with every outcome and prints a
+table. The tests try every call with one outcome each.
 """
 
 import asyncio
@@ -14,8 +14,8 @@ from raftkv.lab.sim.disk import Outcome, SimDisk
 from raftkv.schema.kv import CompactionRequest
 from raftkv.trace import SnapshotInstalled
 from tests.server.node.simulated import SimulatedCluster
-from tests.server.node.test_install import cut_log
-from tests.server.node.test_snapshots import put_many
+from tests.server.node.snapshots.test_installer import cut_log
+from tests.server.node.snapshots.test_snapshotter import put_many
 
 OUTCOMES = [
     (Outcome.NOTHING, 0),
@@ -28,7 +28,7 @@ OUTCOMES = [
 
 
 class Case(NamedTuple):
-    """A crash at ``step`` and what the disk kept of what was not synced."""
+    """A crash at I/O call ``step``, and how much of the unsynced data the disk keeps."""
 
     step: int
     outcome: Outcome
@@ -36,7 +36,7 @@ class Case(NamedTuple):
 
 
 class Install:
-    """A cluster whose member ``follower`` is behind, and that member's disk from before its start."""
+    """A cluster with a lagging ``follower``, and that follower's disk from before its restart."""
 
     def __init__(self) -> None:
         self.cluster = SimulatedCluster(snapshot_count=100_000)
@@ -47,7 +47,7 @@ class Install:
         self.steps: list[str] = []
 
     async def prepare(self) -> None:
-        """Bring the follower behind, with snapshots and a log of its own; count the calls of an install."""
+        """Make the follower lag, with its own snapshots and log; record the I/O calls of an install."""
         cluster = self.cluster
         self.leader = await cluster.leader()
         self.follower = next(m for m in cluster.ids if m != self.leader)
@@ -73,7 +73,7 @@ class Install:
         await self.cluster.start(self.follower)
 
     async def caught_up(self) -> None:
-        """Wait until the follower has what the leader has, and has tidied up."""
+        """Wait until the follower has caught up with the leader and has deleted its old files."""
         cluster = self.cluster
         node, running = cluster.node(self.follower), cluster.running[self.follower]
         while node.applied_index < cluster.node(self.leader).applied_index or node._store._replaced:
@@ -83,7 +83,7 @@ class Install:
         await cluster.node(self.follower).snapshotter._clean_up()
 
     async def forget(self) -> None:
-        """Let another member lead, who knows nothing of what the follower acknowledged in the last case."""
+        """Move leadership, so that no leader remembers what the follower acknowledged in the last case."""
         await self.cluster.node(self.leader).transfer_before_stop(seconds=5)
         self.leader = await self.cluster.leader()
 
@@ -96,13 +96,13 @@ class Install:
         try:
             await self.start(disk)
         except StorageError:
-            assert disk.fenced, "only the crash may make it fail"
+            assert disk.fenced, "only the crash may cause a failure"
         else:
             running = self.cluster.running[self.follower]
             try:
                 await self.caught_up()
             except StorageError:
-                assert disk.fenced, "only the crash may make it fail"
+                assert disk.fenced, "only the crash may cause a failure"
             disk.crash()  # if this run made fewer calls
             installed = any(isinstance(event, SnapshotInstalled) for event in running.events)
             await self.cluster.crash(self.follower)
@@ -123,7 +123,7 @@ class Install:
 
 
 def kinds(steps: list[str]) -> Counter[str]:
-    """Count I/O calls by what they are about."""
+    """Count I/O calls by action and kind of file."""
     return Counter(f"{step.split(' data/')[0]} {kind_of_file(step)}" for step in steps)
 
 
@@ -144,7 +144,7 @@ async def main() -> None:
         after = 0
         for case in cases:
             after += await install.crash(case)
-        sys.stdout.write(f"{len(cases)} crashes, {after} after the swap: each recovered, and equal\n")
+        sys.stdout.write(f"{len(cases)} crashes, {after} after the install: all recovered and converged\n")
 
 
 if __name__ == "__main__":

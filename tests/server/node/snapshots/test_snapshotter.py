@@ -1,4 +1,4 @@
-"""Snapshots of a member: taken while it serves, started from, and put aside when they are damaged."""
+"""A member's own snapshots: taking them while serving, recovering from them, and corruption."""
 
 import asyncio
 from pathlib import Path
@@ -9,8 +9,7 @@ import pytest
 from raftkv.errors import NodeStopped, NoSpace, SnapshotDamaged, StorageError
 from raftkv.schema.kv import CompactionRequest, PutRequest, RangeRequest
 from raftkv.server.node.node import Node
-from raftkv.server.node.snapshots import retention as log_tail
-from raftkv.server.node.snapshots import snapshotter, store
+from raftkv.server.node.snapshots import retention, snapshotter, store
 from raftkv.trace import SnapshotDamaged as DamageFound
 from raftkv.trace import SnapshotFailed, SnapshotTaken
 from tests.server.node.loopback import LoopbackCluster
@@ -50,7 +49,7 @@ async def until_snapshot(node: Node, index: int = 1) -> int:
         await asyncio.sleep(0.001)
 
 
-async def test_a_snapshot_is_taken_after_so_many_entries_and_the_log_is_cut(tmp_path: Path) -> None:
+async def test_snapshot_count_triggers_a_snapshot_and_a_log_compaction(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1, snapshot_count=100) as cluster:
         node = cluster.node(1)
         await put_many(node, 95)
@@ -59,7 +58,7 @@ async def test_a_snapshot_is_taken_after_so_many_entries_and_the_log_is_cut(tmp_
         index = await until_snapshot(node)
         assert index > 100
         status = node.status()
-        assert index - 100 - log_tail.SAMPLE_ENTRIES <= status.log.first_index <= index + 1
+        assert index - 100 - retention.SAMPLE_ENTRIES <= status.log.first_index <= index + 1
         assert [e.snapshot_index for e in cluster.running[1].events if isinstance(e, SnapshotTaken)]
         assert f"{index:016x}-{2:016x}.snap" in names(cluster, 1)
 
@@ -68,7 +67,7 @@ SLOW_SECONDS = 1.0
 
 
 async def after_a_slow_snapshot(cluster: SimulatedCluster, log_share: float, prefix: bytes = b"k") -> int:
-    """Take a snapshot in ``SLOW_SECONDS``, write that share of its size, and return its index."""
+    """Take a snapshot that lasts ``SLOW_SECONDS``, write ``log_share`` of its size, and return its index."""
     node, disk = cluster.node(1), cluster.disks[1]
     await put_many(node, 100, size=1000)
     await node.snapshot_now()
@@ -77,17 +76,17 @@ async def after_a_slow_snapshot(cluster: SimulatedCluster, log_share: float, pre
     await node.snapshot_now()
     disk.delay = lambda action: 0.0
     index = await until_snapshot(node)
-    await put_many(node, round(100 * log_share), prefix, size=1000 - log_tail.ENTRY_BYTES)
+    await put_many(node, round(100 * log_share), prefix, size=1000 - retention.ENTRY_BYTES)
     return index
 
 
 @pytest.mark.parametrize("prefix", [b"k", b"a few new keys"])
 @on_virtual_time
-async def test_a_snapshot_that_is_due_comes_when_the_rest_is_over(
+async def test_due_snapshot_is_taken_when_the_cooldown_ends(
     monkeypatch: pytest.MonkeyPatch, prefix: bytes
 ) -> None:
-    """Also when nothing is written any more: the next start has no more to apply than without a rest."""
-    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+    """This holds even if writes have stopped, so the cooldown does not slow down the next start."""
+    monkeypatch.setattr(retention, "MIN_SNAPSHOT_BYTES", 10_000)
     monkeypatch.setattr(snapshotter, "IDLE_SECONDS", 3600.0)
     async with SimulatedCluster(size=1) as cluster:
         index = await after_a_slow_snapshot(cluster, 0.7, prefix)
@@ -99,8 +98,10 @@ async def test_a_snapshot_that_is_due_comes_when_the_rest_is_over(
 
 @pytest.mark.parametrize("why", ["overdue", "asked for", "being filled"])
 @on_virtual_time
-async def test_what_does_not_wait_for_the_end_of_a_rest(monkeypatch: pytest.MonkeyPatch, why: str) -> None:
-    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+async def test_urgent_snapshot_does_not_wait_for_the_cooldown(
+    monkeypatch: pytest.MonkeyPatch, why: str
+) -> None:
+    monkeypatch.setattr(retention, "MIN_SNAPSHOT_BYTES", 10_000)
     monkeypatch.setattr(snapshotter, "SMALL_STORE_KEYS", 10)
     async with SimulatedCluster(size=1) as cluster:
         index = await after_a_slow_snapshot(cluster, 0.7, b"new" if why == "being filled" else b"k")
@@ -119,7 +120,7 @@ async def test_what_does_not_wait_for_the_end_of_a_rest(monkeypatch: pytest.Monk
 async def test_a_large_store_takes_a_snapshot_early_when_writes_have_stopped(
     monkeypatch: pytest.MonkeyPatch, large: int, log_share: float, taken: bool
 ) -> None:
-    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", large)
+    monkeypatch.setattr(retention, "MIN_SNAPSHOT_BYTES", large)
     async with SimulatedCluster(size=1) as cluster:
         index, node = await after_a_slow_snapshot(cluster, log_share), cluster.node(1)
         for _ in range(6):
@@ -131,10 +132,10 @@ async def test_a_large_store_takes_a_snapshot_early_when_writes_have_stopped(
 
 
 @on_virtual_time
-async def test_an_early_snapshot_does_not_fill_a_disk_again_and_again(
+async def test_early_snapshot_is_not_retried_on_a_full_disk(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(log_tail, "MIN_SNAPSHOT_BYTES", 10_000)
+    monkeypatch.setattr(retention, "MIN_SNAPSHOT_BYTES", 10_000)
     async with SimulatedCluster(size=1) as cluster:
         await after_a_slow_snapshot(cluster, 0.2)
         cluster.disks[1].capacity = cluster.used(1) + 1000
@@ -143,8 +144,8 @@ async def test_an_early_snapshot_does_not_fill_a_disk_again_and_again(
 
 
 @on_virtual_time
-async def test_a_damaged_snapshot_is_replaced_when_there_is_room_again() -> None:
-    """Although nothing is written: a follower may be waiting for it."""
+async def test_corrupt_snapshot_is_replaced_once_there_is_disk_space() -> None:
+    """This holds even without new writes, because a follower may be waiting for it."""
     async with SimulatedCluster(size=1) as cluster:
         node, disk = cluster.node(1), cluster.disks[1]
         await put_many(node, 20)
@@ -163,9 +164,9 @@ async def test_a_damaged_snapshot_is_replaced_when_there_is_room_again() -> None
 
 
 @on_virtual_time
-async def test_a_long_log_is_given_up_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_long_log_is_compacted_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshotter, "COMPACT_STEP_ENTRIES", 30)
-    monkeypatch.setattr(log_tail, "TAIL_ENTRIES", 0)
+    monkeypatch.setattr(retention, "TAIL_ENTRIES", 0)
     async with SimulatedCluster(size=1) as cluster:
         node = cluster.node(1)
         await put_many(node, 100)
@@ -200,7 +201,7 @@ async def test_a_member_starts_from_its_snapshot_and_the_log_after_it(tmp_path: 
 
 
 async def test_a_request_applied_before_the_snapshot_is_a_duplicate_after_it(tmp_path: Path) -> None:
-    """The table of applied requests is in the snapshot (thesis §6.3)."""
+    """The snapshot includes the deduplication table (thesis §6.3)."""
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
         await put_many(node, 10)
@@ -217,7 +218,7 @@ async def test_a_request_applied_before_the_snapshot_is_a_duplicate_after_it(tmp
         assert node.machine.store.revision == revision + 1
 
 
-async def test_the_last_three_snapshots_are_kept_and_segments_before_them_go(tmp_path: Path) -> None:
+async def test_three_snapshots_are_kept_and_older_segments_are_deleted(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
         indexes = []
@@ -234,7 +235,7 @@ async def test_the_last_three_snapshots_are_kept_and_segments_before_them_go(tmp
         assert len(values(node)) == 180
 
 
-async def test_writes_go_on_while_a_snapshot_is_made_and_it_holds_none_of_them(tmp_path: Path) -> None:
+async def test_writes_continue_during_a_snapshot_and_are_not_in_it(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
         await put_many(node, 2000)
@@ -251,7 +252,7 @@ async def test_writes_go_on_while_a_snapshot_is_made_and_it_holds_none_of_them(t
         assert values(node)[b"k0"] == b"new"
 
 
-async def test_a_damaged_newest_snapshot_gives_way_to_the_one_before(tmp_path: Path) -> None:
+async def test_recovery_falls_back_when_the_newest_snapshot_is_corrupt(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
         for i in range(3):
@@ -266,16 +267,16 @@ async def test_a_damaged_newest_snapshot_gives_way_to_the_one_before(tmp_path: P
         await node.recovered()
         await node.read_barrier()
         assert node.machine.digest() == digest
-        (told,) = [e for e in cluster.running[1].events if isinstance(e, DamageFound)]
-        assert told.path == str(path)
-        assert told.fallback_index == second.snapshot.index < newest.snapshot.index
+        (reported,) = [e for e in cluster.running[1].events if isinstance(e, DamageFound)]
+        assert reported.path == str(path)
+        assert reported.fallback_index == second.snapshot.index < newest.snapshot.index
         assert names(cluster, 1)[-1] == path.name + ".damaged"
         await cluster.stop(1)
-        node = await cluster.start(1)  # it is told of once
+        node = await cluster.start(1)  # the corruption is reported only once
         assert not [e for e in cluster.running[1].events if isinstance(e, DamageFound)]
 
 
-async def test_with_every_snapshot_damaged_a_log_that_is_whole_will_do(tmp_path: Path) -> None:
+async def test_recovery_uses_the_complete_log_when_all_snapshots_are_corrupt(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
         await put_many(node, 20)
@@ -287,11 +288,11 @@ async def test_with_every_snapshot_damaged_a_log_that_is_whole_will_do(tmp_path:
         await node.recovered()
         await node.read_barrier()
         assert node.machine.digest() == digest
-        (told,) = [e for e in cluster.running[1].events if isinstance(e, DamageFound)]
-        assert told.fallback_index == 0
+        (reported,) = [e for e in cluster.running[1].events if isinstance(e, DamageFound)]
+        assert reported.fallback_index == 0
 
 
-async def test_with_every_snapshot_damaged_and_the_log_cut_the_member_refuses_to_start(
+async def test_member_refuses_to_start_with_corrupt_snapshots_and_a_compacted_log(
     tmp_path: Path,
 ) -> None:
     """Starting with what is left would lose acknowledged writes."""
@@ -306,7 +307,7 @@ async def test_with_every_snapshot_damaged_and_the_log_cut_the_member_refuses_to
             flip(path, 5000)
         with pytest.raises(SnapshotDamaged, match=files[-1].name):
             await cluster.start(1)
-        assert [path.exists() for path in files] == [True] * 3, "nothing was changed"
+        assert [path.exists() for path in files] == [True] * 3, "a failed start must not change the files"
 
 
 def flip(path: Path, offset: int) -> None:
@@ -315,7 +316,7 @@ def flip(path: Path, offset: int) -> None:
     path.write_bytes(content)
 
 
-async def test_a_backup_is_the_content_of_one_moment_and_goes_away_at_the_end(tmp_path: Path) -> None:
+async def test_backup_is_a_point_in_time_view_and_is_deleted_afterwards(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
         await put_many(node, 100)
@@ -328,14 +329,14 @@ async def test_a_backup_is_the_content_of_one_moment_and_goes_away_at_the_end(tm
             await asyncio.sleep(0.001)
 
 
-async def test_a_backup_that_is_given_up_half_way_leaves_nothing(tmp_path: Path) -> None:
+async def test_cancelled_backup_leaves_no_file_and_no_pin(tmp_path: Path) -> None:
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
         await put_many(node, 1000, size=1000)
 
         async def back_up() -> None:
             async with node.backup():
-                raise AssertionError("it was cancelled before")
+                raise AssertionError("the task should have been cancelled")
 
         task = asyncio.create_task(back_up())
         while not names(cluster, 1):
@@ -347,7 +348,7 @@ async def test_a_backup_that_is_given_up_half_way_leaves_nothing(tmp_path: Path)
         assert node.machine.store._compactor._pins == {}
 
 
-async def test_without_room_for_a_snapshot_the_member_goes_on_and_tries_again() -> None:
+async def test_member_keeps_serving_when_a_snapshot_does_not_fit() -> None:
     async with SimulatedCluster(size=1) as cluster:
         node = cluster.node(1)
         await put_many(node, 20)
@@ -364,8 +365,8 @@ async def test_without_room_for_a_snapshot_the_member_goes_on_and_tries_again() 
 
 
 @pytest.mark.parametrize("action", ["create", "write", "sync", "rename", "sync directory"])
-async def test_a_failing_disk_of_snapshots_ends_the_node(action: str) -> None:
-    """Nobody knows what such a disk still holds: a member must not go on as if it did."""
+async def test_disk_failure_during_a_snapshot_stops_the_node(action: str) -> None:
+    """The content of a failing disk is unknown, so the member must not rely on it."""
     async with SimulatedCluster(size=1) as cluster:
         node, running = cluster.node(1), cluster.running[1]
         await put_many(node, 20)
@@ -379,7 +380,7 @@ async def test_a_failing_disk_of_snapshots_ends_the_node(action: str) -> None:
         assert "input/output error" in str(error.exceptions[0])
 
 
-async def test_all_asked_for_snapshots_are_answered_when_the_member_stops() -> None:
+async def test_pending_snapshot_requests_fail_when_the_member_stops() -> None:
     async with SimulatedCluster(size=1) as cluster:
         node = cluster.node(1)
         await put_many(node, 20)
@@ -393,8 +394,8 @@ async def test_all_asked_for_snapshots_are_answered_when_the_member_stops() -> N
             await node.snapshot_now()
 
 
-async def test_a_damaged_older_snapshot_that_is_put_aside_does_not_stop_the_member(tmp_path: Path) -> None:
-    """The log still names it, and so must not be released to the next one before another mark."""
+async def test_quarantining_an_older_snapshot_does_not_stop_the_member(tmp_path: Path) -> None:
+    """The WAL still registers it, so no later segment may be released before the next registration."""
     async with LoopbackCluster(tmp_path, size=1) as cluster:
         node = cluster.node(1)
         for i in range(3):
@@ -402,7 +403,7 @@ async def test_a_damaged_older_snapshot_that_is_put_aside_does_not_stop_the_memb
             await node.snapshot_now()
         oldest = node._store.kept[0]
         flip(tmp_path / "n1" / "snap" / snapshot_names(cluster, 1)[0], 20_000)
-        # as a follower asks that finds the file damaged: for all of it, and for its begin again
+        # Act as a follower that finds the file corrupt: fetch all of it, then start again.
         for offset in (*range(0, oldest.size, store.CHUNK_BYTES), 0):
             await node.serve_snapshot(oldest.snapshot.index, oldest.snapshot.term, offset)
         while not any(isinstance(e, DamageFound) for e in cluster.running[1].events):
