@@ -122,7 +122,7 @@ def test_of_its_row_is_null_when_no_check_failed() -> None:
 def test_saved_results_are_read_back_into_the_page(tmp_path: Path) -> None:
     """A later line replaces an earlier one about the same search."""
     kept = [MutantResults("E1", [_found(0, 9, "")]), MutantResults("E1", [_found(0, 4, "rule vote_stays")])]
-    lines = tmp_path / "hunts.jsonl"
+    lines = tmp_path / "results.jsonl"
     lines.write_text("".join(f"{json.dumps(report.as_object(one))}\n" for one in kept))
     table = tmp_path / "mutants.md"
     assert main(["sim", "mutants", "--read", str(lines), "--table", str(table)]) == 0
@@ -137,8 +137,8 @@ def test_page_has_every_mutant_and_new_results_change_only_their_rows() -> None:
     assert report.page({}, kept) == kept, "raftkv sim mutants --read /dev/null --table docs/mutants.md"
     rows = {line.split(" | ")[0].removeprefix("| ") for line in kept.splitlines()}
     assert rows >= {*BY_ID, *(row.id for row in report.HARNESS)}
-    hunted = report.page({"E1": MutantResults("E1", [_found(0, 21, "rule vote_stays")])}, kept)
-    changed = [line for line in hunted.splitlines() if line not in kept.splitlines()]
+    updated = report.page({"E1": MutantResults("E1", [_found(0, 21, "rule vote_stays")])}, kept)
+    changed = [line for line in updated.splitlines() if line not in kept.splitlines()]
     assert [line.split(" | ")[:4] for line in changed] == [
         ["| E1", BY_ID["E1"].text, "E", "21"],
         ["| E", "18", "18", "17"],
