@@ -1,7 +1,7 @@
-"""Clusters for other people's tests: real member processes that a test may kill, pause and cut off.
+"""Clusters for your own tests: real member processes that a test can kill, pause and partition.
 
-``LocalCluster`` is one as an asynchronous context manager; ``raftkv.testing.plugin`` has the pytest fixture
-``raftkv_cluster``, which is there wherever raftkv is installed.
+``LocalCluster`` is an asynchronous context manager. The pytest fixture ``raftkv_cluster``, from
+``raftkv.testing.plugin``, is available wherever raftkv is installed.
 """
 
 from raftkv.testing.cluster import LocalCluster

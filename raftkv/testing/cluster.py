@@ -1,4 +1,4 @@
-"""A cluster that lives as long as a test."""
+"""A cluster that lives as long as one test."""
 
 import asyncio
 import subprocess
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 LEADER_SECONDS = 30.0
-"""How long a leader is waited for; an election takes one or two election time-outs."""
+"""Seconds to wait for a leader. An election takes one or two election timeouts."""
 
 
 class LocalCluster:
@@ -35,12 +35,12 @@ class LocalCluster:
             await cluster.kill(await cluster.leader())
             assert (await client.get("k")).value == b"v"
 
-    ``heartbeat`` and ``election`` are milliseconds, shorter than a server's, since a test waits for them;
-    ``flags`` are further ones of ``raftkv serve``, ``core`` is its ``--core``. A member goes by ``n1`` or
-    ``1``. All processes and files are gone after the block, also when the test's process is killed.
+    ``heartbeat`` and ``election`` are in milliseconds, and shorter than a server's defaults to keep tests
+    fast. ``flags`` are extra flags for ``raftkv serve``, and ``core`` is its ``--core``. Members are named as
+    ``n1`` or ``1``. All processes and files are removed after the block, even if the test process is killed.
 
-    Methods raise ``raftkv.lab.cluster.LocalError``: UnknownMember for a name that is none, MemberDied with its last
-    log lines for a member that does not come up, NotHealthy for one that has no leader in time.
+    Methods raise ``raftkv.lab.cluster.LocalError``: UnknownMember for a wrong name, MemberDied, with the last
+    log lines, for a member that fails to start, and NotHealthy if there is no leader in time.
     """
 
     def __init__(
@@ -59,14 +59,14 @@ class LocalCluster:
         self._cluster: local.LocalCluster | None = None
         self._guard: subprocess.Popen[bytes] | None = None
 
-    # ---------------------------------------------------------------- life
+    # ---------------------------------------------------------------- lifecycle
 
     async def __aenter__(self) -> Self:
         opening = asyncio.ensure_future(_aside(self.open))
         try:
             await asyncio.shield(opening)
         except asyncio.CancelledError:
-            await asyncio.wait([opening])  # no thread can be stopped, and nobody else would end the members
+            await asyncio.wait([opening])  # a thread cannot be cancelled, so let it finish and clean up
             if opening.exception() is None:
                 await _aside(self.close)
             raise
@@ -78,8 +78,8 @@ class LocalCluster:
         await _aside(self.close)
 
     def open(self) -> None:
-        """Start all members and return when one leads; blocks, as fixtures may. ``close`` has to follow."""
-        assert self._folder is None, "a cluster is opened once"
+        """Start all members and block until there is a leader. The caller must call ``close``."""
+        assert self._folder is None, "a cluster can be opened only once"
         self._folder = Path(tempfile.mkdtemp(prefix="raftkv-test-"))
         self._guard = guard.start(self._folder)
         try:
@@ -97,7 +97,7 @@ class LocalCluster:
             raise
 
     def close(self) -> None:
-        """End all members, paused ones too, and remove their data; blocks. May be called twice."""
+        """Stop all members, including paused ones, and delete their data. Blocks; safe to call twice."""
         cluster, self._cluster = self._cluster, None
         try:
             if cluster is not None:
@@ -116,7 +116,7 @@ class LocalCluster:
 
     @property
     def urls(self) -> list[str]:
-        """The members' client URLs, in the order of their names."""
+        """The members' client URLs, in the same order as ``names``."""
         return [member.client_url for member in self._running().layout.members]
 
     def url(self, name: str) -> str:
@@ -124,25 +124,25 @@ class LocalCluster:
         return self._running().layout.member(name).client_url
 
     def client(self, *names: str, timeout: float = 10.0) -> "Client":
-        """Return a client of these members, asked in this order, by default of all: ``async with`` it."""
+        """Return a client for ``async with`` that tries the named members in order, or all members."""
         from raftkv.client import Client
 
         tls = self._running().layout.members[0].tls
         return Client([self.url(name) for name in names or self.names], timeout=timeout, tls=tls)
 
     def log(self, name: str, lines: int = 50) -> str:
-        """Return the last lines that a member wrote."""
+        """Return the last lines of a member's log."""
         layout = self._running().layout
         return "\n".join(launch.tail(layout.log(layout.member(name)), lines).lines)
 
     async def look(self) -> ClusterView:
-        """Return what each member says of itself now."""
+        """Return the current status of every member."""
         return await _aside(self._running().look)
 
     async def leader(self) -> str:
-        """Return who leads, once one does that also serves. Raises NotHealthy after half a minute without.
+        """Wait for a leader that serves requests, and return its name. Raises ``NotHealthy`` after 30 s.
 
-        One that is cut off believes in itself for a while; it serves nothing, and is not returned.
+        An isolated leader keeps its role for a while, but serves nothing and is not returned.
         """
         found: list[str] = []
 
@@ -152,69 +152,69 @@ class LocalCluster:
             return bool(found)
 
         if not await _aside(lambda: wait_until(is_led, LEADER_SECONDS, 0.05)):
-            raise NotHealthy(f"nobody leads after {LEADER_SECONDS:g} s")
+            raise NotHealthy(f"no leader after {LEADER_SECONDS:g} s")
         return found[0]
 
     async def wait_healthy(self) -> None:
-        """Return when all members are well and follow one leader."""
+        """Wait until all members are healthy and follow one leader."""
         await _aside(self._running().wait_healthy)
 
     async def kill(self, name: str) -> None:
-        """End a member with SIGKILL, as a crash would."""
+        """Crash a member with SIGKILL."""
         await _aside(lambda: self._running().kill(name))
 
     async def stop(self, name: str) -> None:
-        """End a member with SIGTERM: a leader hands over first."""
+        """Stop a member with SIGTERM. A leader transfers its leadership first."""
         await _aside(lambda: self._running().stop(name))
 
     async def restart(self, name: str) -> bool:
-        """Start a member on its data, after ending it if it runs; return whether it has a leader."""
+        """Restart a member with its data, stopping it first if necessary. Return whether it has a leader."""
         return await _aside(lambda: self._running().restart(name))
 
     async def pause(self, name: str) -> None:
-        """Let a member stand still, as a machine under load or a long garbage collection would."""
+        """Pause a member, as an overloaded machine or a long garbage collection would."""
         await _aside(lambda: self._running().pause(name))
 
     async def resume(self, name: str) -> None:
-        """Let a paused member go on."""
+        """Resume a paused member."""
         await _aside(lambda: self._running().resume(name))
 
     async def transfer(self, name: str) -> None:
-        """Let a member lead."""
+        """Transfer leadership to a member."""
         await _aside(lambda: self._running().transfer(name))
 
     # ---------------------------------------------------------------- faults
 
     async def partition(self, groups: str, *, oneway: bool = False) -> None:
-        """Cut the links between groups, ``"1|2,3"``, in place of those that were cut before.
+        """Cut the links between groups, such as ``"1|2,3"``, replacing any earlier partition.
 
-        ``oneway``: only what earlier groups send to later ones is lost.
+        With ``oneway``, only messages from earlier groups to later ones are lost.
         """
         cuts = cuts_between(groups_of(groups, self.names), oneway=oneway)
         await _aside(lambda: self._faults().partition(cuts))
 
     async def slow(self, link: str, seconds: float) -> None:
-        """Let messages of a link, ``"1-2"``, arrive so much later; 0 ends that."""
+        """Delay the messages on a link, such as ``"1-2"``. 0 removes the delay."""
         links = links_of(link, self.names, oneway=False)
         await _aside(lambda: self._faults().slow(links, seconds * 1000))
 
     async def drop(self, link: str, share: float) -> None:
-        """Lose this share of the messages of a link, from 0 to 1."""
+        """Drop this fraction (0 to 1) of the messages on a link."""
         links = links_of(link, self.names, oneway=False)
         await _aside(lambda: self._faults().drop(links, share))
 
     async def heal(self) -> None:
-        """End all faults."""
+        """Clear all faults."""
         await _aside(lambda: self._faults().heal())
 
     def _faults(self) -> Faults:
         return self._running().faults()
 
     def _running(self) -> local.LocalCluster:
-        assert self._cluster is not None, "the cluster is not open: use it inside of async with"
+        assert self._cluster is not None, "the cluster is not open: use it in an async with block"
         return self._cluster
 
 
 async def _aside(call: Callable[[], T]) -> T:
-    """Make a call that blocks without holding up the caller's event loop."""
-    return await asyncio.to_thread(call)  # noqa: TID251 - no member's loop, but that of somebody's test
+    """Run a blocking call in a thread, so that the caller's event loop keeps running."""
+    return await asyncio.to_thread(call)  # noqa: TID251 - this is a test's event loop, not a member's

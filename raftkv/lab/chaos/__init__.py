@@ -1,1 +1,1 @@
-"""The chaos harness: the workloads and checkers of the simulator, on real processes, sockets and disks."""
+"""The chaos harness: the simulator's workloads and checkers, on real processes, sockets and disks."""

@@ -1,4 +1,4 @@
-"""A recorded run held against today's checkers, from the files of its folder."""
+"""Re-checks a recorded run with the current checkers, from the files in its directory."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -11,8 +11,8 @@ from raftkv.lab.chaos.report.folder import HISTORY, RUN, Folder, corruption
 from raftkv.lab.chaos.report.record import Record
 from raftkv.lab.chaos.report.report import write_reports
 from raftkv.lab.chaos.runner import UNTOLD, judge
-from raftkv.lab.checkers.formats.reader import read_history
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
+from raftkv.lab.checkers.formats.reader import read_history
 from raftkv.lab.checkers.history import HistoryError, Operation
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
@@ -26,11 +26,11 @@ from raftkv.text.values import plain
 
 
 def check_again(path: Path, min_ops: int | None = None) -> Record:
-    """Check a folder again, write its reports anew, and return the run with today's verdict.
+    """Check a run directory again, rewrite its reports, and return the run with the new verdict.
 
-    What files can't show (an answer that was none, a node that ended by itself) is kept as it was found.
-    ``min_ops`` replaces the threshold that the run was made with.
-    Raises ``HistoryError`` for what is no such folder, ``OSError``.
+    Findings that the files cannot reproduce, such as a malformed response or a crashed node, are kept as
+    recorded. ``min_ops`` overrides the run's own threshold. Raises ``HistoryError`` if the path is not a run
+    directory, and ``OSError``.
     """
     folder = Folder(path)
     record = folder.record()
@@ -57,7 +57,7 @@ def _wanted(facts: Mapping[str, Any], min_ops: int | None) -> Wanted:
 
 
 def _by_files(folder: Folder, record: Record) -> list[Finding]:
-    """Return what can be told from files alone."""
+    """Return the findings that the files alone can produce."""
     told = sorted(folder.read_lines("changes.jsonl", change_log.from_line), key=lambda one: one.revision)
     changes = None if UNTOLD in record.reasons else change_log.truth_of(told)
     found = []
@@ -74,7 +74,7 @@ def _by_files(folder: Folder, record: Record) -> list[Finding]:
 
 
 def _histories(folder: Folder) -> dict[str, Path]:
-    """Return the files by their models. Raises ``HistoryError`` for one too many, or too few."""
+    """Return the history files by model. Raises ``HistoryError`` for an unknown model or a missing file."""
     files = folder.histories()
     for model, file in files.items():
         if model not in MODELS:
@@ -86,7 +86,7 @@ def _histories(folder: Folder) -> dict[str, Path]:
 
 
 def _against(changes: Truth, model: str, file: Path) -> Verdict | None:
-    """Say which acknowledged write the list of changes does not have; None if none, or nothing tells."""
+    """Return a verdict if the change log lacks an acknowledged write, and None otherwise."""
     if model == MvccKv.name:
         history = [one for one in read_history(file, model).operations if one.input[1] != OTHERS]
         anomaly = durability(history, writes_of(changes, lambda _: True))
@@ -100,10 +100,10 @@ def _against(changes: Truth, model: str, file: Path) -> Verdict | None:
 
 
 def _stays(recorded: Mapping[str, Any], found: Mapping[str, Finding]) -> bool:
-    """Tell whether a recorded finding is kept, because no file shows it.
+    """Return whether to keep a recorded finding because the files cannot reproduce it.
 
-    What was found with the list of changes (a write that was lost, say) has no operations that a search
-    refused; the history by itself may be fine all the same.
+    A violation found through the change log, such as a lost write, has no operations that the linearizability
+    search rejected, and the history alone may be valid.
     """
     today = found.get(recorded["model"])
     if today is None:
@@ -132,7 +132,7 @@ def _operation(found: Mapping[str, Any]) -> Operation:
 
 
 def times_of(file: Path) -> list[float]:
-    """Return the seconds of each event of a history; none where its lines are no events."""
+    """Return the time in seconds of each event in a history file, or [] if its lines are not events."""
     times = []
     with file.open("rb") as stream:
         lines = filter(str.strip, LineReader(stream))
@@ -148,7 +148,7 @@ def times_of(file: Path) -> list[float]:
 
 
 def _timed(verdict: Verdict, times: Sequence[float]) -> Verdict:
-    """Put seconds in the place of positions."""
+    """Replace the event positions in a verdict's operations with times in seconds."""
 
     def timed(operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
         return tuple(

@@ -32,10 +32,12 @@ LAST_LINES = 15
 
 @dataclass(slots=True, eq=False)
 class Node:
-    """One node. ``member``: its id, 0 while it is not known. ``down``: whoever ended it meant to.
+    """One node of the cluster under test.
 
-    ``cluster``: what it is told of the members, the same at each start, as in an operator's unit file.
-    ``existing``: it joined a cluster that was there. ``joining``: it may end because it does not reach it.
+    ``member`` is its id, or 0 while unknown. ``down`` means that it was stopped on purpose. ``cluster`` is
+    its ``--initial-cluster``, which stays the same across restarts, as in an operator's unit file.
+    ``existing`` means that it joined a running cluster. While ``joining``, it may exit because it cannot
+    reach that cluster.
     """
 
     place: Place
@@ -49,23 +51,24 @@ class Node:
 
     @property
     def name(self) -> str:
-        """Return the node's name."""
+        """The node's name."""
         return self.place.name
 
     @property
     def runs(self) -> bool:
-        """Whether its process is there, stopped or not."""
+        """Whether the node's process exists, paused or not."""
         return self.process is not None and self.process.is_alive()
 
 
 class Cluster:
-    """Implements ``System`` with processes of a program; more methods are for faults.
+    """A ``System`` whose nodes are local processes, with extra methods for the nemesis.
 
-    ``crashes``: nodes that ended by themselves, each with the end of its log then. ``claims``: nodes whose
-    process or membership a fault is busy with. ``cut_off``: those without the others. ``safe_revision``
-    tells how far a compaction may go, ``compacted`` how far the last one went. Logs are
-    ``folder/logs/NODE.log`` from the start. ``flags`` are added to each command line. With ``doors`` whoever
-    starts it gets in, and the tasks begun after that.
+    ``crashes`` lists the nodes that exited unexpectedly, each with its last log lines. ``claims`` holds the
+    nodes whose process or membership a fault is using, and ``cut_off`` the isolated ones. ``safe_revision``
+    returns the highest revision that may be compacted, and ``compacted`` is the last one that was.
+
+    Logs go to ``logs/NODE.log`` in the run directory, and ``flags`` are appended to each command line.
+    ``start`` sets the credentials for ``security`` in the calling task, and tasks created later inherit them.
     """
 
     def __init__(
@@ -108,7 +111,7 @@ class Cluster:
 
     async def start(self) -> None:
         """See ``System``."""
-        assert self._guard is None, "a cluster is started once"
+        assert self._guard is None, "a cluster can be started only once"
         (self._folder / "logs").mkdir(parents=True, exist_ok=True)
         try:
             self._guard = await Guard.open()
@@ -152,28 +155,28 @@ class Cluster:
         return [self._seen(node, status) for node, status in zip(nodes, answers, strict=True)]
 
     def logs(self) -> Mapping[str, Path]:
-        """See ``System``; nodes that were removed are still there."""
+        """See ``System``. Removed nodes are included."""
         return dict(self._logs)
 
     # ---------------------------------------------------------------- nodes
 
     @property
     def api(self) -> Api:
-        """Return the requests of the harness itself."""
+        """The client for the harness's own requests."""
         assert self._api is not None, "the cluster is not started"
         return self._api
 
     @property
     def impaired(self) -> int:
-        """Return how many nodes faults keep from working, or may."""
+        """The number of nodes that faults have disabled, or may have."""
         return len(self.claims | set(self.cut_off))
 
     def node(self, name: str) -> Node:
-        """Return a node by its name."""
+        """Return a node by name."""
         return self.by_name[name]
 
     def lay_out(self, *, joining: bool = False) -> Node:
-        """Make a node with a name and proxies of its own; it is not started."""
+        """Create a node with a new name and its proxies, without starting it."""
         assert self._guard is not None
         self._made += 1
         name = f"n{self._made}"
@@ -196,7 +199,7 @@ class Cluster:
         return node
 
     async def launch(self, name: str) -> None:
-        """Start a node's process; nothing if it runs. It is not waited for."""
+        """Start a node's process unless it is running. Does not wait for it to be ready."""
         assert self._guard is not None
         node = self.node(name)
         if node.runs:
@@ -211,8 +214,8 @@ class Cluster:
         node.down = node.stopped = False
 
     async def end(self, names: Iterable[str], number: signal.Signals = signal.SIGKILL) -> int:
-        """End processes with a signal, all at once, and wait until they are gone; return how many ran."""
-        self.note_crashes()  # one that had ended by itself before was not ended by this
+        """Signal the nodes together, wait until they have exited, and return how many were running."""
+        self.note_crashes()  # a node that had already exited must count as a crash
         nodes = [self.node(name) for name in names]
         ended = 0
         for node in nodes:
@@ -220,39 +223,39 @@ class Cluster:
             ended += node.process is not None and node.process.send(number)
         for node in nodes:
             if not await self.is_gone(node.name, GONE_SECONDS) and node.process is not None:
-                node.process.send(signal.SIGKILL)  # it did not do what it was asked to
+                node.process.send(signal.SIGKILL)  # it did not exit in time
                 await self.is_gone(node.name, GONE_SECONDS)
             node.stopped = False
             self.network.node_is_gone(node.name)
         return ended
 
     def pause(self, name: str) -> None:
-        """Stop a process where it is (SIGSTOP)."""
+        """Pause a node with SIGSTOP."""
         node = self.node(name)
         if node.process is not None and node.process.send(signal.SIGSTOP):
             node.stopped = True
 
     def stands_still(self, name: str) -> bool:
-        """Tell whether a process is stopped, by what the system says."""
+        """Return whether the operating system reports the node's process as stopped."""
         process = self.node(name).process
         return process is not None and process.is_stopped()
 
     def resume(self, name: str) -> None:
-        """Let a stopped process go on."""
+        """Resume a paused node."""
         node = self.node(name)
         if node.process is not None:
             node.process.send(signal.SIGCONT)
         node.stopped = False
 
     async def forget(self, name: str) -> None:
-        """Take a node away that was removed from the cluster: its process, proxies and data."""
+        """Delete the process, proxies and data of a node that was removed from the cluster."""
         await self.end([name])
         await self.network.remove(name)
         node = self.by_name.pop(name)
         shutil.rmtree(node.place.data, ignore_errors=True)
 
     def note_crashes(self) -> list[str]:
-        """Write down which nodes have ended by themselves since the last time; return their names."""
+        """Record the nodes that have exited unexpectedly since the last call, and return their names."""
         nodes = self.by_name.values()
         found = [node.name for node in nodes if not (node.down or node.joining or node.runs)]
         for name in found:
@@ -261,11 +264,11 @@ class Cluster:
         return found
 
     def last_lines(self, name: str) -> str:
-        """Return the end of a node's log."""
+        """Return the last lines of a node's log."""
         return "\n".join(launch.tail(self._logs[name], LAST_LINES).lines)
 
     async def answers(self, name: str, seconds: float) -> bool:
-        """Wait until a node answers; False when it does not in time, or has ended."""
+        """Wait until a node responds. Return False on timeout or if it has exited."""
         node = self.node(name)
         deadline = asyncio.get_running_loop().time() + seconds
         while asyncio.get_running_loop().time() < deadline and node.runs:
@@ -275,7 +278,7 @@ class Cluster:
         return False
 
     async def is_gone(self, name: str, seconds: float) -> bool:
-        """Wait until a node's process has ended; False when it has not in time."""
+        """Wait until a node's process has exited. Return False on timeout."""
         node = self.node(name)
         deadline = asyncio.get_running_loop().time() + seconds
         while node.runs:
@@ -286,29 +289,29 @@ class Cluster:
 
     @property
     def takes_orders(self) -> bool:
-        """Whether nodes of this program can be told to have faults."""
+        """Whether the nodes serve the fault endpoint."""
         return bool(self._program.token)
 
     def verbs(self, name: str) -> FaultVerbs:
-        """Return the orders that a node takes, of a program that takes any."""
+        """Return a client for a node's fault endpoint."""
         return self.api.verbs(self.direct_url(name), self._program.token)
 
-    # ---------------------------------------------------------------- inside
+    # ---------------------------------------------------------------- internals
 
     async def _wait_for_leader(self) -> None:
         deadline = asyncio.get_running_loop().time() + START_SECONDS
         while True:
             states = await self.look()
-            # The nodes are asked directly: a proxy may not have found yet that its node is there.
+            # Status polls bypass the proxies, which may not have noticed yet that their node is up.
             if self.network.listens and all(state.role in ("leader", "follower") for state in states):
                 return
             if self.note_crashes():
                 name, lines = self.crashes[0]
-                self.crashes.clear()  # what was never there is no system that failed
-                raise ChaosError(f"{name} ended while it started\n{lines}")
+                self.crashes.clear()  # a failed startup is a harness error, not a finding
+                raise ChaosError(f"{name} exited during startup\n{lines}")
             if asyncio.get_running_loop().time() > deadline:
                 lines = self.last_lines(self.nodes[0])
-                raise ChaosError(f"no leader that all follow after {START_SECONDS:g} s\n{lines}")
+                raise ChaosError(f"the nodes did not agree on a leader within {START_SECONDS:g} s\n{lines}")
             await asyncio.sleep(ASK_AGAIN_SECONDS)
 
     async def _status(self, node: Node) -> StatusResponse | None:

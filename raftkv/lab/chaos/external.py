@@ -17,19 +17,22 @@ from raftkv.schema.maintenance import StatusResponse
 
 
 class External:
-    """Implements ``System`` for clusters whose processes are not the harness's. Nodes are e1, e2, ..."""
+    """A ``System`` for a cluster that the harness does not run. Its nodes are named e1, e2, ...
+
+    Only the links between the clients and its endpoints can have faults.
+    """
 
     name = "external"
     abilities = frozenset({Can.CLIENT_LINKS})
 
     def __init__(self, endpoints: Sequence[str], random: Random) -> None:
-        """Take client URLs; raises ``ConfigError`` for one that is none."""
+        """Validate the client URLs. Raises ``ConfigError``."""
         try:
             parsed = [Endpoint.parse(url) for url in endpoints]
         except ValueError as error:
             raise ConfigError(str(error)) from error
         if not parsed:
-            raise ConfigError("an external system needs its endpoints")
+            raise ConfigError("an external system needs --endpoints")
         self.version = ""
         self.network = Network(random, lambda port: "")
         self._direct = {f"e{number}": endpoint for number, endpoint in enumerate(parsed, 1)}
@@ -43,7 +46,7 @@ class External:
         return tuple(self._direct)
 
     async def start(self) -> None:
-        """Put proxies in front of the endpoints and ask them; raises ``ChaosError`` when none answers."""
+        """Start a proxy for each endpoint. Raises ``ChaosError`` if no endpoint responds."""
         await self._api.open()
         for name, endpoint in self._direct.items():
             port = free_ports(1)[0]
@@ -52,11 +55,11 @@ class External:
         states = await self.look()
         if not any(state.role for state in states):
             raise ChaosError(
-                f"none of {', '.join(endpoint.url for endpoint in self._direct.values())} answers"
+                f"none of {', '.join(endpoint.url for endpoint in self._direct.values())} responds"
             )
 
     async def stop(self) -> None:
-        """See ``System``; the cluster is left as it is."""
+        """See ``System``. The cluster keeps running."""
         await self.network.close()
         await self._api.close()
 
@@ -69,7 +72,7 @@ class External:
         return self._direct[node].url
 
     async def look(self) -> Sequence[NodeState]:
-        """See ``System``; ``up`` here means that a node answers."""
+        """See ``System``. Here ``up`` means that the node responds."""
         answers = await asyncio.gather(*map(self._status, self.nodes))
         for name, status in zip(self.nodes, answers, strict=True):
             if status is not None and status.header is not None:
@@ -78,7 +81,7 @@ class External:
         return [self._seen(name, status) for name, status in zip(self.nodes, answers, strict=True)]
 
     def logs(self) -> Mapping[str, Path]:
-        """See ``System``: there are none."""
+        """See ``System``. An external cluster has no logs here."""
         return {}
 
     async def _status(self, name: str) -> StatusResponse | None:

@@ -1,4 +1,4 @@
-"""How soon writes go on after the leader was killed or stands still, of several systems in turns."""
+"""Measures failover time: how soon writes succeed again after the leader is killed or paused."""
 
 import asyncio
 import tempfile
@@ -19,14 +19,14 @@ from raftkv.schema.kv import PutRequest
 NODES = 3
 PATIENCE = 60.0
 EVERY_SECONDS = 0.025
-"""How often each survivor is asked for a write, whatever became of those before."""
+"""Seconds between write attempts at each surviving node, whether or not earlier ones have finished."""
 
 REST_SECONDS = 2.0
-"""How long all is well before a kill: without, a lucky vote would be measured."""
+"""Seconds of stable operation before each kill. Without them, a lucky election would be measured."""
 
 
 class Measured(NamedTuple):
-    """The times of one system, in seconds from the signal to the first acknowledged write."""
+    """Failover times of one system, in seconds from the signal to the first acknowledged write."""
 
     system: str
     version: str
@@ -38,11 +38,10 @@ class Measured(NamedTuple):
 async def measure_failover(
     systems: Sequence[str], runs: int, tell: Callable[[str], None], *, pause: bool = False
 ) -> list[Measured]:
-    """Kill the leader of each system in turn, so often; a system's nodes run while another's turn is.
+    """Kill the leader of each system ``runs`` times. The systems take turns, and all keep running.
 
-    With ``pause`` it gets SIGSTOP: its connections stay open, and only its silence tells.
-
-    Raises ``ChaosError`` when a system does not start, or no write is acknowledged within a minute.
+    With ``pause`` the leader gets SIGSTOP instead: its connections stay open, so only a timeout reveals the
+    failure. Raises ``ChaosError`` if a system does not start, or acknowledges no write within a minute.
     """
     with tempfile.TemporaryDirectory(prefix="raftkv-failover-") as folder:
         async with AsyncExitStack() as stack:
@@ -50,7 +49,7 @@ async def measure_failover(
             for name in systems:
                 cluster = make_system(name, NODES, Path(folder, name))
                 if not isinstance(cluster, Cluster):
-                    raise ChaosError(f"the leader of {name!r} can't be killed")
+                    raise ChaosError(f"cannot kill the leader of {name!r}")
                 stack.push_async_callback(cluster.stop)
                 await cluster.start()
                 clusters.append(cluster)
@@ -66,7 +65,7 @@ async def measure_failover(
 
 
 async def _fail_once(cluster: Cluster, *, pause: bool) -> float:
-    """Take the leader away, and return the seconds until a write is acknowledged; then let all run again."""
+    """Kill or pause the leader, restore it afterwards, and return the seconds until a write succeeded."""
     leader = await _settled(cluster)
     await asyncio.sleep(REST_SECONDS)
     async with AsyncExitStack() as stack:
@@ -75,8 +74,8 @@ async def _fail_once(cluster: Cluster, *, pause: bool) -> float:
             for name in cluster.nodes
             if name != leader
         ]
-        await asyncio.gather(*map(_write, ports))  # connections are made before
-        gone = perf_counter()  # the loop's clock may have milliseconds only, and is read once a turn
+        await asyncio.gather(*map(_write, ports))  # open the connections in advance
+        gone = perf_counter()  # the loop's clock may have only milliseconds, and is cached per iteration
         if pause:
             cluster.pause(leader)
         ending = asyncio.create_task(cluster.end([] if pause else [leader]))
@@ -94,7 +93,7 @@ async def _fail_once(cluster: Cluster, *, pause: bool) -> float:
 
 
 async def _settled(cluster: Cluster) -> str:
-    """Wait until all nodes follow one leader, and return it."""
+    """Wait until all nodes follow one leader, and return its name."""
     deadline = asyncio.get_running_loop().time() + PATIENCE
     while asyncio.get_running_loop().time() < deadline:
         states = await cluster.look()
@@ -102,11 +101,11 @@ async def _settled(cluster: Cluster) -> str:
         if len(leaders) == 1 and "" not in leaders and all(state.role for state in states):
             return leaders.pop()
         await asyncio.sleep(0.1)
-    raise ChaosError(f"{cluster.name}: no leader that all follow")
+    raise ChaosError(f"{cluster.name}: the nodes did not agree on a leader")
 
 
 async def _first_write(ports: Sequence[HttpPort]) -> float:
-    """Ask for writes until one is acknowledged; return when."""
+    """Send writes until one is acknowledged, and return the time of the acknowledgement."""
     asked: set[asyncio.Task[bool]] = set()
     try:
         while True:

@@ -1,4 +1,4 @@
-"""Many runs, one after the other: every workload under every group of faults."""
+"""A sequence of runs: every workload under every fault group."""
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
@@ -20,30 +20,30 @@ WORST_FIRST = (RunVerdict.FAILED, RunVerdict.ERROR, RunVerdict.WEAK, RunVerdict.
 
 
 class Cell(NamedTuple):
-    """One combination."""
+    """One combination of a workload and a fault group."""
 
     workload: str
     faults: str
 
 
 class Result(NamedTuple):
-    """What came of one run."""
+    """The options and record of one run."""
 
     order: Order
     record: Record
 
 
 def cells(workloads: str, faults: str, system: str) -> list[Cell]:
-    """Return the combinations. ``workloads``: all or names, ``faults``: each or groups, with commas between.
+    """Return the combinations of comma-separated ``workloads`` and ``faults``. Raises ``ConfigError``.
 
-    ``all``: all but the lock without fencing, of which it is known that it fails under pauses. ``each``:
-    every group that the system can have, and all of them together. Raises ``ConfigError``.
+    The workloads ``all`` exclude the unfenced lock, which is known to fail under pauses. The faults ``each``
+    are every group that the system supports, and then all of them together.
     """
     names = [name for name in NAMES if name != UNFENCED] if workloads == "all" else workloads.split(",")
     unknown = [name for name in names if name not in NAMES]
     if unknown:
-        raise ConfigError(f"there is no workload {unknown[0]!r}; there are {', '.join(NAMES)}")
-    endpoints = ["http://127.0.0.1:2379"]  # nobody is asked: only what can be done counts
+        raise ConfigError(f"unknown workload {unknown[0]!r}; choose from: {', '.join(NAMES)}")
+    endpoints = ["http://127.0.0.1:2379"]  # never contacted: only the capabilities matter
     tested = make_system(system, 3, Path(), endpoints=endpoints)
     groups = faults.split(",")
     if faults == "each":
@@ -56,7 +56,7 @@ def cells(workloads: str, faults: str, system: str) -> list[Cell]:
 async def run_all(
     orders: Iterable[Order], tell: Callable[[State], None], done: Callable[[Result], None]
 ) -> list[Result]:
-    """Carry orders out, one after the other; ``done`` hears of each."""
+    """Execute the runs in sequence, calling ``done`` after each."""
     results = []
     for order in orders:
         result = Result(order, await carry_out(order, tell))
@@ -67,7 +67,7 @@ async def run_all(
 
 
 def worst(verdicts: Iterable[RunVerdict]) -> RunVerdict:
-    """Return the worst verdict; of none at all, that nothing was shown."""
+    """Return the worst verdict. No runs at all are inconclusive."""
     found = set(verdicts)
     return next((verdict for verdict in WORST_FIRST if verdict in found), RunVerdict.WEAK)
 
@@ -94,6 +94,6 @@ def _row(result: Result) -> tuple[str, ...]:
 
 
 def as_markdown(results: Sequence[Result]) -> str:
-    """Return the table for a document."""
+    """Return the table in Markdown."""
     lines = [HEADER, tuple("---" for _ in HEADER), *rows(results)]
     return "".join(f"| {' | '.join(cell.replace('|', '/') for cell in line)} |\n" for line in lines)

@@ -1,4 +1,4 @@
-"""A run as it is ordered on the command line, and how it is carried out."""
+"""The options of a run, and the function that executes them."""
 
 import os
 import platform
@@ -25,17 +25,18 @@ from raftkv.raft import Part
 CLIENTS_A_NODE = 16
 FEW_CLIENTS_A_NODE = 2
 QUEUEING = frozenset({"lock", "unfenced", "election"})
-"""Workloads whose clients all wait for one thing: with many, leases would run out before their turn comes."""
+"""Workloads whose clients all wait in one queue. With many clients, leases would expire in the queue."""
 
 
 NEVER = "1000000000"
-"""Entries before the first snapshot of a core that can do nothing with one."""
+"""A ``--snapshot-count`` that is never reached, for cores that do not support snapshots."""
 
 
 class Order(NamedTuple):
-    """What is wanted. ``faults``: all, none, or groups with commas between; ``clients`` 0: as many as fit.
+    """The options of ``chaos run``.
 
-    ``core``: what raftkv's nodes run in place of raftkv's own core, as ``raftkv serve --core`` has it.
+    ``faults`` is all, none, or comma-separated groups. ``clients`` 0 chooses a number that suits the
+    workload. ``core`` replaces raftkv's consensus core, as with ``raftkv serve --core``.
     """
 
     system: str
@@ -73,9 +74,9 @@ class Order(NamedTuple):
 
 
 async def carry_out(order: Order, tell: Callable[[State], None]) -> Record:
-    """Run an order, and write its folder whatever comes of it; what breaks the run is in the record.
+    """Execute a run, and write its directory whatever the outcome. A harness error goes into the record.
 
-    Raises ``ConfigError`` and ``ChaosError`` for what can't be run, before anything is started.
+    Raises ``ConfigError`` or ``ChaosError``, before starting anything, if the options cannot be run.
     """
     record = Record(_facts(order))
     run = _prepare(order, record, tell)
@@ -120,11 +121,11 @@ def _prepare(order: Order, record: Record, tell: Callable[[State], None]) -> Run
 
 
 def _core_flags(order: Order) -> Sequence[str]:
-    """Return what tells a node to run another core; raises ``ConfigError`` if there is none of that name."""
+    """Return the flags that make a node run another core. Raises ``ConfigError`` if it does not exist."""
     if not order.core:
         return ()
     if order.system != "raftkv":
-        raise ConfigError(f"--core {order.core}: {order.system} has its own")
+        raise ConfigError(f"--core {order.core}: only raftkv can run another core, not {order.system}")
     parts = getattr(core_named(order.core), "parts", frozenset(Part))
     snapshots = () if Part.SNAPSHOTS in parts else ("--snapshot-count", NEVER)
     return ("--core", order.core, "--check-rules", "true", *snapshots)
@@ -148,7 +149,7 @@ def _facts(order: Order) -> dict[str, Any]:
 
 
 def machine() -> str:
-    """Say on what this runs, as far as figures depend on it."""
+    """Describe the hardware and Python version, on which the statistics depend."""
     return (
         f"{platform.system()} {platform.machine()}, {os.cpu_count()} processors, "
         f"Python {platform.python_version()}"

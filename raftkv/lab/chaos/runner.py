@@ -1,4 +1,4 @@
-"""One run: a system is started, clients work, faults happen, all is healed, and what was told is checked."""
+"""One run: start the system, run clients and faults, heal, and check the recorded history."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
@@ -33,71 +33,71 @@ from raftkv.lab.workloads.port import Finding, Truth, Workload
 from raftkv.text.values import plain
 
 HEALING = "healing"
-"""The name of the check that the system is whole again after the last fault."""
+"""Name of the check that the cluster recovers after the last fault."""
 
 WATCHING = "watching"
-"""The name of the check that each node in the end has told a watch of all keys everything."""
+"""Name of the check that every node eventually delivers all revisions to a watch on all keys."""
 
 LEAST_STEP = 1e-7
-"""Seconds between two readings of the clock."""
+"""Smallest difference in seconds between two readings of the run's clock."""
 
-UNTOLD = "nobody told all changes, so answers were only held against each other"
-"""Why a run is weak without the whole list of changes."""
+UNTOLD = "the change log is incomplete, so responses were only checked against each other"
+"""The reason given for a run that is inconclusive because its change log has gaps."""
 
 CRASHES = "crashes"
-"""The name of the check that no node ends by itself."""
+"""Name of the check that no node exits unexpectedly."""
 
 LOOK_SECONDS = 0.1
 HEAL_SECONDS = 60.0
-"""How long a healed system may take to serve every client again, and then to be equal on all nodes."""
+"""Seconds that a healed system gets to serve every client again, and as many again to converge."""
 
 PREPARE_SECONDS = 30.0
 WITNESS_SECONDS = 60.0
-"""The same for what a node holds and a watch of all keys has not told yet."""
+"""Seconds that a healed node gets to deliver its remaining revisions to its watcher."""
 
 
 class FaultKind(Protocol):
-    """One kind of fault that may happen, and its group."""
+    """A kind of fault that a run may inject."""
 
     @property
     def name(self) -> str:
-        """Return its name."""
+        """The kind's name."""
         ...
 
     @property
     def group(self) -> str:
-        """Return its word of ``--faults``."""
+        """The kind's group in ``--faults``."""
         ...
 
 
 class Faults(Protocol):
-    """What is done to the system: ``Schedule``, or none."""
+    """The source of a run's faults. ``Schedule`` implements it."""
 
     @property
     def kinds(self) -> Sequence[FaultKind]:
-        """Return the kinds that may happen."""
+        """The kinds that may be injected."""
         ...
 
     @property
     def records(self) -> Sequence[FaultRecord]:
-        """Return what was done so far."""
+        """The faults that have finished so far."""
         ...
 
     @property
     def active(self) -> Sequence[str]:
-        """Return the kinds that are under way now."""
+        """The kinds that are active now."""
         ...
 
     async def run(self, seconds: float) -> None:
-        """Let faults happen for so long, end them, and wait until the system is whole.
+        """Inject faults for ``seconds``, end them, and wait until the system has recovered.
 
-        Raises ``ChaosError`` when that does not come about.
+        Raises ``ChaosError`` if it does not recover.
         """
         ...
 
 
 class Settings(NamedTuple):
-    """How a run is made. ``seconds``: of the clients' work; ``through``: http or client."""
+    """Settings of a run. ``seconds`` is the length of the workload phase; ``through`` is http or client."""
 
     seconds: float
     seed: int
@@ -107,7 +107,7 @@ class Settings(NamedTuple):
 
 
 class State(NamedTuple):
-    """How far a run is, for people who wait; ``acknowledged``: operations of the last second."""
+    """A progress update. ``acknowledged`` counts the operations of the last second."""
 
     phase: str
     time: float
@@ -117,10 +117,10 @@ class State(NamedTuple):
 
 
 class Clock:
-    """The run's clock, in seconds: 0 when the clients begin. Before that it is negative.
+    """The run's clock in seconds, which is 0 when the clients start and negative before.
 
-    No two calls return the same, so that a client's answer is always before its next call. The time of the
-    event loop is not good enough for that: uvloop's has milliseconds.
+    It is strictly increasing, so a client's response always precedes its next call. The event loop's clock is
+    too coarse for that: uvloop's has milliseconds.
     """
 
     def __init__(self) -> None:
@@ -128,7 +128,7 @@ class Clock:
         self._last = -7200.0
 
     def begin(self) -> None:
-        """Begin to count."""
+        """Set the clock to 0."""
         self._zero = perf_counter()
 
     def __call__(self) -> float:
@@ -139,7 +139,7 @@ class Clock:
 
 @dataclass
 class Parts:
-    """What a run is made of. ``crashes`` returns the nodes that ended by themselves, and their last words."""
+    """The components of a run. ``crashes`` returns the crashed nodes, each with its last log lines."""
 
     system: System
     workload: Workload
@@ -150,7 +150,7 @@ class Parts:
 
 
 class Run:
-    """One run, whose ``record`` is there also when it breaks."""
+    """One run. Its ``record`` is filled in even if the run is aborted."""
 
     def __init__(self, parts: Parts, settings: Settings, record: Record) -> None:
         self.record = record
@@ -163,11 +163,11 @@ class Run:
         self._phase = "start"
 
     async def run(self) -> None:
-        """Do all of it. Raises what the harness itself can't do; what the system does wrong is a finding."""
+        """Execute and check the run. Harness errors are raised; the system's violations are findings."""
         try:
             await self._work()
         except asyncio.CancelledError:
-            self.record.error = "it was interrupted"
+            self.record.error = "interrupted"
             raise
         except BaseException as error:
             self.record.error = str(error) or type(error).__name__
@@ -213,14 +213,14 @@ class Run:
         return sum(one.outcome == "ok" for one in newest) < self._settings.min_ops
 
     async def _healed(self, faults: "asyncio.Task[None]") -> None:
-        """Wait until the system is whole. That it does not become so is a finding."""
+        """Wait until the system has recovered. A failure to recover is a finding."""
         try:
             await faults
         except ChaosError as error:
             self.record.findings.append(found_one(HEALING, "liveness", str(error)))
 
     async def _settle(self) -> None:
-        """Let clients have their last words, nodes become equal, and witnesses see it all."""
+        """Run the clients' final operations, then wait for the nodes and the watchers to catch up."""
         self._phase = "last words"
         await self._crowd.last_words(HEAL_SECONDS)
         self._phase = "converge"
@@ -232,13 +232,13 @@ class Run:
         self._phase = "check"
 
     def seen(self) -> int:
-        """Return up to which revision some witness has seen everything."""
+        """Return the highest revision up to which some watcher has received everything."""
         return max((one.position for one in self._witnesses.values()), default=0)
 
     async def _hear_witnesses(self, revision: int) -> None:
-        """Wait until all witnesses of nodes that are there have seen all up to a revision.
+        """Wait until the watcher of every current node has reached ``revision``.
 
-        All nodes are there and hold it: that one does not tell it is a finding.
+        All nodes are up and hold that revision, so a failure to deliver it is a finding.
         """
         until = self._parts.clock() + WITNESS_SECONDS
         while late := self._late_witnesses(revision):
@@ -249,25 +249,25 @@ class Run:
             await asyncio.sleep(LOOK_SECONDS)
 
     def _late_witnesses(self, revision: int) -> list[str]:
-        """Say which nodes have not told their witnesses all up to a revision."""
+        """Describe the watchers that have not reached ``revision``."""
         found = {name: self._witnesses.get(name) for name in self._parts.system.nodes}
         heard = {name: one.position if one is not None else 0 for name, one in found.items()}
         return [
-            f"a watch at {name} was told all up to {position}"
+            f"the watch on {name} has only reached revision {position}"
             for name, position in heard.items()
             if position < revision
         ]
 
-    # ---------------------------------------------------------------- beside the work
+    # ---------------------------------------------------------------- background tasks
 
     async def _watch_nodes(self) -> None:
-        """Keep a witness at each node there is."""
+        """Keep one watcher running for each current node."""
         system, tasks = self._parts.system, dict[str, asyncio.Task[None]]()
         try:
             while True:
                 for task in tasks.values():
                     if task.done():
-                        task.result()  # a witness goes on for ever, so it broke
+                        task.result()  # a watcher never returns, so this raises its error
                 for name in [name for name in tasks if name not in system.nodes]:
                     tasks.pop(name).cancel()
                 for name in [name for name in system.nodes if name not in tasks]:
@@ -280,7 +280,7 @@ class Run:
             await asyncio.gather(*tasks.values(), return_exceptions=True)
 
     async def _look(self) -> None:
-        """Look at the nodes ten times a second."""
+        """Sample the nodes' states ten times a second."""
         clock, looks = self._parts.clock, self.record.looks
         while True:
             begun = clock()
@@ -289,7 +289,7 @@ class Run:
             await asyncio.sleep(max(0.0, LOOK_SECONDS - (clock() - begun)))
 
     async def _report(self) -> None:
-        """Tell once a second how far it is."""
+        """Report progress once a second."""
         told = 0
         while True:
             await asyncio.sleep(1.0)
@@ -306,16 +306,16 @@ class Run:
     # ---------------------------------------------------------------- the verdict
 
     def _check_all(self) -> None:
-        """Check what is there; what breaks in that is why the run has no verdict."""
+        """Run the checks. If a checker fails, record that as the run's error."""
         try:
             self._check()
         except BaseException as error:
-            self.record.error = f"the check broke: {plain(error)}"
+            self.record.error = f"a checker failed: {plain(error)}"
             self.record.verdict = RunVerdict.ERROR
             raise
 
     def _check(self) -> None:
-        """Check what is there; after a run that broke, as far as it came."""
+        """Check everything that was recorded, even if the run was aborted."""
         record, workload = self.record, self._parts.workload
         told = told_by({name: one.seen for name, one in self._witnesses.items()})
         odd = [text for one in self._witnesses.values() for text in one.odd]
@@ -329,13 +329,16 @@ class Run:
             *workload.check(truth),
             agreement(told, odd),
             *self._crowd.findings(),
-            *(found_one(CRASHES, "crash", f"{name} ended by itself:\n{end}") for name, end in crashes[:1]),
+            *(
+                found_one(CRASHES, "crash", f"{name} exited unexpectedly:\n{end}")
+                for name, end in crashes[:1]
+            ),
             *record.findings,
         ]
         judge(record, self.wanted(), self._parts.system.logs().values())
 
     def _truth(self, told: Sequence[Told]) -> Truth | None:
-        """Return the list of changes if it is whole: up to where the nodes ended, without a hole."""
+        """Return the change log if it has no gap up to the nodes' final revision, or None."""
         truth = truth_of(told)
         last = self.record.ends[0].revision if self.record.ends else 0
         known = truth.changes[-1].revision if truth is not None and truth.changes else FIRST_REVISION
@@ -345,13 +348,13 @@ class Run:
         return truth._replace(compacted=max(end.compact_revision for end in self.record.ends))
 
     def wanted(self) -> Wanted:
-        """Return what the figures are held against."""
+        """Return the run's coverage thresholds."""
         kinds = tuple((kind.name, kind.group) for kind in self._parts.faults.kinds)
         return Wanted(kinds, self._settings.seconds, self._settings.min_ops)
 
 
 def found_one(model: str, name: str, text: str) -> Finding:
-    """Return what is wrong with a system, where it is one thing and of no history."""
+    """Return a finding for a single violation that does not come from a history."""
     return Finding(model, Verdict(Validity.INVALID, 1, text, anomalies=(Anomaly(name, text),)), 1)
 
 
@@ -360,13 +363,13 @@ def _url_of(system: System, name: str) -> Callable[[], str]:
 
 
 def judge(record: Record, wanted: Wanted, logs: Iterable[Path] = ()) -> None:
-    """Put figures, reasons and verdict into a record that has its findings."""
+    """Add the statistics, reasons and verdict to a record that has its findings."""
     figures = measure(record.operations, record.looks, record.faults, wanted, logs)
     record.figures = figures.as_object()
     record.reasons += shortcomings(figures, wanted)
     record.reasons += unchecked(record.findings)
     record.reasons += [
-        f"{one.model}: the check found no answer: {one.verdict.reason}"
+        f"{one.model}: the check was inconclusive: {one.verdict.reason}"
         for one in record.findings
         if one.verdict.validity is Validity.UNKNOWN
     ]
@@ -374,15 +377,15 @@ def judge(record: Record, wanted: Wanted, logs: Iterable[Path] = ()) -> None:
 
 
 def unchecked(findings: Sequence[Finding]) -> list[str]:
-    """Say which history there was nothing in to check: an empty one is right whatever the system does."""
+    """Return a reason for each empty history, which would be valid whatever the system did."""
     of_histories = [one for one in findings if one.model in MODELS]
     if not of_histories:
-        return ["no history of what clients were told was checked"]
+        return ["no client history was checked"]
     return [f"{one.model}: there was nothing to check" for one in of_histories if not one.operations]
 
 
 def verdict_of(findings: Sequence[Finding], error: str, reasons: Sequence[str]) -> RunVerdict:
-    """Return how a run ended: what was found counts more than that it broke off."""
+    """Return a run's verdict. A violation takes precedence over a harness error."""
     if any(one.verdict.validity is Validity.INVALID for one in findings):
         return RunVerdict.FAILED
     if error:
@@ -392,7 +395,7 @@ def verdict_of(findings: Sequence[Finding], error: str, reasons: Sequence[str]) 
 
 @asynccontextmanager
 async def _beside(work: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
-    """Let something go on while a block runs. What breaks in it breaks the block."""
+    """Run a background task for the duration of a block. If the task fails, so does the block."""
     block = asyncio.current_task()
     assert block is not None
     broken: list[BaseException] = []
@@ -408,7 +411,7 @@ async def _beside(work: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
         yield
     except asyncio.CancelledError:
         if broken:
-            raise ChaosError(f"the harness broke: {plain(broken[0])}") from broken[0]
+            raise ChaosError(f"internal error in the harness: {plain(broken[0])}") from broken[0]
         raise
     finally:
         task.cancel()

@@ -1,10 +1,9 @@
-"""Which fault comes when, to whom and for how long: drawn from a seed.
+"""The fault schedule: which fault runs when, on which nodes and for how long, generated from a seed.
 
-There are three lanes (``Lane``); in each the kinds come one after the other, in an order that is drawn, and
-when all have been there in another one; one that proved nothing comes twice. So faults of different lanes
-overlap, and every kind comes at least once where there is time for it: what time is left is shared among
-those that are still to come. On a slow machine the time may not suffice; then the kinds that the run still
-needs follow in overtime, one at a time.
+There are three lanes (``Lane``), which run concurrently. Each runs its kinds one after another in random
+order, then reshuffles; a kind that had no effect gets a second attempt. The remaining time is divided among
+the kinds still due, so every kind runs at least once if time allows. On a slow machine it may not; the kinds
+that the run still needs then follow in overtime, one at a time.
 """
 
 import asyncio
@@ -21,27 +20,27 @@ from raftkv.lab.chaos.nemesis.catalogue import Kind, Lane, kinds_for
 from raftkv.lab.chaos.system import Effect, Fault, FaultRecord
 
 LONGEST = 6.0
-"""Seconds that a fault is left to itself at most."""
+"""Longest duration of a fault in seconds, unless its kind needs longer."""
 
 SHORTEST = 0.8
 COMFORTABLE = 4.0
-"""Seconds for one fault with all that belongs to it, where every kind has been there already."""
+"""Seconds budgeted per fault, including its setup and pause, once every kind has run."""
 
 LONGEST_OUTAGE = 1.5
 SHARE = 0.6
-"""What of a fault's share of the time it has for itself; the rest is for its begin, its end, and a pause."""
+"""Fraction of its time slot for which a fault is active. The rest is for setup, recovery and a pause."""
 
 PAUSE = 0.25
-"""What of its time follows as a pause, in which all is well as far as this lane goes."""
+"""Length of the pause after a fault, as a fraction of the fault's duration."""
 
 BOLD = 0.15
-"""How often a fault that takes nodes away comes although others have."""
+"""Probability that a fault which disables nodes starts even though others are already disabled."""
 
 PATIENCE = 3.0
-"""Seconds that it waits for the others otherwise, less where many are still to come."""
+"""Seconds that it otherwise waits for them to recover; less if many faults are still due."""
 
 FIRST_SECONDS = 60.0
-"""How long faults that take nodes away for a second time wait for those that have not come at all."""
+"""Seconds during which a repeat of a node-disabling kind yields to kinds that have not run yet."""
 
 OVERTIME_SECONDS = 60.0
 """No fault begins later than this after the run's time, nor later than twice the run's time."""
@@ -56,15 +55,15 @@ Heard = Callable[[FaultRecord], None]
 
 
 def unheard(record: FaultRecord) -> None:
-    """Take a record and drop it."""
+    """Ignore a fault record."""
 
 
 class Schedule:
-    """The faults of one run. ``records`` are those that are over, ``active`` the names of those going on.
+    """The faults of one run. ``records`` lists the finished faults, and ``active`` names the current ones.
 
-    ``faults``: the text of ``--faults``. ``clock``: the run's, in seconds. ``safe_revision`` returns up to
-    which revision the run has seen everything: no compaction goes further. ``heard`` gets each record.
-    Raises ``ConfigError`` for faults that the system can't have.
+    ``faults`` is the value of ``--faults``, and ``clock`` is the run's clock. ``safe_revision`` returns the
+    revision up to which the run has recorded all changes; compactions never pass it. ``on_record`` receives
+    each record. Raises ``ConfigError`` for faults that the system does not support.
     """
 
     def __init__(
@@ -92,14 +91,14 @@ class Schedule:
 
     @property
     def missed(self) -> list[str]:
-        """Return the kinds that have not come yet, or that proved nothing."""
+        """The kinds that have not run yet or had no effect."""
         proved = {record.kind for record in self.records if record.effects}
         return [kind.name for kind in self.kinds if kind.name not in proved]
 
     async def run(self, seconds: float) -> None:
-        """Let faults come for so long, end those that are left, and wait until the system is whole.
+        """Inject faults for ``seconds``, end them, and wait until the system has recovered.
 
-        Raises ``ChaosError`` when it can't be made whole. When it is cancelled nothing is healed.
+        Raises ``ChaosError`` if it does not recover. If cancelled, it heals nothing.
         """
         self._begun = self._clock()
         end = self._begun + seconds
@@ -124,7 +123,7 @@ class Schedule:
                 await self.heal()
 
     async def heal(self) -> None:
-        """Let every node run, and wait until all answer and follow one leader. Raises ``ChaosError``."""
+        """Start every node, and wait until all respond and follow one leader. Raises ``ChaosError``."""
         if not isinstance(self._system, Cluster):
             return
         cluster, end = self._system, self._clock() + HEAL_SECONDS
@@ -138,7 +137,7 @@ class Schedule:
                 return
             if self._clock() > end:
                 ill = "; ".join(f"{state.name}: {state.role or 'no answer'}" for state in states)
-                raise ChaosError(f"{HEAL_SECONDS:g} s after the faults the cluster is not whole: {ill}")
+                raise ChaosError(f"the cluster has not recovered {HEAL_SECONDS:g} s after the faults: {ill}")
             await asyncio.sleep(AGAIN_SECONDS)
 
     # ---------------------------------------------------------------- one lane
@@ -150,7 +149,9 @@ class Schedule:
         while self._clock() < end:
             fitting = len(kinds) if first else max(1, int((end - self._clock()) / COMFORTABLE))
             deck = random.sample(kinds, len(kinds))
-            deck.sort(key=lambda kind: kind.name not in self.missed)  # those that proved nothing come first
+            deck.sort(
+                key=lambda kind: kind.name not in self.missed
+            )  # kinds without an effect so far go first
             first, deck = False, deck[:fitting]
             bold = {kind.name for kind in kinds if random.random() < BOLD}
             began, again = self._clock(), list(self.missed)
@@ -173,37 +174,37 @@ class Schedule:
         self._give_back(lane)
 
     def _may_impair(self, kind: Kind, *, is_time: bool) -> bool:
-        """Whether a fault may take nodes away: not while another lane waits for all, or for a turn."""
+        """Return whether a fault may disable nodes: not while another lane is waiting for them."""
         if self._reserved not in (None, kind.lane) or self._others_first(kind):
             return False
         return is_time or self._can_bear_more()
 
     def _others_first(self, kind: Kind) -> bool:
-        """Whether a kind has come already, and one of another lane has not for want of nodes."""
+        """Return whether this kind has already run while a kind in another lane still waits for nodes."""
         come = {record.kind for record in self.records}
         waiting = [one for one in self.kinds if one.impairs and one.name not in {*come, *self.active}]
         is_first = self._clock() < self._begun + FIRST_SECONDS
         return is_first and kind.name in come and any(one.lane is not kind.lane for one in waiting)
 
     def _give_back(self, lane: Lane) -> None:
-        """Let other lanes take nodes away again."""
+        """Release this lane's reservation, so that other lanes may disable nodes again."""
         if self._reserved is lane:
             self._reserved = None
 
     def _can_bear_more(self) -> bool:
-        """Whether a majority is left when one more node does not work."""
+        """Return whether a majority would remain if one more node were disabled."""
         if not isinstance(self._system, Cluster):
             return True
         return self._system.impaired < (len(self._system.nodes) - 1) // 2
 
     async def _have(self, kind: Kind, random: Random, seconds: float, end: float) -> bool:
-        """Have one fault, and a pause; False when it is not possible now."""
+        """Run one fault and the pause after it. Return False if it cannot be injected now."""
         fault, begun = kind.make(), self._clock()
         try:
             targets, detail = await fault.begin(self._system, random)
         except NotNow:
             return False
-        except RaftKvError as error:  # a request to the system failed: that is what faults are for
+        except RaftKvError as error:  # under faults, requests to the system are expected to fail
             self._note(FaultRecord(kind.name, kind.group, (), "", begun, self._clock(), error=str(error)))
             return False
         self.active.append(kind.name)

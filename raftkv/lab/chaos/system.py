@@ -1,4 +1,4 @@
-"""What the harness needs of a system under test, and of a fault."""
+"""The interfaces of a system under test and of a fault."""
 
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, Protocol
 
 
 class Can(StrEnum):
-    """What the harness may do to a system; an ``external`` one is only ever asked."""
+    """A class of faults that a system supports. An ``external`` one supports only ``CLIENT_LINKS``."""
 
     PROCESSES = "processes"
     LINKS = "links"
@@ -21,9 +21,10 @@ class Can(StrEnum):
 
 
 class NodeState(NamedTuple):
-    """What one look at a node saw. ``role``: leader, follower, candidate, learner, "" = no answer.
+    """A node's state in one poll. ``role`` is leader, follower, candidate, learner, or "" for no response.
 
-    ``up``: its process runs and is not stopped. Without an answer ``revision`` and ``applied`` are 0.
+    ``up`` means that its process is running and not paused. Without a response, ``revision`` and ``applied``
+    are 0.
     """
 
     name: str
@@ -36,9 +37,9 @@ class NodeState(NamedTuple):
 
 
 class System(Protocol):
-    """A cluster under test. Every process and folder it makes is gone after ``stop``.
+    """A cluster under test. ``stop`` removes every process and directory that it created.
 
-    ``nodes`` are the names of all nodes there are now; membership faults change it.
+    ``nodes`` names the current nodes, which membership faults change.
     """
 
     name: str
@@ -47,43 +48,43 @@ class System(Protocol):
 
     @property
     def nodes(self) -> Sequence[str]:
-        """Return the names of the nodes, those that are down included, not those removed."""
+        """The node names, including nodes that are down but not those that were removed."""
         ...
 
     async def start(self) -> None:
-        """Start all nodes and wait until one leads; raises ``ChaosError`` with the reason and log lines."""
+        """Start all nodes and wait for a leader. Raises ``ChaosError`` with the reason and log lines."""
         ...
 
     async def stop(self) -> None:
-        """End every process, close every proxy and socket; may be called at any time and repeatedly."""
+        """Kill every process and close every proxy and socket. Safe to call at any time, and repeatedly."""
         ...
 
     def client_url(self, node: str) -> str:
-        """Return the URL clients ask ``node`` at: behind the proxy for links between clients and nodes."""
+        """Return the URL at which clients reach ``node``, through its client proxy."""
         ...
 
     def direct_url(self, node: str) -> str:
-        """Return the URL of the node itself, for whoever watches and measures and is no part of the test."""
+        """Return the node's own URL, for watchers and status polls, which faults must not affect."""
         ...
 
     async def look(self) -> Sequence[NodeState]:
-        """Ask all nodes at once, by their direct URLs, for at most half a second."""
+        """Poll all nodes concurrently at their direct URLs, waiting at most half a second."""
         ...
 
     def logs(self) -> Mapping[str, Path]:
-        """Return where each node's log text is."""
+        """Return the path of each node's log."""
         ...
 
 
 class Effect(NamedTuple):
-    """The proof that a fault did something: ``what`` (bytes held, writes refused) and how much."""
+    """Evidence that a fault had an effect: ``what`` happened (bytes held, writes refused), and how much."""
 
     what: str
     amount: float
 
 
 class FaultRecord(NamedTuple):
-    """One fault as it happened: seconds on the run's clock; ``effects`` empty = it proved nothing."""
+    """A finished fault, with times in seconds on the run's clock. Empty ``effects`` mean no effect."""
 
     kind: str
     group: str
@@ -96,19 +97,16 @@ class FaultRecord(NamedTuple):
 
 
 class Fault(Protocol):
-    """One kind of fault. ``group`` is the word of ``--faults``: kill, partition, pause, ...
-
-    A fault undoes itself when its ``end`` is called, and proves what it did.
-    """
+    """One fault, which ``end`` undoes. ``group`` is its value of ``--faults``: kill, partition, pause, ..."""
 
     kind: str
     group: str
     needs: Can
 
     async def begin(self, system: Any, random: Random) -> tuple[tuple[str, ...], str]:
-        """Let it happen; return its targets and a detail in words. Raises ``NotNow`` when it can't."""
+        """Inject the fault, and return its targets and a description. Raises ``NotApplicable``."""
         ...
 
     async def end(self) -> Sequence[Effect]:
-        """End it, whatever state the nodes are in, and return the proof."""
+        """Undo the fault, whatever state the nodes are in, and return its effects."""
         ...

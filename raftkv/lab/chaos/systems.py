@@ -1,4 +1,4 @@
-"""The systems that can be tested, by name."""
+"""The systems that the harness can test: raftkv, etcd, or an external cluster."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -25,13 +25,13 @@ def make_system(
     orders: bool = True,
     doors: Doors = OPEN,
 ) -> Cluster | External:
-    """Return a system by name; nothing is started yet.
+    """Return a system by name, without starting it.
 
-    ``folder``: the run's, which gets the logs. ``seed``: of what the links draw. ``endpoints``: client URLs
-    of an external system. ``flags``: added to the command line of each node. ``orders``: raftkv's nodes take
-    orders to have faults of their disks and clocks; without, they are as fast as they can be. ``doors``: how
-    one gets in, where the nodes are the harness's own. Raises
-    ``ConfigError``, and ``ChaosError`` when there is no etcd.
+    ``directory`` is the run directory, which receives the logs. ``seed`` seeds the links' randomness.
+    ``endpoints`` are the client URLs of an external system. ``flags`` are appended to each node's command
+    line. ``fault_endpoint`` starts raftkv with ``--chaos``, for disk and clock faults; without it the nodes
+    run at full speed. ``security`` applies to nodes that the harness starts. Raises ``ConfigError``, and
+    ``ChaosError`` if etcd is not installed.
     """
     random = Random(f"{seed}:links")  # noqa: S311  chance from a seed is the point
     if name == "external":
@@ -42,4 +42,4 @@ def make_system(
         return Cluster(raftkv_program(orders=orders), nodes, folder, random, flags, doors=doors)
     if name == "etcd":
         return Cluster(etcd_program(), nodes, folder, random, flags, doors=doors)
-    raise ConfigError(f"there is no system {name!r}; choose one of {', '.join(SYSTEMS)}")
+    raise ConfigError(f"unknown system {name!r}; choose from: {', '.join(SYSTEMS)}")

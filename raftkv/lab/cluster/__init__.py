@@ -1,16 +1,16 @@
-"""A cluster of member processes on this machine, without a supervisor.
+"""A cluster of member processes on this machine, without a supervisor, and the launcher behind it.
 
-Each member is a detached ``raftkv serve`` process that outlives the shell. What is known about the
-cluster lies in one folder, so any later command finds it again::
+Each member is a detached ``raftkv serve`` process that outlives the shell. All of the cluster's state is in
+one directory, where later commands find it::
 
     .raftkv/
-        raftkv-cluster.json     marker: names, ports, token; only a folder that holds it is ever touched
-        lock                    held by the command that changes something
+        raftkv-cluster.json     marker: names, ports, token; raftkv only touches a directory that has it
+        lock                    held by the command that is changing the cluster
         n1/process.json         the process of n1: pid, start time, command line
-        n1/log                  what n1 wrote to stdout and stderr
+        n1/log                  n1's stdout and stderr
         n1/data/                n1's --data-dir
 
-A pid from a file is only ever signalled after the process was found to be the one that was started.
+A pid from a file is signalled only after checking that it still belongs to the process that was started.
 """
 
 from typing import TYPE_CHECKING

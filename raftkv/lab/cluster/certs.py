@@ -1,7 +1,8 @@
-"""All certificates that a lab, a class or a local cluster needs, in one folder.
+"""Generates all certificates for a lab, a class or a local cluster in one directory.
 
-There are two authorities, one for clients and one for members: nobody who may ask may also vote. NAME.pem is
-a certificate and NAME-key.pem its key, of ``ca`` and ``server``, ``peer-ca`` and ``peer``, and each client.
+There are two CAs, one for clients and one for peers, so a client certificate cannot be used to join the
+cluster. NAME.pem is a certificate and NAME-key.pem its key, for ``ca``, ``server``, ``peer-ca``, ``peer`` and
+each client.
 """
 
 import socket
@@ -17,11 +18,11 @@ LOCAL: Final = ("localhost", "127.0.0.1", "::1")
 CLIENTS: Final = "ca"
 MEMBERS: Final = "peer-ca"
 TAKEN: Final = frozenset({CLIENTS, MEMBERS, "server", "peer"})
-"""Files that no client's certificate can have."""
+"""File names that are not available for client certificates."""
 
 
 class Wanted(NamedTuple):
-    """A certificate: its file, the name (CN) that it is for, who signs it, its hosts and uses."""
+    """A certificate to issue: its file name, common name (CN), signing CA, hosts and key usages."""
 
     file: str
     name: str
@@ -39,11 +40,11 @@ def make(
     renews: bool = False,
     leeway: int = 0,
 ) -> list[str]:
-    """Make what is not there yet; return the paths of the certificates made. Raises ConfigError, OSError.
+    """Create the missing certificates and return their paths. Raises ConfigError or OSError.
 
-    ``hosts`` are where members can be reached, besides this machine: a new one makes the members'
-    certificates anew. So does what is over within ``leeway`` days, and ``renews`` does so with all but the
-    authorities. Keys stay.
+    ``hosts`` are the members' addresses besides this machine's; adding one reissues the members'
+    certificates. A certificate that expires within ``leeway`` days is also reissued, and ``renews`` reissues
+    all except the CAs. Existing keys are kept.
     """
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     made = []
@@ -69,7 +70,7 @@ def make(
 
 def _wanted(hosts: Sequence[str], clients: Sequence[str]) -> list[Wanted]:
     here = [*dict.fromkeys((*LOCAL, socket.gethostname(), *hosts))]
-    both = (generate.SERVER, generate.CLIENT)  # a real etcd calls itself with its server's certificate
+    both = (generate.SERVER, generate.CLIENT)  # etcd connects to itself with its server certificate
     return [
         Wanted("server", "raftkv", CLIENTS, here, both),
         Wanted("peer", "raftkv-peer", MEMBERS, here, both),

@@ -1,4 +1,4 @@
-"""Clients of the local cluster's members, for a user where the cluster knows users."""
+"""Cached API clients for the members of a local cluster."""
 
 from collections.abc import Callable, Sequence
 
@@ -6,13 +6,13 @@ from raftkv.client import SyncClient
 from raftkv.lab.cluster.layout import MemberPlace
 
 Login = tuple[str, str]
-"""Name and password."""
+"""User name and password."""
 
 
 class Clients:
-    """Makes clients, and keeps them: a login takes a member a twentieth of a second.
+    """Cache of clients, kept because a login costs a member about 50 ms.
 
-    ``login`` is asked when the first one is made; None is nobody.
+    ``login`` is called when a client is created. It returns None to stay unauthenticated.
     """
 
     def __init__(self, login: Callable[[], Login | None] = lambda: None) -> None:
@@ -22,7 +22,7 @@ class Clients:
     def of(
         self, members: Sequence[MemberPlace], timeout: float = 10.0, patience: float | None = None
     ) -> SyncClient:
-        """Return the client of these members; the first call for them says how long it waits, in seconds."""
+        """Return the client for these members. The timeouts, in seconds, are fixed by the first call."""
         urls = tuple(member.client_url for member in members)
         made = self._made.get(urls)
         if made is None:

@@ -1,4 +1,4 @@
-"""Start, stop, crash and watch the members of a local cluster."""
+"""Start, stop, kill and inspect the members of a local cluster."""
 
 import os
 import shutil
@@ -35,7 +35,7 @@ from raftkv.lab.cluster.processes import Process, wait_until
 STOP_SECONDS = 5.0
 START_SECONDS = 30.0
 PARTED_SECONDS = 3.0
-"""How long a member gets to find a leader while faults cut links: it may be on the side without one."""
+"""Seconds a restarted member gets to find a leader during a partition, where it may be in the minority."""
 _LOOK_SECONDS = 2.0
 _LAST_LINES = 15
 _MAX_LOG_BYTES = 16 * 1024 * 1024
@@ -44,11 +44,11 @@ Say = Callable[[str], None]
 
 
 def silent(text: str) -> None:
-    """Take a progress line and drop it."""
+    """Ignore a progress message."""
 
 
 class MemberProcess(NamedTuple):
-    """One member as the system sees it. ``pid`` None = not running; ``uptime`` in seconds."""
+    """A member's process. ``pid`` is None if it is not running; ``uptime`` is in seconds."""
 
     name: str
     pid: int | None
@@ -60,10 +60,10 @@ class MemberProcess(NamedTuple):
 
 
 class LocalCluster:
-    """The cluster in one folder. Every method may be called from any process at any time.
+    """The cluster stored in one directory. Any process may call any method at any time.
 
-    ``say`` is told what is done, ``note`` again and again what is waited for, "" when that is over.
-    ``clients`` are those of the user for whom members are asked and changed.
+    ``say`` receives a message for each completed step. ``note`` repeatedly receives what the cluster is
+    waiting for, and "" when the wait ends. ``clients`` carries the credentials for API requests.
     """
 
     def __init__(
@@ -78,7 +78,7 @@ class LocalCluster:
     def open(
         cls, root: Path, say: Say = silent, note: Say = silent, clients: Clients | None = None
     ) -> "LocalCluster":
-        """Find the cluster in ``root``; raises ``NoCluster``."""
+        """Open the cluster in ``root``. Raises ``NoCluster``."""
         return cls(layouts.load(root.resolve()), say, note, clients)
 
     @classmethod
@@ -97,19 +97,22 @@ class LocalCluster:
         temporary: bool = False,
         tls: bool = False,
     ) -> "LocalCluster":
-        """Find the cluster in ``root``, or lay out a new one there; nothing is started.
+        """Open the cluster in ``root``, or create one there, without starting it.
 
-        ``ports`` are the client and the peer port of each member in turn, by default etcd's usual
-        ones. ``temporary``: the data is elsewhere, and gone with ``down``. ``tls``: a new cluster speaks
-        TLS, with certificates of its own. Raises ``WrongArguments`` when the
-        cluster that is there is another one; whether its members take faults (``chaos``) and which ``core``
-        they run, all or those of ``core_on``, can be changed while none runs, else ``ClusterRunning``.
-        Raises ``UnknownMember`` for a name in ``core_on`` that none has.
+        ``ports`` lists each member's client port and peer port; the default is etcd's usual ones. With
+        ``temporary``, the data lives in a temporary directory and ``down`` deletes it. With ``tls``, a new
+        cluster uses TLS with generated certificates. ``core`` runs on the members in ``core_on``, or on all.
+
+        Raises ``WrongArguments`` if an existing cluster does not match the arguments, ``ClusterRunning`` if
+        ``chaos`` or ``core`` would change while a member is running, and ``UnknownMember`` for an unknown
+        name in ``core_on``.
         """
         if root.is_symlink() and not root.exists():
             if not layouts.is_temporary(root.readlink()):
-                raise NotOurs(f"{root} leads to {root.readlink()}, which is not there: is its disk mounted?")
-            root.unlink()  # to a temporary cluster that the system has removed since
+                raise NotOurs(
+                    f"{root} links to {root.readlink()}, which does not exist: is its disk mounted?"
+                )
+            root.unlink()  # dangling link to a temporary cluster that the system has deleted
         try:
             layout = layouts.load(root.resolve())
         except NoCluster:
@@ -122,8 +125,8 @@ class LocalCluster:
         _check_same(layout, size, ports, temporary=temporary)
         if tls and not layout.tls:
             raise WrongArguments(
-                f"the cluster in {layout.root} began without TLS; to make another one, choose a folder with "
-                f"--data or remove this one: {verb('clean')}"
+                f"the cluster in {layout.root} was created without TLS; to create another one, choose a "
+                f"directory with --data or remove this one: {verb('clean')}"
             )
         cluster = cls(layout, say, note)
         wanted = layout if chaos is None else layout._replace(chaos=chaos)
@@ -131,16 +134,16 @@ class LocalCluster:
         return cluster
 
     def up(self, seconds: float = START_SECONDS) -> list[str]:
-        """Start the members that do not run and wait until all are well; returns their names.
+        """Start the stopped members, wait until all are healthy, and return the names of those started.
 
-        Paused ones go on. While faults cut links it is enough that the members answer.
-        Raises ``PortsInUse`` and ``DataLost`` before anything is started, ``MemberDied`` or ``NotHealthy``
-        after what was started here has been ended again.
+        Paused members are resumed. During a partition, members only have to respond. Raises ``PortsInUse`` or
+        ``DataLost`` before starting anything, and ``MemberDied`` or ``NotHealthy`` after stopping the members
+        that this call started.
         """
         with exclusive(self.layout.root):
             for member in self.layout.members:
                 if self.resume(member.name):
-                    self._say(f"{member.name} was paused and goes on")
+                    self._say(f"resumed {member.name}, which was paused")
             idle = [member for member in self.layout.members if self._process(member) is None]
             if not idle:
                 return []
@@ -160,7 +163,10 @@ class LocalCluster:
             return [member.name for member in started]
 
     def down(self) -> list[str]:
-        """Stop all members, keep their data unless it is temporary; returns the names of those that ran."""
+        """Stop all members and return the names of those that were running.
+
+        Only temporary data is deleted.
+        """
         with exclusive(self.layout.root):
             running = [member for member in self.layout.members if self._process(member) is not None]
             self._end(running)
@@ -169,24 +175,24 @@ class LocalCluster:
         return [member.name for member in running]
 
     def pause(self, name: str) -> int | None:
-        """Let a member stand still (SIGSTOP) until ``resume``; returns its pid, None when it did not run."""
+        """Pause a member with SIGSTOP. Return its pid, or None if it was not running."""
         member = self.layout.member(name)
         process = self._process(member)
         if process is None or not process.send(signal.SIGSTOP):
             return None
         if not wait_until(process.is_stopped, STOP_SECONDS):
-            raise LocalError(f"{member.name} (pid {process.pid}) does not stand still after SIGSTOP")
+            raise LocalError(f"{member.name} (pid {process.pid}) did not pause after SIGSTOP")
         return process.pid
 
     def resume(self, name: str) -> int | None:
-        """Let a paused member go on; returns its pid, None when it was not paused."""
+        """Resume a paused member. Return its pid, or None if it was not paused."""
         process = self._process(self.layout.member(name))
         if process is None or not process.is_stopped() or not process.send(signal.SIGCONT):
             return None
         return process.pid
 
     def kill(self, name: str) -> int | None:
-        """End a member with SIGKILL, as a crash would; returns its pid, None when it did not run."""
+        """Crash a member with SIGKILL. Return its pid, or None if it was not running."""
         member = self.layout.member(name)
         with exclusive(self.layout.root):
             process = self._process(member)
@@ -194,11 +200,11 @@ class LocalCluster:
                 return None
             process.send(signal.SIGKILL)
             if not process.wait_gone(STOP_SECONDS):
-                raise LocalError(f"{name} (pid {process.pid}) did not end after SIGKILL")
+                raise LocalError(f"{name} (pid {process.pid}) did not exit after SIGKILL")
             return process.pid
 
     def stop(self, name: str) -> int | None:
-        """End a member with SIGTERM; returns its pid, None when it did not run."""
+        """Stop a member with SIGTERM. Return its pid, or None if it was not running."""
         member = self.layout.member(name)
         with exclusive(self.layout.root):
             process = self._process(member)
@@ -206,10 +212,10 @@ class LocalCluster:
             return None if process is None else process.pid
 
     def restart(self, name: str, seconds: float = START_SECONDS) -> bool:
-        """Stop a member if it runs, start it, and wait for it.
+        """Stop a member if it is running, start it, and wait for it.
 
-        Returns True once the member is well, False when it runs and has no leader: too few others run, or
-        faults cut it off.
+        Return True once it is healthy. Return False if it runs without a leader, because too few members are
+        running or a partition isolates it.
         """
         member = self.layout.member(name)
         with exclusive(self.layout.root):
@@ -229,16 +235,19 @@ class LocalCluster:
             return quorum
 
     def transfer(self, name: str) -> str:
-        """Let a member lead, and return who did before. Raises ``NoLeader``, and what the leader refuses."""
+        """Transfer leadership to a member and return the previous leader's name.
+
+        Raises ``NoLeader``, or the leader's error if it refuses.
+        """
         target, view = self.layout.member(name), self.look()
         leader = next((member for member in view.members if member.name == view.leader), None)
         if leader is None:
-            raise NoLeader(f"nobody leads now who could hand over; look at: {verb('status')}")
+            raise NoLeader(f"there is no leader to transfer leadership from; see: {verb('status')}")
         if leader.name != target.name:
             number = next(member.member_id for member in view.members if member.name == target.name)
             if not number:
                 raise NotHealthy(
-                    f"{target.name} does not answer, so it can't lead; look at: {verb('status')}"
+                    f"{target.name} does not respond, so it cannot become leader; see: {verb('status')}"
                 )
             body = {"targetID": str(number)}
             self.clients.of([self.layout.member(leader.name)]).post_json(
@@ -246,12 +255,12 @@ class LocalCluster:
             )
         return leader.name
 
-    # ---------------------------------------------------------------- members that come and go
+    # ---------------------------------------------------------------- membership changes
 
     def add(self, ports: Sequence[int] = (), seconds: float = START_SECONDS) -> MemberPlace:
-        """Add a member to the running cluster, start it, and let it vote once it has the log.
+        """Add a learner to the running cluster, start it, and promote it once it has caught up.
 
-        ``ports``: its client and its peer port. When it does not come up it is taken out again.
+        ``ports`` are its client port and peer port. A member that fails to start is removed again.
         """
         with exclusive(self.layout.root):
             before = layouts.load(self.layout.root)
@@ -267,7 +276,7 @@ class LocalCluster:
                 self._forget(membership, member)
                 raise
             try:
-                self._say(f"added {member.name} without a vote; it starts and gets the log")
+                self._say(f"added {member.name} as a learner; waiting for it to catch up")
                 self._save(before._replace(members=(*before.members, member), changed=True))
                 self._start(member)
                 self._wait([member], lambda: _why_not_up(member, quorum=False), seconds)
@@ -279,36 +288,36 @@ class LocalCluster:
             return member
 
     def remove(self, name: str) -> None:
-        """Take a member out of the running cluster for good, and remove its folder: it is of no more use."""
+        """Remove a member from the running cluster permanently, and delete its directory."""
         with exclusive(self.layout.root):
             self.layout = layouts.load(self.layout.root)
             member = self.layout.member(name)
             others = [other for other in self.layout.members if other != member]
             if not others:
-                raise WrongArguments(f"{member.name} is the only member; to end it: {verb('down')}")
+                raise WrongArguments(f"{member.name} is the only member; to stop it: {verb('down')}")
             Membership(others, self._note, self.clients).remove(member)
             process = self._process(member)
             if process is not None and not process.wait_gone(STOP_SECONDS):
-                self._end([member])  # it would end by itself, but it did not hear of it
+                self._end([member])  # it has not learned of its removal, or it would have exited
             self._drop(member)
 
     def _forget(self, membership: Membership, member: MemberPlace) -> None:
-        """Undo what there is of an addition that failed.
+        """Roll back a failed ``add``.
 
-        The member runs meanwhile: once it votes, its vote may be needed for its own removal. Where that
-        fails it stays, with its data, for the same reason.
+        The member keeps running until it is removed: once promoted, its vote may be needed to commit its own
+        removal. For the same reason, it stays, with its data, if the removal fails.
         """
         try:
             membership.remove(member)
         except RaftKvError as error:
-            self._say(f"{member.name} may still be in the cluster: {error}; look at: {verb('member list')}")
+            self._say(f"{member.name} may still be in the cluster: {error}; see: {verb('member list')}")
             return
         if member in self.layout.members:
             self._end([member])
             self._drop(member)
 
     def _drop(self, member: MemberPlace) -> None:
-        """Leave a member out of the layout, and remove its folder."""
+        """Drop a member from the layout and delete its directory."""
         members = tuple(other for other in self.layout.members if other != member)
         folder = self.layout.folder(member)
         self._save(self.layout._replace(members=members, changed=True))
@@ -319,10 +328,10 @@ class LocalCluster:
         layouts.save(layout)
         self.layout = layout
 
-    # ----------------------------------------------------------------
+    # ---------------------------------------------------------------- state and cleanup
 
     def check_stopped(self) -> None:
-        """Raise ``ClusterRunning`` when a member runs."""
+        """Raise ``ClusterRunning`` if any member is running."""
         running = [
             member
             for member in self.layout.members
@@ -332,9 +341,9 @@ class LocalCluster:
             raise ClusterRunning(f"still running: {_names(running)}; stop the cluster first: {verb('down')}")
 
     def clean(self) -> list[Path]:
-        """Remove the cluster's data; returns what was left because raftkv did not make it.
+        """Delete the cluster's data, and return the paths left behind because raftkv did not create them.
 
-        Raises ``ClusterRunning`` when a member runs.
+        Raises ``ClusterRunning`` if any member is running.
         """
         root = self.layout.root
         with exclusive(root):
@@ -343,7 +352,7 @@ class LocalCluster:
                 folder = self.layout.folder(member)
                 if folder.is_symlink():
                     raise NotOurs(
-                        f"{folder} is a symbolic link, which raftkv did not make; nothing was removed"
+                        f"{folder} is a symbolic link that raftkv did not create; nothing was removed"
                     )
             for member in self.layout.members:
                 if self.layout.folder(member).exists():
@@ -361,24 +370,24 @@ class LocalCluster:
         return left
 
     def processes(self) -> list[MemberProcess]:
-        """Return which members run."""
+        """Return the process state of every member."""
         return [self._member_process(member) for member in self.layout.members]
 
     def look(self, timeout: float = _LOOK_SECONDS) -> ClusterView:
-        """Ask every member for its state, at most ``timeout`` seconds for each step."""
+        """Fetch every member's status, waiting at most ``timeout`` seconds for each request."""
         return look(self.layout.members, timeout, self._paused())
 
     def faults(self) -> Faults:
-        """Return what tells members their faults; raises ``WrongArguments`` without ``--chaos``."""
+        """Return the fault-injection client. Raises ``WrongArguments`` without ``--chaos``."""
         away = [process.name for process in self.processes() if process.paused or process.pid is None]
-        # A port without its member may be anybody's by now, and orders come with a token.
+        # Another program may have taken a stopped member's port, and must not receive the token.
         return Faults(self.layout, away)
 
     def _paused(self) -> list[str]:
         return [process.name for process in self.processes() if process.paused]
 
     def wait_healthy(self, seconds: float = START_SECONDS) -> ClusterView:
-        """Wait until one leader is followed by all and every member is well; raises ``NotHealthy``."""
+        """Wait until all members are healthy and follow one leader. Raises ``NotHealthy``."""
         if not wait_until(lambda: self.look().healthy, seconds, 0.05):
             raise NotHealthy(self._why_not_healthy(seconds))
         return self.look()
@@ -403,7 +412,7 @@ class LocalCluster:
     def _start(self, member: MemberPlace) -> None:
         folder = self.layout.folder(member)
         if folder.is_symlink():
-            raise NotOurs(f"{folder} is a symbolic link, which raftkv did not make")
+            raise NotOurs(f"{folder} is a symbolic link that raftkv did not create")
         folder.mkdir(mode=0o700, exist_ok=True)
         log = self.layout.log(member)
         if log.exists() and log.stat().st_size > _MAX_LOG_BYTES:
@@ -414,30 +423,30 @@ class LocalCluster:
             layouts.make_certificates(self.layout)
         command, environment = launch.command(self.layout, member), launch.environment(os.environ)
         with processes.uninterrupted():
-            # A process that was started and not written down could be ended by nobody.
+            # No later command could stop a process that was started but not recorded.
             process = processes.start(command, log, environment)
             processes.save(process, self.layout.process_file(member))
 
     def _check_data(self, members: Sequence[MemberPlace]) -> None:
-        """Refuse to begin a member anew whose data is gone, while others have theirs. Raises DataLost."""
+        """Raise ``DataLost`` if one of these members has lost its data while others still have theirs."""
         layout = self.layout
         whole = [member for member in layout.members if layout.has_data(member)]
         for member in members:
             if whole and member not in whole and layout.answered_file(member).exists():
                 first, gone = whole[0].name, member.name
                 raise DataLost(
-                    f"the data of {gone} is gone from {layout.data(member)}, and an empty member of "
-                    f"that name might vote twice. Start the others ({verb(f'restart {first}')}), take it out "
+                    f"the data of {gone} is missing from {layout.data(member)}, and an empty member with "
+                    f"that name might vote twice. Start the others ({verb(f'restart {first}')}), remove it "
                     f"with {verb(f'remove {gone}')}, and add a new one with {verb('add')}"
                 )
 
     def _wait(self, started: Sequence[MemberPlace], missing: Callable[[], str], seconds: float) -> None:
-        """Wait until nothing is ``missing`` any more, "", and all that were started still run."""
+        """Wait until ``missing`` returns "". Raises ``MemberDied`` if a started member exits."""
 
         def settled() -> bool:
             for member in started:
                 if self._process(member) is None:
-                    raise MemberDied(f"{member.name} ended while it started\n{self._last_lines(member)}")
+                    raise MemberDied(f"{member.name} exited during startup\n{self._last_lines(member)}")
             self._note(text := missing())
             return not text
 
@@ -450,7 +459,7 @@ class LocalCluster:
             self.layout.answered_file(member).touch()
 
     def _are_parted(self, started: Sequence[MemberPlace], seconds: float) -> bool:
-        """Whether faults cut links of members that were started; these are told so, for they forgot it."""
+        """Reapply active partitions to restarted members, which lost them. Return whether any applies."""
         if not self.layout.chaos:
             return False
 
@@ -461,7 +470,7 @@ class LocalCluster:
         return self.faults().tell_cuts([member.name for member in started])
 
     def _change_kind(self, wanted: Layout) -> None:
-        """Let the members be started with faults or without, and with another core; none may run."""
+        """Save changed ``--chaos`` and ``--core`` options. No member may be running."""
         if wanted != self.layout:
             self.check_stopped()
             with exclusive(self.layout.root):
@@ -476,36 +485,36 @@ class LocalCluster:
     def _last_lines(self, member: MemberPlace) -> str:
         log = self.layout.log(member)
         lines = launch.tail(log, _LAST_LINES).lines
-        return "\n".join([f"the end of {log}:", *(f"  {line}" for line in lines)])
+        return "\n".join([f"last lines of {log}:", *(f"  {line}" for line in lines)])
 
     def _end(self, members: Sequence[MemberPlace]) -> None:
-        """SIGTERM to all at once, SIGKILL to those that are still there after the time allowed."""
+        """Send SIGTERM to the members, then SIGKILL to any still running after ``STOP_SECONDS``."""
         running = {member.name: process for member in members if (process := self._process(member))}
         for process in running.values():
             process.send(signal.SIGTERM)
-            process.send(signal.SIGCONT)  # one that is paused would not hear of it
+            process.send(signal.SIGCONT)  # a paused process does not handle SIGTERM
         wait_until(lambda: not any(process.is_alive() for process in running.values()), STOP_SECONDS)
         for name, process in running.items():
             if process.send(signal.SIGKILL):
-                self._say(f"{name} (pid {process.pid}) did not end within {STOP_SECONDS:g} s: killed it")
+                self._say(f"{name} (pid {process.pid}) did not exit within {STOP_SECONDS:g} s: killed it")
                 process.wait_gone(STOP_SECONDS)
 
 
 def _why_not_up(member: MemberPlace, *, quorum: bool) -> str:
-    """Return why a member is not well yet, "" when it is; without a ``quorum`` it only has to answer."""
+    """Return why a member is not ready, or "". Without a ``quorum`` it only has to respond."""
     view = look_at(member, _LOOK_SECONDS)
     return f"{member.name}: {view.reason}" if view.reason and (quorum or not view.member_id) else ""
 
 
 def _with_core(layout: Layout, core: str | None, names: Sequence[str]) -> Layout:
-    """Return the layout with another core on these members, on all if none is named; None: as it was."""
+    """Return the layout with ``core`` on the named members, or on all. None changes nothing."""
     if core is None:
         return layout
     return layout._replace(core=core, core_on=tuple(layout.member(name).name for name in names))
 
 
 def _create(layout: Layout) -> Layout:
-    """Make a cluster's folder, and return the layout in it: another command may have been first."""
+    """Create a cluster's directory and return its layout, which a concurrent command may have written."""
     _check_ports(layout.members)
     if layout.tls:
         from raftkv.lab.cluster import certs  # noqa: F401 - fails early if cryptography is missing
@@ -526,7 +535,7 @@ def _check_ports(members: Sequence[MemberPlace]) -> None:
         if not is_free(port)
     ]
     if taken:
-        raise PortsInUse("\n".join([*taken, "end the owner, or choose other ports with --ports"]))
+        raise PortsInUse("\n".join([*taken, "stop that process, or choose other ports with --ports"]))
 
 
 def _check_same(layout: Layout, size: int | None, ports: Sequence[int], *, temporary: bool) -> None:
@@ -534,17 +543,17 @@ def _check_same(layout: Layout, size: int | None, ports: Sequence[int], *, tempo
     if size is not None and size != len(layout.members):
         raise WrongArguments(
             f"the cluster in {layout.root} has {len(layout.members)} members, not {size}; "
-            f"to make another one, choose a folder with --data or remove this one: {verb('clean')}"
+            f"to create another one, choose a directory with --data or remove this one: {verb('clean')}"
         )
     if temporary and not layout.temporary:
         raise WrongArguments(
-            f"the cluster in {layout.root} is there to stay; to make a temporary one, choose another place "
-            f"with --data or remove this one: {verb('clean')}"
+            f"the cluster in {layout.root} is not temporary; to create a temporary one, choose another "
+            f"directory with --data or remove this one: {verb('clean')}"
         )
     if ports and tuple(ports) != found:
         raise WrongArguments(
             f"the cluster in {layout.root} uses the ports {','.join(map(str, found))}; "
-            f"to make another one, choose a folder with --data or remove this one: {verb('clean')}"
+            f"to create another one, choose a directory with --data or remove this one: {verb('clean')}"
         )
 
 

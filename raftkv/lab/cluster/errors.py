@@ -1,4 +1,4 @@
-"""What can go wrong with a local cluster; every text says what to do next."""
+"""Errors of the local cluster. Every message tells the user what to do next."""
 
 import os
 
@@ -6,24 +6,24 @@ from raftkv.errors import RaftKvError
 
 
 def verb(text: str) -> str:
-    """Return a command to suggest, as the user has to type it: ``raftkv up`` or ``./cluster.sh up``."""
+    """Return a subcommand as the user would type it: ``raftkv up`` or ``./cluster.sh up``."""
     return f"{os.environ.get('RAFTKV_PROGRAM', 'raftkv')} {text}"
 
 
 class LocalError(RaftKvError):
-    """Root of the errors of the local cluster."""
+    """Base class for errors of the local cluster."""
 
 
 class NoCluster(LocalError):
-    """There is no cluster in the folder."""
+    """The directory contains no cluster."""
 
 
 class WrongArguments(LocalError):
-    """The arguments make no sense, or do not fit the cluster that is there."""
+    """The arguments are invalid, or do not match the existing cluster."""
 
 
 class NotOurs(LocalError):
-    """The folder, or something in it, was not made by raftkv, so it is left alone."""
+    """raftkv did not create the directory, or something in it, and will not touch it."""
 
 
 class UnknownMember(LocalError):
@@ -31,19 +31,19 @@ class UnknownMember(LocalError):
 
 
 class PortsInUse(LocalError):
-    """A port of a member is taken; the text names the owner."""
+    """A member's port is in use. The message names the process that holds it."""
 
 
 class MemberDied(LocalError):
-    """A member ended while it was expected to come up; the text holds its last log lines."""
+    """A member exited during startup. The message includes its last log lines."""
 
 
 class DataLost(LocalError):
-    """What a member had written is gone; begun anew under its name it could vote twice in a term."""
+    """A member's data is missing. Restarted empty under the same name, it could vote twice in one term."""
 
 
 class NotHealthy(LocalError):
-    """The cluster has no leader, or a member does not answer in time."""
+    """The cluster has no leader, or a member does not respond in time."""
 
 
 class ClusterRunning(LocalError):

@@ -21,28 +21,29 @@ PATH: Final = "/raftkv/v1/chaos"
 SECONDS: Final = 3.0
 
 Ends = tuple[str, str]
-"""Names of who sends and who receives."""
+"""Names of the sender and the receiver."""
 
 Edit = Callable[[LinkFault, str], LinkFault]
-"""Returns what a link is to be like, from what it is like, at the end of the member that is named."""
+"""Takes a link's current fault and the name of the member at one end, and returns the new fault."""
 
 
 class Told(NamedTuple):
-    """What came of an order: ``silent`` members did not answer, since they are down or paused."""
+    """Outcome of a request to all members. The ``unreachable`` ones are down or paused."""
 
     silent: tuple[str, ...] = ()
 
 
 class Faults:
-    """The faults of a cluster's members; those known to be ``silent``, by name, are not asked in vain.
+    """Injects faults into the members of a local cluster, without an event loop.
 
-    Raises ``WrongArguments`` for a cluster without ``--chaos``.
+    Each call changes only the setting it names: a link that is cut keeps its delay. Members listed in
+    ``unreachable`` are not contacted. Raises ``WrongArguments`` for a cluster without ``--chaos``.
     """
 
     def __init__(self, layout: Layout, silent: Collection[str] = ()) -> None:
         if not layout.chaos:
             raise WrongArguments(
-                f"the members of this cluster take no orders to have faults; to start them so that they do: "
+                f"fault injection is disabled in this cluster; to restart it with fault injection: "
                 f"{verb('down')} && {verb('up --chaos')}"
             )
         self._members = layout.members
@@ -52,21 +53,21 @@ class Faults:
     # ---------------------------------------------------------------- links
 
     def partition(self, cuts: Collection[Ends]) -> Told:
-        """Cut these links and no others. Both ends are told, so a restart of one does not end it."""
+        """Cut exactly these links. Both ends record the cut, so it survives the restart of either."""
         return self._relink(lambda link, _: link._replace(cut=(link.source, link.target) in cuts))
 
     def slow(self, links: Collection[Ends], milliseconds: float) -> Told:
-        """Let what these links carry arrive so much later; 0 ends that."""
+        """Delay the messages on these links. 0 removes the delay."""
 
         def edit(link: LinkFault, at: str) -> LinkFault:
             if at != link.source or (link.source, link.target) not in links:
-                return link  # told to the sending end only, or it would be late twice
+                return link  # only the sender delays, or the delay would apply twice
             return link._replace(delay_ms=milliseconds, jitter_ms=0.0)
 
         return self._relink(edit)
 
     def drop(self, links: Collection[Ends], share: float) -> Told:
-        """Lose this share (0 to 1) of the messages that these links carry; 0 ends that."""
+        """Drop this fraction (0 to 1) of the messages on these links. 0 stops dropping."""
 
         def edit(link: LinkFault, at: str) -> LinkFault:
             chosen = at == link.source and (link.source, link.target) in links
@@ -75,7 +76,7 @@ class Faults:
         return self._relink(edit)
 
     def tell_cuts(self, names: Collection[str]) -> bool:
-        """Tell members that were started which of their links the others have cut; return whether any is."""
+        """Copy to restarted members the cuts that their peers hold for them. Return whether there are any."""
         looks = self.look()
         cuts = {
             (link["from"], link["to"]): link["seconds_left"] or None
@@ -89,12 +90,12 @@ class Faults:
                 LinkFault(*ends, cut=True, seconds=left) for ends, left in cuts.items() if member.name in ends
             )
             if own and member.name in names:
-                with suppress(RaftKvError):  # it may have ended again; whoever waits for it will see
+                with suppress(RaftKvError):  # it may have exited again, which the caller's wait will report
                     self._order(member, Orders(links=own))
         return bool(cuts)
 
     def _relink(self, edit: Edit) -> Told:
-        """Edit every link at both of its ends."""
+        """Apply ``edit`` to every link, at both ends."""
 
         def tell(member: MemberPlace) -> None:
             known = {(link["from"], link["to"]): _link(link) for link in self._ask(member)["links"]}
@@ -113,22 +114,22 @@ class Faults:
     # ---------------------------------------------------------------- one member
 
     def clock(self, member: MemberPlace, milliseconds: float) -> None:
-        """Let a member's wall clock be so far ahead; negative: behind; 0: right."""
+        """Offset a member's wall clock: positive is ahead, negative is behind, 0 is correct."""
         self._order(member, Orders(clock=ClockFault(jump_ms=milliseconds)))
 
     def disk(self, member: MemberPlace, fault: DiskFault) -> None:
-        """Let a member's disk have this fault. Only its log's syncs fail: after one the member ends."""
+        """Inject a disk fault. Failed fsyncs apply only to the WAL, where the first one stops the member."""
         snapshots = fault._replace(fail_fsyncs=0)
         self._order(member, Orders(disks={LOG: fault, SNAPSHOTS: snapshots}))
 
-    # ---------------------------------------------------------------- all
+    # ---------------------------------------------------------------- all members
 
     def heal(self) -> Told:
-        """End all faults of all members."""
+        """Clear all faults on all members."""
         return self._tell_all(lambda member: self._order(member, Orders(heal=True)))
 
     def look(self) -> dict[str, dict[str, Any] | None]:
-        """Return what each member says of its faults, None for one that does not answer."""
+        """Return each member's fault state by name, or None for a member that does not respond."""
 
         def ask(member: MemberPlace) -> dict[str, Any] | None:
             try:
@@ -141,7 +142,10 @@ class Faults:
         return {member.name: answer for member, answer in zip(self._members, answers, strict=True)}
 
     def _tell_all(self, tell: Callable[[MemberPlace], object]) -> Told:
-        """Tell all members at once. Raises what one says that refuses, and Unreachable if all are silent."""
+        """Run ``request`` for all members concurrently.
+
+        Raises a member's refusal, or ``Unreachable`` if no member responds.
+        """
 
         def try_to(member: MemberPlace) -> Unreachable | None:
             try:
@@ -166,7 +170,7 @@ class Faults:
 
     def _call(self, member: MemberPlace, method: str, body: bytes) -> dict[str, Any]:
         if member.name in self._silent:
-            raise Unreachable(f"{member.name} does not answer now")
+            raise Unreachable(f"{member.name} is down or paused")
         return _call(member, method, body, self._token)
 
 
@@ -194,7 +198,7 @@ def _call(member: MemberPlace, method: str, body: bytes, token: str) -> dict[str
 
 
 def _link(fields: Mapping[str, Any]) -> LinkFault:
-    """Return a link as a member tells it, to be told again."""
+    """Convert a link in a member's response to a ``LinkFault``."""
     return LinkFault(
         fields["from"],
         fields["to"],
@@ -207,13 +211,13 @@ def _link(fields: Mapping[str, Any]) -> LinkFault:
     )
 
 
-# ---------------------------------------------------------------- words
+# ---------------------------------------------------------------- parsing and formatting
 
 
 def groups_of(text: str, names: Sequence[str]) -> list[list[str]]:
-    """Read the sides of a partition, ``1|2,3``; one side alone stands against all others.
+    """Parse the sides of a partition, such as ``1|2,3``. A single side is split from all other members.
 
-    Raises ``WrongArguments`` for an unknown or doubled member, and for a side without any.
+    Raises ``WrongArguments`` for an unknown or repeated member, or an empty side.
     """
     sides = [[_member(word, names) for word in side.split(",")] for side in text.split("|")]
     named = [name for side in sides for name in side]
@@ -222,12 +226,12 @@ def groups_of(text: str, names: Sequence[str]) -> list[list[str]]:
     if len(sides) == 1:
         sides.append([name for name in names if name not in named])
     if not all(sides):
-        raise WrongArguments(f"partition {text!r}: nobody is left for the other side")
+        raise WrongArguments(f"partition {text!r}: no member is left for the other side")
     return sides
 
 
 def cuts_between(sides: Sequence[Sequence[str]], *, oneway: bool) -> set[Ends]:
-    """Return the links between sides; ``oneway``: only those that lead from a side to the ones after it."""
+    """Return the links between sides. With ``oneway``, only those from an earlier side to a later one."""
     return {
         (source, target)
         for place, side in enumerate(sides)
@@ -239,12 +243,12 @@ def cuts_between(sides: Sequence[Sequence[str]], *, oneway: bool) -> set[Ends]:
 
 
 def links_of(text: str, names: Sequence[str], *, oneway: bool) -> set[Ends]:
-    """Read a link, ``1-2``, in both directions unless ``oneway``; ``1`` alone means all links of n1."""
+    """Parse a link such as ``1-2``, in both directions unless ``oneway``. ``1`` means all links of n1."""
     first, dash, second = text.partition("-")
     source = _member(first, names)
     targets = [_member(second, names)] if dash else [name for name in names if name != source]
     if source in targets or not targets:
-        raise WrongArguments(f"{text!r} is no link: a link is between two members, as in 1-2")
+        raise WrongArguments(f"{text!r} is not a link: name two different members, as in 1-2")
     there = {(source, target) for target in targets}
     return there if oneway else there | {(target, source) for target in targets}
 
@@ -258,7 +262,7 @@ def _member(word: str, names: Sequence[str]) -> str:
 
 
 def in_words(looks: Mapping[str, Mapping[str, Any] | None]) -> list[str]:
-    """Return the faults in force, one a text: ``n1-n2 cut``, ``n1>n3 200 ms late``, ``n2 disk full``."""
+    """Describe each active fault: ``n1-n2 cut``, ``n1>n3 200 ms late``, ``n2 disk full``."""
     links: dict[Ends, dict[str, None]] = {}
     found: list[str] = []
     for name, look in looks.items():

@@ -10,15 +10,15 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.cluster.layout import HOST, MemberPlace
 
 PAUSED = "paused"
-"""Why a member is not healthy that was told to stand still."""
+"""The reason reported for a member that is paused with SIGSTOP."""
 
 
 NO_USER = "etcdserver: user name is empty"
-"""How a member refuses who has not logged in."""
+"""etcd's error text for an unauthenticated request."""
 
 
 class MemberView(NamedTuple):
-    """One member's own view. ``leader`` is a member id, 0 = knows none; ``reason`` is "" when healthy."""
+    """A member's own status. ``leader`` is a member id, or 0 if unknown. ``reason`` is "" if healthy."""
 
     name: str
     client_url: str
@@ -31,53 +31,53 @@ class MemberView(NamedTuple):
 
     @property
     def healthy(self) -> bool:
-        """Tell whether the member serves reads and writes."""
+        """Whether the member serves reads and writes."""
         return not self.reason
 
     @property
     def role(self) -> str:
-        """What the member says it is: leader, follower, or "-" when it knows no leader."""
+        """The member's role: "leader", "follower", or "-" if it knows no leader."""
         if not self.leader:
             return "-"
         return "leader" if self.leader == self.member_id else "follower"
 
 
 class ClusterView(NamedTuple):
-    """All members' views, in the order of the layout."""
+    """The status of every member, in layout order."""
 
     members: tuple[MemberView, ...]
 
     @property
     def leader(self) -> str:
-        """Name of the member that leads in the newest term, "" when there is none."""
+        """Name of the leader with the highest term, or "" if there is no leader."""
         leaders = [member for member in self.members if member.role == "leader"]
         return max(leaders, key=lambda member: member.term).name if leaders else ""
 
     @property
     def missing(self) -> str:
-        """What keeps the cluster from being healthy, "" when nothing does."""
+        """Why the cluster is not healthy, or "" if it is."""
         if self.healthy:
             return ""
         ill = [f"{member.name}: {member.reason}" for member in self.members if member.reason]
-        return ", ".join(ill) or "not all follow one leader yet"
+        return ", ".join(ill) or "the members do not agree on a leader yet"
 
     @property
     def healthy(self) -> bool:
-        """Tell whether there is one leader that every member follows and all members are well."""
+        """Whether all members are healthy and follow the same leader."""
         followed = {member.leader for member in self.members}
         return bool(self.leader) and len(followed) == 1 and all(member.healthy for member in self.members)
 
     def lag(self, member: MemberView) -> int | None:
-        """Entries that the member has not applied yet of what any member knows as committed."""
+        """Return how many entries the member's applied index trails the highest known commit index."""
         if not member.member_id:
             return None
         return max(other.commit for other in self.members) - member.applied
 
 
 def look(members: Sequence[MemberPlace], timeout: float, paused: Collection[str] = ()) -> ClusterView:
-    """Ask all members at once; one that hangs costs ``timeout`` seconds and hides no other.
+    """Fetch the status of all members concurrently, so that a hung one does not hide the others.
 
-    Those known to be ``paused``, by name, are not asked.
+    A hung member costs ``timeout`` seconds. Members named in ``paused`` are not contacted.
     """
 
     def ask(member: MemberPlace) -> MemberView:
@@ -88,20 +88,20 @@ def look(members: Sequence[MemberPlace], timeout: float, paused: Collection[str]
 
 
 def closed(members: Iterable[MemberPlace]) -> str:
-    """Return who does not listen to clients yet, "" when all do.
+    """Name the members that do not accept client connections yet, or return "" if all do.
 
-    Asking so costs little: who starts needs the processor.
+    This is cheaper than a status request, which leaves the CPU to the members that are starting.
     """
     names = []
     for member in members:
         with socket.socket() as probe:
             if probe.connect_ex((HOST, member.client_port)) != 0:
                 names.append(member.name)
-    return f"not there yet: {', '.join(names)}" if names else ""
+    return f"not listening yet: {', '.join(names)}" if names else ""
 
 
 def look_at(member: MemberPlace, timeout: float) -> MemberView:
-    """Ask one member for its state and its health, as nobody: a login needs a leader, and this must not."""
+    """Fetch one member's status and health, without logging in, because a login needs a leader."""
     client = SyncClient([member.client_url], timeout, tls=member.tls)
     try:
         status = _status(client)
@@ -109,7 +109,7 @@ def look_at(member: MemberPlace, timeout: float) -> MemberView:
     except RaftKvError as error:
         return _silent(member, _short(error, member))
     except (TypeError, ValueError, KeyError, AttributeError) as error:
-        return _silent(member, f"odd status: {error}")
+        return _silent(member, f"malformed status: {error}")
     errors = status.get("errors") or []
     if errors:
         return view._replace(reason=", ".join(str(text).strip() for text in errors))
@@ -121,7 +121,7 @@ def look_at(member: MemberPlace, timeout: float) -> MemberView:
 
 
 def _status(client: SyncClient) -> dict[str, Any]:
-    """Return a member's status, where only users are told it what of it everybody may see."""
+    """Return a member's status. If authentication is enabled, rebuild it from the public ``/debug/vars``."""
     try:
         return client.status()
     except Refused as refusal:
@@ -138,7 +138,7 @@ def _status(client: SyncClient) -> dict[str, Any]:
 
 
 def _silent(member: MemberPlace, reason: str) -> MemberView:
-    """Return the view of a member that told nothing."""
+    """Return the status of a member that did not respond."""
     return MemberView(member.name, member.client_url, 0, 0, 0, 0, 0, reason)
 
 

@@ -13,7 +13,7 @@ _BLOCK = 64 * 1024
 
 
 def command(layout: Layout, member: MemberPlace) -> list[str]:
-    """Return the command line of a member."""
+    """Return the command line for a member of a local cluster."""
     return [
         sys.executable,
         *("-m", "raftkv", "serve"),
@@ -34,7 +34,7 @@ def command(layout: Layout, member: MemberPlace) -> list[str]:
 
 
 def certificate_flags(folder: Path) -> Iterator[str]:
-    """Yield the flags for TLS with the files of ``raftkv.lab.cluster.certs``: only members have to show any."""
+    """Yield the TLS flags for the files that ``certs.make`` writes. Only peers must present certificates."""
     for flag, file in (
         ("cert-file", "server.pem"),
         ("key-file", "server-key.pem"),
@@ -46,9 +46,9 @@ def certificate_flags(folder: Path) -> Iterator[str]:
 
 
 def environment(environ: Mapping[str, str]) -> dict[str, str]:
-    """Return the members' environment: this one, without settings that are meant for one member.
+    """Return the environment for a member: ``environ`` without its ``RAFTKV_`` settings.
 
-    The members run the raftkv that this command runs, even where it is not installed.
+    ``PYTHONPATH`` is set so that members run the same raftkv as this process, even if it is not installed.
     """
     kept = {name: value for name, value in environ.items() if not name.startswith("RAFTKV_")}
     source = str(Path(raftkv.__file__).resolve().parent.parent)
@@ -58,14 +58,14 @@ def environment(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 class Tail(NamedTuple):
-    """The last lines of a file, and the offset in bytes at which it ended then."""
+    """The last lines of a file, and the file's size in bytes when they were read."""
 
     lines: list[str]
     end: int
 
 
 def tail(path: Path, count: int) -> Tail:
-    """Return the last ``count`` lines of a text file, none when it is not there."""
+    """Return the last ``count`` lines of a text file. A missing file has no lines."""
     try:
         with path.open("rb") as file:
             end = file.seek(0, os.SEEK_END)

@@ -1,4 +1,4 @@
-"""Where a local cluster lives: its folder, the marker in it, its members' names and ports."""
+"""The on-disk layout of a local cluster: its directory, marker file, member names and ports."""
 
 import json
 import os
@@ -17,22 +17,22 @@ LOCK = "lock"
 TOKEN = "chaos-token"  # noqa: S105 - a file's name
 CERTS = "certs"
 OWN_FILES = (MARKER, LOCK, TOKEN, CERTS)
-"""What lies in a cluster's folder beside the members' own folders."""
+"""Entries of a cluster's directory other than the members' subdirectories."""
 FORMAT = 1
 HOST = "127.0.0.1"
 CERTIFICATE_DAYS = 365
 LEEWAY_DAYS = 30
 DEFAULT_PORTS = (2379, 2380, 22379, 22380, 32379, 32380, 42379, 42380, 52379, 52380)
-"""Client and peer port of n1, n2, ...: the convention of etcd's own local cluster."""
+"""Client and peer ports of n1, n2, ..., following the convention of etcd's local cluster."""
 MAX_MEMBERS = len(DEFAULT_PORTS) // 2
 TEMPORARY = "raftkv-"
-"""Begins the names of folders for clusters that are gone with ``down``."""
+"""Name prefix of the directories of temporary clusters, which ``down`` deletes."""
 
 
 class MemberPlace(NamedTuple):
-    """One member: its name and its two TCP ports on the loopback interface.
+    """A member's name and its two TCP ports on the loopback interface.
 
-    ``certs``: the folder of the cluster's certificates, "" where there is no TLS.
+    ``certs`` is the directory of the cluster's certificates, or "" without TLS.
     """
 
     name: str
@@ -52,7 +52,7 @@ class MemberPlace(NamedTuple):
 
     @property
     def tls(self) -> Tls | None:
-        """What clients need to trust the member."""
+        """TLS settings with which clients verify the member, or None without TLS."""
         return Tls(cacert=f"{self.certs}/ca.pem") if self.certs else None
 
     @property
@@ -61,12 +61,13 @@ class MemberPlace(NamedTuple):
 
 
 class Layout(NamedTuple):
-    """A cluster on disk. ``flags`` are handed to each member as they are.
+    """A cluster's stored configuration.
 
-    ``chaos``: members take orders to have faults; ``core``: what they run in place of raftkv's own core,
-    and ``core_on`` which of them do (none named: all);
-    ``changed``: members came or went since it began; ``temporary``: its data goes with ``down``, and so does
-    this link to it ("" = it stays). ``tls``: members and clients speak TLS.
+    ``flags`` are passed to each member unchanged. ``chaos`` enables fault injection. ``core`` replaces
+    raftkv's consensus core on the members in ``core_on``, or on all if that is empty. ``changed`` is true
+    once a member has been added or removed. ``temporary`` is the path of the link to a temporary cluster,
+    which ``down`` deletes along with the data; it is "" for a permanent cluster. ``tls`` enables TLS for
+    peers and clients.
     """
 
     root: Path
@@ -82,7 +83,7 @@ class Layout(NamedTuple):
     tls: bool = False
 
     def folder(self, member: MemberPlace) -> Path:
-        """Everything that belongs to one member."""
+        """Return the directory that holds all of a member's files."""
         return self.root / member.name
 
     def data(self, member: MemberPlace) -> Path:
@@ -90,42 +91,42 @@ class Layout(NamedTuple):
         return self.folder(member) / "data"
 
     def has_data(self, member: MemberPlace) -> bool:
-        """Tell whether the member has written a log."""
+        """Return whether the member has written a WAL."""
         return (self.data(member) / "member").exists()
 
     def answered_file(self, member: MemberPlace) -> Path:
-        """Return the file that is there once the member has answered, so that it must have data."""
+        """Return the file that marks that the member has once responded, and so must have data."""
         return self.folder(member) / "answered"
 
     def log(self, member: MemberPlace) -> Path:
-        """Return the file of the member's stdout and stderr."""
+        """Return the file that receives the member's stdout and stderr."""
         return self.folder(member) / "log"
 
     def process_file(self, member: MemberPlace) -> Path:
-        """Which process runs the member."""
+        """Return the file that identifies the member's process."""
         return self.folder(member) / "process.json"
 
     def core_of(self, member: MemberPlace) -> str:
-        """Return the core that a member runs, "" for raftkv's own."""
+        """Return the core that a member runs, or "" for the built-in one."""
         return self.core if not self.core_on or member.name in self.core_on else ""
 
     @property
     def certs(self) -> Path:
-        """The folder of certificates; there with ``tls``."""
+        """The certificate directory, which exists only with ``tls``."""
         return self.root / CERTS
 
     def with_tls(self) -> "Layout":
-        """Return the same cluster with TLS; ``make_certificates`` makes what that needs."""
+        """Return this layout with TLS enabled. ``make_certificates`` creates the files it needs."""
         members = tuple(member._replace(certs=str(self.certs)) for member in self.members)
         return self._replace(members=members, tls=True)
 
     @property
     def token_file(self) -> Path:
-        """The token for fault verbs; there while ``chaos`` is on."""
+        """The file with the fault-injection token, which exists while ``chaos`` is on."""
         return self.root / TOKEN
 
     def member(self, name: str) -> MemberPlace:
-        """Find a member by name, with or without its ``n``; raises ``UnknownMember``."""
+        """Find a member by name, as ``n1`` or ``1``. Raises ``UnknownMember``."""
         for member in self.members:
             if name in (member.name, member.name[1:]):
                 return member
@@ -138,16 +139,16 @@ class Layout(NamedTuple):
 
 
 def default_root(environ: Mapping[str, str], cwd: Path) -> Path:
-    """Return the cluster's folder when no ``--data`` is given: ``RAFTKV_DATA``, else ``.raftkv``."""
+    """Return the cluster's directory when ``--data`` is not given: ``RAFTKV_DATA`` or ``.raftkv``."""
     chosen = environ.get("RAFTKV_DATA", "")
     return cwd / chosen if chosen else cwd / DEFAULT_FOLDER
 
 
 def parse_ports(text: str) -> tuple[int, ...]:
-    """Read ``CLIENT,PEER,CLIENT,PEER,...``; raises ``WrongArguments`` that says what is wrong."""
+    """Parse ``CLIENT,PEER,CLIENT,PEER,...``. Raises ``WrongArguments``."""
     parts = [part.strip() for part in text.split(",")]
     if not all(part.isascii() and part.isdigit() and 0 < int(part) < 65536 for part in parts):
-        raise WrongArguments(f"--ports {text}: expected numbers from 1 to 65535 with commas between them")
+        raise WrongArguments(f"--ports {text}: expected comma-separated numbers from 1 to 65535")
     ports = tuple(int(part) for part in parts)
     if len(set(ports)) != len(ports):
         raise WrongArguments(f"--ports {text}: a port is named twice")
@@ -155,7 +156,7 @@ def parse_ports(text: str) -> tuple[int, ...]:
 
 
 def plan(root: Path, size: int, ports: Sequence[int] = (), flags: Sequence[str] = ()) -> Layout:
-    """Lay out a new cluster of ``size`` members; nothing is written yet."""
+    """Return the layout for a new cluster of ``size`` members, without writing anything."""
     ports = tuple(ports) or DEFAULT_PORTS[: 2 * size]
     if not 1 <= size <= MAX_MEMBERS:
         raise WrongArguments(f"a local cluster has 1 to {MAX_MEMBERS} members, not {size}")
@@ -164,19 +165,19 @@ def plan(root: Path, size: int, ports: Sequence[int] = (), flags: Sequence[str] 
             f"{size} members need {2 * size} ports (a client port and a peer port each), got {len(ports)}"
         )
     members = tuple(MemberPlace(f"n{i + 1}", ports[2 * i], ports[2 * i + 1]) for i in range(size))
-    # The token goes into the cluster's id, so a member left over from an earlier cluster on the same
-    # ports is refused by the others instead of mixing two histories.
+    # The token is part of the cluster id, so the members reject a leftover member of an earlier cluster on
+    # the same ports instead of mixing two histories.
     return Layout(root, members, f"local-{secrets.token_hex(6)}", tuple(flags), not root.exists())
 
 
 def next_member(layout: Layout, ports: Sequence[int] = ()) -> MemberPlace:
-    """Return a place for one more member: the lowest free name, and its usual ports if the others have some.
+    """Choose the name and ports for one more member. Raises ``WrongArguments``.
 
-    ``ports`` are its client and its peer port; without any, and where no usual ones are left, they are 0.
-    Raises ``WrongArguments``.
+    The name is the lowest free one. ``ports`` are the client port and the peer port. They default to the
+    name's usual ports if it has any and the other members use theirs, and to 0 otherwise.
     """
     if len(ports) not in (0, 2):
-        raise WrongArguments(f"a member needs two ports, for clients and for peers, got {len(ports)}")
+        raise WrongArguments(f"a member needs two ports (a client port and a peer port), got {len(ports)}")
     names = {member.name for member in layout.members}
     number = next(number for number in range(1, len(names) + 2) if f"n{number}" not in names)
     usual = DEFAULT_PORTS[2 * number - 2 : 2 * number]
@@ -187,7 +188,7 @@ def next_member(layout: Layout, ports: Sequence[int] = ()) -> MemberPlace:
 
 
 def make_token(layout: Layout) -> None:
-    """Write the token for fault verbs into a file that only its owner may read, unless it is there."""
+    """Create the fault-injection token file, readable only by its owner, unless it exists."""
     try:
         descriptor = os.open(layout.token_file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError:
@@ -197,9 +198,9 @@ def make_token(layout: Layout) -> None:
 
 
 def make_certificates(layout: Layout) -> None:
-    """Make what members and clients show each other, and make it anew where it is over within a month.
+    """Create missing certificates, and renew those that expire within ``RENEW_WITHIN_DAYS``.
 
-    Raises ConfigError without the package for that.
+    Raises ``ConfigError`` if the package ``cryptography`` is not installed.
     """
     from raftkv.lab.cluster import certs as lab
 
@@ -207,42 +208,45 @@ def make_certificates(layout: Layout) -> None:
 
 
 def temporary_folder() -> Path:
-    """Return the path of a folder, not there yet, that the system may remove one day."""
+    """Return an unused path in the system's temporary directory."""
     return Path(tempfile.gettempdir()).resolve() / f"{TEMPORARY}{secrets.token_hex(6)}"
 
 
 def is_temporary(folder: Path) -> bool:
-    """Tell whether ``temporary_folder`` could have made this path."""
+    """Return whether ``temporary_directory`` could have produced this path."""
     return folder.parent == Path(tempfile.gettempdir()).resolve() and folder.name.startswith(TEMPORARY)
 
 
 def link_to(folder: Path, link: Path) -> None:
-    """Let later commands find a cluster that is elsewhere; raises ``WrongArguments`` if ``link`` is there."""
+    """Create the link through which later commands find a temporary cluster.
+
+    Raises ``WrongArguments`` if ``link`` exists.
+    """
     link.parent.mkdir(parents=True, exist_ok=True)
     try:
         link.symlink_to(folder)
     except FileExistsError:
         raise WrongArguments(
-            f"{link} is there already, and a temporary cluster has to be found by it; choose another place "
-            f"with --data"
+            f"{link} already exists, and a temporary cluster needs that path for a link; choose another "
+            f"path with --data"
         ) from None
 
 
 def make_folder(layout: Layout) -> None:
-    """Create the cluster's folder, or accept an empty one; raises ``NotOurs`` for any other."""
+    """Create the cluster's directory, or accept an empty one. Raises ``NotOurs`` otherwise."""
     root = layout.root
     if root.exists() and not root.is_dir():
-        raise NotOurs(f"{root} is not a folder; choose another one with --data")
+        raise NotOurs(f"{root} is not a directory; choose another path with --data")
     if root.is_dir() and any(path.name != LOCK for path in root.iterdir()):
         raise NotOurs(
-            f"{root} is not empty and raftkv did not make it (it holds no {MARKER}); "
-            f"choose another folder with --data"
+            f"{root} is not empty and raftkv did not create it (it has no {MARKER}); "
+            f"choose another directory with --data"
         )
     root.mkdir(mode=0o700, parents=True, exist_ok=True)
 
 
 def save(layout: Layout) -> None:
-    """Write the marker, whole or not at all."""
+    """Write the marker file atomically."""
     content = {
         "format": FORMAT,
         "token": layout.token,
@@ -265,7 +269,7 @@ def save(layout: Layout) -> None:
 
 
 def load(root: Path) -> Layout:
-    """Read the marker; raises ``NoCluster`` when there is none, ``NotOurs`` when it makes no sense."""
+    """Read the marker file. Raises ``NoCluster`` if it is missing and ``NotOurs`` if it is invalid."""
     marker = root / MARKER
     try:
         content = json.loads(marker.read_text(encoding="utf-8"))
@@ -273,7 +277,7 @@ def load(root: Path) -> Layout:
         raise NoCluster(f"there is no cluster in {root}; start one with: {verb('up')}") from None
     except ValueError as error:
         raise NotOurs(
-            f"{marker} can't be read: {error}; look into the folder and remove it yourself"
+            f"{marker} cannot be read: {error}; inspect the directory and remove it yourself"
         ) from None
     try:
         members = tuple(_member(fields) for fields in content["members"])
@@ -286,7 +290,7 @@ def load(root: Path) -> Layout:
             str(content["token"]),
             flags,
             bool(content["made_folder"]),
-            # What earlier versions did not write is as it was with them.
+            # Earlier versions did not write these keys; the defaults match their behaviour.
             chaos=bool(content.get("chaos", False)),
             core=str(content.get("core", "")),
             core_on=tuple(str(name) for name in content.get("core_on", ())),
@@ -302,7 +306,7 @@ def load(root: Path) -> Layout:
 
 def _member(fields: Mapping[str, object]) -> MemberPlace:
     name = str(fields["name"])
-    # A name becomes a folder that `clean` removes: nothing but n1, n2, ... may get that far.
+    # `clean` deletes the directory of this name, so accept only n1, n2, ...
     if not (name.startswith("n") and name[1:].isascii() and name[1:].isdigit()):
         raise ValueError(f"member name {name!r}")
     return MemberPlace(name, _port(fields["client_port"]), _port(fields["peer_port"]))

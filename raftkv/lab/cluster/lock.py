@@ -1,4 +1,4 @@
-"""One command at a time changes a cluster."""
+"""File lock that lets one command at a time change a cluster."""
 
 import fcntl
 import os
@@ -15,9 +15,9 @@ _PATIENCE = 60.0
 
 @contextmanager
 def exclusive(root: Path) -> Iterator[None]:
-    """Hold the cluster's lock; waits for another command up to a minute, then ``LocalError``.
+    """Hold the cluster's lock. Raises ``LocalError`` if another command holds it for over a minute.
 
-    The lock is the kernel's, so it ends with the process that holds it, whatever ends that.
+    It is a kernel lock, so it is released however its holder exits.
     """
     held: list[int] = []
     try:
@@ -37,7 +37,7 @@ def _try(path: Path, held: list[int]) -> bool:
         os.close(descriptor)
         return False
     if not _is_current(path, descriptor):
-        os.close(descriptor)  # removed by a `clean` while we waited: lock the file that is there now
+        os.close(descriptor)  # `clean` deleted the file while we waited: lock the current one instead
         return False
     held.append(descriptor)
     return True
@@ -51,7 +51,7 @@ def _is_current(path: Path, descriptor: int) -> bool:
 
 
 def is_locked(path: Path) -> bool:
-    """Whether some process holds the lock file of a member's log."""
+    """Return whether any process holds the lock on a member's WAL lock file."""
     try:
         descriptor = os.open(path, os.O_RDWR | os.O_NOFOLLOW)
     except OSError:

@@ -1,4 +1,4 @@
-"""Changes of a local cluster's members through its API, with patience where the cluster asks for it."""
+"""Membership changes of a local cluster, retried while the cluster refuses them temporarily."""
 
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -10,7 +10,7 @@ from raftkv.lab.cluster.layout import MemberPlace
 from raftkv.lab.cluster.processes import wait_until
 
 PATIENCE_SECONDS = 20.0
-"""How long a change is tried: members count as connected five seconds after they are."""
+"""Seconds for which a change is retried. A member counts as connected only after five seconds."""
 
 LATER = frozenset(
     {
@@ -19,13 +19,14 @@ LATER = frozenset(
         "etcdserver: can only promote a learner member which is in sync with leader",
     }
 )
-"""Refusals after which nothing has changed, and that pass by themselves."""
+"""Temporary refusals, after which the membership is unchanged."""
 
 
 class Membership:
-    """The members as a running cluster has them; ``asked`` are those that can be asked.
+    """Adds, promotes and removes members through the API of the ``reachable`` members.
 
-    ``note`` is told why a change has to wait. Methods raise what ``SyncClient`` does, and ``NotHealthy``.
+    ``note`` receives the reason while a change is waiting. Methods raise the errors of ``SyncClient``, and
+    ``NotHealthy``.
     """
 
     def __init__(self, asked: Sequence[MemberPlace], note: Callable[[str], None], clients: Clients) -> None:
@@ -33,16 +34,16 @@ class Membership:
         self._note = note
 
     def add_learner(self, member: MemberPlace) -> int:
-        """Add a member that has no vote yet; return its id."""
+        """Add a non-voting member and return its id."""
         answer = self._change("add", {"peerURLs": [member.peer_url], "isLearner": True})
         return int(answer["member"]["ID"])
 
     def promote(self, number: int) -> None:
-        """Let a learner vote, as soon as it has caught up."""
+        """Promote a learner to a voter as soon as it has caught up."""
         self._change("promote", {"ID": str(number)})
 
     def remove(self, member: MemberPlace) -> bool:
-        """Take a member out for good; False when it is not in the cluster any more."""
+        """Remove a member permanently. Return False if it is no longer in the cluster."""
         for known in self._client.members():
             if member.peer_url in known.get("peerURLs", []):
                 self._change("remove", {"ID": known["ID"]})
@@ -66,8 +67,8 @@ class Membership:
         try:
             if not wait_until(settled, PATIENCE_SECONDS, 0.2):
                 raise NotHealthy(
-                    f"members change only while the cluster is well ({refusals[-1]}): all have to run and to "
-                    f"be connected; look at: {verb('status')}"
+                    f"membership changes need a healthy cluster ({refusals[-1]}): all members must be "
+                    f"running and connected; see: {verb('status')}"
                 )
         finally:
             self._note("")

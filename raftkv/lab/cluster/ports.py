@@ -1,4 +1,4 @@
-"""TCP ports of the loopback interface: is one free, and if not, who has it."""
+"""Loopback TCP ports: finding free ones, and identifying the process that holds one."""
 
 import os
 import shutil
@@ -17,19 +17,19 @@ _LISTEN = "0A"
 _CLOSING = "06"
 _COMMAND_WIDTH = 120
 _LOWEST_FREE, _HIGHEST_FREE = 10_000, 32_768
-"""Where ``free_ports`` looks: outgoing connections get ports from 32768 (Linux) or 49152 (macOS) on."""
+"""Range of ``free_ports``. Ephemeral ports start at 32768 on Linux and at 49152 on macOS."""
 
 _MOST_KEPT = 100
-"""How many ports a process keeps: a campaign takes new ones for each run, and each is an open file."""
+"""Ports reserved per process; beyond it the oldest is released. Each reservation is an open file."""
 
 _kept: deque[int] = deque()
-"""The sockets with which this process keeps ports, the oldest first."""
+"""File descriptors of this process's port reservations, oldest first."""
 
 
 def is_free(port: int) -> bool:
-    """Tell whether a server could listen on the port now."""
+    """Return whether a server could listen on the port now."""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
-        # As asyncio does it: connections that linger after a restart do not count as a user.
+        # Like asyncio, ignore connections that linger in TIME_WAIT after a restart.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind((HOST, port))
@@ -40,15 +40,14 @@ def is_free(port: int) -> bool:
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ports that nobody uses now, and that no other process gets from here while this one lives.
+    """Return unused ports, reserved against other callers of this function while this process lives.
 
-    So two runs of tests do not take each other's, also while a member is down or not yet there. Only the last
-    hundred are kept, and nothing keeps a program away that does not ask here.
+    The reservation keeps concurrent test runs apart, even while a member is down or not yet started. It
+    covers only the last hundred ports, and does not stop other programs.
 
-    They are below those that the system gives to outgoing connections. A port from there could become
-    the local end of a client's connection while its member is down, and block the member's restart.
-    Workers of pytest-xdist, and what they start, look in different places: the port of a member that is down
-    is free as well.
+    The ports lie below the ephemeral range. An ephemeral port could become the local end of a client
+    connection while its member is down, and block the restart. Each pytest-xdist worker, with its child
+    processes, also draws from a disjoint set, because the port of a stopped member looks free.
     """
     workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
     number = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % workers
@@ -63,10 +62,10 @@ def free_ports(count: int) -> list[int]:
 
 
 def _keep(port: int) -> bool:
-    """Take the UDP port of the same number, as a lock; False when another process has it.
+    """Reserve a port by binding the UDP port of the same number. Return False if another process has it.
 
-    Nobody here speaks UDP, so a server on the TCP port is not disturbed. All processes of the machine see the
-    lock, whoever's they are; and it ends with this one, whatever ends that.
+    raftkv does not use UDP, so this does not disturb a server on the TCP port. The reservation is visible to
+    the processes of all users, and is released however this process exits.
     """
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as lock:
         try:
@@ -80,12 +79,12 @@ def _keep(port: int) -> bool:
 
 
 def owner(port: int) -> str:
-    """Say who uses a port: "pid 123 (etcd --name ...)", as far as the system shows it."""
+    """Describe the process that uses a port, such as "pid 123 (etcd --name ...)", if it is visible."""
     pid = _owner_linux(port) if _SOCKET_TABLES.is_dir() else _owner_lsof(port)
     if pid is None and _is_closing(port):
         return "a connection that is closing; try again in a minute"
     if pid is None:
-        return "a process that this user can't see"
+        return "a process that this user cannot see"
     command = command_line(pid) or "command not visible"
     if len(command) > _COMMAND_WIDTH:
         command = command[: _COMMAND_WIDTH - 3] + "..."
@@ -93,7 +92,7 @@ def owner(port: int) -> str:
 
 
 def holder(port: int, pids: Iterable[int]) -> int | None:
-    """Return which process has the socket with the local port ``port``; None if the system hides it."""
+    """Return which of ``pids`` has a socket with this local port, or None if the system hides it."""
     wanted = {f"socket:[{inode}]" for _, inode in _sockets(port) if inode != "0"}
     return next((pid for pid in pids if _holds(pid, wanted)), None) if wanted else None
 
@@ -109,7 +108,7 @@ def _owner_linux(port: int) -> int | None:
 
 
 def _sockets(port: int) -> Iterator[tuple[str, str]]:
-    """State and inode of each socket whose local port is ``port``."""
+    """Yield the state and inode of each socket whose local port is ``port``."""
     for table in ("tcp", "tcp6"):
         try:
             lines = (_SOCKET_TABLES / table).read_text(encoding="ascii").splitlines()[1:]

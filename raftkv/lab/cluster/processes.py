@@ -1,9 +1,8 @@
-"""Processes of this machine: start one detached, recognise it later, signal it and nothing else.
+"""Detached processes: starting one, recognising it later, and signalling only that process.
 
-A pid alone says little, for the system gives it to another process once the first is gone. So a
-process is known by its pid *and* the moment it started *and* its command line, and a signal goes
-through a handle that is opened before these are compared (Linux), so that the process can't be
-exchanged in between.
+The system reuses pids, so a process is identified by its pid, its start time and its command line. On Linux,
+a signal goes through a pidfd that is opened before these are compared, so the process cannot be replaced in
+between.
 
 Every feature beyond POSIX has a fallback, chosen by testing for the feature: a Python that was built against
 an old C library, such as conda-forge's, lacks some of them even on a current Linux.
@@ -40,9 +39,9 @@ except OSError as error:
 
 
 class Process(NamedTuple):
-    """A process as it was when it started. ``started`` is an opaque text, unique with the pid.
+    """The identity of a process. ``started`` is an opaque string that is unique together with the pid.
 
-    An empty ``command`` stands for any: a program may replace itself by another one (a script that runs one).
+    An empty ``command`` matches any command line, for wrapper scripts that exec the real program.
     """
 
     pid: int
@@ -50,7 +49,7 @@ class Process(NamedTuple):
     command: tuple[str, ...]
 
     def is_alive(self) -> bool:
-        """Tell whether exactly this process still runs."""
+        """Return whether this very process is still running."""
         reap(self.pid)
         identity = _identity(self.pid)
         if identity not in ("", self.started) and not _has_proc():
@@ -59,11 +58,11 @@ class Process(NamedTuple):
         return identity != "" and identity == self.started and _has_command(self.pid, self.command)
 
     def is_stopped(self) -> bool:
-        """Tell whether it runs but stands still, by SIGSTOP or a debugger."""
+        """Return whether the process is alive but stopped, by SIGSTOP or a debugger."""
         return self.is_alive() and _state(self.pid) in ("T", "t")
 
     def send(self, number: signal.Signals) -> bool:
-        """Signal the process; False when it is gone."""
+        """Send a signal to the process. Return False if it has exited."""
         if hasattr(os, "pidfd_open") and hasattr(signal, "pidfd_send_signal"):
             with suppress(OSError):  # the process is gone, the kernel is old, or a sandbox filters the call
                 return self._send_through_pidfd(number)
@@ -80,11 +79,11 @@ class Process(NamedTuple):
             os.close(handle)
 
     def wait_gone(self, seconds: float) -> bool:
-        """Wait until the process has ended; False when it still runs after ``seconds``."""
+        """Wait until the process has exited. Return False if it is still running after ``seconds``."""
         return wait_until(lambda: not self.is_alive(), seconds)
 
     def uptime(self) -> float | None:
-        """Seconds since the start, or None where the system does not tell."""
+        """Return the seconds since the process started, or None if the system does not report it."""
         if not _has_proc() or not (uptime := _read_proc("uptime")):
             return None
         ticks, now = int(self.started.rpartition(":")[2]), float(uptime.split()[0])
@@ -92,18 +91,18 @@ class Process(NamedTuple):
 
 
 def wait_until(condition: Callable[[], bool], seconds: float, interval: float = 0.02) -> bool:
-    """Ask ``condition`` again and again; False when it did not hold within ``seconds``."""
+    """Poll ``condition`` until it holds. Return False if it does not within ``seconds``."""
     deadline = time.monotonic() + seconds  # noqa: TID251  a command has no event loop
     while not condition():
         if time.monotonic() >= deadline:  # noqa: TID251
             return False
-        time.sleep(interval)  # the end of a process that is not our child can only be asked for
+        time.sleep(interval)  # a process that is not our child can only be polled
     return True
 
 
 @contextmanager
 def uninterrupted() -> Iterator[None]:
-    """Hold back the signals that end a command until the body is done."""
+    """Block SIGINT, SIGTERM and SIGHUP for the duration of the block."""
     held = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP}
     before = signal.pthread_sigmask(signal.SIG_BLOCK, held)
     try:
@@ -113,9 +112,9 @@ def uninterrupted() -> Iterator[None]:
 
 
 def start(command: Sequence[str], log: Path, environment: Mapping[str, str]) -> Process:
-    """Start a process in a session of its own, with its output appended to ``log``.
+    """Start a process in its own session, with its output appended to ``log``.
 
-    It does not end with the shell, the terminal or the caller, and inherits no open file.
+    It outlives the shell, the terminal and the caller, and inherits no open file.
     """
     if not _has_proc():
         _find_ps()  # fail now: a process that cannot be identified could never be stopped
@@ -169,10 +168,10 @@ def _spawn_without_setsid(
 
 
 def _handed_down() -> list[int]:
-    """Open files, beyond the first three, that a new process would get from this one.
+    """Return the file descriptors above 2 that a child process would inherit.
 
-    Python's own are not among them, but what the caller's shell had open is: a lock or a pipe of a
-    script would stay open as long as the process lives.
+    Python's own are not inheritable, but those of the calling shell are: a script's lock or pipe would stay
+    open for as long as the child lives.
     """
     candidates: Iterable[int]
     try:
@@ -188,7 +187,7 @@ def _handed_down() -> list[int]:
 
 
 def reap(pid: int) -> None:
-    """Collect the exit status if the process is an ended child of this one."""
+    """Collect the exit status of the process if it is an exited child of this one."""
     try:
         os.waitpid(pid, os.WNOHANG)
     except ChildProcessError:
@@ -196,14 +195,14 @@ def reap(pid: int) -> None:
 
 
 def save(process: Process, path: Path) -> None:
-    """Write down a process, whole or not at all."""
+    """Write a process's identity to a file atomically."""
     draft = path.with_suffix(".new")
     draft.write_text(json.dumps(process._asdict()) + "\n", encoding="utf-8")
     draft.replace(path)
 
 
 def load(path: Path) -> Process | None:
-    """Read a process written down by ``save``; None when there is none or it can't be read."""
+    """Read a process written by ``save``. Return None if the file is missing or invalid."""
     try:
         fields = json.loads(path.read_text(encoding="utf-8"))
         pid, started, command = fields["pid"], fields["started"], fields["command"]
@@ -215,7 +214,7 @@ def load(path: Path) -> Process | None:
 
 
 def command_line(pid: int) -> str | None:
-    """Return the command line of any process for a message, or None when it is not visible."""
+    """Return the command line of any process, for messages, or None if it is not visible."""
     if not _has_proc():
         return _ps(pid, "command=") or None
     try:
@@ -226,15 +225,15 @@ def command_line(pid: int) -> str | None:
 
 
 def _identity(pid: int, *, dead_too: bool = False) -> str:
-    """Return what tells this process from every other with its pid; "" when it is gone."""
+    """Return the start time that distinguishes a process from others with its pid, or "" if it has exited."""
     if not _has_proc():
         state = _ps(pid, "stat=")
         return "" if not state or (state.startswith("Z") and not dead_too) else _ps(pid, "lstart=")
     if not (stat := _read_proc(f"{pid}/stat")):
         return ""
-    # The second field is the program's name in parentheses and may hold anything, spaces included.
+    # The second field is the program's name in parentheses, and may contain any character.
     fields = stat.rpartition(")")[2].split()
-    # A zombie with other threads is still ending: its files, and so its ports, are still open.
+    # A zombie that still has other threads is still exiting: its files and ports are open.
     ended = fields[0] in _DEAD_STATES and int(fields[17]) <= 1
     if ended and not dead_too:
         return ""
@@ -243,7 +242,7 @@ def _identity(pid: int, *, dead_too: bool = False) -> str:
 
 
 def _state(pid: int) -> str:
-    """Return the letter of a process's state, "" when it is gone."""
+    """Return the state letter of a process, or "" if it has exited."""
     if not _has_proc():
         return _ps(pid, "stat=")[:1]
     if not (stat := _read_proc(f"{pid}/stat")):
@@ -253,12 +252,12 @@ def _state(pid: int) -> str:
 
 def _has_command(pid: int, command: tuple[str, ...]) -> bool:
     if not _has_proc() or not command:
-        return True  # ps cuts and re-quotes; the start time has to do
+        return True  # ps truncates and re-quotes, so rely on the start time alone
     try:
         words = (_PROC / str(pid) / "cmdline").read_bytes().rstrip(b"\0").split(b"\0")
     except OSError:
         return False
-    # For a moment between spawn and exec, and again while it ends, a process has no command line.
+    # A process has no command line between spawn and exec, or while it exits.
     return words in ([b""], [os.fsencode(word) for word in command])
 
 
@@ -271,7 +270,7 @@ def _kill(pid: int, number: signal.Signals) -> bool:
 
 
 def _has_proc() -> bool:
-    """Whether Linux's ``/proc`` is mounted. Without it, ``ps`` describes processes."""
+    """Return whether Linux's ``/proc`` is mounted. Without it, ``ps`` describes processes."""
     return (_PROC / "self" / "stat").exists()
 
 

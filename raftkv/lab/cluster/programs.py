@@ -17,10 +17,10 @@ from raftkv.lab.cluster import launch
 from raftkv.lab.faults.token import VARIABLE
 
 SNAPSHOT_COUNT = 1000
-"""Entries between snapshots: small, so that a run of a minute goes through many of them."""
+"""Entries between snapshots. It is small, so that a one-minute run takes many snapshots."""
 
 PROGRESS_INTERVAL = "100ms"
-"""Between two progress notes of a watch: the shortest that there is, for watches do not last long."""
+"""Interval of watch progress notifications: the shortest allowed, because watches are short-lived."""
 
 _SHARED = frozenset({Can.PROCESSES, Can.LINKS, Can.CLIENT_LINKS, Can.MEMBERS, Can.TRANSFER, Can.SNAPSHOTS})
 

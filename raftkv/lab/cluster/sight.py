@@ -15,9 +15,10 @@ PAGE = "/raftkv/v1/status"
 
 
 class MemberSight(NamedTuple):
-    """One member: whose messages reach it (names), and what it holds, ``size`` in bytes.
+    """A member's connectivity and data size.
 
-    ``sees`` None: it did not tell.
+    ``sees`` names the members whose messages reach it, or is None if it did not respond. ``size`` is in
+    bytes.
     """
 
     sees: tuple[str, ...] | None = None
@@ -29,17 +30,17 @@ class MemberSight(NamedTuple):
 
 
 class Sight(NamedTuple):
-    """All members by name, and the ``faults`` in force in words."""
+    """The details of all members by name, and a description of each active fault."""
 
     members: Mapping[str, MemberSight]
     faults: tuple[str, ...]
 
 
 def see(layout: Layout, silent: Sequence[str], timeout: float, clients: Clients) -> Sight:
-    """Ask all members but those known to be ``silent``; where the cluster has users, only root is told.
+    """Fetch the details of all members except the ``unreachable`` ones. With authentication, this needs root.
 
-    A sees B when B answers and says that its stream to A is up: no member's opinion about another one is
-    taken for true.
+    A sees B if B responds and reports that its stream to A is up, so no member's claim about another member
+    is trusted.
     """
     asked = [member for member in layout.members if member.name not in silent]
     with ThreadPoolExecutor(max(1, len(asked))) as pool:
@@ -54,7 +55,7 @@ def _faults(layout: Layout, silent: Sequence[str]) -> dict[str, dict[str, Any] |
         return {}
     try:
         return Faults(layout, silent).look()
-    except (LocalError, OSError):  # its token is gone: then no fault can be told or seen
+    except (LocalError, OSError):  # the token file is missing, so faults can be neither set nor read
         return {}
 
 
@@ -67,7 +68,7 @@ def _page(client: SyncClient) -> dict[str, Any] | None:
 
 
 def _member(page: Mapping[str, Any] | None, pages: Mapping[str, Mapping[str, Any]]) -> MemberSight:
-    """Return what a member's page shows, and whose of all ``pages`` say that they reach it."""
+    """Extract a member's details from its status, and find the members that report a stream to it."""
     if page is None:
         return MemberSight()
     sees = [name for name, other in pages.items() if page["member_id"] in other["connected"]]

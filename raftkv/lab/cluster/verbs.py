@@ -36,7 +36,7 @@ SNAPSHOT_SECONDS: Final = 60.0
 
 
 class VerbRefused(LocalError):
-    """A member did not do it; ``status`` is that of HTTP (400 a value, 401 the token, 404 no ``--chaos``)."""
+    """A member rejected a request. ``status`` is 400 (bad value), 401 (bad token) or 404 (no ``--chaos``)."""
 
     def __init__(self, url: str, status: int, reason: str) -> None:
         super().__init__(f"{url}: {status}: {reason}")
@@ -44,10 +44,10 @@ class VerbRefused(LocalError):
 
 
 class FaultVerbs:
-    """The fault verbs of one member at ``url``, its own client URL and not a proxy's.
+    """Asynchronous client for the fault endpoint of one member. ``url`` is its client URL, not a proxy's.
 
-    Every method raises ``VerbRefused``; and ``aiohttp.ClientError`` or ``TimeoutError`` when the member does
-    not answer: what was ordered may be done or not then.
+    Every method raises ``FaultRefused`` if the member rejects the request. It raises ``aiohttp.ClientError``
+    or ``TimeoutError`` if the member does not respond, and the outcome is then unknown.
     """
 
     def __init__(self, session: aiohttp.ClientSession, url: str, token: str) -> None:
@@ -56,19 +56,19 @@ class FaultVerbs:
         self._headers = {"Authorization": f"Bearer {token}"}
 
     async def look(self) -> dict[str, Any]:
-        """Return the faults there are, and what they have done."""
+        """Return the active faults and their effects so far."""
         return await self._call("GET", PATH, b"", SECONDS)
 
     async def order(self, orders: Orders) -> dict[str, Any]:
-        """Do what is ordered, all of it or nothing; return what ``look`` does, after it."""
+        """Apply a fault specification atomically, and return the resulting state as ``look`` does."""
         return await self._call("POST", PATH, encode(orders), SECONDS)
 
     async def heal(self) -> dict[str, Any]:
-        """End all faults; return what ``look`` does."""
+        """Clear all faults, and return the resulting state as ``look`` does."""
         return await self.order(Orders(heal=True))
 
     async def snapshot(self) -> dict[str, Any]:
-        """Let the member take a snapshot now; return its index, term and bytes."""
+        """Make the member take a snapshot, and return its index, term and size in bytes."""
         return await self._call("POST", SNAPSHOT_PATH, b"", SNAPSHOT_SECONDS)
 
     async def _call(self, method: str, path: str, body: bytes, seconds: float) -> dict[str, Any]:

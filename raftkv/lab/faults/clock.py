@@ -1,4 +1,4 @@
-"""A wall clock that is wrong when it is told to be. The event loop's clock is another one, and right."""
+"""A wall clock with an injected offset and drift. The event loop's monotonic clock is unaffected."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -9,16 +9,16 @@ from raftkv.lab.faults.spec import ClockFault
 
 @dataclass(slots=True)
 class ClockEffects:
-    """What the faults of the clock did: ``reads`` that were told a wrong time, and how wrong at most."""
+    """Effects of clock faults: the number of ``reads`` that got a wrong time, and the largest error."""
 
     reads: int = 0
     largest_offset_ms: float = 0.0
 
 
 class FaultyClock:
-    """``wall`` tells the seconds since 1970, ``elapsed`` seconds that nobody sets.
+    """Wall clock that applies the current ``fault``.
 
-    ``fault`` is what it has now.
+    ``wall`` returns seconds since the epoch, and ``elapsed`` is a monotonic clock in seconds.
     """
 
     def __init__(self, wall: Callable[[], float], elapsed: Callable[[], float]) -> None:
@@ -29,18 +29,18 @@ class FaultyClock:
         self._since = elapsed()
 
     def set(self, fault: ClockFault) -> None:
-        """Have this fault from now on, in place of the one before."""
+        """Replace the current fault."""
         self.fault = fault
         self._since = self._elapsed()
 
     @property
     def offset_ms(self) -> float:
-        """How far the clock is ahead now; negative: behind."""
+        """The current offset in milliseconds; negative if the clock is behind."""
         gained = (self._elapsed() - self._since) * self.fault.drift_ppm / 1000
         return self.fault.jump_ms + gained
 
     def time(self) -> float:
-        """Return the seconds since 1970, as the member is to believe."""
+        """Return the seconds since the epoch, including the offset."""
         offset = self.offset_ms
         if offset:
             self.effects.reads += 1
@@ -48,5 +48,5 @@ class FaultyClock:
         return self._wall() + offset / 1000
 
     def now(self) -> datetime:
-        """Return the same as a date."""
+        """Return ``time()`` as a datetime."""
         return datetime.fromtimestamp(self.time(), UTC)

@@ -1,4 +1,4 @@
-"""All faults of one member: told together, ended in time, and shown with what they did."""
+"""Controller for one member's faults: applies them, expires them, and reports their effects."""
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
@@ -17,22 +17,22 @@ from raftkv.trace import Emit, FaultSet, discard
 
 Fault = DiskFault | LinkFault | ClockFault
 Place = str | Ends
-"""Where a fault is: the name of a disk, "clock", or the ends of a link."""
+"""The component that has a fault: a disk's name, "clock", or the ends of a link."""
 
 CLOCK = "clock"
 
 
 class _Limit(NamedTuple):
-    """When a fault ends by itself, on the loop's clock, and what ends it then."""
+    """When a fault expires, on the event loop's clock, and the timer that clears it."""
 
     deadline: float
     handle: asyncio.TimerHandle
 
 
 class Faults:
-    """The faulty parts of a member, which ``server.build`` puts in between it and the real ones.
+    """Owner of the faulty wrappers around a member's disks, transport and clock.
 
-    ``wall`` tells the seconds since 1970. Orders are taken once the member is ``introduced``.
+    ``wall`` returns seconds since the epoch. Call ``attach`` before ``apply``.
     """
 
     def __init__(self, wall: Callable[[], float], random: Random) -> None:
@@ -46,26 +46,26 @@ class Faults:
         self._names: Callable[[], Mapping[int, str]] = dict
 
     def over_disk(self, name: str, disk: Disk) -> FaultyDisk:
-        """Return the disk to use in place of ``disk``; ``name``: one of ``DISKS``."""
+        """Wrap a disk. ``name`` is one of ``DISKS``."""
         assert name in DISKS, name
         self._disks[name] = FaultyDisk(disk)
         return self._disks[name]
 
     def over_transport(self, transport: Transport, member_id: int) -> FaultyTransport:
-        """Return the transport to use in place of ``transport``."""
+        """Wrap the peer transport."""
         self._member_id = member_id
         self._transport = FaultyTransport(transport, member_id, self._random)
         return self._transport
 
     def introduced(self, names: Callable[[], Mapping[int, str]], emit: Emit) -> None:
-        """Take note of who the members are (names by id, "" for one without), and who hears of faults."""
+        """Set the source of member names by id ("" if unnamed), and the sink for fault events."""
         self._names = names
         self._emit = emit
 
-    # ---------------------------------------------------------------- orders
+    # ---------------------------------------------------------------- applying faults
 
     def order(self, orders: Orders) -> None:
-        """Do what is ordered. Raises InvalidRequest, and does nothing, for a link of others."""
+        """Apply a fault specification. Raises InvalidRequest, with no effect, for a link of other members."""
         links = [(self._ends(link), link) for link in orders.links]
         if orders.heal:
             self.heal()
@@ -77,13 +77,13 @@ class Faults:
             self._set(CLOCK, orders.clock)
 
     def heal(self) -> None:
-        """End every fault."""
+        """Clear all faults."""
         for place in self._places():
             if _is_any(self._fault(place)):
                 self._set(place, _none_like(self._fault(place)))
 
     def _set(self, place: Place, fault: Fault) -> None:
-        """Let a fault take the place of another one, and end in time."""
+        """Replace a component's fault and schedule its expiry."""
         if (limit := self._limits.pop(place, None)) is not None:
             limit.handle.cancel()
         was_any = _is_any(self._fault(place)) if place in self._places() else False
@@ -125,8 +125,8 @@ class Faults:
         ends = self._id("from", link.source), self._id("to", link.target)
         if (ends[0] == self._member_id) == (ends[1] == self._member_id):
             raise InvalidRequest(
-                f"links: from {link.source} to {link.target}: one of them, not both, has to be "
-                f"{self._name(self._member_id)}, the member that is asked"
+                f"links: from {link.source} to {link.target}: exactly one end must be "
+                f"{self._name(self._member_id)}, the member that received the request"
             )
         return ends
 
@@ -139,7 +139,7 @@ class Faults:
             if text == f"{member:x}":
                 return member
         known = ", ".join(name or f"{member:x}" for member, name in names.items())
-        raise InvalidRequest(f"links: {field}: there is no member {text[:40]!r}; there are {known}")
+        raise InvalidRequest(f"links: {field}: there is no member {text[:40]!r}; the members are {known}")
 
     def _name(self, member: int) -> str:
         return self._names().get(member) or f"{member:x}"
@@ -149,10 +149,10 @@ class Faults:
             return f"the link from {self._name(place[0])} to {self._name(place[1])}"
         return f"the {place}" if place == CLOCK else f"the disk of the {place}"
 
-    # ---------------------------------------------------------------- what is shown
+    # ---------------------------------------------------------------- reporting
 
     def look(self) -> dict[str, Any]:
-        """Return the faults in force and what all faults did, as JSON has it (``raftkv.lab.cluster.verbs``)."""
+        """Return the active faults and all effects so far, in the JSON form of ``cluster.fault_client``."""
         links = self._transport.links if self._transport is not None else {}
         offset = {"offset_ms": self.clock.offset_ms}
         return {
@@ -180,7 +180,7 @@ class Faults:
 
 
 def _is_any(fault: Fault) -> bool:
-    """Whether a fault is one, and not the end of one."""
+    """Return whether a fault has any effect. One with only zeros clears a fault."""
     return fault != _none_like(fault)._replace(seconds=fault.seconds)
 
 
@@ -195,7 +195,7 @@ def _none_like(fault: Fault) -> Fault:
 
 
 def _in_words(fault: Fault) -> str:
-    """Return a fault as a log line tells it."""
+    """Describe a fault for the log."""
     fields: Sequence[tuple[str, Any]] = list(fault._asdict().items())
     told = [
         name.replace("_", " ") if value is True else f"{name.replace('_', ' ')} {value:g}"
@@ -203,5 +203,5 @@ def _in_words(fault: Fault) -> str:
         if value and name not in ("source", "target", "seconds")
     ]
     if not told:
-        return "it is over"
+        return "cleared"
     return ", ".join(told) + (f", for {fault.seconds:g} s" if fault.seconds is not None else "")

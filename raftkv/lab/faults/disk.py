@@ -1,8 +1,8 @@
-"""A disk that is slow, full, or fails to sync when it is told to; else the disk behind it.
+"""A disk wrapper that can be made slow, full, or fail its fsyncs.
 
-One call at a time, in the order of the calls, as on the worker thread of a ``FileDisk``: so an fsync that is
-slow holds up what comes behind it. The rule of every disk holds here too: after a failed sync of a file all
-its later calls fail, and nobody is told what of it is durable.
+Calls run one at a time and in order, as on the worker thread of a ``FileDisk``, so a slow fsync delays the
+calls behind it. As on every ``Disk``, all later calls on a file fail after a failed fsync, and the caller
+cannot know which of its data is durable.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class DiskEffects:
-    """What the faults of one disk did; ``refused`` counts what did not fit."""
+    """Effects of one disk's faults. ``refused`` counts writes and reservations rejected for lack of space."""
 
     fsyncs_delayed: int = 0
     delayed_ms: float = 0.0
@@ -28,7 +28,7 @@ class DiskEffects:
 
 
 class FaultyDisk:
-    """Implements ``raftkv.server.storage.disk.Disk`` over another disk. ``fault`` is what it has now."""
+    """A ``Disk`` that wraps another one and applies the current ``fault``."""
 
     def __init__(self, disk: Disk) -> None:
         self.effects = DiskEffects()
@@ -38,7 +38,7 @@ class FaultyDisk:
         self._changed = asyncio.Event()
 
     def set(self, fault: DiskFault) -> None:
-        """Have this fault from now on, in place of the one before; a slow sync under way is over."""
+        """Replace the current fault. A slow fsync in flight completes immediately."""
         self.fault = fault
         self._changed.set()
         self._changed = asyncio.Event()
@@ -89,22 +89,22 @@ class FaultyDisk:
         """See ``Disk``."""
         await self.in_turn(self._disk.close)
 
-    # ---------------------------------------------------------------- for the files
+    # ---------------------------------------------------------------- used by FaultyFile
 
     async def in_turn(self, call: Callable[[], Awaitable[T]]) -> T:
-        """Make a call once all earlier ones are done."""
+        """Run a call after all earlier calls have finished."""
         async with self._turn:
             return await call()
 
     def fail_if_told(self, path: str) -> None:
-        """Raise StorageError in place of a sync, if the next one is to fail."""
+        """Raise StorageError if the next fsync is set to fail."""
         if self.fault.fail_fsyncs:
             self.fault = self.fault._replace(fail_fsyncs=self.fault.fail_fsyncs - 1)
             self.effects.fsyncs_failed += 1
-            raise StorageError(f"{path}: sync failed: Input/output error (a fault that was ordered)")
+            raise StorageError(f"{path}: sync failed: Input/output error (injected fault)")
 
     async def linger(self) -> None:
-        """Wait as long as a slow sync takes, or until the fault is another one."""
+        """Wait for the injected fsync delay, or until the fault is replaced."""
         if not self.fault.slow_fsync_ms:
             return
         loop, changed = asyncio.get_running_loop(), self._changed
@@ -119,14 +119,14 @@ class FaultyDisk:
             self.effects.delayed_ms += (loop.time() - begin) * 1000
 
     async def refuse_growth(self, action: str, path: str, file: File, end: int) -> None:
-        """Raise NoSpace if the disk is full and a file that is to reach to ``end`` does not yet."""
+        """Raise NoSpace if the disk is full and the file would have to grow to reach offset ``end``."""
         if self.fault.full and end > await file.size():
             self.effects.refused += 1
-            raise NoSpace(f"{path}: {action} failed: No space left on device (a fault that was ordered)")
+            raise NoSpace(f"{path}: {action} failed: No space left on device (injected fault)")
 
 
 class FaultyFile:
-    """Implements ``raftkv.server.storage.disk.File`` for a ``FaultyDisk``."""
+    """A ``File`` on a ``FaultyDisk``."""
 
     def __init__(self, disk: FaultyDisk, path: str, file: File) -> None:
         self._disk = disk
@@ -136,7 +136,7 @@ class FaultyFile:
 
     @property
     def syncs(self) -> int:
-        """How many syncs the system said were done."""
+        """The number of fsyncs that the operating system reported as successful."""
         return self._file.syncs
 
     @syncs.setter
@@ -152,7 +152,7 @@ class FaultyFile:
         return await self._run(lambda: self._file.read(offset, size))
 
     async def write(self, offset: int, data: bytes, *, sync: bool) -> None:
-        """See ``File``. What a sync that fails was to make durable is written all the same, as it may be."""
+        """See ``File``. If the fsync fails, the data is still written, as it may be on a real disk."""
 
         async def write() -> None:
             await self._disk.refuse_growth("write", self._path, self._file, offset + len(data))

@@ -1,6 +1,6 @@
-"""One directed link between two members: whole, cut, slow, lossy or doubling.
+"""One directed link between two members, which can be cut, delayed, lossy or duplicating.
 
-Messages come out in the order they went in, as from one unbroken stream; some are missing or there twice.
+Messages keep their order, as on a single stream, but some may be dropped or duplicated.
 """
 
 import asyncio
@@ -15,15 +15,15 @@ from raftkv.raft.messages import AppendEntries, ForwardProposals, Message
 
 MOST_HELD: Final = 10_000
 MOST_HELD_BYTES: Final = 64 * 1024 * 1024
-"""What waits on one slow link; more is dropped, as it would be from a full queue."""
+"""Messages and bytes that may wait on one delayed link. Beyond either, messages are dropped."""
 
 PART_BYTES: Final = 200
-"""About how much memory an entry or a proposal takes beside its data."""
+"""Approximate memory overhead of one entry or proposal, in bytes."""
 
 
 @dataclass(slots=True)
 class LinkEffects:
-    """What the faults of one link did to messages and to requests."""
+    """Effects of one link's faults on messages and requests."""
 
     dropped: int = 0
     delayed: int = 0
@@ -32,7 +32,7 @@ class LinkEffects:
 
 
 class FaultyLink:
-    """``deliver`` takes what comes out. ``fault`` is what it has now."""
+    """A link that applies the current ``fault`` and passes the surviving messages to ``deliver``."""
 
     def __init__(self, fault: LinkFault, random: Random, deliver: Callable[[Message], None]) -> None:
         self.effects = LinkEffects()
@@ -47,14 +47,14 @@ class FaultyLink:
 
     @property
     def held(self) -> int:
-        """How many messages wait now."""
+        """The number of messages that are being delayed now."""
         return len(self._held)
 
     def set(self, fault: LinkFault) -> None:
-        """Have this fault from now on, in place of the one before.
+        """Replace the current fault.
 
-        A cut loses what is under way; what waits on a link that is no longer slow arrives at once, and on one
-        that is less slow no later than what comes now.
+        A cut drops the messages in flight. If the delay shrinks, waiting messages arrive no later than a
+        message sent now would.
         """
         self.fault = fault
         if fault.cut:
@@ -65,7 +65,7 @@ class FaultyLink:
             self._hurry()
 
     def carry(self, message: Message) -> None:
-        """Take a message in; never blocks."""
+        """Send a message over the link, without blocking."""
         fault = self.fault
         if fault.cut or (fault.drop and self._random.random() < fault.drop):
             self.effects.dropped += 1
@@ -76,9 +76,9 @@ class FaultyLink:
             self._pass_on(message)
 
     async def passable(self) -> None:
-        """Wait until a request can pass, and as long as that takes it.
+        """Wait until a request has crossed the link.
 
-        A stream sends again what is lost: so a request waits for a link that is cut, and is never dropped.
+        TCP retransmits lost data, so a request waits while the link is cut and is never dropped.
         """
         await self._whole.wait()
         if seconds := self._delay():
@@ -86,14 +86,14 @@ class FaultyLink:
             await asyncio.sleep(seconds)
 
     def drop_held(self) -> None:
-        """Lose what waits."""
+        """Drop the messages that are being delayed."""
         self.effects.dropped += len(self._held)
         self._held.clear()
         self._held_bytes = 0
         self._release(0.0)
 
     def _delay(self) -> float:
-        """Return seconds."""
+        """Return a random delay in seconds."""
         jitter = self.fault.jitter_ms
         return (self.fault.delay_ms + self._random.uniform(-jitter, jitter)) / 1000
 
@@ -114,7 +114,7 @@ class FaultyLink:
             self._release(0.0)
 
     def _hurry(self) -> None:
-        """Let what waits wait no longer than it would had it come now."""
+        """Shorten the wait of delayed messages to at most the current delay."""
         if not self._held:
             return
         now = asyncio.get_running_loop().time()
@@ -123,7 +123,7 @@ class FaultyLink:
         self._release(now)
 
     def _release(self, until: float) -> None:
-        """Let out what is due until then, by the loop's clock, and come back for the rest."""
+        """Deliver the messages due by ``until`` on the event loop's clock, and set a timer for the rest."""
         if self._due is not None:
             self._due.cancel()
             self._due = None
@@ -137,7 +137,7 @@ class FaultyLink:
 
 
 def _size_of(message: Message) -> int:
-    """Return about how many bytes of memory a message holds: what clients sent is most of it."""
+    """Estimate a message's memory use in bytes, most of which is client data."""
     match message:
         case AppendEntries():
             return sum(PART_BYTES + len(entry.data) for entry in message.entries)

@@ -1,4 +1,4 @@
-"""``/raftkv/v1/chaos``: who may ask, and what they are answered; docs/api.md has the shapes."""
+"""The HTTP endpoint ``/raftkv/v1/chaos``, with its token and access checks. See docs/api.md for the JSON."""
 
 from typing import Final
 from urllib.parse import urlsplit
@@ -19,11 +19,11 @@ from raftkv.server.node.node import Node
 
 MOST_BYTES: Final = 64 * 1024
 BUDGET_BYTES: Final = 1024 * 1024
-"""Unfinished bodies of all who have the token together."""
+"""Total bytes of partly received request bodies. Beyond it, requests get status 413."""
 
 
 class FaultPages:
-    """The pages of one member's faults. They look at the method themselves."""
+    """Handlers for one member's fault routes. Each checks the HTTP method itself."""
 
     def __init__(self, faults: Faults, token: Token, node: Node) -> None:
         self._faults = faults
@@ -36,7 +36,7 @@ class FaultPages:
         }
 
     async def chaos(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
-        """Show the faults in force, after doing what a POST orders."""
+        """Return the active faults, after applying the body of a POST."""
         answer = await self._chaos(request)
         origin = request.headers.get("Origin")
         if origin is not None and self._is_of_a_member(origin):
@@ -55,7 +55,7 @@ class FaultPages:
             except (MessageTooLarge, TooManyRequests) as error:
                 return _ended(error_response(413, f"the body is too large: {error}"))
             except BodyTooSlow:
-                return _ended(error_response(408, "the body did not come in time"))
+                return _ended(error_response(408, "timed out reading the body"))
         return _hidden(json_response(self._faults.look()))
 
     async def snapshot(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
@@ -68,12 +68,14 @@ class FaultPages:
             return _hidden(error_response(503, str(error)))
         found = self._node.snapshots()
         if not found:
-            return _hidden(error_response(503, "nothing is applied yet that a snapshot could hold"))
+            return _hidden(
+                error_response(503, "no entry has been applied yet, so there is nothing to snapshot")
+            )
         index, term, _ = found[-1].snapshot
         return _hidden(json_response({"index": index, "term": term, "bytes": found[-1].size}))
 
     def _is_of_a_member(self, origin: str) -> bool:
-        """Whether a page is of a member of this cluster, on this machine: a live page asks them all."""
+        """Return whether ``origin`` is a local member of this cluster. Its live page calls all members."""
         place = _place_here(origin)
         members = self._node.machine.membership.members()
         return place is not None and any(
@@ -81,13 +83,13 @@ class FaultPages:
         )
 
     def _refusal(self, request: web.BaseRequest, methods: str) -> web.Response | None:
-        """Return why a request is not answered, None for a good one."""
+        """Return the error response for a request that must be rejected, or None."""
         if (reason := _stranger(request)) is not None:
             return _ended(error_response(403, reason))
         own = f"{request.scheme}://{request.headers.get('Host', '')}"
         origins = request.headers.getall("Origin", [])
         if not all(origin == own or self._is_of_a_member(origin) for origin in origins):
-            return _ended(error_response(403, "fault verbs are not for pages of other sites"))
+            return _ended(error_response(403, "fault injection does not accept cross-origin requests"))
         given = request.headers.getall("Authorization", [])
         if len(given) != 1 or not self._token.fits(given[0]):
             answer = error_response(
@@ -103,7 +105,7 @@ class FaultPages:
 
 
 def _place_here(url: str) -> tuple[str, int | None] | None:
-    """Return the scheme and port of a URL that is always of this machine; None for any other."""
+    """Return the scheme and port of a loopback URL, or None for any other URL."""
     try:
         parts = urlsplit(url)
         return (parts.scheme, parts.port) if is_loopback(parts.hostname or "") else None
@@ -112,23 +114,23 @@ def _place_here(url: str) -> tuple[str, int | None] | None:
 
 
 def _stranger(request: web.BaseRequest) -> str | None:
-    """Return why a request does not come from this machine, by its own will; None if it does."""
+    """Return why a request is rejected as remote, by its peer address or its Host header, or None."""
     address = request.transport.get_extra_info("peername") if request.transport is not None else None
     if not isinstance(address, tuple) or not is_loopback(str(address[0])):
-        return "fault verbs are for whoever is on this machine"
+        return "fault injection accepts requests from this machine only"
     if not is_loopback(host_of(request)):
-        return "call this member by an address of this machine, such as 127.0.0.1"
+        return "address this member by a loopback address, such as 127.0.0.1"
     return None
 
 
 def _hidden(response: web.Response) -> web.Response:
-    """Return an answer that no page of another site may read, and nobody keeps."""
+    """Mark a response as uncacheable and unreadable by other origins."""
     response.headers["Cache-Control"] = "no-store"
     replies.without_origin(response)
     return response
 
 
 def _ended(response: web.Response) -> web.Response:
-    """Return an answer to a request whose body is not read: the connection ends with it."""
+    """Mark a response to close the connection, because the request body has not been read."""
     response.force_close()
     return _hidden(response)

@@ -1,4 +1,4 @@
-"""What a member can be told: its faults as values, and their JSON. Members go by name or hexadecimal id.
+"""Fault specifications and their JSON form. Members are identified by name or by hexadecimal id.
 
 ::
 
@@ -9,8 +9,8 @@
                 "duplicate": 0.1, "seconds": 10}],
      "clock": {"jump_ms": -5000, "drift_ppm": 200, "seconds": 10}}
 
-Everything may be left out. What is told of a disk, a link or the clock takes the place of what it was told
-before; with nothing but zeros its fault ends. ``heal`` ends all faults, before the rest of the same order.
+Every field is optional. A fault for a disk, a link or the clock replaces the previous one, and a fault with
+only zeros clears it. ``heal`` clears all faults before the rest of the request is applied.
 """
 
 import json
@@ -31,14 +31,14 @@ MOST_PPM: Final = 1_000_000.0
 MOST_LINKS: Final = 64
 
 SHOWN: Final = 40
-"""Characters of a bad value that are repeated to whoever sent it."""
+"""Characters of an invalid value that an error message quotes. The rest is truncated."""
 
 
 class DiskFault(NamedTuple):
-    """Each fsync takes ``slow_fsync_ms`` longer, the next ``fail_fsyncs`` fail with EIO, ``full``: ENOSPC.
+    """Disk fault: slower fsyncs, EIO on the next ``fail_fsyncs`` fsyncs, or ENOSPC if ``full``.
 
-    A full disk refuses what would make a file longer; room that a file reserved before stays its own. After
-    ``seconds`` (None: never) the member ends the fault by itself.
+    A full disk rejects calls that would extend a file; space that a file has already reserved stays usable.
+    The fault expires after ``seconds``, or never if that is None.
     """
 
     slow_fsync_ms: float = 0.0
@@ -48,11 +48,11 @@ class DiskFault(NamedTuple):
 
 
 class LinkFault(NamedTuple):
-    """Nothing, late, less or more of what one member sends to another; one of the two is the member told.
+    """Fault on the messages from ``source`` to ``target``, one of which must be the member that applies it.
 
-    ``drop`` and ``duplicate`` are probabilities. The delay is ``delay_ms`` plus or minus up to ``jitter_ms``;
-    what is delayed stays in order. A request that one member makes of the other fails if either direction
-    of the link is cut and the member that asks was told so: tell both ends.
+    ``drop`` and ``duplicate`` are probabilities. The delay is ``delay_ms`` plus or minus up to ``jitter_ms``,
+    and delayed messages stay in order. A peer RPC fails if either direction is cut at the member that makes
+    the call, so set a cut at both ends.
     """
 
     source: str
@@ -66,9 +66,9 @@ class LinkFault(NamedTuple):
 
 
 class ClockFault(NamedTuple):
-    """The wall clock is ahead by ``jump_ms`` at once, and gains ``drift_ppm`` microseconds a second.
+    """Wall-clock fault: an immediate jump of ``jump_ms``, and a drift of ``drift_ppm`` microseconds a second.
 
-    Both may be negative. What runs by the event loop's clock (elections, leases, time-outs) does not notice.
+    Both may be negative. Elections, leases and timeouts use the event loop's clock and are unaffected.
     """
 
     jump_ms: float = 0.0
@@ -77,7 +77,7 @@ class ClockFault(NamedTuple):
 
 
 class Orders(NamedTuple):
-    """One request: first everything is healed, if so wished, then the rest is done, all of it or nothing."""
+    """One atomic request: clear all faults if ``heal`` is set, then apply the other fields."""
 
     heal: bool = False
     disks: Mapping[str, DiskFault] = {}
@@ -89,7 +89,7 @@ class Orders(NamedTuple):
 
 
 def encode(orders: Orders) -> bytes:
-    """Return orders as the body of a request."""
+    """Encode a specification as a request body."""
     document: dict[str, Any] = {"heal": True} if orders.heal else {}
     if orders.disks:
         document["disk"] = {name: _given(fault) for name, fault in orders.disks.items()}
@@ -101,7 +101,7 @@ def encode(orders: Orders) -> bytes:
 
 
 def link_json(link: LinkFault) -> dict[str, Any]:
-    """Return a link as JSON has it: its ends are ``from`` and ``to``."""
+    """Return a link fault as a JSON object, in which its ends are ``from`` and ``to``."""
     fields = _given(link)
     return {"from": fields.pop("source"), "to": fields.pop("target"), **fields}
 
@@ -114,11 +114,11 @@ def _given(fault: DiskFault | LinkFault | ClockFault) -> dict[str, Any]:
 
 
 def decode(body: bytes) -> Orders:
-    """Return the orders in a request's body. Raises InvalidRequest: which value, what it may be."""
+    """Decode a request body. Raises InvalidRequest, naming the invalid value and what is allowed."""
     try:
         return _orders(json.loads(body.decode() or "{}", parse_constant=_refuse_constant))
     except RecursionError:
-        raise InvalidRequest("the body has too many objects or lists within each other") from None
+        raise InvalidRequest("the body is nested too deeply") from None
     except ValueError as error:
         raise InvalidRequest(f"the body is not JSON: {str(error)[:200]}") from None
 
@@ -139,7 +139,7 @@ def _orders(document: Any) -> Orders:
 
 
 class _Fields:
-    """The fields of a JSON object at ``place``, read one by one; unknown ones are refused at once."""
+    """Reader for the fields of the JSON object at ``path``. It rejects unknown fields immediately."""
 
     def __init__(self, place: str, value: Any, known: Sequence[str]) -> None:
         self._place = place
@@ -147,9 +147,7 @@ class _Fields:
             raise InvalidRequest(f"{place or 'the body'}: {_shown(value)} is not an object")
         for name in value:
             if name not in known:
-                raise InvalidRequest(
-                    f"{self._name(_shown(name))}: there is no such field; use {', '.join(known)}"
-                )
+                raise InvalidRequest(f"{self._name(_shown(name))}: unknown field; use {', '.join(known)}")
         self._value: dict[str, Any] = value
 
     def has(self, name: str) -> bool:
@@ -184,7 +182,7 @@ class _Fields:
             return None
         seconds = self.number("seconds", 0, MOST_SECONDS)
         if not seconds:
-            raise InvalidRequest(f"{self._name('seconds')}: use a number above 0, or leave it out for no end")
+            raise InvalidRequest(f"{self._name('seconds')}: use a number above 0, or omit it for no expiry")
         return seconds
 
     def member(self, name: str) -> str:
@@ -234,7 +232,7 @@ def _clock(value: Any) -> ClockFault:
 
 
 def _refuse_constant(text: str) -> float:
-    raise ValueError(f"{text} is no number in JSON")
+    raise ValueError(f"{text} is not a JSON number")
 
 
 def _shown(value: Any) -> str:

@@ -15,28 +15,28 @@ VARIABLE: Final = "RAFTKV_CHAOS_TOKEN"
 
 
 class Token:
-    """A token; only a digest of it is kept, and the ``source`` it comes from."""
+    """The fault-injection token. Only its digest and the name of its ``source`` are kept."""
 
     def __init__(self, text: str, source: str) -> None:
-        """Take a token from ``source``. Raises ConfigError, whose text does not have the token."""
+        """Validate a token. Raises ConfigError, whose message does not contain the token."""
         fits = SHORTEST <= len(text) <= LONGEST and text.isascii() and text.isprintable() and " " not in text
         if not fits:
             raise ConfigError(
-                f"{source}: a token has {SHORTEST} to {LONGEST} printable characters without spaces; "
-                f"make one with: python -c 'import secrets; print(secrets.token_hex(16))'"
+                f"{source}: a token must have {SHORTEST} to {LONGEST} printable characters without spaces; "
+                f"generate one with: python -c 'import secrets; print(secrets.token_hex(16))'"
             )
         self.source = source
         self._digest = sha256(text.encode()).digest()
 
     def fits(self, header: str) -> bool:
-        """Whether an Authorization header has this token; how long that takes says nothing of it."""
+        """Return whether an Authorization header carries this token, comparing in constant time."""
         scheme, _, given = header.partition(" ")
         digest = sha256(given.encode("utf-8", "surrogateescape")).digest()
         return hmac.compare_digest(digest, self._digest) and scheme.lower() == "bearer"
 
 
 def read_token(path: str, given: str) -> Token:
-    """Return the token in the file at ``path``, or the environment's (``given``). Raises ConfigError."""
+    """Return the token from the file at ``path`` or from the environment (``given``). Raises ConfigError."""
     if path and given:
         raise ConfigError(f"--chaos-token-file is given and {VARIABLE} is set; use one of them")
     if path:
@@ -47,18 +47,18 @@ def read_token(path: str, given: str) -> Token:
 
 
 def _read(path: str) -> str:
-    """Return what is in a file that its owner alone may read, and that is this user's."""
+    """Read a file that must belong to this user and be inaccessible to all others."""
     flag = f"--chaos-token-file {path}"
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
         try:
             state = os.fstat(descriptor)
             if not stat.S_ISREG(state.st_mode):
-                raise ConfigError(f"{flag}: it is not a regular file")
+                raise ConfigError(f"{flag}: not a regular file")
             if state.st_uid != os.geteuid():
-                raise ConfigError(f"{flag}: it belongs to another user; make it your own")
+                raise ConfigError(f"{flag}: the file belongs to another user; use one that you own")
             if state.st_mode & (stat.S_IRWXG | stat.S_IRWXO):
-                raise ConfigError(f"{flag}: others may read or write it; do: chmod 600 {path}")
+                raise ConfigError(f"{flag}: other users can read or write the file; run: chmod 600 {path}")
             content = os.read(descriptor, READ_BYTES)
         finally:
             os.close(descriptor)

@@ -1,7 +1,7 @@
-"""A transport whose links fail when they are told to; else the transport behind it.
+"""A peer transport wrapper whose links can be made to fail.
 
-What leaves goes through the link from this member to the target, what arrives through the link from its
-source to this member. Streams stay up, as they do for a while when a cable is cut: nobody is told.
+Outgoing messages cross the link from this member to their target, and incoming messages the link from their
+source. Streams stay open, as they do for a while after a cable is cut, so neither side is notified.
 """
 
 import asyncio
@@ -24,18 +24,18 @@ from raftkv.server.node.transport import (
 )
 
 FETCH_SECONDS: Final = 5.0
-"""How long a chunk of a snapshot may take over a faulty link."""
+"""Timeout in seconds for fetching one snapshot chunk over a faulty link."""
 
 Ends = tuple[int, int]
-"""Ids of who sends and who receives."""
+"""Member ids of the sender and the receiver."""
 
 T = TypeVar("T")
 
 
 class FaultyTransport:
-    """Implements ``raftkv.server.node.transport.Transport`` over another one, for member ``member_id``.
+    """A ``Transport`` that wraps the transport of member ``member_id`` and applies link faults.
 
-    ``links`` has every link that was ever told a fault. Each id comes from an order that was checked.
+    ``links`` holds every link that has ever had a fault. The controller has validated their ids.
     """
 
     def __init__(self, transport: Transport, member_id: int, random: Random) -> None:
@@ -46,7 +46,7 @@ class FaultyTransport:
         self._receiver: Receiver | None = None
 
     def set(self, ends: Ends, fault: LinkFault) -> None:
-        """Let a link, one of whose ends is this member, have a fault in place of the one before."""
+        """Replace the fault of a link to or from this member."""
         link = self.links.get(ends)
         if link is not None:
             link.set(fault)
@@ -54,7 +54,7 @@ class FaultyTransport:
         leaves = ends[0] == self._member_id
         self.links[ends] = FaultyLink(fault, self._random, self._send if leaves else self._receive)
 
-    # ---------------------------------------------------------------- the port
+    # ---------------------------------------------------------------- Transport
 
     def start(self, receiver: Receiver) -> None:
         """See ``Transport``."""
@@ -82,7 +82,7 @@ class FaultyTransport:
         )
 
     def connection(self, peer: int) -> Connection | None:
-        """See ``Transport``. None while the way there is cut: a real cut would break the stream too."""
+        """See ``Transport``. Return None while the outgoing link is cut, as a real cut breaks the stream."""
         link = self.links.get((self._member_id, peer))
         return None if link is not None and link.fault.cut else self._transport.connection(peer)
 
@@ -98,10 +98,10 @@ class FaultyTransport:
             link.drop_held()
         await self._transport.close()
 
-    # ----------------------------------------------------------------
+    # ---------------------------------------------------------------- internals
 
     def arrived(self, message: Message) -> None:
-        """Take a message that a peer sent."""
+        """Pass a message from a peer through its link."""
         link = self.links.get((message.source, self._member_id))
         if link is None:
             self._receive(message)
@@ -109,7 +109,7 @@ class FaultyTransport:
             link.carry(message)
 
     def drop_held_from(self, peer: int) -> None:
-        """Lose the delayed messages of a peer's earlier stream."""
+        """Drop the delayed messages of a peer's previous stream."""
         if (link := self.links.get((peer, self._member_id))) is not None:
             link.drop_held()
 
@@ -121,9 +121,9 @@ class FaultyTransport:
             self._receiver.receive(message)
 
     async def _request(self, peer: int, deadline: float, call: Callable[[float], Awaitable[T]]) -> T:
-        """Make a request over the way there, and take its answer over the way back.
+        """Send a request over the outgoing link, and receive its response over the incoming link.
 
-        ``call`` is told how many seconds are left when it begins.
+        ``call`` receives the seconds that remain until the deadline.
         """
         await self._pass((self._member_id, peer), peer, deadline)
         answer = await call(deadline - asyncio.get_running_loop().time())
@@ -131,7 +131,7 @@ class FaultyTransport:
         return answer
 
     async def _pass(self, ends: Ends, peer: int, deadline: float) -> None:
-        """Pass a link in time. Raises PeerUnavailable, and counts that."""
+        """Cross a link before the deadline, or count a failed request and raise PeerUnavailable."""
         if (link := self.links.get(ends)) is None:
             return
         try:
@@ -139,11 +139,11 @@ class FaultyTransport:
                 await link.passable()
         except TimeoutError:
             link.effects.requests_failed += 1
-            raise PeerUnavailable(f"member {peer:x} does not answer (a fault that was ordered)") from None
+            raise PeerUnavailable(f"member {peer:x} does not respond (injected fault)") from None
 
 
 class _FaultyReceiver:
-    """What the transport behind calls: the node, but for messages, which go through their link."""
+    """Receiver for the wrapped transport. Messages cross their link; all other calls go to the node."""
 
     def __init__(self, receiver: Receiver, transport: FaultyTransport) -> None:
         self._receiver = receiver

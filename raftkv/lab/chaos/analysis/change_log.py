@@ -1,8 +1,8 @@
-"""What really happened: every node is watched from its first revision on, and all have to tell the same.
+"""The reference change log: every node is watched from its first revision, and all must report the same.
 
-Each node has a witness, who asks it at its direct URL and goes on where he was after each failure. Every
-revision of the store has at least one change, so a revision that no witness saw is a hole, and the list of
-changes is whole exactly when there is none.
+Each node has a watcher, which connects to its direct URL and resumes after each failure. Every revision has
+at least one change, so a revision that no watcher received is a gap, and the change log is complete exactly
+if it has no gap.
 """
 
 import asyncio
@@ -21,21 +21,22 @@ from raftkv.schema.watch import Event, EventType, WatchCreateRequest, WatchRespo
 from raftkv.text.values import plain
 
 MODEL = "witnesses"
-"""The name of the check that all nodes tell the same changes."""
+"""Name of the check that all nodes report the same changes."""
 
 AGAIN_SECONDS = 0.2
 FIRST_REVISION = 1
-"""The revision of a store in which nothing was written."""
+"""The revision of an empty store."""
 
 Revisions = dict[int, tuple[Change, ...]]
-"""By revision, its changes in the order of the log."""
+"""The changes of each revision, in log order."""
 
 
 class Witness:
-    """One node's witness: ``seen`` is what the node told, ``position`` how far it has told all.
+    """Records one node's changes: ``seen`` by revision, complete up to ``position``.
 
-    ``forgotten``: what it could not tell any more, because it was compacted, as pairs of the last revision
-    before and the last one of it.
+    ``compacted`` lists the ranges that were compacted before they could be received, each as the last
+    revision before the range and the last one in it. ``anomalies`` lists malformed and out-of-order
+    responses.
     """
 
     def __init__(self, name: str) -> None:
@@ -46,7 +47,7 @@ class Witness:
         self.odd: list[str] = []
 
     async def watch(self, url: Callable[[], str]) -> None:
-        """Watch until cancelled. ``url`` is asked for each attempt: a node may move."""
+        """Watch until cancelled. ``url`` is called for each attempt, because a node's address may change."""
         clock = asyncio.get_running_loop().time
         while True:
             try:
@@ -64,22 +65,22 @@ class Witness:
                 self.take(response)
 
     def take(self, response: WatchResponse) -> None:
-        """Note what a response tells."""
+        """Record a watch response."""
         if response.canceled and response.compact_revision > self.position:
             self.forgotten.append((self.position, response.compact_revision))
-            self.position = response.compact_revision  # what was before is gone: a hole, if nobody saw it
+            self.position = response.compact_revision  # a gap, unless another watcher saw these revisions
         revisions: Revisions = {}
         for event in response.events:
             change = _change(event)
             revisions[change.revision] = (*revisions.get(change.revision, ()), change)
         for revision, changes in revisions.items():
             if revision <= self.position:
-                self.odd.append(f"{self.name}: revision {revision} was told after {self.position}")
+                self.odd.append(f"{self.name}: revision {revision} was delivered after {self.position}")
             self.seen[revision] = changes
             self.position = max(self.position, revision)
 
     def passed_over(self) -> list[int]:
-        """Return the revisions that the node left out before it told later ones: each has a change."""
+        """Return the revisions that the node skipped, although every revision has a change."""
         absent = [one for one in range(FIRST_REVISION + 1, self.position) if one not in self.seen]
         return [one for one in absent if not any(before < one <= last for before, last in self.forgotten)]
 
@@ -94,7 +95,7 @@ def _change(event: Event) -> Change:
 
 
 class Told(NamedTuple):
-    """The changes of one revision, and the nodes that tell them so."""
+    """The changes of one revision, and the nodes that reported them."""
 
     revision: int
     changes: tuple[Change, ...]
@@ -102,7 +103,7 @@ class Told(NamedTuple):
 
 
 def told_by(witnesses: Mapping[str, Revisions]) -> list[Told]:
-    """Return what was told of each revision, in their order; two of one revision are a contradiction."""
+    """Merge the watchers' changes in revision order. Two entries for one revision are a divergence."""
     found: dict[tuple[int, tuple[Change, ...]], list[str]] = {}
     for name, revisions in witnesses.items():
         for revision, changes in revisions.items():
@@ -112,7 +113,7 @@ def told_by(witnesses: Mapping[str, Revisions]) -> list[Told]:
 
 
 def truth_of(told: Sequence[Told]) -> Truth | None:
-    """Return the whole list of changes; None when a revision is missing or told in two ways."""
+    """Return the complete change log, or None if a revision is missing or the nodes disagree on one."""
     revisions = [one.revision for one in told]
     first = FIRST_REVISION + 1
     if revisions != list(range(first, first + len(revisions))):
@@ -121,17 +122,17 @@ def truth_of(told: Sequence[Told]) -> Truth | None:
 
 
 def left_out(witnesses: Iterable[Witness]) -> list[str]:
-    """Say which node did not tell its witness a revision, and then told later ones."""
+    """Describe each node that skipped revisions and then delivered later ones."""
     found = [(one, one.passed_over()) for one in witnesses]
     return [
-        f"{one.name}: of {len(missing)} revisions nothing was told, but of later ones: {missing[0]}, ..."
+        f"{one.name}: the watch skipped {len(missing)} revisions: {missing[0]}, ..."
         for one, missing in found
         if missing
     ]
 
 
 def agreement(told: Sequence[Told], odd: Iterable[str] = ()) -> Finding:
-    """Check that no two nodes tell different changes of one revision. ``odd``: what else they told wrong."""
+    """Check that all nodes report the same changes for each revision. ``problems`` are other watch errors."""
     anomalies = [Anomaly("order", text) for text in odd][:1]
     for before, after in pairwise(told):
         if before.revision == after.revision:
@@ -149,14 +150,14 @@ def _said(told: Told) -> str:
         f"deleted {plain(one.key)}" if one.value is None else f"put {plain(one.key)} {plain(one.value[:80])}"
         for one in told.changes
     )
-    return f"{' and '.join(told.nodes)} told: {changes}"
+    return f"{' and '.join(told.nodes)} reported: {changes}"
 
 
-# ---------------------------------------------------------------- as lines of changes.jsonl
+# ---------------------------------------------------------------- changes.jsonl
 
 
 def as_line(told: Told) -> dict[str, Any]:
-    """Return what was told of a revision as a JSON object; keys and values in Base64."""
+    """Return an observed revision as a JSON object, with keys and values in Base64."""
     changes = [
         [_text(one.key), None if one.value is None else _text(one.value), *one[3:]] for one in told.changes
     ]
@@ -164,7 +165,7 @@ def as_line(told: Told) -> dict[str, Any]:
 
 
 def from_line(line: Mapping[str, Any]) -> Told:
-    """Read what ``as_line`` made; raises KeyError, TypeError or ValueError for anything else."""
+    """Parse the output of ``as_line``. Raises KeyError, TypeError or ValueError for anything else."""
     revision = int(line["revision"])
     changes = tuple(
         Change(

@@ -1,4 +1,4 @@
-"""After the faults: all nodes at one revision, with the same keys and the same history."""
+"""The convergence check: after the faults, all nodes must reach the same revision, keys and history."""
 
 import asyncio
 import hashlib
@@ -22,13 +22,13 @@ MODEL = "convergence"
 ASK_SECONDS = 5.0
 AGAIN_SECONDS = 0.2
 DIFFER_SECONDS = 5.0
-"""How long nodes at one revision may differ: one of them may still be taking a snapshot in."""
+"""Seconds for which nodes at the same revision may differ, since one may be installing a snapshot."""
 
 NO_HASH = -1
 
 
 async def converge(system: System, seconds: float) -> tuple[list[NodeEnd], Finding]:
-    """Wait until all nodes hold the same; return how they ended, and what is to be said of it."""
+    """Wait until all nodes hold the same data, and return their final states and the finding."""
     clock = asyncio.get_running_loop().time
     deadline, differ_since = clock() + seconds, 0.0
     http = connections([system.direct_url(system.nodes[0])], ASK_SECONDS)
@@ -50,7 +50,7 @@ async def converge(system: System, seconds: float) -> tuple[list[NodeEnd], Findi
 
 
 async def _ask(http: Http, system: System) -> tuple[list[NodeEnd], str]:
-    """Ask all nodes; return how they are, and why they can't be compared yet, "" = they can."""
+    """Return the nodes' states, and the reason why they cannot be compared yet, or ""."""
     where = {name: Endpoint.parse(system.direct_url(name)) for name in system.nodes}
     answers = await asyncio.gather(*(_state(http, node) for node in where.values()))
     states = dict(zip(where, answers, strict=True))
@@ -75,7 +75,7 @@ def _listed(values: dict[str, Any]) -> str:
 
 
 async def _state(http: Http, node: Endpoint) -> int | str:
-    """Return a node's revision, or why it has none."""
+    """Return a node's revision, or the reason why it is unavailable."""
     try:
         reply = await http.ask(node, "/v3/maintenance/status", StatusRequest(), StatusResponse)
     except RaftKvError as error:
@@ -84,7 +84,7 @@ async def _state(http: Http, node: Endpoint) -> int | str:
 
 
 async def _end(http: Http, name: str, node: Endpoint, revision: int) -> NodeEnd:
-    """Ask a node for all it holds at a revision, by itself."""
+    """Read and hash a node's local data at a revision."""
     request = RangeRequest(key=b"\0", range_end=b"\0", revision=revision, serializable=True)
     found = await http.ask(node, "/v3/kv/range", request, RangeResponse)
     found.header = None
@@ -96,26 +96,28 @@ async def _end(http: Http, name: str, node: Endpoint, revision: int) -> NodeEnd:
     except (WrongAnswer, Refused) as error:
         if isinstance(error, Refused) and error.status != 404:
             raise
-        return NodeEnd(name, revision, NO_HASH, 0, contents)  # etcd 3.5 tells it over gRPC only
+        return NodeEnd(name, revision, NO_HASH, 0, contents)  # etcd 3.5 serves HashKV over gRPC only
     return NodeEnd(name, revision, reply.hash, reply.compact_revision, contents)
 
 
 def difference(ends: Sequence[NodeEnd]) -> str:
-    """Say in which way nodes at one revision differ, "" if they do not."""
+    """Describe how the nodes' final states differ, or return "" if they are equal."""
     if len({end.revision for end in ends}) > 1:
         return f"the revisions are {_listed({end.name: end.revision for end in ends})}"
     if len({end.contents for end in ends}) > 1:
         return f"the keys differ: {_listed({end.name: end.contents for end in ends})}"
     hashed = [end for end in ends if end.hash != NO_HASH]
     if len({end.compact_revision for end in hashed}) > 1:
-        return f"they are compacted to {_listed({end.name: end.compact_revision for end in hashed})}"
+        return (
+            f"the compacted revisions differ: {_listed({end.name: end.compact_revision for end in hashed})}"
+        )
     if len({end.hash for end in hashed}) > 1:
         return f"the hashes differ: {_listed({end.name: f'{end.hash:08x}' for end in hashed})}"
     return ""
 
 
 def finding(ends: Sequence[NodeEnd], problem: str) -> Finding:
-    """Return what is to be said of the end of a run."""
+    """Return the finding of the convergence check."""
     if not problem:
         return Finding(MODEL, Verdict(Validity.VALID, len(ends)), len(ends))
     name = "divergence" if ends and all(end.contents for end in ends) else "liveness"

@@ -39,13 +39,13 @@ FULL_SECONDS = 60.0
 POWER_SECONDS = 30.0
 
 ENDS_LEADERS = frozenset({"kill", "pause", "partition", "torn", "transfer"})
-"""Groups of faults after which others lead."""
+"""Fault groups that cause leader changes."""
 
 KILLS_ALL = "kill-all"
-"""The kind of fault that ends all nodes at once."""
+"""The fault kind that kills all nodes together."""
 
 SILENT_SECONDS = 1.0
-"""A stretch without any acknowledged operation from which on it is a window of unavailability."""
+"""Seconds without an acknowledged operation that count as a window of unavailability."""
 
 
 _ELECTED = re.compile(rb"became leader (?:in|at) term (\d+)")
@@ -53,7 +53,7 @@ _ELECTED = re.compile(rb"became leader (?:in|at) term (\d+)")
 
 
 class Wanted(NamedTuple):
-    """Options of a run: the kinds of fault with their groups, the time, and ``--min-ops``.
+    """The options that set a run's coverage thresholds: fault kinds with groups, time, and ``--min-ops``.
 
     ``recovery`` is False for a run that was recorded by a version whose clients stopped with the last fault.
     The last faults of such a run had no chance to be covered, so they only need to have had an effect.
@@ -76,7 +76,7 @@ class FaultCoverage(NamedTuple):
 
 
 class Figures(NamedTuple):
-    """What was done, in numbers; times are seconds, shares between 0 and 1."""
+    """Statistics of a run. Times are in seconds, and shares are fractions between 0 and 1."""
 
     seconds: float
     operations: int
@@ -93,7 +93,7 @@ class Figures(NamedTuple):
     coverage: list[FaultCoverage]
 
     def as_object(self) -> dict[str, Any]:
-        """Return them for JSON."""
+        """Return the statistics as a JSON object."""
         rounded = {name: round(value, 4) for name, value in self._asdict().items() if type(value) is float}
         return {**self._asdict(), **rounded, "coverage": [one._asdict() for one in self.coverage]}
 
@@ -105,7 +105,7 @@ def measure(
     wanted: Wanted,
     logs: Iterable[Path] = (),
 ) -> Figures:
-    """Count what happened from the begin of the clients' work, 0, to its end."""
+    """Compute the statistics for the workload phase, which starts at time 0."""
     seconds = wanted.seconds
     within = [one for one in operations if one.call < seconds]
     outcomes = Counter(one.outcome for one in within)
@@ -148,7 +148,7 @@ def fault_coverage(
 
 
 def covered(stretches: Iterable[tuple[float, float]], seconds: float) -> float:
-    """Return how much of [0, seconds] some stretch covers."""
+    """Return how many seconds of [0, seconds] lie within at least one interval."""
     total, until = 0.0, 0.0
     for begun, ended in sorted(stretches):
         begin, end = max(begun, until), min(ended, seconds)
@@ -182,7 +182,7 @@ def _elected_terms(log: Path) -> set[int]:
 
 
 def unavailable(operations: Sequence[Done], seconds: float) -> list[tuple[float, float]]:
-    """Return the stretches of a second or more in which no operation was acknowledged."""
+    """Return the intervals of a second or more in which no operation was acknowledged."""
     moments = sorted(one.returned for one in operations if one.outcome == "ok" and one.returned is not None)
     edges = [0.0, *(moment for moment in moments if 0 <= moment <= seconds), seconds]
     pairs = pairwise(edges)
@@ -190,15 +190,16 @@ def unavailable(operations: Sequence[Done], seconds: float) -> list[tuple[float,
 
 
 def shortcomings(figures: Figures, wanted: Wanted) -> list[str]:
-    """Return in sentences why a run with these figures says too little; nothing if it does not."""
+    """Return the reasons why a run with these statistics is inconclusive, or [] if it is not."""
     reasons = []
     if figures.acknowledged < wanted.min_ops:
         reasons.append(
-            f"{figures.acknowledged} acknowledged operations; at least {wanted.min_ops} (--min-ops)"
+            f"{figures.acknowledged} acknowledged operations; at least {wanted.min_ops} needed (--min-ops)"
         )
     if figures.unknown_share >= MOST_UNKNOWN:
         reasons.append(
-            f"{figures.unknown_share:.0%} of the operations ended unknown; under {MOST_UNKNOWN:.0%}"
+            f"{figures.unknown_share:.0%} of the operations have an unknown outcome; "
+            f"must be under {MOST_UNKNOWN:.0%}"
         )
     if wanted.kinds:
         reasons += _of_faults(figures, wanted)
@@ -209,13 +210,14 @@ def _of_faults(figures: Figures, wanted: Wanted) -> list[str]:
     share, reasons = min(1.0, wanted.seconds / FULL_SECONDS), []
     if figures.fault_share < LEAST_FAULT_SHARE:
         reasons.append(
-            f"a fault was active for {figures.fault_share:.0%} of the time; at least {LEAST_FAULT_SHARE:.0%}"
+            f"a fault was active for {figures.fault_share:.0%} of the time; "
+            f"at least {LEAST_FAULT_SHARE:.0%} needed"
         )
     reasons += _uncovered_kinds(figures, wanted)
     changes = int(LEAST_LEADER_CHANGES * share)
     ends_leaders = any(group in ENDS_LEADERS for _, group in wanted.kinds)
     if ends_leaders and figures.leader_changes < changes:
-        reasons.append(f"{figures.leader_changes} leader changes; at least {changes}")
+        reasons.append(f"{figures.leader_changes} leader changes; at least {changes} needed")
     kills_all = any(kind == KILLS_ALL for kind, _ in wanted.kinds)
     if kills_all and wanted.seconds >= POWER_SECONDS and not figures.whole_cluster_kills:
         reasons.append("the whole cluster was never killed at once")
@@ -235,7 +237,7 @@ def _uncovered_kinds(figures: Figures, wanted: Wanted) -> list[str]:
     count = len(wanted.kinds) - len(missing)
     if count >= needed:
         return []
-    parts = [f"{count} of {len(wanted.kinds)} kinds of fault were covered; at least {needed} have to be"]
+    parts = [f"{count} of {len(wanted.kinds)} kinds of fault were covered; at least {needed} needed"]
     if absent := [kind for kind in missing if not figures.fired.get(kind)]:
         parts.append(f"never injected, or without effect: {', '.join(absent)}")
     if idle := [kind for kind in missing if figures.fired.get(kind)]:

@@ -1,4 +1,4 @@
-"""What the harness itself asks of nodes, by their direct URLs: their state, and changes that are faults."""
+"""The harness's own requests to nodes, which bypass the proxies: status polls and administrative changes."""
 
 import asyncio
 from typing import Any, TypeVar
@@ -36,7 +36,7 @@ M = TypeVar("M")
 
 
 class Api:
-    """Requests to one node, sent once. All raise what ``raftkv.client`` raises; see ``Client``."""
+    """Client for administrative requests. Each is sent once, and raises the errors of ``raftkv.client``."""
 
     def __init__(self, url: str) -> None:
         self._looking = connections([url], LOOK_SECONDS)
@@ -44,7 +44,7 @@ class Api:
         self._session: aiohttp.ClientSession | None = None
 
     async def open(self) -> None:
-        """Make ready; nothing is sent."""
+        """Create the connection pools, without sending anything."""
         await asyncio.gather(self._looking.open(), self._changing.open())
         tls = entry.get().tls
         connector = aiohttp.TCPConnector(ssl=True if tls is None else tls.context())
@@ -57,17 +57,17 @@ class Api:
             await self._session.close()
 
     def verbs(self, url: str, token: str) -> FaultVerbs:
-        """Return the orders that a raftkv node with ``--chaos`` takes."""
-        assert self._session is not None, "it is not open"
+        """Return a client for the fault endpoint of a raftkv node that runs with ``--chaos``."""
+        assert self._session is not None, "the client is not open"
         return FaultVerbs(self._session, url, token)
 
     async def status(self, url: str) -> StatusResponse:
-        """Ask a node for its state, for half a second at most."""
+        """Fetch a node's status, waiting at most half a second."""
         where = Endpoint.parse(url)
         return await self._looking.ask(where, "/v3/maintenance/status", StatusRequest(), StatusResponse)
 
     async def members(self, url: str) -> list[Member]:
-        """Return the members as a node knows them."""
+        """Return a node's local view of the member list."""
         request = MemberListRequest(linearizable=False)
         return (await self._change(url, "/v3/cluster/member/list", request, MemberListResponse)).members
 
@@ -78,26 +78,26 @@ class Api:
         return reply.member.ID if reply.member is not None else 0
 
     async def remove(self, url: str, member: int) -> None:
-        """Take a member out of the cluster."""
+        """Remove a member from the cluster."""
         request = MemberRemoveRequest(ID=member)
         await self._change(url, "/v3/cluster/member/remove", request, MemberRemoveResponse)
 
     async def promote(self, url: str, member: int) -> None:
-        """Give a learner its vote."""
+        """Promote a learner to a voter."""
         request = MemberPromoteRequest(ID=member)
         await self._change(url, "/v3/cluster/member/promote", request, MemberPromoteResponse)
 
     async def transfer(self, url: str, member: int) -> None:
-        """Let the leader at ``url`` hand leadership to ``member``."""
+        """Make the leader at ``url`` transfer leadership to ``member``."""
         request = MoveLeaderRequest(targetID=member)
         await self._change(url, "/v3/maintenance/transfer-leadership", request, MoveLeaderResponse)
 
     async def defragment(self, url: str) -> None:
-        """Let a node rewrite what it stores; raftkv's takes a snapshot and cuts its log."""
+        """Defragment a node. raftkv takes a snapshot and truncates its log."""
         await self._change(url, "/v3/maintenance/defragment", DefragmentRequest(), DefragmentResponse)
 
     async def compact(self, url: str, revision: int) -> None:
-        """Let history before ``revision`` go."""
+        """Compact the history before ``revision``."""
         request = CompactionRequest(revision=revision, physical=True)
         await self._change(url, "/v3/kv/compaction", request, CompactionResponse)
 

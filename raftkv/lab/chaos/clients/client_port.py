@@ -24,19 +24,19 @@ REPEATABLE = (
     lease.LeaseLeasesRequest,
     LeaderRequest,
 )
-"""Requests beside the keys' that the client sends again when no answer comes."""
+"""Requests, other than key-value ones, that the client retries when it gets no response."""
 
 FIRST_REVISION = 1
-"""The least that any response can have in its header."""
+"""The lowest revision that a response header can contain."""
 
 
 class ClientPort:
-    """The ``Port`` of one client that uses the package's own ``Client``. Used inside ``async with``.
+    """A workload ``Port`` that uses ``raftkv.client.Client``, with its retries, failover and watches.
 
-    Keys, txns and watches go through its public methods. Leases, locks and elections are objects there that
-    do more than one request each; a workload wants the single requests, so these go through its connections,
-    with the same rules of what may be repeated. ``failure`` is the text of the last error of a call;
-    ``asked`` counts calls and streams.
+    Use it in ``async with``. Key-value requests, transactions and watches go through the client's public
+    methods. Its lease, lock and election objects each send several requests, while a workload needs single
+    ones, so those go through its connection pool, under the same retry rules. ``failure`` is the message of
+    the last failed call, and ``requests`` counts calls and streams.
     """
 
     def __init__(
@@ -46,9 +46,9 @@ class ClientPort:
         seconds: float = CALL_SECONDS,
         seen: Seen = everything,
     ) -> None:
-        """``urls``: of all nodes, the one to be asked first in front; ``seconds``: for all attempts.
+        """Create a port that tries ``urls`` in order, with ``seconds`` for all attempts together.
 
-        ``seen``: no compaction goes further than what it returns.
+        Compactions wait until ``seen`` has reached their revision.
         """
         self._seen = seen
         self.failure = ""
@@ -69,15 +69,15 @@ class ClientPort:
         await self._http.close()
 
     def now(self) -> float:
-        """Return the seconds on the clock of the run."""
+        """Return the run's time in seconds."""
         return self._clock()
 
     async def sleep(self, seconds: float) -> None:
-        """Let time pass."""
+        """Sleep for ``seconds``."""
         await asyncio.sleep(seconds)
 
     async def call(self, message: Any) -> Any:
-        """Let the client do a request, and return what it says as a response."""
+        """Send a request through the client, and convert its result to an API response."""
         self.asked += 1
         await until_seen(message, self._seen)
         try:
@@ -95,7 +95,7 @@ class ClientPort:
             try:
                 return await asyncio.wait_for(waiting, WAIT_SECONDS)
             except TimeoutError:
-                raise NoAnswer(f"no answer in {WAIT_SECONDS:g} s") from None
+                raise NoAnswer(f"no response in {WAIT_SECONDS:g} s") from None
         return await self._http.call(
             way.path, message, way.reply, repeatable=repeatable, streamed=way.streamed
         )
@@ -134,7 +134,7 @@ class ClientPort:
 
     @asynccontextmanager
     async def watch(self, request: WatchCreateRequest) -> AsyncIterator[AsyncIterator[WatchResponse]]:
-        """Open the client's watch, which goes on at other nodes; each revision is one response."""
+        """Open the client's watch, which fails over to other nodes. Each revision is one response."""
         self.asked += 1
         end = request.range_end or None
         watch = self._client.watch(
@@ -153,7 +153,7 @@ class ClientPort:
 
     @asynccontextmanager
     async def observe(self, request: LeaderRequest) -> AsyncIterator[AsyncIterator[LeaderResponse]]:
-        """Open the stream of an election's leaders at the first node: the client's own leaves doubles out."""
+        """Observe an election directly at the first node, because ``Client`` hides duplicates."""
         self.asked += 1
         first = HttpPort(self._http.endpoints.all[0].url, self.now, self._http.timeout)
         async with first as port, port.observe(request) as responses:
@@ -161,13 +161,13 @@ class ClientPort:
 
 
 async def _responses(watch: Watch) -> AsyncGenerator[WatchResponse, None]:
-    """Yield a created response, and then the events of each revision together."""
+    """Yield a "created" response, then one response for each revision."""
     yield WatchResponse(header=_header(max(watch.next_revision - 1, FIRST_REVISION)), created=True)
     held: list[Event] = []
     try:
         async for event in watch:
             held.append(_event(event))
-            if watch.next_revision > event.revision:  # nothing of this revision is left
+            if watch.next_revision > event.revision:  # this was the revision's last event
                 yield WatchResponse(header=_header(event.revision), events=held)
                 held = []
     except (Compacted, WatchCanceled) as error:

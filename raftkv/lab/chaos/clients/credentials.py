@@ -1,6 +1,6 @@
-"""How everybody of a run gets in: over TLS or not, as a user or as nobody.
+"""The TLS settings and login of a run.
 
-It is the same for all clients, witnesses and the harness itself, and known in every task of a run.
+All clients, watchers and the harness itself share them through a context variable.
 """
 
 import secrets
@@ -28,34 +28,34 @@ from raftkv.tls.trust import Tls
 
 ROOT = "root"
 DAYS = 7
-"""How long the certificates of a run are good: longer than any run."""
+"""Validity of a run's certificates in days, which is longer than any run."""
 
 SETUP_SECONDS = 30.0
 
 BCRYPT = ("--bcrypt-cost", "4")
-"""Everybody logs in anew after each fault, and a run is not about how long a password is looked at."""
+"""The lowest bcrypt cost: all clients log in again after each fault, and hashing is not under test."""
 
 
 class _RunTls(Tls):
-    """What all clients of a run trust: it never changes, and some begin anew for each thing they do."""
+    """TLS settings with a cached context, because some clients reconnect for every operation."""
 
     __slots__ = ()
     context = cache(Tls.context)
 
 
 class Doors(NamedTuple):
-    """What is in the way of a system under test: ``tls`` at all its ports, ``auth`` for all its calls."""
+    """Security options of the system under test: ``tls`` on all ports, and ``auth`` for all requests."""
 
     tls: bool = False
     auth: bool = False
 
     @property
     def scheme(self) -> str:
-        """That of all its URLs."""
+        """The scheme of the system's URLs."""
         return "https" if self.tls else "http"
 
     def open(self, folder: Path) -> "Entry":
-        """Make certificates in ``folder`` and a password, as far as they are needed."""
+        """Generate the certificates, in ``directory``, and the password that these options need."""
         tls = None
         if self.tls:
             from raftkv.lab.cluster import certs
@@ -65,7 +65,7 @@ class Doors(NamedTuple):
         return Entry(tls, (ROOT, secrets.token_hex(8)) if self.auth else None)
 
     def flags(self, folder: Path) -> list[str]:
-        """Return what each node needs on its command line, after ``open``."""
+        """Return the flags that each node needs for the files that ``create_credentials`` wrote."""
         certificates = certificate_flags(folder) if self.tls else ()
         return [*certificates, *(BCRYPT if self.auth else ())]
 
@@ -74,7 +74,7 @@ OPEN = Doors()
 
 
 class Entry(NamedTuple):
-    """What a client needs."""
+    """The TLS settings and login that a client needs."""
 
     tls: Tls | None = None
     login: tuple[str, str] | None = None
@@ -85,19 +85,19 @@ entry: ContextVar[Entry] = ContextVar("entry", default=NOTHING)
 
 
 def connections(urls: Sequence[str], seconds: float) -> Http:
-    """Return the way to nodes of the run; ``seconds``: for one call."""
+    """Return a connection pool with the run's credentials and a request timeout of ``seconds``."""
     known = entry.get()
     return Http(Endpoints(urls), seconds, known.login, known.tls)
 
 
 def client(urls: Sequence[str], seconds: float) -> Client:
-    """Return a client of the run."""
+    """Return a client with the run's credentials."""
     known = entry.get()
     return Client(urls, timeout=seconds, login=known.login, tls=known.tls)
 
 
 async def enable_auth(url: str, password: str) -> None:
-    """Let everybody need a token from now on, for which ``ROOT`` has this password."""
+    """Create the user ``ROOT`` with this password, and enable authentication."""
     http = connections([url], SETUP_SECONDS)
     await http.open()
     try:

@@ -18,19 +18,19 @@ from raftkv.schema.watch import WatchCreateRequest, WatchRequest, WatchResponse
 M = TypeVar("M")
 
 CALL_SECONDS = 3.0
-"""How long an answer is waited for, by default. One that comes later is of no use: the outcome is unknown."""
+"""Default request timeout in seconds. After it the outcome is unknown."""
 
 WAIT_SECONDS = 7.0
-"""The same for what waits for others: a lock, or to be elected."""
+"""Timeout in seconds for requests that wait for other clients: a lock or a campaign."""
 
 
 class HttpPort:
-    """The ``Port`` of one client, with connections of its own. Used inside ``async with``.
+    """A workload ``Port`` that sends each request once, to the JSON gateway of the node at ``url``.
 
-    It asks the one node at ``url`` and no other, and nothing twice. A request that could not be sent raises
-    ``NotSent``; one that was refused before it could do anything an error that ``is_definite``; everything
-    else leaves the outcome open. ``WrongAnswer``: the answer is none to the request. ``failure`` is the text
-    of the last error of a call, or of a stream that was not opened; ``asked`` counts calls and streams.
+    Use it in ``async with``. A request that could not be sent raises ``NotSent``. One that was rejected
+    without effect raises an error that ``is_definite``. Any other error leaves the outcome unknown.
+    ``WrongAnswer`` means that the response does not match the request. ``failure`` is the message of the last
+    failed call or stream opening, and ``requests`` counts calls and streams.
     """
 
     def __init__(
@@ -40,9 +40,9 @@ class HttpPort:
         seconds: float = CALL_SECONDS,
         seen: Seen = everything,
     ) -> None:
-        """``clock``: the run's, in seconds; ``seconds``: how long one answer is waited for.
+        """Create a port with the run's ``clock`` and a request timeout of ``seconds``.
 
-        ``seen``: no compaction goes further than what it returns.
+        Compactions wait until ``seen`` has reached their revision.
         """
         self._seen = seen
         self.failure = ""
@@ -61,11 +61,11 @@ class HttpPort:
         await asyncio.gather(self._http.close(), self._patient.close())
 
     def now(self) -> float:
-        """Return the seconds on the clock of the run."""
+        """Return the run's time in seconds."""
         return self._clock()
 
     async def sleep(self, seconds: float) -> None:
-        """Let time pass."""
+        """Sleep for ``seconds``."""
         await asyncio.sleep(seconds)
 
     async def call(self, message: Any) -> Any:
@@ -82,14 +82,14 @@ class HttpPort:
 
     @asynccontextmanager
     async def watch(self, request: WatchCreateRequest) -> AsyncIterator[AsyncIterator[WatchResponse]]:
-        """Open a watch at the node; its responses come as they are, the created one first."""
+        """Open a watch at the node and yield its responses unchanged, starting with "created"."""
         message = WatchRequest(create_request=request)
         async with self._stream("/v3/watch", message, WatchResponse) as responses:
             yield _until_canceled(responses)
 
     @asynccontextmanager
     async def observe(self, request: LeaderRequest) -> AsyncIterator[AsyncIterator[LeaderResponse]]:
-        """Open the stream of an election's leaders at the node."""
+        """Observe an election at the node."""
         async with self._stream("/v3/election/observe", request, LeaderResponse) as responses:
             yield responses
 
@@ -112,7 +112,7 @@ class HttpPort:
 
 
 async def _responses(stream: Stream[M]) -> AsyncGenerator[M, None]:
-    """Yield what a stream brings until it ends; a wrong line raises ``WrongAnswer``."""
+    """Yield a stream's responses until it ends. A malformed line raises ``WrongAnswer``."""
     while True:
         try:
             response = await stream.next(patience=float("inf"))

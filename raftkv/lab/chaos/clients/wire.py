@@ -11,9 +11,10 @@ from raftkv.schema import election, kv, lease, lock
 
 
 class Way(NamedTuple):
-    """A call: its path and the type of its response. ``streamed``: that comes as a line of a stream.
+    """A request's HTTP path and response type.
 
-    ``waits``: it may take as long as others hold what is asked for.
+    A ``streamed`` response arrives as one line of a stream. A request that ``waits`` may block for as long as
+    another client holds the lock or the leadership.
     """
 
     path: str
@@ -40,7 +41,7 @@ WAYS: dict[type, Way] = {
     election.LeaderRequest: Way("/v3/election/leader", election.LeaderResponse),
     election.ResignRequest: Way("/v3/election/resign", election.ResignResponse),
 }
-"""Every request that a workload may send."""
+"""The route of every request that a workload may send."""
 
 GOOD = 200
 
@@ -48,25 +49,26 @@ SEEN_SECONDS = 1.0
 AGAIN_SECONDS = 0.02
 
 Seen = Callable[[], int]
-"""Returns up to which revision somebody has seen all changes."""
+"""Returns the revision up to which some watcher has recorded all changes."""
 
 
 def everything() -> int:
-    """Say that nobody has to see anything."""
+    """Return the highest possible revision, so that no compaction has to wait."""
     return 2**63 - 1
 
 
 def way_of(message: Any) -> Way:
-    """Return where a message goes; a message that no workload sends is an own bug."""
-    assert type(message) in WAYS, f"no way for {type(message).__name__}"
+    """Return a request's route. A request that no workload sends is a bug in the harness."""
+    assert type(message) in WAYS, f"no route for {type(message).__name__}"
     return WAYS[type(message)]
 
 
 def as_workloads_have_it(error: RaftKvError) -> Exception:
-    """Return an error of the client as a workload's port raises it.
+    """Convert a client error to the exception that a workload expects from its port.
 
-    What was never sent is ``NotSent``. A complete answer that is none to the request is ``WrongAnswer``: a
-    finding, and no failure. Of all others the client's rules tell whether they are definite.
+    A request that was never sent becomes ``NotSent``. A complete response that does not match its request
+    becomes ``WrongAnswer``, which is a finding and not a failure. For all other errors, the client's rules
+    decide whether they are definite.
     """
     reason = error.__cause__ if isinstance(error, outcome.OutcomeUnknown) else error
     match reason:
@@ -78,9 +80,9 @@ def as_workloads_have_it(error: RaftKvError) -> Exception:
 
 
 async def until_seen(message: Any, seen: Seen) -> None:
-    """Hold a compaction back until what it takes away was seen; raises ``NotSent`` when that takes too long.
+    """Delay a compaction until the watchers have recorded its revision. Raises ``NotSent`` on timeout.
 
-    Without, the first clients of a cluster that is back after a kill could take away what nobody saw.
+    Otherwise the first clients after a restart could compact changes that no watcher has seen.
     """
     if not isinstance(message, kv.CompactionRequest):
         return
@@ -88,5 +90,5 @@ async def until_seen(message: Any, seen: Seen) -> None:
     deadline = clock() + SEEN_SECONDS
     while seen() < message.revision:
         if clock() >= deadline:
-            raise NotSent(f"the witnesses have not seen revision {message.revision} yet")
+            raise NotSent(f"the watchers have not reached revision {message.revision} yet")
         await asyncio.sleep(AGAIN_SECONDS)

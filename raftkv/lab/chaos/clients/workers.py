@@ -1,4 +1,4 @@
-"""The clients of a run: each does one thing after the other at its node, and all of it is written down."""
+"""The client workers of a run. Each sends one operation at a time to its node, and records the result."""
 
 import asyncio
 from collections.abc import Callable
@@ -20,44 +20,46 @@ from raftkv.lab.workloads.port import Client, Finding, Port, Words, Workload
 from raftkv.text.values import plain
 
 MODEL = "answers"
-"""The name of the check that every response is one to its request."""
+"""Name of the check that every response matches its request."""
 
 LIVENESS = "last words"
-"""The name of the check that clients are served again once all faults are over."""
+"""Name of the check that clients are served again after all faults have ended."""
 
 OPERATION_SECONDS = 8.0
-"""How long one thing may take, waiting for a lock included; then it is given up, and its outcome unknown."""
+"""Timeout in seconds for one operation, including any wait for a lock. After it the outcome is unknown."""
 
 PATIENT_SECONDS = 7.5
-"""How long every fourth client waits for one answer: etcd's nodes say "timed out" after 7 s, and what they
-say then has to be heard by somebody."""
+"""Request timeout in seconds of every fourth client.
+
+etcd responds "timed out" after 7 s, and some clients have to wait long enough to receive that response.
+"""
 
 REST_SECONDS = 0.05
 LONGEST_REST = 1.0
-"""How long a client waits after a failed operation: doubled for each failure in a row, up to this."""
+"""Back-off in seconds after a failed operation: doubled for each consecutive failure, up to the maximum."""
 
 THINKING_SECONDS = 0.004
-"""Most that a client waits between two operations: without a pause the clients would take all processors."""
+"""Longest pause in seconds between two operations. Without a pause the clients would use all CPUs."""
 
 EVERY = 1000
-"""The distance between the numbers of one client's processes: an unknown outcome takes one with it."""
+"""Step between one client's process numbers. As in Jepsen, an unknown outcome retires a number."""
 
 MAX_ANSWER_CHARS = 200
 
 
 class OwnPort(Port, Protocol):
-    """A client's port, which also keeps the text of the last error of a call, and counts what it asked."""
+    """A ``Port`` that also keeps the message of its last failed call and counts its requests."""
 
     failure: str
     asked: int
 
 
 Way = Callable[[str, float], AbstractAsyncContextManager[OwnPort]]
-"""Makes a client's port, which asks the node of this name (first) and waits so many seconds for an answer."""
+"""Creates a port from the name of the node to try first and a request timeout in seconds."""
 
 
 def through(name: str, system: System, clock: Callable[[], float], seen: Seen) -> Way:
-    """Return how clients reach the system: ``http``, one node each, or ``client``, raftkv's own client."""
+    """Return the port factory for ``--through``: ``http`` (one node each) or ``client`` (``Client``)."""
     if name == "http":
         return lambda node, patience: HttpPort(system.client_url(node), clock, patience, seen)
 
@@ -69,7 +71,11 @@ def through(name: str, system: System, clock: Callable[[], float], seen: Seen) -
 
 
 class Crowd:
-    """All clients of a run. ``operations`` is what they did, ``odd`` the answers that were none."""
+    """All clients of a run.
+
+    ``operations`` records what they did, ``malformed`` the responses that did not match their requests, and
+    ``unserved`` the final operations that never succeeded.
+    """
 
     def __init__(self, system: System, workload: Workload, way: Way, clock: Callable[[], float]) -> None:
         self.operations: list[Done] = []
@@ -81,17 +87,17 @@ class Crowd:
         self.clock = clock
 
     async def prepare(self, seconds: float) -> None:
-        """Let the workload write what its clients need; raises ``ChaosError``, and what the port raises."""
+        """Write the workload's initial data. Raises ``ChaosError`` and the port's errors."""
         try:
             async with asyncio.timeout(seconds), self.way(self.system.nodes[0], CALL_SECONDS) as port:
                 await self.workload.prepare(port)
         except TimeoutError:
-            raise ChaosError(f"what clients need could not be written in {seconds:g} s") from None
+            raise ChaosError(f"the workload's initial data could not be written in {seconds:g} s") from None
         except WrongAnswer as wrong:
-            raise ChaosError(f"what clients need could not be written: {wrong}") from wrong
+            raise ChaosError(f"the workload's initial data could not be written: {wrong}") from wrong
 
     async def work(self, count: int, seed: int, until: float, longer: Callable[[], bool] = bool) -> None:
-        """Run ``count`` clients until the run's clock says ``until``, and on while ``longer`` is true."""
+        """Run ``count`` clients until the run's clock reaches ``until``, and then while ``longer()``."""
 
         def goes_on() -> bool:
             return self.clock() < until or longer()
@@ -109,12 +115,12 @@ class Crowd:
             await asyncio.gather(*tasks, return_exceptions=True)
 
     async def last_words(self, seconds: float) -> None:
-        """Let each client do what it still has to, until it succeeds; what never does is ``unserved``."""
+        """Retry each client's final operations until they succeed, and add the rest to ``unserved``."""
         until = self.clock() + seconds
         await asyncio.gather(*(one.last_words(until) for one in self._members))
 
     def findings(self) -> list[Finding]:
-        """Return what is wrong whatever the workload is."""
+        """Return the findings that apply to every workload."""
         count = len(self.operations)
         return [
             _finding(MODEL, "wrong answer", self.odd, count),
@@ -122,7 +128,7 @@ class Crowd:
         ]
 
     def node_of(self, number: int) -> str:
-        """Return the node that a client asks now; one that was removed is nobody's."""
+        """Return the node that a client should use now. Removed nodes are never chosen."""
         nodes = self.system.nodes
         return nodes[number % len(nodes)]
 
@@ -135,19 +141,19 @@ def _finding(model: str, name: str, texts: list[str], count: int) -> Finding:
 
 
 def _rest(failures: int) -> float:
-    """Return how long to wait after so many failures in a row."""
+    """Return the back-off in seconds after this many consecutive failures."""
     return min(REST_SECONDS * 2.0 ** min(failures - 1, 10), LONGEST_REST) if failures else 0.0
 
 
 class _Member:
-    """One client of the crowd, and its connection."""
+    """One client worker."""
 
     def __init__(self, crowd: Crowd, client: Client, number: int) -> None:
         self.number = number
         self._crowd = crowd
         self._client = client
         self._process = number
-        # Every twelfth client of `mixed` does the same: by their numbers they all have one node of three.
+        # In `mixed`, every twelfth client has the same role. Unshifted, they would share one node of three.
         self._seat = number + number // len(TURNS)
         self._patience = PATIENT_SECONDS if self._seat % 4 == 1 else CALL_SECONDS
 
@@ -180,7 +186,7 @@ class _Member:
                     await asyncio.sleep(REST_SECONDS)
 
     async def _do(self, words: Words, node: str, port: OwnPort) -> Outcome:
-        """Do one thing, and write it down, unless nothing was asked for it: to release no lock, say."""
+        """Run one operation, and record it unless it sent no request (an unlock without a lock, say)."""
         port.failure, port.asked, begun, error = "", 0, port.now(), ""
         try:
             async with asyncio.timeout(OPERATION_SECONDS):
@@ -224,7 +230,7 @@ class _Member:
 
 
 class _Connection:
-    """The port to the node that a client asks; another one when that changes."""
+    """A worker's port to its current node, replaced when the node changes."""
 
     def __init__(self, crowd: Crowd, patience: float) -> None:
         self._crowd = crowd

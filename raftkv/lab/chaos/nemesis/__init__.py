@@ -1,1 +1,1 @@
-"""What can be done to a running system, one kind of fault each; ``catalogue`` lists them."""
+"""The nemesis (Jepsen's term): the faults that the harness injects. ``catalogue`` lists them."""

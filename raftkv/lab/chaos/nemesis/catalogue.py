@@ -1,4 +1,4 @@
-"""All kinds of faults: their groups, what they need of a system, and how they go together."""
+"""The catalogue of fault kinds: their groups, the capabilities they need, and which may overlap."""
 
 from collections.abc import Callable
 from enum import StrEnum
@@ -14,9 +14,10 @@ from raftkv.lab.chaos.system import Can, Fault, System
 
 
 class Lane(StrEnum):
-    """Faults of one lane come one after the other, those of different lanes at the same time.
+    """A sequence of faults. Faults in one lane run one after another, and the lanes run concurrently.
 
-    Each has its share of what takes long, so that all kinds come within a minute.
+    The slow kinds are spread over the lanes, so that every kind fits into one minute. The values seed each
+    lane's random generator.
     """
 
     COMINGS = "comings and goings"
@@ -25,11 +26,12 @@ class Lane(StrEnum):
 
 
 class Kind(NamedTuple):
-    """One kind. ``outage``: too few nodes are left to go on, so it has to be short.
+    """One kind of fault.
 
-    ``impairs``: some nodes do not work, or not with the others; two such faults together may be an outage.
-    ``least``: seconds after which it has its effect at the earliest, however many others are to come;
-    ``long``: the same where there is time enough for all of its lane to last long.
+    An ``outage`` leaves no quorum, so it is kept short. A kind that ``impairs`` disables or isolates some
+    nodes, so two of them together may cause an outage. ``min_seconds`` is the shortest duration at which it
+    has an effect, however many faults are still due. ``preferred_seconds`` is its minimum when the run has
+    time for its whole lane to run long.
     """
 
     name: str
@@ -44,17 +46,19 @@ class Kind(NamedTuple):
 
     @property
     def needs_all(self) -> bool:
-        """Whether no other fault may be busy with any node, so that it could wait for ever."""
+        """Whether the fault needs all nodes unclaimed, so that it could starve without a reservation."""
         return self.outage or self.group == "members"
 
 
 ELECTION_SECONDS = 3.0
-"""How long a leader has to be without the others until they have certainly elected another one."""
+"""Seconds of isolation after which the other nodes have certainly elected a new leader."""
 
 
 TIME_OUT_SECONDS = 8.5
-"""How long a node has to hear nothing until it tells clients that requests timed out, which others have done:
-after 7 s, as etcd."""
+"""Seconds of isolation after which a node has reported timeouts for requests that others committed.
+
+The request timeout is 7 s, as in etcd.
+"""
 
 
 def _kill(name: str, choose: targets.Choose, *, outage: bool = False) -> Kind:
@@ -136,13 +140,13 @@ KINDS: tuple[Kind, ...] = (
 )
 
 GROUPS = tuple(dict.fromkeys(kind.group for kind in KINDS))
-"""The words of ``--faults``."""
+"""The values of ``--faults``."""
 
 
 def kinds_for(text: str, system: System) -> tuple[Kind, ...]:
-    """Return the kinds that ``--faults TEXT`` means: ``all`` the system is able to have, ``none``, or groups.
+    """Return the kinds for ``--faults TEXT``: ``all`` that the system supports, ``none``, or listed groups.
 
-    Raises ``ConfigError`` for a group that is none, or that the system can't have.
+    Raises ``ConfigError`` for an unknown or unsupported group.
     """
     able = [kind for kind in KINDS if kind.needs in system.abilities]
     if text in ("all", "none"):
@@ -150,7 +154,7 @@ def kinds_for(text: str, system: System) -> tuple[Kind, ...]:
     groups = [word.strip() for word in text.split(",")]
     for group in groups:
         if group not in GROUPS:
-            raise ConfigError(f"there are no faults {group!r}; choose of: all, none, {', '.join(GROUPS)}")
+            raise ConfigError(f"unknown fault group {group!r}; choose from: all, none, {', '.join(GROUPS)}")
         if not any(kind.group == group for kind in able):
-            raise ConfigError(f"{system.name} can't have faults of the group {group}")
+            raise ConfigError(f"{system.name} does not support the fault group {group}")
     return tuple(kind for kind in able if kind.group in groups)

@@ -1,4 +1,4 @@
-"""Links that are slow, lossy or come and go: between nodes, and between the clients and nodes."""
+"""Slow, lossy and flapping links, between nodes or between clients and nodes."""
 
 from collections.abc import Callable, Sequence
 from random import Random
@@ -12,7 +12,7 @@ from raftkv.lab.chaos.system import Can, Effect
 from raftkv.lab.partitions import between
 
 Choose = Callable[[Random, Sequence[str]], tuple[tuple[str, ...], tuple[Way, ...]]]
-"""Chooses whom it is about, and the ways."""
+"""Chooses a fault's target nodes and the directions that it affects."""
 
 
 def among_nodes(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], tuple[Way, ...]]:
@@ -24,7 +24,7 @@ def among_nodes(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], 
 
 
 def of_clients(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...], tuple[Way, ...]]:
-    """Choose the clients' links to some nodes, and not to all."""
+    """Choose the clients' links to some nodes, but not to all."""
     targets = random.sample(nodes, random.randint(1, max(1, len(nodes) - 1)))
     return tuple(targets), between([CLIENTS], targets)
 
@@ -37,7 +37,7 @@ def of_all_clients(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...
 
 
 def slow(random: Random) -> Quality:
-    """Draw a slow link, or a thin one."""
+    """Generate a random delay or bandwidth limit."""
     if random.random() < 0.3:
         return Quality(rate=random.uniform(20_000, 100_000))
     delay = random.uniform(0.02, 0.15)
@@ -45,23 +45,23 @@ def slow(random: Random) -> Quality:
 
 
 def lossy(random: Random) -> Quality:
-    """Draw a link that loses some, and breaks connections now and then."""
+    """Generate a random packet loss rate, with occasional connection resets."""
     return Quality(loss=random.uniform(0.02, 0.15), reset=random.choice((0.0, 0.002, 0.01)))
 
 
 def in_words(quality: Quality) -> str:
-    """Return a quality for people."""
+    """Describe an impairment for the report."""
     words = [
         f"{quality.delay * 1000:.0f} ms +- {quality.jitter * 1000:.0f}" if quality.delay else "",
         f"{quality.rate / 1000:.0f} kB/s" if quality.rate else "",
-        f"{quality.loss:.0%} lost at first" if quality.loss else "",
-        f"{quality.reset:.1%} break the connection" if quality.reset else "",
+        f"{quality.loss:.0%} packet loss" if quality.loss else "",
+        f"{quality.reset:.1%} connection resets" if quality.reset else "",
     ]
     return ", ".join(word for word in words if word)
 
 
 class Degraded:
-    """Links of a worse quality."""
+    """Delay, bandwidth limit or packet loss on some links."""
 
     def __init__(
         self, kind: str, group: str, needs: Can, choose: Choose, draw: Callable[[Random], Quality]
@@ -85,14 +85,14 @@ class Degraded:
         counted = since(self._hold)
         found = {
             "bytes delayed": counted.delayed,
-            "pieces lost at first": counted.stalls,
+            "chunks retransmitted": counted.stalls,
             "connections reset": counted.resets,
         }
         return [Effect(what, amount) for what, amount in found.items() if amount]
 
 
 class FlappingLinks:
-    """Links that come and go."""
+    """Links that are repeatedly cut and restored."""
 
     def __init__(self, kind: str, group: str, needs: Can, choose: Choose) -> None:
         self.kind = kind
@@ -104,7 +104,7 @@ class FlappingLinks:
         """See ``Fault``."""
         targets, ways = self._choose(random, system.nodes)
         self._flapping = Flapping(Random(random.random()), system.network, ways)  # noqa: S311
-        return targets, f"links that come and go: {', '.join(targets)}"
+        return targets, f"flapping links: {', '.join(targets)}"
 
     async def end(self) -> Sequence[Effect]:
         """See ``Fault``."""
@@ -112,7 +112,7 @@ class FlappingLinks:
 
 
 class ClientsCut:
-    """Clients reach some nodes no more, or are not answered: requests get no answer for so long."""
+    """Blocks the requests, the responses, or both, between the clients and some nodes."""
 
     kind = "clients-cut"
     group = "client-links"
@@ -130,7 +130,7 @@ class ClientsCut:
         self._network = system.network
         self._reset = random.random() < 0.5
         self._hold = system.network.hold(chosen)
-        return targets, f"nothing between clients and {', '.join(targets)} ({direction})"
+        return targets, f"clients cut off from {', '.join(targets)} ({direction})"
 
     async def end(self) -> Sequence[Effect]:
         """See ``Fault``."""

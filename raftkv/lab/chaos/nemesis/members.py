@@ -1,8 +1,8 @@
-"""Members that go and come: replaced by empty ones, and grown from learners.
+"""Membership faults: replacing a member with an empty one, directly or through a learner.
 
-A member is taken out of the cluster before its data is wiped, so no data is lost that Raft has promised to
-keep, whatever happens to the others meanwhile. A request whose outcome is not known is looked after until
-it is.
+A member is removed from the cluster before its data is wiped, so no data that Raft promised to keep is lost,
+whatever happens to the other nodes meanwhile. A request with an unknown outcome is checked and retried until
+its outcome is known.
 """
 
 import asyncio
@@ -22,21 +22,21 @@ AGAIN_SECONDS = 0.2
 
 
 class _Change(ABC):
-    """A change of the members that goes on until it is done, as a task of its own."""
+    """A membership change, which runs to completion in its own task."""
 
     group = "members"
     needs = Can.MEMBERS
     kind = ""
 
     async def begin(self, system: Cluster, random: Random) -> tuple[tuple[str, ...], str]:
-        """See ``Fault``. Begins only when all nodes are there and follow a leader."""
+        """See ``Fault``. Starts only if all nodes are up and follow a leader."""
         self._cluster = system
         self._old = random.choice(system.nodes)
         self._claimed = [self._old]
         self._done = 0
         states = await system.look()
         if system.claims or not all(state.role in ("leader", "follower") for state in states):
-            raise NotNow("not all nodes are there to change the members")
+            raise NotNow("a membership change needs all nodes to be up")
         claim(system, self._claimed)
         self._task = system.network.spawn(self._change())
         return (self._old,), self._plan()
@@ -51,15 +51,15 @@ class _Change(ABC):
 
     @abstractmethod
     def _plan(self) -> str:
-        """Say what will be done."""
+        """Describe the change for the report."""
 
     @abstractmethod
     async def _change(self) -> None:
-        """Do it."""
+        """Perform the change."""
 
     async def _remove(self, node: Node) -> None:
-        """Take a member out and, once it certainly is, end its process and wipe its data."""
-        node.down = True  # it ends by itself when it hears of its removal
+        """Remove a member and, once that is confirmed, kill its process and wipe its data."""
+        node.down = True  # it exits when it learns of its removal
 
         async def gone() -> bool:
             url = await self._url(without=node)
@@ -73,7 +73,7 @@ class _Change(ABC):
         self._done += 1
 
     async def _add(self, *, learner: bool) -> Node:
-        """Add a member with nothing on its disk, start it, and wait until it answers."""
+        """Add an empty member, start it, and wait until it responds."""
         cluster = self._cluster
         node = cluster.lay_out(joining=True)
         claim(cluster, [node.name])
@@ -90,7 +90,7 @@ class _Change(ABC):
         cluster.network.name(node.member, node.name)
 
         async def answering() -> bool:
-            await cluster.launch(node.name)  # again, where it could not hear of the cluster and gave up
+            await cluster.launch(node.name)  # restart it if it could not reach the cluster and exited
             return await cluster.answers(node.name, JOIN_SECONDS)
 
         await self._until(answering, f"{node.name} has joined")
@@ -111,13 +111,13 @@ class _Change(ABC):
         self._done += 1
 
     async def _url(self, without: Node) -> str:
-        """Return where to ask: the leader, or, where it is the one that it is about, another member."""
+        """Return the leader's URL, or another member's if the leader is the node being changed."""
         leader = await leader_of(self._cluster)
         others = [name for name in self._cluster.nodes if name != without.name]
         return self._cluster.direct_url(leader if leader in others else others[0])
 
     async def _until(self, step: Callable[[], Awaitable[bool]], what: str) -> None:
-        """Try a step until it is done; raises ``ChaosError`` when it is not in time."""
+        """Retry a step until it succeeds. Raises ``ChaosError`` on timeout."""
         clock = asyncio.get_running_loop().time
         deadline, reason = clock() + STEP_SECONDS, ""
         while clock() < deadline:
@@ -127,11 +127,11 @@ class _Change(ABC):
             except RaftKvError as error:
                 reason = str(error)
             await asyncio.sleep(AGAIN_SECONDS)
-        raise ChaosError(f"after {STEP_SECONDS:g} s not yet: {what}; {reason}")
+        raise ChaosError(f"timed out after {STEP_SECONDS:g} s waiting until {what}; {reason}")
 
 
 class Replace(_Change):
-    """One member is removed and its data wiped; an empty one of another name joins in its place."""
+    """Removes a member and wipes its data, then adds an empty member with a new name."""
 
     kind = "member-replace"
 
@@ -144,7 +144,7 @@ class Replace(_Change):
 
 
 class Learner(_Change):
-    """An empty member joins as a learner and is promoted; then an old one is removed."""
+    """Adds an empty learner and promotes it, then removes an old member."""
 
     kind = "member-learner"
 

@@ -11,13 +11,13 @@ from raftkv.lab.chaos.system import Effect
 
 
 class OfNodes(ABC):
-    """A fault of chosen nodes, with which no other one is busy until it is over."""
+    """Base class for faults that claim whole nodes, which other faults must then leave alone."""
 
     def __init__(self, choose: Choose) -> None:
         self._choose = choose
 
     async def begin(self, system: Cluster, random: Random) -> tuple[tuple[str, ...], str]:
-        """See ``Fault``. One that fails half-way is ended, and raises what made it fail."""
+        """See ``Fault``. If the injection fails partway, undo it and raise the error."""
         self._cluster = system
         self._names = await self._choose(system, random)
         claim(system, self._names)
@@ -36,8 +36,8 @@ class OfNodes(ABC):
 
     @abstractmethod
     async def _strike(self, random: Random) -> str:
-        """Do it to ``_names``; say in words what was done."""
+        """Inject the fault into the nodes in ``_names``, and describe what was done."""
 
     @abstractmethod
     async def _mend(self) -> Sequence[Effect]:
-        """Let these nodes be well again, and return the proof. Also called when ``_strike`` failed."""
+        """Recover the nodes and return the effects. Also called if ``_inject`` failed."""

@@ -1,4 +1,4 @@
-"""Faults that a raftkv node has because it is told to (``serve --chaos``): of disks and its wall clock."""
+"""Disk and wall-clock faults, injected through the fault endpoint of raftkv nodes (``serve --chaos``)."""
 
 import asyncio
 from abc import ABC, abstractmethod
@@ -20,7 +20,7 @@ from raftkv.lab.cluster.verbs import VerbRefused
 from raftkv.lab.faults.spec import LOG, SNAPSHOTS, ClockFault, DiskFault, Orders
 
 LIMIT_SECONDS = 30.0
-"""After so long a node ends a fault by itself, if nobody could tell it to."""
+"""Seconds after which a node clears a fault by itself, in case the harness cannot reach it."""
 
 DIES_SECONDS = 5.0
 WATCH_SECONDS = 0.3
@@ -28,13 +28,13 @@ EFFECTS = {
     "fsyncs_delayed": "fsyncs delayed",
     "fsyncs_failed": "fsyncs failed",
     "refused": "writes refused",
-    "reads": "times told wrong",
+    "reads": "wrong clock readings",
 }
 _NO_ANSWER = (VerbRefused, aiohttp.ClientError, TimeoutError)
 
 
 class Ordered(ABC):
-    """An order to some nodes, and another one that ends it. One that was restarted meanwhile has no fault."""
+    """Base class for faults that one request sets and another clears. A restart also clears them."""
 
     group = ""
     kind = ""
@@ -45,10 +45,10 @@ class Ordered(ABC):
 
     @abstractmethod
     def draw(self, random: Random) -> tuple[Orders, str]:
-        """Draw what is ordered, and say it in words."""
+        """Generate a random fault specification and its description."""
 
     def over(self) -> Orders:
-        """Return the order that ends it."""
+        """Return the specification that clears the fault."""
         return Orders(disks={LOG: DiskFault(), SNAPSHOTS: DiskFault()})
 
     async def begin(self, system: Cluster, random: Random) -> tuple[tuple[str, ...], str]:
@@ -61,9 +61,9 @@ class Ordered(ABC):
             try:
                 self._last[name] = counted(await system.verbs(name).order(orders))
             except _NO_ANSWER:
-                continue  # another fault has it
+                continue  # another fault has taken this node down
         if not self._last:
-            raise NotNow("no node took the order")
+            raise NotNow("no node accepted the fault")
         self._watching = system.network.spawn(self._watch())
         return tuple(self._last), f"{detail}: {', '.join(self._last)}"
 
@@ -77,7 +77,7 @@ class Ordered(ABC):
         return [Effect(EFFECTS[what], amount) for what, amount in self._done.items() if amount]
 
     async def _watch(self) -> None:
-        """Note effects now and then: a node that is killed takes its counts with it."""
+        """Poll the effects periodically, because a node that is killed loses its counters."""
         while True:
             await asyncio.sleep(WATCH_SECONDS)
             for name in self._last:
@@ -93,7 +93,7 @@ class Ordered(ABC):
 
 
 class SlowDisk(Ordered):
-    """Each fsync takes longer."""
+    """Delays every fsync."""
 
     kind = "disk-slow"
     group = "disk"
@@ -101,11 +101,11 @@ class SlowDisk(Ordered):
     def draw(self, random: Random) -> tuple[Orders, str]:
         """See ``Ordered``."""
         fault = DiskFault(slow_fsync_ms=random.choice((10.0, 50.0, 200.0)), seconds=LIMIT_SECONDS)
-        return Orders(disks={LOG: fault, SNAPSHOTS: fault}), f"fsyncs take {fault.slow_fsync_ms:g} ms more"
+        return Orders(disks={LOG: fault, SNAPSHOTS: fault}), f"fsyncs take {fault.slow_fsync_ms:g} ms longer"
 
 
 class FullDisk(Ordered):
-    """ENOSPC: no file gets longer."""
+    """Fails every attempt to extend a file with ENOSPC."""
 
     kind = "disk-full"
     group = "disk"
@@ -116,7 +116,7 @@ class FullDisk(Ordered):
         return Orders(disks={LOG: fault, SNAPSHOTS: fault}), "the disk is full"
 
     async def begin(self, system: Cluster, random: Random) -> tuple[tuple[str, ...], str]:
-        """See ``Fault``. A snapshot is wished for too: what the log has reserved would last a while."""
+        """See ``Fault``. Also request snapshots, because the WAL's reserved space would last a while."""
         begun = await super().begin(system, random)
         self._snapshots = system.network.spawn(self._take_snapshots(begun[0]))
         return begun
@@ -134,7 +134,7 @@ class FullDisk(Ordered):
 
 
 class WrongClock(Ordered):
-    """The wall clock jumps, or runs at another speed."""
+    """Makes the wall clock jump or drift."""
 
     kind = "clock-wrong"
     group = "clock"
@@ -145,7 +145,7 @@ class WrongClock(Ordered):
         jump = random.choice((-1, 1)) * 10 ** random.uniform(2, 8)
         drift = random.choice((0.0, random.uniform(-500_000, 500_000)))
         clock = ClockFault(round(jump), round(drift), LIMIT_SECONDS)
-        return Orders(clock=clock), f"the wall clock is {jump / 1000:+.1f} s off, and gains {drift:.0f} ppm"
+        return Orders(clock=clock), f"the wall clock jumps {jump / 1000:+.1f} s and drifts {drift:.0f} ppm"
 
     def over(self) -> Orders:
         """See ``Ordered``."""
@@ -153,7 +153,7 @@ class WrongClock(Ordered):
 
 
 class FailingDisk(OfNodes):
-    """EIO: an fsync of the log fails, after which the node ends. At the end it is started again."""
+    """Fails one fsync of the WAL with EIO, which stops the node. The node is restarted afterwards."""
 
     kind = "disk-eio"
     group = "disk"
@@ -163,10 +163,10 @@ class FailingDisk(OfNodes):
         orders = Orders(disks={LOG: DiskFault(fail_fsyncs=1, seconds=LIMIT_SECONDS)})
         try:
             for name in self._names:
-                self._cluster.node(name).down = True  # it is to end, and by itself
+                self._cluster.node(name).down = True  # its exit is expected, not a crash
                 await self._cluster.verbs(name).order(orders)
         except _NO_ANSWER as error:
-            raise NotNow(f"no node took the order: {error}") from error
+            raise NotNow(f"no node accepted the fault: {error}") from error
         return f"the next fsync of the log fails: {', '.join(self._names)}"
 
     async def _mend(self) -> Sequence[Effect]:
@@ -174,10 +174,10 @@ class FailingDisk(OfNodes):
         gone = [name for name in self._names if await cluster.is_gone(name, DIES_SECONDS)]
         await cluster.end(self._names)
         await bring_back(cluster, self._names)
-        return [Effect("nodes ended by a failed fsync", len(gone))] if gone else []
+        return [Effect("nodes stopped by a failed fsync", len(gone))] if gone else []
 
 
 def counted(answer: Mapping[str, Any]) -> dict[str, float]:
-    """Return what faults have done so far, of a node's answer."""
+    """Sum the effect counters in a node's response."""
     places = [*answer["disk"].values(), answer["clock"]]
     return {what: sum(float(place["effects"].get(what, 0)) for place in places) for what in EFFECTS}

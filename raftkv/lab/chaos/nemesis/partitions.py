@@ -1,4 +1,4 @@
-"""Partitions: ways between nodes on which nothing passes. The names are Jepsen's where it has one."""
+"""Network partitions between nodes. The names are Jepsen's where it has one."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -82,7 +82,7 @@ def _some(random: Random, nodes: Sequence[str], leader: str) -> str:
 
 
 def proof(hold: Hold) -> list[Effect]:
-    """Return what a hold did: bytes held back, connections that hung and that broke at its end."""
+    """Return the effects of a hold: bytes held back, connections that hung, and connections reset."""
     counted = since(hold)
     found = {
         "bytes held": counted.held,
@@ -93,7 +93,7 @@ def proof(hold: Hold) -> list[Effect]:
 
 
 class CutOff:
-    """Nodes that can't count on the others, for whoever asks how many are left; until ``end``."""
+    """Marks nodes as isolated until ``end``, so that the schedule can count the working ones."""
 
     def __init__(self, cluster: Cluster, names: Sequence[str]) -> None:
         self._cluster = cluster
@@ -101,13 +101,13 @@ class CutOff:
         cluster.cut_off.extend(names)
 
     def end(self) -> None:
-        """Let them be counted again."""
+        """Count the nodes as connected again."""
         for name in self._names:
             self._cluster.cut_off.remove(name)
 
 
 class Partition:
-    """A cut for as long as it lasts; what it held back arrives then, or its connections break."""
+    """A partition. When it ends, the held bytes are delivered or their connections are reset."""
 
     group = "partition"
     needs = Can.LINKS
@@ -123,7 +123,7 @@ class Partition:
         self._reset = random.random() < 0.5
         self._cut_off = CutOff(system, cut.targets)
         self._hold = system.network.hold(cut.ways)
-        return cut.targets, cut.detail + (", connections break at the end" if self._reset else "")
+        return cut.targets, cut.detail + (", connections are reset at the end" if self._reset else "")
 
     async def end(self) -> Sequence[Effect]:
         """See ``Fault``."""
@@ -133,7 +133,7 @@ class Partition:
 
 
 class Flapping:
-    """Ways that are held and whole in turn, for moments."""
+    """Cuts and restores some links in rapid alternation."""
 
     def __init__(self, random: Random, network: Network, ways: Sequence[Way]) -> None:
         self._random = random
@@ -144,7 +144,7 @@ class Flapping:
         self.times = 0
 
     async def end(self) -> Sequence[Effect]:
-        """End it, the ways whole; return what it did."""
+        """Stop flapping, leave the links restored, and return the effects."""
         await ended(self._task)
         return [Effect("times cut", self.times), *proof(self._whole)] if proof(self._whole) else []
 
@@ -160,7 +160,7 @@ class Flapping:
 
 
 class FlappingPartition:
-    """A cut that comes and goes."""
+    """A partition that repeatedly heals and returns."""
 
     group = "partition"
     needs = Can.LINKS
@@ -174,7 +174,7 @@ class FlappingPartition:
         cut = await draw_among_all(self._draw, system, random)
         self._flapping = Flapping(Random(random.random()), system.network, cut.ways)  # noqa: S311
         self._cut_off = CutOff(system, cut.targets)
-        return cut.targets, f"{cut.detail}, again and again"
+        return cut.targets, f"{cut.detail}, flapping"
 
     async def end(self) -> Sequence[Effect]:
         """See ``Fault``."""
@@ -183,7 +183,7 @@ class FlappingPartition:
 
 
 async def draw_among_all(draw: Draw, cluster: Cluster, random: Random) -> Cut:
-    """Draw a cut among all nodes there are; raises ``NotNow`` when none leads or there are too few."""
+    """Generate a partition of the current nodes. Raises ``NotApplicable`` without a leader or three nodes."""
     if len(cluster.nodes) < 3:
-        raise NotNow("of two nodes no majority is left")
+        raise NotNow("a partition of two nodes leaves no majority")
     return draw(random, cluster.nodes, await leader_of(cluster))

@@ -1,4 +1,4 @@
-"""Processes that are killed, restarted and stopped."""
+"""Process faults: kill, rolling restart and pause."""
 
 import asyncio
 import signal
@@ -12,20 +12,20 @@ from raftkv.lab.chaos.nemesis.targets import Choose, claim, release
 from raftkv.lab.chaos.system import Can, Effect
 
 BACK_SECONDS = 10.0
-"""How long a node that was started again is waited for; with too few others it may not answer yet then."""
+"""Seconds to wait for a restarted node. Without a quorum it may not respond even then."""
 
 
 async def bring_back(cluster: Cluster, names: Sequence[str]) -> None:
-    """Start nodes and wait until they answer; raises ``ChaosError`` when one of them ends by itself."""
+    """Start nodes and wait until they respond. Raises ``ChaosError`` if one of them exits."""
     for name in names:
         await cluster.launch(name)
     await asyncio.gather(*(cluster.answers(name, BACK_SECONDS) for name in names))
     if crashed := [name for name in cluster.note_crashes() if name in names]:
-        raise ChaosError(f"{', '.join(crashed)} ended when it was started again")
+        raise ChaosError(f"{', '.join(crashed)} exited after being restarted")
 
 
 class Kill(OfNodes):
-    """SIGKILL to the chosen ones at once: what was not written is lost. At the end they are started again."""
+    """Kills the chosen nodes together with SIGKILL, losing unwritten data, and restarts them at the end."""
 
     group = "kill"
     needs = Can.PROCESSES
@@ -45,7 +45,7 @@ class Kill(OfNodes):
 
 
 class RollingRestart:
-    """SIGTERM to one after the other, each started again before the next one goes."""
+    """Stops each node in turn with SIGTERM, and restarts it before stopping the next."""
 
     kind = "restart-rolling"
     group = "kill"
@@ -75,7 +75,7 @@ class RollingRestart:
 
 
 class Pause(OfNodes):
-    """SIGSTOP: the chosen ones stand still, connections and all, and go on later as if nothing had been."""
+    """Pauses the chosen nodes with SIGSTOP, which leaves their connections open, and resumes them later."""
 
     group = "pause"
     needs = Can.PROCESSES

@@ -1,4 +1,4 @@
-"""Whom a fault is for."""
+"""Choosing and claiming the nodes that a fault targets."""
 
 from collections.abc import Awaitable, Callable
 from random import Random
@@ -7,11 +7,11 @@ from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.errors import NotNow
 
 Choose = Callable[[Cluster, Random], Awaitable[list[str]]]
-"""Chooses nodes; raises ``NotNow`` when there are none."""
+"""Chooses nodes. Raises ``NotApplicable`` if no node qualifies."""
 
 
 async def leader_of(cluster: Cluster) -> str:
-    """Return who leads in the newest term, by its own word; raises ``NotNow`` when nobody does."""
+    """Return the node that claims leadership in the highest term. Raises ``NotApplicable`` if none does."""
     leaders = [state for state in await cluster.look() if state.role == "leader"]
     if not leaders:
         raise NotNow("nobody leads")
@@ -24,7 +24,7 @@ async def the_leader(cluster: Cluster, random: Random) -> list[str]:
 
 
 async def a_follower(cluster: Cluster, random: Random) -> list[str]:
-    """Choose one that follows."""
+    """Choose a follower."""
     followers = [state.name for state in await cluster.look() if state.role == "follower"]
     if not followers:
         raise NotNow("nobody follows")
@@ -42,12 +42,12 @@ async def some(cluster: Cluster, random: Random) -> list[str]:
 
 
 async def minority(cluster: Cluster, random: Random) -> list[str]:
-    """Choose as many as can be gone while the others go on."""
+    """Choose the largest number of nodes whose loss leaves a quorum."""
     return random.sample(cluster.nodes, (len(cluster.nodes) - 1) // 2)
 
 
 async def majority(cluster: Cluster, random: Random) -> list[str]:
-    """Choose so many that the others can't go on."""
+    """Choose the smallest number of nodes whose loss leaves no quorum."""
     return random.sample(cluster.nodes, len(cluster.nodes) // 2 + 1)
 
 
@@ -57,13 +57,13 @@ async def everyone(cluster: Cluster, random: Random) -> list[str]:
 
 
 def claim(cluster: Cluster, names: list[str]) -> None:
-    """Let no other fault be busy with these nodes until ``release``; raises ``NotNow`` when one is."""
+    """Reserve nodes for one fault until ``release``. Raises ``NotApplicable`` if one is taken."""
     taken = [name for name in names if name in cluster.claims or name not in cluster.by_name]
     if taken:
-        raise NotNow(f"another fault is busy with {', '.join(taken)}")
+        raise NotNow(f"another fault is using {', '.join(taken)}")
     cluster.claims.update(names)
 
 
 def release(cluster: Cluster, names: list[str]) -> None:
-    """Let other faults have these nodes."""
+    """Make nodes available to other faults again."""
     cluster.claims.difference_update(names)

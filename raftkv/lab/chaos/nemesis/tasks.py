@@ -4,7 +4,7 @@ import asyncio
 
 
 async def ended(task: asyncio.Task[None]) -> None:
-    """End a task and wait for it; raises what it had ended with before, which would be an own bug."""
+    """Cancel a task and wait for it. Raises its exception, a bug in the harness, if it had already failed."""
     task.cancel()
     await asyncio.wait({task})
     if not task.cancelled():

@@ -1,8 +1,8 @@
-"""A log with a torn tail: the save that a power failure would have interrupted.
+"""Torn writes: a WAL that ends in a batch which a power failure interrupted.
 
-After kill -9 the system keeps what was written, and what a node had not yet made durable can't be told
-from outside from what it had. So nothing is taken away: behind the last good batch comes a batch as far as
-it got, of which nothing was ever acknowledged.
+After kill -9 the operating system keeps all written data, and the harness cannot tell which of it the node
+had synced. So this fault removes nothing. It appends a partial batch, which was never acknowledged, after the
+last valid one.
 """
 
 from collections.abc import Sequence
@@ -18,13 +18,13 @@ from raftkv.server.storage.inspection import Inspection, inspect
 from raftkv.server.storage.records import BATCH_HEADER_BYTES, BatchHeader, encode_batch
 
 CUT_WORDS = "cut an unfinished batch"
-"""What a node's log says when it found a torn tail."""
+"""Text that a node logs when it truncates a torn tail."""
 
 MAX_PAYLOAD_BYTES = 2000
 
 
 class TornKill(OfNodes):
-    """kill -9 of the chosen ones, each with an unfinished batch at the end of its log at its next start."""
+    """Kills the chosen nodes with SIGKILL, and appends a partial batch to each WAL before the restart."""
 
     kind = "kill-torn"
     group = "torn"
@@ -39,7 +39,7 @@ class TornKill(OfNodes):
     async def _mend(self) -> Sequence[Effect]:
         await bring_back(self._cluster, self._names)
         found = self._times_cut() - self._cut_before
-        return [Effect("torn tails found and cut", found)] if found else []
+        return [Effect("torn tails truncated", found)] if found else []
 
     def _times_cut(self) -> int:
         logs = self._cluster.logs()
@@ -47,9 +47,9 @@ class TornKill(OfNodes):
 
 
 async def tear(data: Path, random: Random) -> int:
-    """Write part of a batch behind the last good one of a log that nobody uses; return how many bytes.
+    """Append a partial batch to the WAL of a stopped node, and return the number of bytes written.
 
-    0 where the segment has no room for any batch, or a torn tail. Raises ``ChaosError`` for a damaged log.
+    Return 0 if the segment is full or already has a torn tail. Raises ``ChaosError`` if the WAL is corrupt.
     """
     disk = FileDisk(writable=False)
     try:
@@ -59,7 +59,7 @@ async def tear(data: Path, random: Random) -> int:
     finally:
         await disk.close()
     if found.corruption is not None:
-        raise ChaosError(f"{data}: damaged after kill -9: {found.corruption}")
+        raise ChaosError(f"{data}: corrupt after kill -9: {found.corruption}")
     segment = found.log.segments[-1]
     room = segment.size - segment.offset - BATCH_HEADER_BYTES
     if found.torn is not None or room < 1:
@@ -76,12 +76,12 @@ def _write(path: Path, offset: int, piece: bytes) -> None:
 
 
 def _piece(found: Inspection, random: Random, size: int) -> bytes:
-    """Return what got to the disk of the next batch, with ``size`` bytes in it: a part, or a gap in it."""
+    """Return a torn batch with a payload of ``size`` bytes: a prefix, sometimes without its header."""
     log = found.log
     header = BatchHeader(log.number, log.chain, log.position, log.replay.hard_state)
-    payload = random.randbytes(size - 1) + b"\1"  # no zero could stand for
+    payload = random.randbytes(size - 1) + b"\1"  # the preallocated zeros must not complete the batch
     batch, _ = encode_batch(log.marker, header, payload)
     kept = random.randint(1, len(batch) - 1)
     if random.random() < 0.3 and kept > BATCH_HEADER_BYTES:
-        return bytes(BATCH_HEADER_BYTES) + batch[BATCH_HEADER_BYTES:kept]  # sectors out of their order
+        return bytes(BATCH_HEADER_BYTES) + batch[BATCH_HEADER_BYTES:kept]  # sectors written out of order
     return batch[:kept]

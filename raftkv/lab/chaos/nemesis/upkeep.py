@@ -1,6 +1,6 @@
-"""What operators do to a cluster that runs: leadership handed over, snapshots taken, history let go.
+"""Maintenance operations as faults: leadership transfer, forced snapshots and compaction.
 
-Each goes on, again and again, for as long as it lasts.
+Each repeats for as long as the fault lasts.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ from raftkv.lab.chaos.system import Can, Effect
 
 
 class _Again(ABC):
-    """Something done every so often; a time that fails does not count."""
+    """Base class for an operation that repeats periodically. Failed attempts do not count as effects."""
 
     kind = ""
     group = ""
@@ -44,28 +44,28 @@ class _Again(ABC):
 
     @abstractmethod
     async def once(self) -> float:
-        """Do it; return how much that was. What it raises of raftkv's errors is expected now and then."""
+        """Run the operation and return the size of its effect. It may raise raftkv's errors."""
 
     async def _go_on(self) -> None:
         while True:
-            # nobody leads, or a node is down: that is the work of other faults
+            # Other faults may have left no leader, or taken the node down.
             with suppress(RaftKvError, aiohttp.ClientError, TimeoutError):
                 self._amount += await self.once()
             await asyncio.sleep(self._random.uniform(0.5, 1.5) * self.pause)
 
 
 class Transfer(_Again):
-    """Leadership is handed to another member."""
+    """Transfers leadership to a follower."""
 
     kind = "transfer-leader"
     group = "transfer"
     needs = Can.TRANSFER
-    what = "leaderships handed over"
-    detail = "leadership goes from one to another"
+    what = "leadership transfers"
+    detail = "leadership is transferred repeatedly"
     pause = 1.0
 
     async def once(self) -> float:
-        """Hand it over once."""
+        """Transfer leadership once."""
         leader = await leader_of(self._cluster)
         others = [state for state in await self._cluster.look() if state.role == "follower"]
         if not others:
@@ -76,7 +76,7 @@ class Transfer(_Again):
 
 
 class Snapshot(_Again):
-    """A node rewrites what it stores: in raftkv a snapshot, in etcd the database."""
+    """Makes a node rewrite its storage: raftkv takes a snapshot, and etcd defragments its database."""
 
     kind = "snapshot-forced"
     group = "snapshot"
@@ -85,7 +85,7 @@ class Snapshot(_Again):
     detail = "nodes take snapshots"
 
     async def once(self) -> float:
-        """Let one node do it."""
+        """Rewrite the storage of one random node."""
         name = self._random.choice(self._cluster.nodes)
         if self._cluster.takes_orders:
             await self._cluster.verbs(name).snapshot()
@@ -95,16 +95,16 @@ class Snapshot(_Again):
 
 
 class Compact(_Again):
-    """History is let go, up to what the run has seen of it."""
+    """Compacts the history up to the revision that the run's watchers have recorded."""
 
     kind = "compact"
     group = "compact"
     needs = Can.PROCESSES
-    what = "revisions let go"
+    what = "revisions compacted"
     detail = "history is compacted"
 
     async def once(self) -> float:
-        """Let go of what is safe to let go."""
+        """Compact up to the safe revision, and return the number of revisions discarded."""
         safe, last = self._cluster.safe_revision(), self._cluster.compacted
         if safe <= max(last, 1):
             return 0

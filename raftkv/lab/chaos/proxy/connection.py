@@ -1,4 +1,4 @@
-"""One connection through a proxy, between who opened it (near) and the node (far)."""
+"""One proxied connection, between the process that opened it (downstream) and the node (upstream)."""
 
 import asyncio
 from collections.abc import Callable
@@ -9,11 +9,12 @@ from raftkv.lab.chaos.proxy.pipe import Pipe
 
 
 class Connection:
-    """Bytes both ways. Until its source is known and both directions are free it hangs, connected to nobody.
+    """Relays bytes in both directions.
 
-    ``identify`` returns the name of who says to be this member (0: it does not say), ``link`` the link from
-    the near to the far end and the one back. ``done`` is called at the end. ``refused``: nobody listened at
-    the node.
+    The connection hangs, with no upstream, until its source is known and neither direction is held.
+    ``identify`` maps the member id that the opener announced (0 for none) to a node name. ``links`` returns
+    the links towards the node and back. ``done`` is called when the connection has closed. ``refused`` means
+    that the node was not listening.
     """
 
     def __init__(
@@ -42,7 +43,7 @@ class Connection:
 
     @property
     def is_stuck(self) -> bool:
-        """Whether something of it is held back: bytes, an end, or all of it."""
+        """Whether a held link is blocking data, an EOF, or the connection attempt itself."""
         if self._links is None or self._forward is None or self._backward is None:
             return False
         if self._far is None and self._connecting is None and self._near is not None:
@@ -51,12 +52,12 @@ class Connection:
 
     @property
     def waiting_bytes(self) -> int:
-        """How many bytes wait here, both ways."""
+        """The number of bytes buffered in both directions."""
         pipes = (self._forward, self._backward)
         return len(self._head) + sum(pipe.waiting_bytes for pipe in pipes if pipe is not None)
 
     def abort(self) -> None:
-        """Break both ends off, with what waits."""
+        """Reset both ends and discard the buffered bytes."""
         self._close_pipes()
         if self._connecting is not None:
             self._connecting.cancel()
@@ -64,10 +65,10 @@ class Connection:
             if side is not None:
                 side.abort()
 
-    # ---------------------------------------------------------------- the near end
+    # ---------------------------------------------------------------- downstream
 
     def begin(self, source: str) -> None:
-        """Go on, from now on as a connection from ``source``."""
+        """Start relaying, now that the connection is known to come from ``source``."""
         assert self._near is not None
         self.source = source
         self._links = forward, backward = self._links_of(source)
@@ -84,7 +85,7 @@ class Connection:
         self._connect()
 
     def near_said(self, data: bytes) -> None:
-        """Take bytes of who opened the connection."""
+        """Handle bytes from the opener."""
         if self._forward is not None:
             self._forward.feed(data)
             return
@@ -94,14 +95,14 @@ class Connection:
             self.begin(self._identify(self.member))
 
     def near_ended(self) -> None:
-        """Take note that who opened the connection has nothing more to say."""
+        """Handle EOF from the opener."""
         if self._forward is None:
             self.abort()
         else:
             self._forward.end(lambda: self._end(self._far))
 
     def near_lost(self) -> None:
-        """Take note that who opened the connection is gone."""
+        """Handle the loss of the opener's connection."""
         self._near = None
         if self._backward is not None:
             self._backward.close()
@@ -111,11 +112,11 @@ class Connection:
             self._forward.end(self._far.abort)
 
     def near_is_full(self, full: bool) -> None:  # noqa: FBT001  one door for asyncio's two calls
-        """Take note of whether the near end takes more."""
+        """Handle flow control from the opener's transport."""
         if self._backward is not None:
             self._backward.sink_is_full(full)
 
-    # ---------------------------------------------------------------- the far end
+    # ---------------------------------------------------------------- upstream
 
     def _connect(self) -> None:
         if self._links is None or any(link.is_held for link in self._links):
@@ -130,7 +131,7 @@ class Connection:
             far, _ = await asyncio.get_running_loop().create_connection(lambda: _Far(self), *self._address)
         except OSError as error:
             self.refused = isinstance(error, ConnectionRefusedError)
-            self.abort()  # who connects next is refused at once
+            self.abort()  # the next connection attempt is refused immediately
             return
         self._far = far
         if self._near is None or self._forward is None or self._backward is None:
@@ -140,17 +141,17 @@ class Connection:
         self._forward.write_to(self._far)
 
     def far_said(self, data: bytes) -> None:
-        """Take bytes of the node."""
+        """Handle bytes from the node."""
         if self._backward is not None:
             self._backward.feed(data)
 
     def far_ended(self) -> None:
-        """Take note that the node has nothing more to say."""
+        """Handle EOF from the node."""
         if self._backward is not None:
             self._backward.end(lambda: self._end(self._near))
 
     def far_lost(self) -> None:
-        """Take note that the node is gone."""
+        """Handle the loss of the node's connection."""
         self._far = None
         if self._forward is not None:
             self._forward.close()
@@ -160,20 +161,20 @@ class Connection:
             self._backward.end(self._near.abort)
 
     def far_is_full(self, full: bool) -> None:  # noqa: FBT001  as above
-        """Take note of whether the node takes more."""
+        """Handle flow control from the node's transport."""
         if self._forward is not None:
             self._forward.sink_is_full(full)
 
-    # ---------------------------------------------------------------- the end
+    # ---------------------------------------------------------------- closing
 
     def _end(self, side: asyncio.Transport | None) -> None:
-        """Pass the end of one direction on; with the second one the connection is over."""
+        """Forward an EOF to one side. After the second EOF, close the connection."""
         if side is None or side.is_closing():
             return
         other = self._near if side is self._far else self._far
         try:
             side.write_eof()
-        except OSError:  # it broke at its other end, and is about to be reported as lost
+        except OSError:  # the other end broke it, and asyncio is about to report the loss
             side.abort()
             return
         self._ended += 1
@@ -196,7 +197,7 @@ class Connection:
 
 
 class _Far(asyncio.Protocol):
-    """The end towards the node, as asyncio sees it."""
+    """The asyncio protocol for the node's side of a connection."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection

@@ -1,6 +1,7 @@
-"""One direction of a link between two ends: what passes, how late, and what is counted.
+"""One direction of a link between two endpoints: its holds, impairments and counters.
 
-TCP is what faults show through: bytes are late, or the connection breaks; none is ever lost in the middle.
+Faults appear as they would through TCP: bytes arrive late or the connection is reset, but no bytes go missing
+in the middle of a stream.
 """
 
 from collections.abc import Callable
@@ -8,14 +9,15 @@ from dataclasses import dataclass, field
 from random import Random
 
 RETRANSMISSION = 0.2
-"""Seconds after which TCP sends a lost segment again, at first; twice as long each further time."""
+"""Seconds until TCP first retransmits a lost segment. Each further loss doubles it."""
 
 
 @dataclass(slots=True)
 class Quality:
-    """How a link is: extra ``delay`` and ``jitter`` (seconds), ``rate`` in bytes a second (0: no limit).
+    """A link's extra ``delay`` and ``jitter`` in seconds, and its ``rate`` in bytes a second (0: unlimited).
 
-    ``loss``: the probability that a piece is late as after a loss; ``reset``: that its connection breaks.
+    ``loss`` is the probability that a chunk is delayed by a retransmission, and ``reset`` the probability
+    that it resets its connection.
     """
 
     delay: float = 0.0
@@ -27,7 +29,7 @@ class Quality:
 
 @dataclass(slots=True)
 class Counters:
-    """What a link did: bytes passed, held, delayed; pieces lost at first; connections hung and reset."""
+    """A link's totals: bytes passed, held and delayed; chunks retransmitted; connections hung and reset."""
 
     passed: int = 0
     held: int = 0
@@ -39,7 +41,7 @@ class Counters:
 
 @dataclass(slots=True, eq=False)
 class Link:
-    """The way from ``source`` to ``target``. ``counters`` only grow."""
+    """The link from ``source`` to ``target``. Its ``counters`` never decrease."""
 
     source: str
     target: str
@@ -52,43 +54,43 @@ class Link:
 
     @property
     def is_held(self) -> bool:
-        """Whether nothing passes."""
+        """Whether the link blocks all traffic."""
         return bool(self._holds)
 
     @property
     def is_clear(self) -> bool:
-        """Whether everything passes at once."""
+        """Whether the link has no hold and no impairment."""
         return not self._holds and not self._qualities
 
     def hold(self, by: object) -> None:
-        """Let nothing pass until ``release`` of the same object; holds add up."""
+        """Block all traffic until ``release`` is called with the same object. Holds stack."""
         self._holds.append(by)
 
     def release(self, by: object) -> None:
-        """End a hold; what was held goes on when it was the last one. Nothing if it was none."""
+        """Release a hold, if it exists. Traffic resumes after the last one."""
         if by in self._holds:
             self._holds.remove(by)
             self._tell()
 
     def add(self, quality: Quality) -> None:
-        """Let the link be of this quality, beside those it has."""
+        """Add an impairment to those that the link already has."""
         self._qualities.append(quality)
 
     def remove(self, quality: Quality) -> None:
-        """Take a quality away again. Nothing if the link does not have it."""
+        """Remove an impairment, if the link has it."""
         self._qualities = [other for other in self._qualities if other is not quality]
         self._tell()
 
     def subscribe(self, key: int, listener: Callable[[], None]) -> None:
-        """Call ``listener`` whenever the link gets better, until ``unsubscribe``."""
+        """Call ``listener`` whenever a hold or an impairment is removed, until ``unsubscribe``."""
         self._listeners[key] = listener
 
     def unsubscribe(self, key: int) -> None:
-        """Call the listener of this key no more."""
+        """Remove the listener with this key."""
         self._listeners.pop(key, None)
 
     def due(self, size: int, now: float) -> float | None:
-        """Return when a piece of ``size`` bytes that came now is to arrive; None: its connection breaks."""
+        """Return the delivery time of a chunk of ``size`` bytes sent now, or None to reset its connection."""
         due = now
         for quality in self._qualities:
             if quality.reset and self.random.random() < quality.reset:

@@ -1,8 +1,8 @@
-"""A port of this machine that is kept, and at which connections are taken or refused as is wanted.
+"""A listening socket that can switch between accepting and refusing connections, and keeps its port.
 
-An ``asyncio.Server`` that is closed forgets what it has accepted and not handed over yet: nobody closes such
-a connection, and who opened it waits. So connections are accepted here, and each one has a task until it is
-over, whatever becomes of the port meanwhile.
+A closed ``asyncio.Server`` leaks the connections that it has accepted but not yet handed over, and their
+clients hang. This listener therefore accepts connections itself, and gives each a task that lasts until the
+connection closes, whatever happens to the listener.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from raftkv.lab.cluster.layout import HOST
 BACKLOG = 512
 
 AGAIN_SECONDS = 1.0
-"""How long nothing is accepted once there is no room for it."""
+"""Seconds for which accepting pauses after the process runs out of descriptors or memory."""
 
 NO_ROOM = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
@@ -24,9 +24,9 @@ Serve = Callable[[socket.socket, int], Coroutine[Any, Any, None]]
 
 
 class Door:
-    """Closed at first: who connects is refused. Raises OSError when the port is in use.
+    """A listener that refuses connections until ``open``. Raises OSError if the port is in use.
 
-    ``serve`` gets each connection and the port that it comes from, and returns when the connection is over.
+    ``serve`` receives each connection and its source port, and returns when the connection has closed.
     """
 
     def __init__(self, port: int, serve: Serve) -> None:
@@ -39,18 +39,18 @@ class Door:
         self._again: asyncio.TimerHandle | None = None
 
     def open(self) -> None:
-        """Take connections."""
+        """Start accepting connections."""
         self.is_open = True
         self._socket.listen(BACKLOG)
         self._listen()
 
     def shut(self) -> None:
-        """Refuse connections. Those that were taken go on, and the port stays nobody else's."""
+        """Refuse new connections. Accepted ones continue, and the port stays bound."""
         self._leave()
         self._socket = _bound(self._port)
 
     async def close(self) -> None:
-        """Give up the port, and wait until every connection is over."""
+        """Release the port, and wait until every connection has closed."""
         self._leave()
         if self._served:
             await asyncio.wait(self._served)
@@ -69,11 +69,11 @@ class Door:
         try:
             connection, address = self._socket.accept()
         except (BlockingIOError, ConnectionAbortedError):
-            return  # who connected is gone again
+            return  # the client has already disconnected
         except OSError as error:
             if error.errno not in NO_ROOM:
                 raise
-            self._loop.remove_reader(self._socket)  # which would call without a pause
+            self._loop.remove_reader(self._socket)  # otherwise the loop would spin on it
             self._again = self._loop.call_later(AGAIN_SECONDS, self._listen)
             return
         connection.setblocking(False)  # noqa: FBT003  its only argument
@@ -83,7 +83,7 @@ class Door:
 
 
 def _bound(port: int) -> socket.socket:
-    """Return a socket that has a port, at which who connects is refused until it listens. Raises OSError."""
+    """Return a bound socket, which refuses connections until it listens. Raises OSError."""
     bound = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     try:
         bound.setblocking(False)  # noqa: FBT003

@@ -1,4 +1,4 @@
-"""All links of a run: between nodes, and between the clients and each node, through proxies."""
+"""The proxied network of a run: all links between nodes, and between the clients and each node."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Sequence
@@ -10,19 +10,19 @@ from raftkv.lab.chaos.proxy.link import Counters, Link, Quality
 from raftkv.lab.chaos.proxy.proxy import Proxy
 
 CLIENTS = "clients"
-"""The name of the end of a link that all clients are at."""
+"""The endpoint name that all clients share."""
 
 UNKNOWN = ""
-"""The name of the end of a connection between nodes of which nobody knows who opened it."""
+"""The endpoint name for a peer connection whose opener is unknown."""
 
 Way = tuple[str, str]
-"""A direction: from one end to another."""
+"""The names of a source and a target."""
 
 Owner = Callable[[int], str]
 
 
 class Hold:
-    """Links that are held together, and what they had counted before."""
+    """A group of links that one fault affects, with their counters from before the fault."""
 
     def __init__(self, links: Sequence[Link]) -> None:
         self.links = links
@@ -30,10 +30,10 @@ class Hold:
 
 
 class Network:
-    """Names of ends are those of nodes, and ``CLIENTS``. Implements ``Ways`` for the proxies.
+    """All proxies and links of a run. It implements ``Topology``; endpoints are node names or ``CLIENTS``.
 
-    ``owner`` returns the node whose process has the local port of a connection, "" when it is not known; it
-    is asked where a connection does not say who opened it.
+    ``owner`` returns the node whose process has a given local port, or "". It identifies the connections that
+    do not announce their opener.
     """
 
     def __init__(self, random: Random, owner: Owner) -> None:
@@ -45,11 +45,11 @@ class Network:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def add_clients_proxy(self, node: str, at: int, host: str, port: int) -> None:
-        """Put a proxy between the clients and a node; it listens at port ``at``."""
+        """Start a proxy on port ``at`` for a node's client traffic."""
         self._add(Proxy(self, node, host, port, CLIENTS), node, at)
 
     def add_peers_proxy(self, node: str, at: int, host: str, port: int) -> None:
-        """Put a proxy between the other nodes and a node; it listens at port ``at``."""
+        """Start a proxy on port ``at`` for a node's peer traffic."""
         self._add(Proxy(self, node, host, port, UNKNOWN), node, at)
 
     def _add(self, proxy: Proxy, node: str, at: int) -> None:
@@ -58,51 +58,51 @@ class Network:
 
     @property
     def listens(self) -> bool:
-        """Whether all proxies take connections."""
+        """Whether all proxies accept connections."""
         return all(proxy.listens for proxies in self._proxies.values() for proxy in proxies)
 
     def node_is_gone(self, node: str) -> None:
-        """Let the proxies of a node whose process is not there refuse connections, until it listens again."""
+        """Make the proxies of a stopped node refuse connections until the node listens again."""
         for proxy in self._proxies.get(node, ()):
             proxy.node_is_gone()
 
     async def remove(self, node: str) -> None:
-        """Take the proxies of a node away."""
+        """Close a node's proxies."""
         for proxy in self._proxies.pop(node, ()):
             await proxy.close()
 
     def spawn(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
-        """Let the work of a fault go on in a task, until it ends, or ``end_tasks``."""
+        """Run a fault's background work in a task, until it finishes or ``cancel_tasks`` is called."""
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
 
     async def end_tasks(self) -> None:
-        """End the work of all faults: the run is over, and nothing is to be healed."""
+        """Cancel the background work of all faults at the end of a run, without healing anything."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def close(self) -> None:
-        """End all work and take all proxies away."""
+        """Cancel all background work and close all proxies."""
         await self.end_tasks()
         for node in list(self._proxies):
             await self.remove(node)
 
     def waiting_bytes(self) -> int:
-        """Return how many bytes wait in all proxies."""
+        """Return the number of bytes buffered in all proxies."""
         proxies = (proxy for proxies in self._proxies.values() for proxy in proxies)
         return sum(connection.waiting_bytes for proxy in proxies for connection in proxy.connections)
 
     def name(self, member: int, node: str) -> None:
-        """Take note of a member's id. Connections of it that were taken for a stranger's are broken."""
+        """Record a node's member id, and reset its connections that could not be identified before."""
         if self._names.get(member) != node:
             self._names[member] = node
             self._reset(lambda connection: connection.source == UNKNOWN and connection.member == member)
 
-    # ---------------------------------------------------------------- for the proxies
+    # ---------------------------------------------------------------- Topology
 
     def identify(self, member: int, port: int) -> str:
         """See ``Ways``."""
@@ -130,7 +130,7 @@ class Network:
     # ---------------------------------------------------------------- faults
 
     def hold(self, ways: Iterable[Way]) -> Hold:
-        """Let nothing pass these ways until ``release``; connections that are opened hang."""
+        """Block these directions until ``release``. New connections hang."""
         hold = Hold(self._with_strangers(ways))
         for link in hold.links:
             link.hold(hold)
@@ -138,7 +138,7 @@ class Network:
         return hold
 
     def release(self, hold: Hold, *, reset: bool) -> None:
-        """End a hold. What was held arrives now; ``reset``: its connections break instead."""
+        """End a hold and deliver the held bytes, or with ``reset``, reset their connections instead."""
         if reset:
             links = {(link.source, link.target): link for link in hold.links}
             self._reset_stuck(links)
@@ -147,23 +147,23 @@ class Network:
         self._regulate()
 
     def counted(self, ways: Iterable[Way]) -> Hold:
-        """Return these ways with what they have counted; nothing is done to them."""
+        """Return the links of these directions with their current counters, without affecting them."""
         return Hold(self._with_strangers(ways))
 
     def degrade(self, ways: Iterable[Way], quality: Quality) -> Hold:
-        """Let these ways be of a quality until ``restore``."""
+        """Impair these directions until ``restore``."""
         links = self._with_strangers(ways)
         for link in links:
             link.add(quality)
         return Hold(links)
 
     def restore(self, hold: Hold, quality: Quality) -> None:
-        """Take a quality away again."""
+        """Remove an impairment."""
         for link in hold.links:
             link.remove(quality)
 
     def _with_strangers(self, ways: Iterable[Way]) -> list[Link]:
-        """Return the links; with all ways to a node, or from it, come those of strangers."""
+        """Return the links. If they cover all peers of a node, include its link with unidentified peers."""
         chosen = dict.fromkeys(ways)
         for node in self._proxies:
             others = [other for other in self._proxies if other != node]
@@ -195,7 +195,7 @@ class Network:
 
 
 def total(links: Iterable[Link]) -> Counters:
-    """Add up what links have counted."""
+    """Sum the counters of some links."""
     listed = list(links)
     return Counters(
         **{one.name: sum(getattr(link.counters, one.name) for link in listed) for one in fields(Counters)}
@@ -203,7 +203,7 @@ def total(links: Iterable[Link]) -> Counters:
 
 
 def since(hold: Hold) -> Counters:
-    """Return what the links of a hold have counted since it began."""
+    """Return how much the counters of a hold's links have grown since it began."""
     now = total(hold.links)
     return Counters(
         **{one.name: getattr(now, one.name) - getattr(hold.before, one.name) for one in fields(now)}

@@ -1,8 +1,7 @@
-"""Who sends: found in the first request of a connection between two members.
+"""Identifies the sender of a peer connection from its first HTTP request.
 
-All members reach one at the same advertised URL, so the proxy in front of it has to find out whose
-connection it has. raftkv's members say so in a header of their streams (``raftkv.server.peer.handshake``), etcd's
-in ``X-Server-From``, both as a hexadecimal member id.
+All peers reach a member at the same advertised URL, so its proxy has to find out which peer opened each
+connection. raftkv sends the member id in hexadecimal in a handshake header, and etcd in ``X-Server-From``.
 """
 
 import re
@@ -10,10 +9,10 @@ import re
 from raftkv.server.peer.handshake import SOURCE_HEADER
 
 MAX_HEAD_BYTES = 16 * 1024
-"""A longer head of a request is not waited for."""
+"""Bytes of request headers to wait for. Beyond it, the proxy uses what it has."""
 
 TLS_HANDSHAKE = b"\x16"
-"""With what TLS begins (RFC 8446 §5.1)."""
+"""The first byte of a TLS connection (RFC 8446 §5.1)."""
 
 ETCD_HEADER = "X-Server-From"
 _HEADER = re.compile(
@@ -23,15 +22,15 @@ _END = b"\r\n\r\n"
 
 
 def is_whole(data: bytes) -> bool:
-    """Tell whether the head of the first request is there, or so much that no end of it is waited for.
+    """Return whether ``data`` holds the first request's headers, or there is no point in waiting for them.
 
-    Who begins with TLS says nothing that could be read here.
+    The proxy cannot read the headers of a TLS connection.
     """
     return data[:1] == TLS_HANDSHAKE or _END in data or len(data) >= MAX_HEAD_BYTES
 
 
 def source_of(data: bytes) -> int:
-    """Return the id of the member that begins with ``data``, 0 where it does not say."""
+    """Return the sender's member id from the first bytes of a connection, or 0 if it is absent."""
     head = data.partition(_END)[0] + b"\r\n"
     found = _HEADER.search(head)
     return int(found[1], 16) if found else 0

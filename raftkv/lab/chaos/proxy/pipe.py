@@ -1,4 +1,4 @@
-"""The bytes of one direction of one connection, on their way through a proxy."""
+"""The buffer for one direction of one proxied connection."""
 
 import asyncio
 from collections import deque
@@ -7,16 +7,16 @@ from collections.abc import Callable
 from raftkv.lab.chaos.proxy.link import Link
 
 MAX_WAITING = 256 * 1024
-"""Bytes that wait in a pipe. Then no more is read, and the sender waits as on any full connection."""
+"""Bytes that a pipe buffers. Beyond it the pipe stops reading, which gives the sender backpressure."""
 
 TICK = 0.001
-"""Seconds of the coarsest clock of a loop, uvloop's. There a timer for less is due at once, over and over."""
+"""Resolution of uvloop's clock in seconds. A shorter timer would fire immediately, in a busy loop."""
 
 
 class Pipe:
-    """Takes what one side sends (``feed``, ``end``) and gives it to the other as its link lets it.
+    """Receives one side's bytes (``feed``, ``end``) and forwards them to the other as the link allows.
 
-    ``broken`` is called when the link breaks the connection.
+    ``broken`` is called when the link resets the connection.
     """
 
     def __init__(self, link: Link, broken: Callable[[], None]) -> None:
@@ -36,25 +36,25 @@ class Pipe:
 
     @property
     def waiting_bytes(self) -> int:
-        """How many bytes wait here."""
+        """The number of buffered bytes."""
         return self._size
 
     @property
     def is_held(self) -> bool:
-        """Whether something waits here, bytes or an end, that the link holds back."""
+        """Whether a held link is blocking buffered bytes or an EOF."""
         return self._link.is_held and bool(self._waiting or self._ending)
 
     def read_from(self, source: asyncio.Transport) -> None:
-        """Pause and resume this side as there is room."""
+        """Set the source, whose reading is paused while the buffer is full."""
         self._source = source
 
     def write_to(self, sink: asyncio.Transport) -> None:
-        """Let what comes, and has come, go there."""
+        """Set the destination, and flush what is due."""
         self._sink = sink
         self._pump()
 
     def feed(self, data: bytes) -> None:
-        """Take bytes in."""
+        """Forward or buffer bytes from the source."""
         if self._link.is_clear and not self._waiting and self._sink is not None:
             self._write(data)
         else:
@@ -62,24 +62,24 @@ class Pipe:
             if due is None:
                 self._broken()
                 return
-            self._last_due = max(self._last_due, due)  # in order: one late piece delays those behind it
+            self._last_due = max(self._last_due, due)  # keep order: a late chunk delays those behind it
             self._waiting.append((self._last_due, data))
             self._size += len(data)
             self._pump()
         self._regulate()
 
     def end(self, ending: Callable[[], None]) -> None:
-        """Do ``ending`` once all bytes are through: the sender has nothing more to say."""
+        """Handle the source's EOF: call ``ending`` after all bytes have been forwarded."""
         self._ending = ending
         self._pump()
 
     def sink_is_full(self, full: bool) -> None:  # noqa: FBT001  the two calls of asyncio's flow control
-        """Take note of whether the receiving side takes more."""
+        """Handle flow control from the destination."""
         self._sink_is_full = full
         self._pump()
 
     def close(self) -> None:
-        """Forget everything; nothing more goes through."""
+        """Discard the buffer and stop forwarding."""
         self._link.unsubscribe(id(self))
         self._waiting.clear()
         self._size = 0
@@ -89,7 +89,7 @@ class Pipe:
             self._timer = None
 
     def _pump(self) -> None:
-        """Let through what is due, and come back for the rest."""
+        """Forward the chunks that are due, and set a timer for the rest."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

@@ -1,4 +1,4 @@
-"""A TCP proxy in front of one address of one node, in user space and in the harness's process."""
+"""A user-space TCP proxy for one address of one node. It runs in the harness's process."""
 
 import asyncio
 import socket
@@ -10,34 +10,34 @@ from raftkv.lab.chaos.proxy.link import Link
 from raftkv.lab.chaos.proxy.listener import Door
 
 MAX_CONNECTIONS = 4096
-"""Connections of one proxy, those that hang included; further ones are broken off."""
+"""Connections per proxy, including hung ones. Further connections are reset."""
 
 AGAIN_SECONDS = 0.05
-"""How often a node that nobody can connect to is tried."""
+"""Seconds between connection attempts to a node that is not listening."""
 
 
 class Ways(Protocol):
-    """What a proxy asks about the ends of its connections; ends are names."""
+    """The view of the network that a proxy needs. Endpoints are names."""
 
     def identify(self, member: int, port: int) -> str:
-        """Return who has a connection that says to be ``member`` (0: nothing) and comes from ``port``."""
+        """Return the node that opened a connection from ``port`` and announced ``member`` (0 for none)."""
         ...
 
     def link(self, source: str, target: str) -> Link:
-        """Return the link from one end to another."""
+        """Return the link from one endpoint to another."""
         ...
 
     def holds(self, source: str, target: str) -> bool:
-        """Whether some link between the two is held; ``source`` "": between ``target`` and another node."""
+        """Return whether a link between the two is held. ``source`` "" stands for any other node."""
         ...
 
 
 class Proxy:
-    """Listens at a port of this machine and passes on to ``host``:``port``, where the node ``target`` is.
+    """Listens on a local port and forwards connections to the node ``target`` at ``host``:``port``.
 
-    ``source``: who all connections come from; "": each says so itself. As long as nobody listens at the node
-    nobody listens here either: who connects is refused, and knows that nothing was sent. But when a link is
-    held connections are taken, and hang, for a refusal would not come through either.
+    ``source`` is the origin of all connections, or "" if each announces its own. While the node is not
+    listening, neither is the proxy, so a client is refused and knows that nothing was sent. While a link is
+    held, however, connections are accepted and hang, because a refusal would not cross the partition either.
     """
 
     def __init__(self, ways: Ways, target: str, host: str, port: int, source: str = "") -> None:
@@ -50,12 +50,12 @@ class Proxy:
         self._trying: asyncio.Task[None] | None = None
 
     def open(self, at: int) -> None:
-        """Begin to listen at port ``at``; raises OSError when it is in use."""
+        """Start listening on port ``at``. Raises OSError if it is in use."""
         self._door = Door(at, self._serve)
         self.regulate()
 
     async def close(self) -> None:
-        """Break every connection and listen no more."""
+        """Reset every connection and stop listening."""
         door, self._door = self._door, None
         if self._trying is not None:
             self._trying.cancel()
@@ -66,17 +66,17 @@ class Proxy:
 
     @property
     def listens(self) -> bool:
-        """Whether connections are taken."""
+        """Whether the proxy accepts connections."""
         return self._door is not None and self._door.is_open
 
     def node_is_gone(self) -> None:
-        """Take note that nobody listens at the node; that somebody does again is found out here."""
+        """Record that the node is not listening, and probe it until it is."""
         if self._trying is None and self._door is not None:
             self._trying = asyncio.get_running_loop().create_task(self._try())
             self.regulate()
 
     def regulate(self) -> None:
-        """Listen or don't: asked whenever a link is held or free again."""
+        """Start or stop listening as needed. Called whenever a link is held or released."""
         if self._door is None:
             return
         wanted = self._trying is None or self._ways.holds(self._source, self._target)
@@ -86,7 +86,7 @@ class Proxy:
             self._door.shut()
 
     async def _try(self) -> None:
-        """Connect to the node until that is not refused any more."""
+        """Connect to the node repeatedly until it no longer refuses."""
         while True:
             try:
                 _, writer = await asyncio.open_connection(*self._address)
@@ -94,32 +94,32 @@ class Proxy:
                 await asyncio.sleep(AGAIN_SECONDS)
                 continue
             except OSError:
-                break  # whatever that is: who connects now finds out
+                break  # let the next real connection report this error
             writer.close()
             break
         self._trying = None
         self.regulate()
 
     def reset(self, chosen: Callable[[Connection], bool]) -> int:
-        """Break the connections that are ``chosen``; return how many."""
+        """Reset the connections for which ``chosen`` is true, and return their number."""
         broken = [connection for connection in self.connections if chosen(connection)]
         for connection in broken:
             connection.abort()
         return len(broken)
 
     async def _serve(self, accepted: socket.socket, port: int) -> None:
-        """Take a connection that comes from ``port``, and return when both its ends are closed."""
+        """Serve a connection from ``port``, and return when both of its ends have closed."""
         loop = asyncio.get_running_loop()
         over = loop.create_future()
         try:
             await loop.connect_accepted_socket(lambda: _Near(self, port, over), accepted)
-        except OSError:  # it broke before it was ours
+        except OSError:  # it broke before the transport was set up
             accepted.close()
             return
         await over
 
     def accept(self, near: asyncio.Transport, port: int, over: "asyncio.Future[None]") -> Connection | None:
-        """Take a connection, None when there are too many; ``over`` is done when it ends."""
+        """Register a connection, or return None if there are too many. ``over`` completes when it closes."""
         if self._door is None or len(self.connections) >= MAX_CONNECTIONS:
             return None
         connection = Connection(
@@ -143,7 +143,7 @@ class Proxy:
 
 
 class _Near(asyncio.Protocol):
-    """The accepted end of a connection, as asyncio sees it."""
+    """The asyncio protocol for the accepted side of a connection."""
 
     def __init__(self, proxy: Proxy, port: int, over: "asyncio.Future[None]") -> None:
         self._proxy = proxy

@@ -38,16 +38,16 @@ T = TypeVar("T")
 
 
 def make_folder(folder: Path) -> None:
-    """Make the folder of a run, or take an empty one; raises ``ConfigError`` for what can't be it."""
+    """Create a run directory, or accept an empty one. Raises ``ConfigError`` if it is unusable."""
     try:
         folder.mkdir(parents=True, exist_ok=True)
         is_empty = not any(folder.iterdir())
     except OSError as error:
         raise ConfigError(f"--out {folder}: {error.strerror}") from error
     if not is_empty:
-        raise ConfigError(f"--out {folder}: there is something in it; choose a new folder")
+        raise ConfigError(f"--out {folder}: the directory is not empty; choose a new one")
     if not os.access(folder, os.W_OK | os.X_OK):
-        raise ConfigError(f"--out {folder}: nothing can be written there")
+        raise ConfigError(f"--out {folder}: the directory is not writable")
 
 
 def new_run_directory() -> Path:
@@ -57,7 +57,7 @@ def new_run_directory() -> Path:
 
 
 def write_folder(folder: Path, record: Record) -> None:
-    """Write all of a run but its report; the logs are there already."""
+    """Write all of a run's files except the reports, and the logs, which the nodes write."""
     folder.mkdir(parents=True, exist_ok=True)
     for model, lines in record.histories.items():
         _write(folder / f"{HISTORY}{model}.jsonl", with_faults(lines, record.faults))
@@ -68,7 +68,7 @@ def write_folder(folder: Path, record: Record) -> None:
 
 
 def write_run(folder: Path, record: Record) -> None:
-    """Write run.json, which says what came out."""
+    """Write run.json, which holds the run's options and results."""
     found = {"format": FORMAT, "verdict": record.verdict.value, **record.facts}
     found |= {
         "error": record.error,
@@ -82,9 +82,9 @@ def write_run(folder: Path, record: Record) -> None:
 
 
 def with_faults(lines: Iterable[str], faults: Iterable[FaultRecord]) -> Iterator[str]:
-    """Yield a history with a line for the begin of each fault and one for its end, as Jepsen has them.
+    """Yield a history with nemesis lines for the start and stop of each fault, as in Jepsen.
 
-    They stand where their time is; behind all others where lines are not ordered by a time.
+    They are merged in by time, or appended if the history's lines have no times.
     """
     moments = [(one.begun, "start", one) for one in faults] + [(one.ended, "stop", one) for one in faults]
     waiting = deque(sorted(moments, key=itemgetter(0)))
@@ -118,12 +118,12 @@ def _look_line(look: Look) -> str:
 
 
 def fault_object(fault: FaultRecord) -> dict[str, Any]:
-    """Return a fault for JSON."""
+    """Return a fault as a JSON object."""
     return {**fault._asdict(), "effects": [effect._asdict() for effect in fault.effects]}
 
 
 def finding_object(finding: Finding) -> dict[str, Any]:
-    """Return a finding for JSON, without what an order was found for."""
+    """Return a finding as a JSON object. The operations that were linearized are only counted."""
     verdict = finding.verdict
     anomalies = [
         {
@@ -146,7 +146,7 @@ def finding_object(finding: Finding) -> dict[str, Any]:
 
 
 def operation_object(operation: Operation) -> dict[str, Any]:
-    """Return an operation of a history for JSON; what JSON does not have is told as a text."""
+    """Return a history operation as a JSON object. Values that JSON cannot represent become strings."""
     return {
         "process": operation.process,
         "call": _finite(operation.call),
@@ -158,15 +158,15 @@ def operation_object(operation: Operation) -> dict[str, Any]:
 
 
 def _finite(moment: float | None) -> float | None:
-    """Return a time that JSON has; the end of an operation that was settled later has none."""
+    """Return None for an infinite time, such as the end of an indeterminate operation. JSON has none."""
     return None if moment is None or moment in (float("inf"), float("-inf")) else moment
 
 
-# ---------------------------------------------------------------- read
+# ---------------------------------------------------------------- reading
 
 
 class Folder:
-    """The folder of a run that was recorded. Raises ``HistoryError`` for what is none, and ``OSError``."""
+    """Reader for a recorded run. Raises ``HistoryError`` if the path is not one, and ``OSError``."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -177,22 +177,22 @@ class Folder:
         try:
             run = json.loads(decode(place.read_bytes()))
         except (FileNotFoundError, NotADirectoryError) as error:
-            raise HistoryError(str(place), f"not the folder of a chaos run: {error.strerror}") from None
+            raise HistoryError(str(place), f"not a chaos run directory: {error.strerror}") from None
         except TextError as error:
             raise HistoryError(f"{place}:{error.line}", error.reason) from None
         except json.JSONDecodeError as error:
             raise HistoryError(f"{place}:{error.lineno}", INVALID_JSON) from None
         if not isinstance(run, dict) or run.get("format") != FORMAT:
-            raise HistoryError(str(place), f'not the folder of a chaos run: no "format": "{FORMAT}"')
+            raise HistoryError(str(place), f'not a chaos run directory: no "format": "{FORMAT}"')
         return run
 
     def histories(self) -> dict[str, Path]:
-        """Return the files of histories by their models."""
+        """Return the history files by model."""
         files = sorted(self.path.glob(f"{HISTORY}*.jsonl"))
         return {file.name.removeprefix(HISTORY).removesuffix(".jsonl"): file for file in files}
 
     def record(self) -> Record:
-        """Return the run as it was recorded, but for its findings and histories."""
+        """Return the recorded run, without its findings and histories."""
         facts = dict(self.run)
         for name in ("format", "verdict", "error", "reasons", "figures", "findings", "ends", "faults_done"):
             facts.pop(name, None)
@@ -246,7 +246,7 @@ def _fault(found: Mapping[str, Any]) -> FaultRecord:
 
 
 def worst(findings: Iterable[Mapping[str, Any]]) -> Validity:
-    """Return the worst verdict among findings as ``finding_object`` has them."""
+    """Return the worst verdict among findings in the form of ``finding_object``."""
     verdicts = {Validity(one["verdict"]) for one in findings}
     order = (Validity.INVALID, Validity.UNKNOWN, Validity.VALID)
     return next((validity for validity in order if validity in verdicts), Validity.VALID)

@@ -1,4 +1,4 @@
-"""What a run leaves behind, in memory: what clients did, what nodes were, what was done to them."""
+"""The in-memory record of a run: client operations, node states and faults."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -12,7 +12,11 @@ FORMAT = "raftkv-chaos/1"
 
 
 class RunVerdict(StrEnum):
-    """How a run ended. ``WEAK``: nothing wrong was found, and too little happened to say that nothing is."""
+    """The verdict of a run.
+
+    ``INCONCLUSIVE`` means that no violation was found, but the run's coverage was too low to pass. Files and
+    JSON output spell it "weak".
+    """
 
     PASSED = "passed"
     FAILED = "failed"
@@ -21,9 +25,10 @@ class RunVerdict(StrEnum):
 
 
 class Done(NamedTuple):
-    """One operation of one client, for the report. ``returned`` None: no answer ever came.
+    """One client operation, for the report. ``returned`` is None if no response arrived.
 
-    ``words``: what was to be done; ``outcome``: ok, fail or unknown; ``error`` and ``answer`` are texts.
+    ``words`` is the operation as text, and ``outcome`` is ok, fail or unknown. ``error`` and ``answer`` are
+    the error message and the result as text.
     """
 
     call: float
@@ -38,14 +43,17 @@ class Done(NamedTuple):
 
 
 class Look(NamedTuple):
-    """What all nodes were at one moment, in seconds of the run's clock."""
+    """The state of all nodes at one time, in seconds on the run's clock."""
 
     time: float
     nodes: tuple[NodeState, ...]
 
 
 class NodeEnd(NamedTuple):
-    """How one node's data ended. ``hash``: of keys and history, -1 = not told; ``contents``: of the keys."""
+    """A node's final data.
+
+    ``hash`` covers keys and history (-1 if unavailable), ``contents`` only the keys.
+    """
 
     name: str
     revision: int
@@ -56,11 +64,11 @@ class NodeEnd(NamedTuple):
 
 @dataclass
 class Record:
-    """A run. ``facts`` are what it was: system, version, nodes, workload, faults, seed, time and so on.
+    """Everything recorded about a run. ``facts`` are its system, version, workload, seed and other options.
 
-    ``changes``: lines of changes.jsonl, see ``raftkv.lab.chaos.analysis.change_log``. ``histories``: by model, lines that
-    ``raftkv history check`` reads. ``findings``: one of each check, also those that found nothing wrong.
-    ``reasons``: why the run is weak; ``error``: why it broke off.
+    ``changes`` holds the lines of changes.jsonl (see ``analysis.change_log``). ``histories`` holds, by model,
+    the lines that ``raftkv history check`` reads. ``findings`` has one entry for each check, including those
+    that passed. ``reasons`` explain an inconclusive run, and ``error`` an aborted one.
     """
 
     facts: dict[str, Any]

@@ -16,7 +16,7 @@ _RESULTS = {Validity.VALID: "", Validity.INVALID: "failure", Validity.UNKNOWN: "
 
 
 def write_reports(folder: Path, record: Record) -> None:
-    """Write all of them."""
+    """Write report.html, report.json and junit.xml."""
     (folder / PAGE).write_text(render(document(record, folder)), encoding="ascii")
     found = {
         **summary(record),
@@ -51,7 +51,7 @@ def junit(record: Record) -> bytes:
 
 
 def _xml(text: str) -> str:
-    """Write what XML can't have, control characters and half characters, as escapes."""
+    """Escape the characters that XML forbids: control characters, surrogates and non-characters."""
     return "".join(
         one
         if one in "\n\t" or (one >= " " and not "\ud800" <= one <= "\udfff" and one < "\ufffe")

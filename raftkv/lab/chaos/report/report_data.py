@@ -1,4 +1,4 @@
-"""The document of a run's page, see ``raftkv.lab.chaos.report.page``."""
+"""Builds the JSON document that the report page draws. ``page`` describes its format."""
 
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
@@ -16,33 +16,33 @@ from raftkv.lab.workloads.port import Finding
 from raftkv.lab.workloads.record import operation_text
 
 SENTENCES = {
-    RunVerdict.PASSED: "Nothing wrong was found, and enough happened to say so.",
-    RunVerdict.FAILED: "The system did what it must not.",
-    RunVerdict.WEAK: "Nothing wrong was found, but too little happened for that to mean something.",
-    RunVerdict.ERROR: "The run broke off, and says nothing.",
+    RunVerdict.PASSED: "No violation was found, and the run's coverage was sufficient.",
+    RunVerdict.FAILED: "The system violated one of its guarantees.",
+    RunVerdict.WEAK: "No violation was found, but the run's coverage was too low to pass.",
+    RunVerdict.ERROR: "The run was aborted and has no result.",
 }
 
 NOTES = {
-    UNFENCED: "This workload uses a lock without fencing: its holder does not prove with each write that it "
-    "still holds the lock. Who is held up for longer than its lease lasts, and then goes on to write, "
-    "destroys what the next holder wrote. No lock service can prevent that, so this workload is expected to "
-    "fail under pauses and partitions. The workload lock has a token in each write, and must not fail."
+    UNFENCED: "This workload uses a lock without fencing: the holder does not prove with each write that it "
+    "still holds the lock. A holder that is delayed beyond its lease and then writes overwrites the next "
+    "holder's data. No lock service can prevent that, so this workload is expected to fail under pauses and "
+    "partitions. The workload 'lock' sends a fencing token with each write, and must not fail."
 }
-"""What a reader has to know of a workload."""
+"""Notes that the report shows for particular workloads."""
 
 ALL = "all"
 AROUND_SECONDS = 1.0
-"""How much is shown before and behind the wrong operations."""
+"""Seconds of context shown before and after the violating operations."""
 
 MOST_OPERATIONS = 400
 LONGEST_TEXT = 4000
 MAX_CYCLE_LENGTH = 12
 CYCLES = ("G0", "G1c", "G-single", "G-nonadjacent", "G2")
-"""What names of cycles of transactions begin with."""
+"""Name prefixes of the anomalies that are transaction cycles."""
 
 
 def document(record: Record, folder: Path) -> dict[str, Any]:
-    """Return the document of a run."""
+    """Return the report page's document for a run."""
     facts = record.facts
     work = float(facts["time"])
     title = f"{facts['workload']} on {facts['system']} {facts.get('version', '')}".strip()
@@ -91,7 +91,7 @@ def _facts(record: Record) -> list[list[str]]:
     if figures:
         coverage = figures.get("coverage", ())
         found += [
-            ["acknowledged", f"{figures['acknowledged']}, {figures['per_second']:.0f} a second"],
+            ["acknowledged", f"{figures['acknowledged']}, {figures['per_second']:.0f} per second"],
             ["unknown", f"{figures['unknown']}, {figures['unknown_share']:.1%}"],
             ["turned down", str(figures["failed"])],
             ["under faults", f"{figures['fault_share']:.0%} of the time"],
@@ -111,7 +111,7 @@ def _end(record: Record, work: float) -> float:
 def _finding(finding: Finding) -> dict[str, Any]:
     verdict = finding.verdict
     texts = [verdict.reason, *(f"{one.name}: {one.text}" for one in verdict.anomalies)]
-    texts += [f"could not be placed: {operation_text(one)}" for one in verdict.refused[:10]]
+    texts += [f"could not be linearized: {operation_text(one)}" for one in verdict.refused[:10]]
     text = "\n".join(dict.fromkeys(one for one in texts if one))
     return {
         "model": finding.model,
@@ -139,11 +139,11 @@ def _fault(fault: FaultRecord) -> dict[str, Any]:
     }
 
 
-# ---------------------------------------------------------------- by the second
+# ---------------------------------------------------------------- time series
 
 
 def series(operations: Iterable[Done], seconds: float) -> list[dict[str, Any]]:
-    """Return throughput and latency of each second, of all operations and of each kind."""
+    """Return the throughput and latency per second, for all operations and for each kind."""
     size = max(1, int(seconds + 0.999))
     kinds: dict[str, list[Done]] = {ALL: []}
     for one in operations:
@@ -170,14 +170,14 @@ def _series(name: str, operations: Sequence[Done], size: int) -> dict[str, Any]:
 
 
 def quantile(ordered: Sequence[float], share: float) -> float | None:
-    """Return the value that so great a share is not above; None of nothing."""
+    """Return the quantile ``share`` of sorted values, or None if there are no values."""
     if not ordered:
         return None
     return round(ordered[min(len(ordered) - 1, int(len(ordered) * share))], 2)
 
 
 def lanes(looks: Sequence[Look]) -> list[dict[str, Any]]:
-    """Return for each node the stretches in which its role and term stayed."""
+    """Return, for each node, the intervals in which its role and term were constant."""
     found: dict[str, list[list[Any]]] = {}
     for look in looks:
         for node in look.nodes:
@@ -196,11 +196,11 @@ def _role(node: NodeState) -> str:
     return (node.role or "silent") if node.up else "down"
 
 
-# ---------------------------------------------------------------- what was wrong
+# ---------------------------------------------------------------- violations
 
 
 def first_wrong(findings: Iterable[Finding]) -> tuple[Finding, tuple[Operation, ...]] | None:
-    """Return the first finding that names operations, and these."""
+    """Return the first invalid finding that names operations, with those operations."""
     for finding in findings:
         verdict = finding.verdict
         if verdict.validity is not Validity.INVALID:
@@ -213,7 +213,7 @@ def first_wrong(findings: Iterable[Finding]) -> tuple[Finding, tuple[Operation, 
 
 
 def wrong(operations: Sequence[Done], finding: Finding, named: tuple[Operation, ...]) -> dict[str, Any]:
-    """Return what clients did around the operations that a finding names."""
+    """Return the client operations around those that a finding names."""
     calls = [one.call for one in named]
     ends = [one.returned for one in named if one.returned is not None and one.returned < float("inf")]
     begin, end = min(calls) - AROUND_SECONDS, max([*calls, *ends]) + AROUND_SECONDS
@@ -222,7 +222,7 @@ def wrong(operations: Sequence[Done], finding: Finding, named: tuple[Operation, 
     near = sorted(sorted(near, key=lambda one: abs(one.call - middle))[:MOST_OPERATIONS])
     rows = list(dict.fromkeys(sorted(f"{one.node} client {one.process % 1000}" for one in near)))
     return {
-        "title": f"{finding.model}: around the operations that it names",
+        "title": f"{finding.model}: operations around the violation",
         "text": "\n".join(operation_text(one) for one in named[:20]),
         "begin": round(min([begin, *(one.call for one in near)]), 6)
         if len(near) < MOST_OPERATIONS
@@ -247,13 +247,13 @@ def _near(done: Done, rows: Sequence[str], named: Iterable[Operation]) -> dict[s
 
 
 def _is_same(done: Done, operation: Operation) -> bool:
-    """Tell whether an operation of a history lies within one thing that a client did."""
+    """Return whether a history operation was part of this client operation."""
     returned = float("inf") if done.returned is None else done.returned
     return done.call - 1e-6 <= operation.call <= returned and done.process % 1000 == operation.process % 1000
 
 
 def cycle(findings: Iterable[Finding]) -> dict[str, Any] | None:
-    """Return the first cycle of transactions that was found."""
+    """Return the first transaction cycle that was found, or None."""
     for anomaly in (one for finding in findings for one in finding.verdict.anomalies):
         if anomaly.name.startswith(CYCLES) and anomaly.operations:
             return _cycle(anomaly)
@@ -266,7 +266,7 @@ def _cycle(anomaly: Anomaly) -> dict[str, Any]:
 
 
 def summary(record: Record) -> Mapping[str, Any]:
-    """Return the report for programs: all that the page says in numbers."""
+    """Return the machine-readable summary: the verdict, options, check results and statistics."""
     verdicts: dict[str, str] = {one.model: _validity(one.verdict) for one in record.findings}
     return {"verdict": record.verdict.value, **record.facts, "checks": verdicts, "figures": record.figures}
 

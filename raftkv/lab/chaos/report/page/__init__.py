@@ -31,6 +31,6 @@ FORMAT = 1
 
 
 def render(document: dict[str, Any]) -> str:
-    """Return the page for a document, in ASCII."""
+    """Return the page for a document, as ASCII."""
     frame, style, script = (asset(__name__, name) for name in ("page.html", "page.css", "page.js"))
     return fill(frame, style, script, document["title"], to_json(document))
