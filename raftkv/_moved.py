@@ -46,6 +46,9 @@ RENAMED = {
     "raftkv.server:Server": "raftkv.server.main:Server",
     "raftkv.server:EventLog": "raftkv.server.logs.events:EventLog",
     "raftkv.classroom.answer:Watch": "raftkv.classroom.answer:CallTracer",
+    "raftkv.lab.cluster.verbs:FaultVerbs": "raftkv.lab.cluster.verbs:FaultClient",
+    "raftkv.lab.cluster.verbs:VerbRefused": "raftkv.lab.cluster.verbs:FaultRefused",
+    "raftkv.lab.faults.spec:Orders": "raftkv.lab.faults.spec:FaultSpec",
 }
 """Current module and old name -> current module and name.
 

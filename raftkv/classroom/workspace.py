@@ -6,7 +6,7 @@ from typing import Any
 
 from raftkv.classroom.exercise import Lesson
 from raftkv.errors import ConfigError
-from raftkv.lab.cluster.errors import verb
+from raftkv.lab.cluster.errors import command_hint
 
 
 class Workspace:
@@ -25,7 +25,7 @@ class Workspace:
         file = self.file(lesson)
         if not file.is_file():
             raise ConfigError(
-                f"there is no {file}: start the exercise with {verb(f'learn start {lesson.number}')}"
+                f"there is no {file}: start the exercise with {command_hint(f'learn start {lesson.number}')}"
             )
         return file
 
@@ -34,10 +34,10 @@ class Workspace:
         file = self.file(lesson)
         if file.exists():
             raise ConfigError(
-                f"{file} already exists; to start over, run {verb(f'learn reset {lesson.number}')}"
+                f"{file} already exists; to start over, run {command_hint(f'learn reset {lesson.number}')}"
             )
         stub = lesson.stub.read_text(encoding="utf-8")
-        file.write_text(stub.replace("``raftkv learn", f"``{verb('learn')}"), encoding="utf-8")
+        file.write_text(stub.replace("``raftkv learn", f"``{command_hint('learn')}"), encoding="utf-8")
         return file
 
     def reset(self, lesson: Lesson) -> Path:

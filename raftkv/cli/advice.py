@@ -3,7 +3,7 @@
 import re
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.cluster.errors import verb
+from raftkv.lab.cluster.errors import command_hint
 
 _BY_TEXT = (
     ("rpc not supported for learner", "this member is a learner, which serves nobody yet: ask a voter"),
@@ -29,18 +29,18 @@ _VERBS = {
 
 def advice_for(error: Exception) -> str:
     """Return what the user can do next, "" where the error says it itself or nothing is known."""
-    commands = {name: verb(words) for name, words in _VERBS.items()}
+    commands = {name: command_hint(words) for name, words in _VERBS.items()}
     match type(error).__name__:
         case "Unreachable" if "certificate" in str(error) or "TLS" in str(error):
             return ""  # somebody is there
         case "Unreachable":
-            return f"start a cluster with {verb('up')}, or name one with --endpoints or $RAFTKV_ENDPOINTS"
+            return f"start a cluster with {command_hint('up')}, or name one with --endpoints or $RAFTKV_ENDPOINTS"
         case "NoAnswer":
             return f"the member may be busy or stopped: {commands['status']}; --command-timeout waits longer"
         case "OutcomeUnknown":
             return "read what it was to change before you write again"
         case "LeaseNotFound":
-            return f"it has ended, or never was; {verb('lease list')} prints those there are"
+            return f"it has ended, or never was; {command_hint('lease list')} prints those there are"
         case "KeyNotFound":
             return "only a key that is there can keep its value or its lease"
         case "Compacted":

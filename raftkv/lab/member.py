@@ -11,8 +11,8 @@ from typing import Any, Final
 
 from raftkv.errors import ConfigError
 from raftkv.lab.core_loader import core_named, in_words
-from raftkv.lab.faults.control import Faults
-from raftkv.lab.faults.page import FaultPages
+from raftkv.lab.faults.control import FaultController
+from raftkv.lab.faults.page import FaultEndpoint
 from raftkv.lab.faults.token import read_token
 from raftkv.lab.replay.file import RecordFile
 from raftkv.lab.replay.recorder import RecordedCore
@@ -83,7 +83,7 @@ class FaultHooks(CoreHooks):
                 )
         self.segment_bytes = CHAOS_SEGMENT_BYTES
         self._token = read_token(config.chaos_token_file, config.chaos_token)
-        self._faults = Faults(time.time, SystemRandom())  # noqa: TID251 - the clock that faults shift
+        self._faults = FaultController(time.time, SystemRandom())  # noqa: TID251 - the clock that faults shift
 
     def time(self) -> float:
         """Return the wall clock, shifted by any clock fault."""
@@ -91,17 +91,17 @@ class FaultHooks(CoreHooks):
 
     def disk(self, name: str, disk: Disk) -> Disk:
         """Wrap a disk so that it can fail."""
-        return self._faults.over_disk(name, disk)
+        return self._faults.wrap_disk(name, disk)
 
     def transport(self, transport: Transport, member_id: int) -> Transport:
         """Wrap the transport so that it can drop and delay messages."""
-        return self._faults.over_transport(transport, member_id)
+        return self._faults.wrap_transport(transport, member_id)
 
     def routes(self, node: Node, names: Names, emit: Emit) -> Mapping[str, EndpointHandler]:
         """Return the fault-injection endpoints, and log a warning that they are enabled."""
         emit(FaultsAllowed(self._token.source))
-        self._faults.introduced(names, emit)
-        return FaultPages(self._faults, self._token, node).routes
+        self._faults.attach(names, emit)
+        return FaultEndpoint(self._faults, self._token, node).routes
 
 
 def _checked_core(

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Self, TypeVar
 from raftkv.lab import cluster as local
 from raftkv.lab.cluster import free_ports, launch
 from raftkv.lab.cluster.errors import NotHealthy
-from raftkv.lab.cluster.faults import Faults, cuts_between, groups_of, links_of
+from raftkv.lab.cluster.faults import ClusterFaults, cuts_between, parse_groups, parse_links
 from raftkv.lab.cluster.health import ClusterView
 from raftkv.lab.cluster.processes import wait_until
 from raftkv.testing import guard
@@ -62,20 +62,20 @@ class LocalCluster:
     # ---------------------------------------------------------------- lifecycle
 
     async def __aenter__(self) -> Self:
-        opening = asyncio.ensure_future(_aside(self.open))
+        opening = asyncio.ensure_future(_in_thread(self.open))
         try:
             await asyncio.shield(opening)
         except asyncio.CancelledError:
             await asyncio.wait([opening])  # a thread cannot be cancelled, so let it finish and clean up
             if opening.exception() is None:
-                await _aside(self.close)
+                await _in_thread(self.close)
             raise
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await _aside(self.close)
+        await _in_thread(self.close)
 
     def open(self) -> None:
         """Start all members and block until there is a leader. The caller must call ``close``."""
@@ -137,7 +137,7 @@ class LocalCluster:
 
     async def look(self) -> ClusterView:
         """Return the current status of every member."""
-        return await _aside(self._running().look)
+        return await _in_thread(self._running().look)
 
     async def leader(self) -> str:
         """Wait for a leader that serves requests, and return its name. Raises ``NotHealthy`` after 30 s.
@@ -151,37 +151,37 @@ class LocalCluster:
             found[:] = [member.name for member in members if member.role == "leader" and member.healthy]
             return bool(found)
 
-        if not await _aside(lambda: wait_until(is_led, LEADER_SECONDS, 0.05)):
+        if not await _in_thread(lambda: wait_until(is_led, LEADER_SECONDS, 0.05)):
             raise NotHealthy(f"no leader after {LEADER_SECONDS:g} s")
         return found[0]
 
     async def wait_healthy(self) -> None:
         """Wait until all members are healthy and follow one leader."""
-        await _aside(self._running().wait_healthy)
+        await _in_thread(self._running().wait_healthy)
 
     async def kill(self, name: str) -> None:
         """Crash a member with SIGKILL."""
-        await _aside(lambda: self._running().kill(name))
+        await _in_thread(lambda: self._running().kill(name))
 
     async def stop(self, name: str) -> None:
         """Stop a member with SIGTERM. A leader transfers its leadership first."""
-        await _aside(lambda: self._running().stop(name))
+        await _in_thread(lambda: self._running().stop(name))
 
     async def restart(self, name: str) -> bool:
         """Restart a member with its data, stopping it first if necessary. Return whether it has a leader."""
-        return await _aside(lambda: self._running().restart(name))
+        return await _in_thread(lambda: self._running().restart(name))
 
     async def pause(self, name: str) -> None:
         """Pause a member, as an overloaded machine or a long garbage collection would."""
-        await _aside(lambda: self._running().pause(name))
+        await _in_thread(lambda: self._running().pause(name))
 
     async def resume(self, name: str) -> None:
         """Resume a paused member."""
-        await _aside(lambda: self._running().resume(name))
+        await _in_thread(lambda: self._running().resume(name))
 
     async def transfer(self, name: str) -> None:
         """Transfer leadership to a member."""
-        await _aside(lambda: self._running().transfer(name))
+        await _in_thread(lambda: self._running().transfer(name))
 
     # ---------------------------------------------------------------- faults
 
@@ -190,24 +190,24 @@ class LocalCluster:
 
         With ``oneway``, only messages from earlier groups to later ones are lost.
         """
-        cuts = cuts_between(groups_of(groups, self.names), oneway=oneway)
-        await _aside(lambda: self._faults().partition(cuts))
+        cuts = cuts_between(parse_groups(groups, self.names), oneway=oneway)
+        await _in_thread(lambda: self._faults().partition(cuts))
 
     async def slow(self, link: str, seconds: float) -> None:
         """Delay the messages on a link, such as ``"1-2"``. 0 removes the delay."""
-        links = links_of(link, self.names, oneway=False)
-        await _aside(lambda: self._faults().slow(links, seconds * 1000))
+        links = parse_links(link, self.names, oneway=False)
+        await _in_thread(lambda: self._faults().slow(links, seconds * 1000))
 
     async def drop(self, link: str, share: float) -> None:
         """Drop this fraction (0 to 1) of the messages on a link."""
-        links = links_of(link, self.names, oneway=False)
-        await _aside(lambda: self._faults().drop(links, share))
+        links = parse_links(link, self.names, oneway=False)
+        await _in_thread(lambda: self._faults().drop(links, share))
 
     async def heal(self) -> None:
         """Clear all faults."""
-        await _aside(lambda: self._faults().heal())
+        await _in_thread(lambda: self._faults().heal())
 
-    def _faults(self) -> Faults:
+    def _faults(self) -> ClusterFaults:
         return self._running().faults()
 
     def _running(self) -> local.LocalCluster:
@@ -215,6 +215,6 @@ class LocalCluster:
         return self._cluster
 
 
-async def _aside(call: Callable[[], T]) -> T:
+async def _in_thread(call: Callable[[], T]) -> T:
     """Run a blocking call in a thread, so that the caller's event loop keeps running."""
     return await asyncio.to_thread(call)  # noqa: TID251 - this is a test's event loop, not a member's

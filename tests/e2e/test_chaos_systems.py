@@ -48,8 +48,8 @@ async def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterat
         urls = (
             node.place.client_url,
             node.place.peer_url,
-            node.place.told_client_url,
-            node.place.told_peer_url,
+            node.place.advertise_client_url,
+            node.place.advertise_peer_url,
         )
         assert all(is_free(int(url.rpartition(":")[2])) for url in urls)
         assert system.logs()[node.name].stat().st_size > 0
@@ -57,7 +57,7 @@ async def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterat
 
 async def until(cluster: Cluster, condition: Callable[[list[Any]], bool]) -> list[Any]:
     async with asyncio.timeout(SECONDS):
-        while not condition(states := list(await cluster.look())):
+        while not condition(states := list(await cluster.poll())):
             await asyncio.sleep(0.05)
     return states
 
@@ -98,7 +98,7 @@ async def test_processes_are_killed_stopped_and_restarted(cluster: Cluster) -> N
     kill = Kill("kill-all", targets.everyone)
     await kill.begin(cluster, Random(1))
     for node in cluster.by_name.values():
-        for url in (node.place.told_client_url, node.place.told_peer_url):
+        for url in (node.place.advertise_client_url, node.place.advertise_peer_url):
             with pytest.raises(ConnectionRefusedError):
                 await asyncio.open_connection(HOST, int(url.rpartition(":")[2]))
     assert dict(await kill.end()) == {"processes killed": 3}
@@ -160,12 +160,12 @@ async def test_a_schedule_ends_with_all_nodes_and_one_that_ended_by_itself_is_na
     node = cluster.node("n2")
     assert node.process is not None
     node.process.send(signal.SIGKILL)
-    assert await cluster.is_gone("n2", SECONDS)
-    assert [cluster.note_crashes(), cluster.note_crashes()] == [["n2"], []]
+    assert await cluster.wait_exited("n2", SECONDS)
+    assert [cluster.record_crashes(), cluster.record_crashes()] == [["n2"], []]
     other = cluster.node("n3")
     assert other.process is not None
     other.process.send(signal.SIGKILL)
-    assert await cluster.is_gone("n3", SECONDS)
+    assert await cluster.wait_exited("n3", SECONDS)
     assert await cluster.end(["n3"]) == 0, "a kill that comes too late does not hide it"
     assert [name for name, _ in cluster.crashes] == ["n2", "n3"]
     cluster.crashes.clear()
@@ -174,7 +174,7 @@ async def test_a_schedule_ends_with_all_nodes_and_one_that_ended_by_itself_is_na
     await schedule.heal()
     await schedule.run(6)
     assert schedule.records
-    assert all(one.role in ("leader", "follower") for one in await cluster.look())
+    assert all(one.role in ("leader", "follower") for one in await cluster.poll())
     assert await put(cluster, "key") == 2
 
 
@@ -187,7 +187,7 @@ async def test_an_external_system_is_left_alone(cluster: Cluster, tmp_path: Path
     try:
         roles = ["follower", "follower", "leader"]
         async with asyncio.timeout(SECONDS):  # the cluster has a leader, whom not all may follow yet
-            while sorted(one.role for one in await external.look()) != roles:
+            while sorted(one.role for one in await external.poll()) != roles:
                 await asyncio.sleep(0.05)
         async with Client([external.client_url("e1")], timeout=SECONDS) as client:
             assert (await client.put("key", "value")).revision == 2

@@ -221,8 +221,8 @@ def check_orders(data: bytes) -> None:
 def order_examples() -> Iterator[bytes]:
     link = spec.LinkFault("n1", "n2", cut=True, delay_ms=50, jitter_ms=10, drop=0.1, seconds=10)
     disk = spec.DiskFault(slow_fsync_ms=5, fail_fsyncs=1, full=True)
-    yield spec.encode(spec.Orders(heal=True, disks={"log": disk}, links=(link,)))
-    yield spec.encode(spec.Orders(clock=spec.ClockFault(-5000, 200, 10)))
+    yield spec.encode(spec.FaultSpec(heal=True, disks={"log": disk}, links=(link,)))
+    yield spec.encode(spec.FaultSpec(clock=spec.ClockFault(-5000, 200, 10)))
 
 
 HISTORIES = Path(__file__).parents[1] / "lab" / "checkers"

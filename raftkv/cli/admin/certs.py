@@ -29,7 +29,7 @@ def run(arguments: argparse.Namespace) -> int:
 
     clients = arguments.client or ["root"]
     for name in clients:
-        if not _CLIENT.fullmatch(name) or name in certs.TAKEN or name.endswith("-key"):
+        if not _CLIENT.fullmatch(name) or name in certs.RESERVED_NAMES or name.endswith("-key"):
             raise ConfigError(
                 f"--client {name}: use letters, digits and . _ @ -, and no name of another file"
             )

@@ -16,7 +16,7 @@ from raftkv.cli.waiting import Waiting
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import LocalCluster, default_root
 from raftkv.lab.cluster.clients import Clients
-from raftkv.lab.cluster.errors import verb
+from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.layout import parse_ports
 
 _EXAMPLE = """\
@@ -102,7 +102,7 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         say("the cluster is already running; nothing was changed")
     picture.print()
     if cluster.layout.temporary:
-        print(f"its data is temporary, and gone with: {verb('down')}")
+        print(f"its data is temporary, and gone with: {command_hint('down')}")
     print()
     url = cluster.layout.members[0].client_url
     tls = cluster.layout.members[0].tls
@@ -192,7 +192,7 @@ def _clean(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     cluster.check_stopped()
     question = f"remove all data of the cluster in {root}? [y/N] "
     if not arguments.yes and (arguments.json or not _confirmed(question)):
-        say(f"nothing was removed; to remove it without a question: {verb('clean --yes')}")
+        say(f"nothing was removed; to remove it without a question: {command_hint('clean --yes')}")
         return Exit.USAGE
     left = cluster.clean()
     for path in left:
@@ -221,7 +221,7 @@ def _stop(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
 
 def _ended(cluster: LocalCluster, arguments: argparse.Namespace, pid: int | None, how: str) -> int:
     name = cluster.layout.member(arguments.name).name
-    text = f"{how} {name} (pid {pid}); start it again with: {verb(f'restart {name}')}"
+    text = f"{how} {name} (pid {pid}); start it again with: {command_hint(f'restart {name}')}"
     return answer(arguments, text if pid else f"{name} was not running", member=name, pid=pid)
 
 
@@ -239,13 +239,13 @@ def _restart(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
 def _why_alone(cluster: LocalCluster) -> str:
     running = sum(member.pid is not None and not member.paused for member in cluster.processes())
     if running > len(cluster.layout.members) // 2:
-        return f"links are cut; end that with: {verb('heal')}"
+        return f"links are cut; end that with: {command_hint('heal')}"
     return "too few members run"
 
 
 def _pause(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     pid, name = cluster.pause(arguments.name), cluster.layout.member(arguments.name).name
-    text = f"{name} (pid {pid}) stands still; let it go on with: {verb(f'resume {name}')}"
+    text = f"{name} (pid {pid}) stands still; let it go on with: {command_hint(f'resume {name}')}"
     return answer(arguments, text if pid else f"{name} was not running", member=name, pid=pid)
 
 

@@ -21,7 +21,7 @@ from raftkv.client import Refused
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import LocalCluster, NoCluster
 from raftkv.lab.cluster.clients import Clients
-from raftkv.lab.cluster.errors import verb
+from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.launch import tail
 from raftkv.lab.cluster.layout import MemberPlace, plan
 from raftkv.lab.cluster.ports import is_free, owner
@@ -66,7 +66,7 @@ def examine(root: Path, clients: Clients) -> Iterator[Finding]:
     try:
         cluster = LocalCluster.open(root, clients=clients)
     except NoCluster:
-        yield Finding(f"no cluster in {root}; start one with: {verb('up')}")
+        yield Finding(f"no cluster in {root}; start one with: {command_hint('up')}")
         yield from _ports(plan(root, 3).members)
         return
     picture = Picture(cluster, with_sight=True)
@@ -128,10 +128,14 @@ def _ports(members: Sequence[MemberPlace]) -> Iterator[Finding]:
 def _processes(cluster: LocalCluster, picture: Picture) -> Iterator[Finding]:
     for member, process in zip(cluster.layout.members, picture.processes, strict=True):
         if not process.pid:
-            yield Finding(f"{member.name} does not run", f"start it with: {verb(f'restart {member.name}')}")
+            yield Finding(
+                f"{member.name} does not run", f"start it with: {command_hint(f'restart {member.name}')}"
+            )
             yield from _ports((member,))
         elif process.paused:
-            yield Finding(f"{member.name} is paused", f"let it go on with: {verb(f'resume {member.name}')}")
+            yield Finding(
+                f"{member.name} is paused", f"let it go on with: {command_hint(f'resume {member.name}')}"
+            )
         else:
             yield Finding(f"{member.name} runs (pid {process.pid})")
 
@@ -145,7 +149,7 @@ def _agreement(picture: Picture) -> Iterator[Finding]:
         yield Finding("nobody leads", "more than half of the members have to run and to reach each other")
     if sight.faults:
         yield Finding(
-            f"faults that were ordered: {'; '.join(sight.faults)}", f"end them with: {verb('heal')}"
+            f"faults that were ordered: {'; '.join(sight.faults)}", f"end them with: {command_hint('heal')}"
         )
     answering = [member for member in view.members if member.member_id]
     for member in answering:
@@ -158,7 +162,7 @@ def _agreement(picture: Picture) -> Iterator[Finding]:
                 f"{member.name} does not hear {', '.join(missing)}", "see the members' logs, or faults"
             )
         if member.reason:
-            yield Finding(f"{member.name}: {member.reason}", f"see: {verb(f'logs {member.name}')}")
+            yield Finding(f"{member.name}: {member.reason}", f"see: {command_hint(f'logs {member.name}')}")
         if (view.lag(member) or 0) > FAR_BEHIND:
             yield Finding(
                 f"{member.name} is {view.lag(member)} entries behind",
@@ -176,7 +180,7 @@ def _alarms(cluster: LocalCluster, picture: Picture) -> Iterator[Finding]:
     except RaftKvError:
         return  # without a leader nobody knows, and that was said
     for member, alarm in alarms:
-        advice = f"make room ({verb('compaction')}, {verb('defrag')}), then: {verb('alarm disarm')}"
+        advice = f"make room ({command_hint('compaction')}, {command_hint('defrag')}), then: {command_hint('alarm disarm')}"
         yield Finding(f"the alarm {alarm} of {names.get(member, f'{member:x}')} forbids writes", advice)
 
 
@@ -190,4 +194,6 @@ def _logs(cluster: LocalCluster) -> Iterator[Finding]:
             elif " error " in line.text.partition(": ")[0]:
                 last = line.text
         if last:
-            yield Finding(f"in the log of {member.name}: {last}", f"see: {verb(f'logs {member.name}')}")
+            yield Finding(
+                f"in the log of {member.name}: {last}", f"see: {command_hint(f'logs {member.name}')}"
+            )

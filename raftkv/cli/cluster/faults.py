@@ -6,8 +6,15 @@ from raftkv.cli.cluster.cluster import answer, open_cluster
 from raftkv.cli.output import say
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import LocalCluster
-from raftkv.lab.cluster.errors import verb
-from raftkv.lab.cluster.faults import Faults, Told, cuts_between, groups_of, in_words, links_of
+from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.cluster.faults import (
+    ClusterFaults,
+    Delivery,
+    cuts_between,
+    describe_faults,
+    parse_groups,
+    parse_links,
+)
 from raftkv.lab.faults.spec import DiskFault
 from raftkv.text.durations import parse_duration
 
@@ -52,9 +59,9 @@ def share_of(text: str) -> float:
 # ---------------------------------------------------------------- links
 
 
-def _partition(cluster: LocalCluster, faults: Faults, arguments: argparse.Namespace) -> int:
+def _partition(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
     names = _names(cluster)
-    sides = groups_of(arguments.groups, names)
+    sides = parse_groups(arguments.groups, names)
     told = faults.partition(cuts_between(sides, oneway=arguments.oneway))
     between = " | ".join(", ".join(side) for side in sides)
     named = {name for side in sides for name in side}
@@ -62,12 +69,12 @@ def _partition(cluster: LocalCluster, faults: Faults, arguments: argparse.Namesp
     text = f"cut: {between}" + (" (only what the first side sends)" if arguments.oneway else "")
     text += f"; {', '.join(rest)} still {'reach' if len(rest) > 1 else 'reaches'} all" if rest else ""
     return _done(
-        arguments, told, f"{text}; end it with: {verb('heal')}", sides=sides, oneway=arguments.oneway
+        arguments, told, f"{text}; end it with: {command_hint('heal')}", sides=sides, oneway=arguments.oneway
     )
 
 
-def _slow(cluster: LocalCluster, faults: Faults, arguments: argparse.Namespace) -> int:
-    links = links_of(arguments.link, _names(cluster), oneway=arguments.oneway)
+def _slow(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
+    links = parse_links(arguments.link, _names(cluster), oneway=arguments.oneway)
     delay = milliseconds(arguments.time, "slow")
     told = faults.slow(links, delay)
     text = f"messages arrive {delay:g} ms late; {_end_of('slow', arguments)}"
@@ -75,8 +82,8 @@ def _slow(cluster: LocalCluster, faults: Faults, arguments: argparse.Namespace) 
     return _done(arguments, told, text, links=sorted(links), delay_ms=delay)
 
 
-def _drop(cluster: LocalCluster, faults: Faults, arguments: argparse.Namespace) -> int:
-    links = links_of(arguments.link, _names(cluster), oneway=arguments.oneway)
+def _drop(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
+    links = parse_links(arguments.link, _names(cluster), oneway=arguments.oneway)
     share = share_of(arguments.share)
     told = faults.drop(links, share)
     text = f"{share * 100:g}% of the messages are lost; {_end_of('drop', arguments)}"
@@ -89,16 +96,16 @@ def _ways(links: set[tuple[str, str]]) -> str:
 
 
 def _end_of(name: str, arguments: argparse.Namespace) -> str:
-    return f"end it with: {verb(f'{name} {arguments.link} 0')}"
+    return f"end it with: {command_hint(f'{name} {arguments.link} 0')}"
 
 
-def _heal(cluster: LocalCluster, faults: Faults, arguments: argparse.Namespace) -> int:
-    before = in_words(faults.look())
+def _heal(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
+    before = describe_faults(faults.look())
     told = faults.heal()
     text = f"healed: {'; '.join(before)}" if before else "there were no faults"
     paused = [process.name for process in cluster.processes() if process.paused]
     if paused:
-        say(f"{', '.join(paused)} still paused; let it go on with: {verb(f'resume {paused[0]}')}")
+        say(f"{', '.join(paused)} still paused; let it go on with: {command_hint(f'resume {paused[0]}')}")
     return _done(arguments, told, text, healed=before)
 
 
@@ -106,19 +113,19 @@ def _names(cluster: LocalCluster) -> list[str]:
     return [member.name for member in cluster.layout.members]
 
 
-def _done(arguments: argparse.Namespace, told: Told, text: str, **fields: object) -> int:
-    if told.silent:
+def _done(arguments: argparse.Namespace, told: Delivery, text: str, **fields: object) -> int:
+    if told.unreachable:
         say(
-            f"{', '.join(told.silent)} did not answer: its own faults are as they were, or gone with its "
+            f"{', '.join(told.unreachable)} did not answer: its own faults are as they were, or gone with its "
             f"process; a cut holds all the same, since both ends of a link make it"
         )
-    return answer(arguments, text, **fields, silent=list(told.silent))
+    return answer(arguments, text, **fields, unreachable=list(told.unreachable))
 
 
 # ---------------------------------------------------------------- one member
 
 
-def _clock(cluster: LocalCluster, faults: Faults, arguments: argparse.Namespace) -> int:
+def _clock(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
     name = cluster.layout.member(arguments.name).name
     offset = milliseconds(arguments.offset, "clock")
     faults.clock(cluster.layout.member(name), offset)
@@ -127,12 +134,12 @@ def _clock(cluster: LocalCluster, faults: Faults, arguments: argparse.Namespace)
         text = (
             f"{name}'s wall clock is {abs(offset) / 1000:g} s {'ahead' if offset > 0 else 'behind'}, as its "
             f"log shows; elections, leases and time-outs go by a clock that nobody sets; "
-            f"end it with: {verb(f'clock {name} 0')}"
+            f"end it with: {command_hint(f'clock {name} 0')}"
         )
     return answer(arguments, text, member=name, offset_ms=offset)
 
 
-def _disk(cluster: LocalCluster, faults: Faults, arguments: argparse.Namespace) -> int:
+def _disk(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
     name, state = cluster.layout.member(arguments.name).name, arguments.state
     if arguments.time and state != "slow":
         raise ConfigError(f"disk {name} {state} {arguments.time}: only slow takes a time")
@@ -151,5 +158,5 @@ def _disk(cluster: LocalCluster, faults: Faults, arguments: argparse.Namespace) 
     }[state]
     faults.disk(cluster.layout.member(name), fault)
     if state != "ok":
-        text += f"; end it with: {verb(f'restart {name}' if state == 'error' else f'disk {name} ok')}"
+        text += f"; end it with: {command_hint(f'restart {name}' if state == 'error' else f'disk {name} ok')}"
     return answer(arguments, text, member=name, disk=state)

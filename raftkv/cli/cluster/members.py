@@ -8,7 +8,7 @@ from raftkv.cli.exits import Exit
 from raftkv.cli.output import say, size
 from raftkv.errors import NoLeader
 from raftkv.lab.cluster import LocalCluster
-from raftkv.lab.cluster.errors import verb
+from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.layout import parse_ports
 from raftkv.lab.cluster.processes import wait_until
 
@@ -30,7 +30,7 @@ def _leader(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
             say(f"{before} handed over")
     view = cluster.look()
     if not view.leader:
-        raise NoLeader(f"nobody leads: {view.missing}; look at: {verb('status')}")
+        raise NoLeader(f"nobody leads: {view.missing}; look at: {command_hint('status')}")
     leader = next(member for member in view.members if member.name == view.leader)
     followers = [
         member.name for member in view.members if member.leader == leader.member_id != member.member_id
@@ -57,7 +57,7 @@ def _add(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     names = [other.name for other in cluster.layout.members]
     text = (
         f"{member.name} runs and votes, clients at {member.client_url}; the members are {', '.join(names)}; "
-        f"take it out with: {verb(f'remove {member.name}')}"
+        f"take it out with: {command_hint(f'remove {member.name}')}"
     )
     return answer(
         arguments,
@@ -75,7 +75,7 @@ def _remove(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     names = [other.name for other in cluster.layout.members]
     text = (
         f"removed {name} for good, and its folder; the members are {', '.join(names)}; "
-        f"a new one comes with: {verb('add')}"
+        f"a new one comes with: {command_hint('add')}"
     )
     return answer(arguments, text, member=name, members=names)
 

@@ -23,7 +23,7 @@ from raftkv.cli.exits import Exit
 from raftkv.cli.output import duration, size
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import LocalCluster
-from raftkv.lab.cluster.errors import verb
+from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.launch import tail
 
 SECONDS = 1.0
@@ -44,7 +44,9 @@ def run(arguments: argparse.Namespace) -> int:
     """Draw until q or Ctrl-C."""
     console = Console()
     if not console.is_terminal:
-        raise ConfigError(f"top draws on a terminal, and there is none; use: {verb('status --watch')}")
+        raise ConfigError(
+            f"top draws on a terminal, and there is none; use: {command_hint('status --watch')}"
+        )
     root = root_of(arguments)
     clients = clients_of(arguments)
     last: Moment | None = None

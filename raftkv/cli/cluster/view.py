@@ -6,7 +6,7 @@ from typing import Any
 from raftkv.cli.output import print_table
 from raftkv.lab.cluster import ClusterView, LocalCluster, MemberProcess
 from raftkv.lab.cluster.health import PAUSED
-from raftkv.lab.cluster.sight import Sight, see
+from raftkv.lab.cluster.sight import ClusterDetails, fetch_details
 
 SECONDS = 2.0
 
@@ -23,8 +23,8 @@ class Picture:
         self._core = Path(cluster.layout.core).name
         self.cores = [member.name for member in cluster.layout.members if cluster.layout.core_of(member)]
         silent = [member.name for member in self.view.members if not member.member_id]
-        self.sight: Sight | None = (
-            see(cluster.layout, silent, SECONDS, cluster.clients) if with_sight else None
+        self.sight: ClusterDetails | None = (
+            fetch_details(cluster.layout, silent, SECONDS, cluster.clients) if with_sight else None
         )
 
     def print(self) -> None:

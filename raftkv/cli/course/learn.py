@@ -20,7 +20,7 @@ from raftkv.classroom.workspace import Workspace
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_table, tell
 from raftkv.errors import ConfigError
-from raftkv.lab.cluster.errors import verb
+from raftkv.lab.cluster.errors import command_hint
 
 LOOK_SECONDS = 0.1
 """How often ``--watch`` looks whether the file was saved."""
@@ -37,7 +37,7 @@ def run(action: str, arguments: argparse.Namespace) -> int:
         return _why(arguments.rule)
     lesson = lessons().get(arguments.number)
     if lesson is None:
-        raise ConfigError(f"there is no exercise {arguments.number}: see {verb('learn list')}")
+        raise ConfigError(f"there is no exercise {arguments.number}: see {command_hint('learn list')}")
     if (twist := getattr(arguments, "twist", None)) is not None:
         _take_twist(desk, lesson, twist)
     lesson = desk.with_twist(lesson)
@@ -79,7 +79,7 @@ def _report(desk: Workspace) -> int:
 def _start(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     file = desk.start(lesson)
     print(lesson.text)
-    print(f"Fill in {file}, then: {verb(f'learn check {lesson.number}')}")
+    print(f"Fill in {file}, then: {command_hint(f'learn check {lesson.number}')}")
     return Exit.OK
 
 
@@ -93,9 +93,9 @@ def _check(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> in
         desk.note(lesson, passed=True)
         tell("\n  ".join(_after(lesson, file)))
         return Exit.OK
-    why, hint = verb(f"learn why {card.claim.name}"), verb(f"learn hint {lesson.number}")
+    why, hint = command_hint(f"learn why {card.claim.name}"), command_hint(f"learn hint {lesson.number}")
     if card.claim == NO_BREAKPOINT and len(card.steps) > 1 and lesson.exercise.debug is not None:
-        hint = verb(f"learn pdb {lesson.number} {len(card.steps)}")
+        hint = command_hint(f"learn pdb {lesson.number} {len(card.steps)}")
     tell(f"{text(card)}  {why} | {hint}")
     return Exit.FAILED
 
@@ -103,14 +103,14 @@ def _check(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> in
 def _after(lesson: Lesson, file: Path) -> Iterator[str]:
     """Yield what to say of a right answer, and what can be done with it."""
     yield f"RIGHT  exercise {lesson.number}, {lesson.exercise.title}"
-    yield f"compare it with ours: {verb(f'learn solution {lesson.number}')}"
+    yield f"compare it with ours: {command_hint(f'learn solution {lesson.number}')}"
     if any(isinstance(check, CoreRules) for check in checks_of(lesson).values()):
         core = f"--core {file}:MyRaft"
         if not lesson.twist:  # the simulator expects a leader wherever Raft itself has one
-            yield f"the same file in a simulated world: {verb(f'sim run --seeds 0..3 {core}')}"
-        yield f"and in real processes: {verb(f'up {core}')}"
+            yield f"the same file in a simulated world: {command_hint(f'sim run --seeds 0..3 {core}')}"
+        yield f"and in real processes: {command_hint(f'up {core}')}"
     if lesson.number + 1 in lessons():
-        yield f"go on: {verb(f'learn start {lesson.number + 1}')}"
+        yield f"go on: {command_hint(f'learn start {lesson.number + 1}')}"
 
 
 def _wrong(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> Card:
@@ -161,7 +161,7 @@ def _pdb(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     answer = load(desk.file(lesson).resolve()) if 1 < arguments.step <= len(card.steps) else card
     if lesson.exercise.debug is None or isinstance(answer, Card):
         raise ConfigError(
-            f"there is no step {arguments.step} that can be debugged: see {verb('learn check')}"
+            f"there is no step {arguments.step} that can be debugged: see {command_hint('learn check')}"
         )
     print(lesson.exercise.debug(answer, card, arguments.step))
     return Exit.OK

@@ -13,7 +13,7 @@ from raftkv.cli.kv.pairs import packed, revision_of
 from raftkv.cli.output import say
 from raftkv.client import SyncClient
 from raftkv.errors import RaftKvError
-from raftkv.lab.cluster.errors import verb
+from raftkv.lab.cluster.errors import command_hint
 
 
 def get(arguments: argparse.Namespace) -> int:
@@ -49,7 +49,7 @@ def _old_value_hint(client: SyncClient, key: str, revision: int) -> str:
     This is a separate read because ``prev_kv`` would make the put fail for a user who may only write.
     """
     words = ["get", "--rev", str(revision), *(["--"] if key.startswith("-") else []), key]
-    command = verb(shlex.join(words))
+    command = command_hint(shlex.join(words))
     try:
         found = client.read("/v3/kv/range", {"key": packed(os.fsencode(key)), "revision": revision})
     except RaftKvError:

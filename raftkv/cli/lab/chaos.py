@@ -17,12 +17,12 @@ from raftkv.cli.times import parse_seconds
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos import check, matrix
 from raftkv.lab.chaos.analysis.coverage import MIN_OPS
-from raftkv.lab.chaos.clients.credentials import Doors
-from raftkv.lab.chaos.failover import Measured, measure_failover
-from raftkv.lab.chaos.options import Order, carry_out
-from raftkv.lab.chaos.report.folder import finding_object, make_folder, new_run_directory
+from raftkv.lab.chaos.clients.credentials import Security
+from raftkv.lab.chaos.failover import FailoverTimes, measure_failover
+from raftkv.lab.chaos.options import RunOptions, execute
+from raftkv.lab.chaos.report.folder import finding_object, make_run_directory, new_run_directory
 from raftkv.lab.chaos.report.record import Record, RunVerdict
-from raftkv.lab.chaos.runner import State
+from raftkv.lab.chaos.runner import Progress
 from raftkv.server.main import loop_factory
 
 T = TypeVar("T")
@@ -31,7 +31,7 @@ EXITS = {
     RunVerdict.PASSED: Exit.OK,
     RunVerdict.FAILED: Exit.FAILED,
     RunVerdict.ERROR: Exit.FAILED,
-    RunVerdict.WEAK: Exit.UNKNOWN,
+    RunVerdict.INCONCLUSIVE: Exit.UNKNOWN,
 }
 
 
@@ -88,20 +88,22 @@ def _run(arguments: argparse.Namespace) -> int:
     order = _order(arguments, arguments.workload, arguments.faults, parse_seconds(arguments.time), out)
     if arguments.junit and not Path(arguments.junit).absolute().parent.is_dir():
         raise ConfigError(f"--junit {arguments.junit}: there is no such folder")
-    record = with_good_end(carry_out(order, _tell))
+    record = with_good_end(execute(order, _tell))
     _print_run(record, order.out, as_json=arguments.json)
     if arguments.junit:
         shutil.copyfile(order.out / "junit.xml", arguments.junit)
     return EXITS[record.verdict]
 
 
-def _order(arguments: argparse.Namespace, workload: str, faults: str, seconds: float, out: Path) -> Order:
+def _order(
+    arguments: argparse.Namespace, workload: str, faults: str, seconds: float, out: Path
+) -> RunOptions:
     endpoints = [url for text in arguments.endpoints for url in text.split(",") if url]
     if (arguments.system == "external") != bool(endpoints):
         raise ConfigError("--endpoints and --system external go together")
     if endpoints and (arguments.tls or arguments.auth):
         raise ConfigError("--tls and --auth are for nodes that are started here, not for external ones")
-    return Order(
+    return RunOptions(
         arguments.system,
         arguments.nodes,
         workload,
@@ -112,13 +114,13 @@ def _order(arguments: argparse.Namespace, workload: str, faults: str, seconds: f
         endpoints,
         arguments.through,
         arguments.clients or 0,
-        Doors(tls=arguments.tls, auth=arguments.auth),
+        Security(tls=arguments.tls, auth=arguments.auth),
         arguments.core,
         arguments.min_ops or MIN_OPS,
     )
 
 
-def _tell(state: State) -> None:
+def _tell(state: Progress) -> None:
     """Tell how far a run is: on a terminal in one line that changes, else in a line each."""
     text = state_text(state)
     if sys.stderr.isatty():
@@ -161,7 +163,7 @@ def _matrix(arguments: argparse.Namespace) -> int:
         _order(arguments, cell.workload, cell.faults, seconds, out / f"{cell.workload}-{cell.faults}")
         for cell in cells
     ]
-    make_folder(out)
+    make_run_directory(out)
     results = with_good_end(matrix.run_all(orders, _tell, _tell_cell))
     if arguments.json:
         print_json([_as_object(one.record, one.order.out) for one in results])
@@ -209,5 +211,5 @@ def _failover(arguments: argparse.Namespace) -> int:
     return Exit.OK
 
 
-def _row(one: Measured) -> Sequence[str]:
+def _row(one: FailoverTimes) -> Sequence[str]:
     return (f"{one.system} {one.version}", str(len(one.seconds)), f"{one.median:.3f} s", f"{one.worst:.3f} s")

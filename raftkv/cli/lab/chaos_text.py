@@ -6,15 +6,15 @@ from pathlib import Path
 
 from raftkv.lab.chaos.report.record import Record, RunVerdict
 from raftkv.lab.chaos.report.report_data import repeat_command
-from raftkv.lab.chaos.runner import State
+from raftkv.lab.chaos.runner import Progress
 from raftkv.lab.checkers.verdict import Validity
-from raftkv.lab.cluster.errors import verb
+from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.workloads.port import Finding
 
 LONGEST = 2000
 
 
-def state_text(state: State) -> str:
+def state_text(state: Progress) -> str:
     """Say how far a run is."""
     faults = ", ".join(state.faults) or "no fault"
     return f"{state.time:5.0f} s  {state.phase}: {state.acknowledged} ops/s, led by {state.leader}, {faults}"
@@ -47,7 +47,7 @@ def verdict_lines(record: Record, folder: Path) -> Iterator[str]:
     yield f"  report: {folder / 'report.html'}"
     if record.verdict is not RunVerdict.PASSED:
         yield f"  run it again: {repeat_command(record)}"
-        yield f"  check it again: {verb(shlex.join(['chaos', 'check', str(folder)]))}"
+        yield f"  check it again: {command_hint(shlex.join(['chaos', 'check', str(folder)]))}"
 
 
 def _finding_lines(finding: Finding) -> Iterator[str]:

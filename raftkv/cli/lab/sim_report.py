@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterable
 from typing import Any
 
-from raftkv.lab.cluster.errors import verb
+from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.sim.coverage import MARKS
 from raftkv.lab.sim.run import Result
 from raftkv.lab.sim.search.campaign import Job, Totals
@@ -19,8 +19,8 @@ def print_failure(result: Result, target: str, job: Job) -> None:
     print(f"  {' '.join(result.detail.split())[:LONGEST_DETAIL]}")
     words = [target, *job.options()]
     script = f"seed-{target}.txt" if target.isdecimal() else "shorter.txt"
-    print(f"  replay it: {verb(shlex.join(['sim', 'replay', *words]))}")
-    print(f"  shrink it: {verb(shlex.join(['sim', 'shrink', *words, '-o', script]))}", flush=True)
+    print(f"  replay it: {command_hint(shlex.join(['sim', 'replay', *words]))}")
+    print(f"  shrink it: {command_hint(shlex.join(['sim', 'shrink', *words, '-o', script]))}", flush=True)
 
 
 def print_note(result: Result) -> None:

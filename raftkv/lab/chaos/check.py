@@ -6,11 +6,11 @@ from pathlib import Path
 from typing import Any
 
 from raftkv.lab.chaos.analysis import change_log, convergence
-from raftkv.lab.chaos.analysis.coverage import MIN_OPS, Wanted
-from raftkv.lab.chaos.report.folder import HISTORY, RUN, Folder, corruption
+from raftkv.lab.chaos.analysis.coverage import MIN_OPS, Thresholds
+from raftkv.lab.chaos.report.folder import HISTORY, RUN, RunDirectory, corruption
 from raftkv.lab.chaos.report.record import Record
 from raftkv.lab.chaos.report.report import write_reports
-from raftkv.lab.chaos.runner import UNTOLD, judge
+from raftkv.lab.chaos.runner import INCOMPLETE_CHANGE_LOG, judge
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.formats.reader import read_history
 from raftkv.lab.checkers.history import HistoryError, Operation
@@ -32,60 +32,62 @@ def check_again(path: Path, min_ops: int | None = None) -> Record:
     recorded. ``min_ops`` overrides the run's own threshold. Raises ``HistoryError`` if the path is not a run
     directory, and ``OSError``.
     """
-    folder = Folder(path)
-    record = folder.record()
+    directory = RunDirectory(path)
+    record = directory.record()
     try:
-        wanted = _wanted(record.facts, min_ops)
-        recorded = {one["model"]: one for one in folder.run["findings"]}
+        thresholds = _thresholds(record.facts, min_ops)
+        recorded = {one["model"]: one for one in directory.run["findings"]}
     except (KeyError, TypeError, ValueError) as error:
         raise HistoryError(str(path / RUN), corruption(error)) from None
-    found = {one.model: one for one in _by_files(folder, record)}
-    kept = [_as_recorded(one) for one in recorded.values() if _stays(one, found)]
+    found = {one.model: one for one in _findings_from_files(directory, record)}
+    kept = [_as_recorded(one) for one in recorded.values() if _keep_recorded(one, found)]
     names = {one.model for one in kept}
     record.findings = [*(one for one in found.values() if one.model not in names), *kept]
-    record.reasons = [reason for reason in record.reasons if reason == UNTOLD]
-    record.facts["min_ops"] = wanted.min_ops
-    judge(record, wanted, (path / "logs").glob("*.log"))
+    record.reasons = [reason for reason in record.reasons if reason == INCOMPLETE_CHANGE_LOG]
+    record.facts["min_ops"] = thresholds.min_ops
+    judge(record, thresholds, (path / "logs").glob("*.log"))
     write_reports(path, record)
     return record
 
 
-def _wanted(facts: Mapping[str, Any], min_ops: int | None) -> Wanted:
+def _thresholds(facts: Mapping[str, Any], min_ops: int | None) -> Thresholds:
     kinds = tuple((str(name), str(group)) for name, group in facts.get("kinds", ()))
     threshold = min_ops or int(facts.get("min_ops", MIN_OPS))
-    return Wanted(kinds, float(facts["time"]), threshold, recovery="min_ops" in facts)
+    return Thresholds(kinds, float(facts["time"]), threshold, recovery="min_ops" in facts)
 
 
-def _by_files(folder: Folder, record: Record) -> list[Finding]:
+def _findings_from_files(directory: RunDirectory, record: Record) -> list[Finding]:
     """Return the findings that the files alone can produce."""
-    told = sorted(folder.read_lines("changes.jsonl", change_log.from_line), key=lambda one: one.revision)
-    changes = None if UNTOLD in record.reasons else change_log.truth_of(told)
+    observed = sorted(
+        directory.read_lines("changes.jsonl", change_log.from_line), key=lambda one: one.revision
+    )
+    changes = None if INCOMPLETE_CHANGE_LOG in record.reasons else change_log.complete_change_log(observed)
     found = []
-    for model, file in _histories(folder).items():
+    for model, file in _histories(directory).items():
         examined = examine_file(file, model)
         verdict = _timed(examined.verdict, times_of(file))
         if changes is not None and verdict.validity is Validity.VALID:
-            verdict = _against(changes, model, file) or verdict
+            verdict = _check_against_change_log(changes, model, file) or verdict
         found.append(Finding(model, verdict, examined.operations))
-    found.append(change_log.agreement(told))
+    found.append(change_log.agreement(observed))
     if record.ends:
         found.append(convergence.finding(record.ends, convergence.difference(record.ends)))
     return found
 
 
-def _histories(folder: Folder) -> dict[str, Path]:
+def _histories(directory: RunDirectory) -> dict[str, Path]:
     """Return the history files by model. Raises ``HistoryError`` for an unknown model or a missing file."""
-    files = folder.histories()
+    files = directory.histories()
     for model, file in files.items():
         if model not in MODELS:
             raise HistoryError(str(file), f"no checker knows the model {model!r}")
-    for one in folder.run["findings"]:
+    for one in directory.run["findings"]:
         if one["model"] in MODELS and one["model"] not in files and one["verdict"] == Validity.VALID.value:
-            raise HistoryError(str(folder.path / f"{HISTORY}{one['model']}.jsonl"), "the file is missing")
+            raise HistoryError(str(directory.path / f"{HISTORY}{one['model']}.jsonl"), "the file is missing")
     return files
 
 
-def _against(changes: Truth, model: str, file: Path) -> Verdict | None:
+def _check_against_change_log(changes: Truth, model: str, file: Path) -> Verdict | None:
     """Return a verdict if the change log lacks an acknowledged write, and None otherwise."""
     if model == MvccKv.name:
         history = [one for one in read_history(file, model).operations if one.input[1] != OTHERS]
@@ -99,7 +101,7 @@ def _against(changes: Truth, model: str, file: Path) -> Verdict | None:
     return Verdict(Validity.INVALID, 0, anomaly.text, anomalies=(anomaly,))
 
 
-def _stays(recorded: Mapping[str, Any], found: Mapping[str, Finding]) -> bool:
+def _keep_recorded(recorded: Mapping[str, Any], found: Mapping[str, Finding]) -> bool:
     """Return whether to keep a recorded finding because the files cannot reproduce it.
 
     A violation found through the change log, such as a lost write, has no operations that the linearizability

@@ -10,23 +10,23 @@ from pathlib import Path
 from random import Random
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.clients.admin import Api
-from raftkv.lab.chaos.clients.credentials import OPEN, Doors, enable_auth, entry
+from raftkv.lab.chaos.clients.admin import AdminClient
+from raftkv.lab.chaos.clients.credentials import INSECURE, Security, current_credentials, enable_auth
 from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.chaos.proxy.network import Network
-from raftkv.lab.chaos.system import Can, NodeState
+from raftkv.lab.chaos.system import Capability, NodeState
 from raftkv.lab.cluster import launch
 from raftkv.lab.cluster.guard import Guard
 from raftkv.lab.cluster.layout import CERTS, HOST
 from raftkv.lab.cluster.ports import free_ports, holder
 from raftkv.lab.cluster.processes import Process
 from raftkv.lab.cluster.programs import Place, Program, command
-from raftkv.lab.cluster.verbs import FaultVerbs
+from raftkv.lab.cluster.verbs import FaultClient
 from raftkv.schema.maintenance import StatusResponse
 
 START_SECONDS = 90.0
-GONE_SECONDS = 20.0
-ASK_AGAIN_SECONDS = 0.1
+EXIT_SECONDS = 20.0
+POLL_SECONDS = 0.1
 LAST_LINES = 15
 
 
@@ -75,15 +75,15 @@ class Cluster:
         self,
         program: Program,
         size: int,
-        folder: Path,
+        directory: Path,
         random: Random,
         flags: Sequence[str] = (),
         *,
-        doors: Doors = OPEN,
+        security: Security = INSECURE,
     ) -> None:
         self.name = program.name
         self.version = program.version
-        self.abilities: frozenset[Can] = program.abilities
+        self.capabilities: frozenset[Capability] = program.capabilities
         self.network = Network(random, self._owner)
         self.by_name: dict[str, Node] = {}
         self.crashes: list[tuple[str, str]] = []
@@ -93,11 +93,11 @@ class Cluster:
         self.safe_revision: Callable[[], int] = lambda: 0
         self._program = program
         self._size = size
-        self._folder = folder
+        self._directory = directory
         self._flags = flags
-        self._doors = doors
+        self._security = security
         self._token = f"chaos-{secrets.token_hex(8)}"
-        self._api: Api | None = None
+        self._api: AdminClient | None = None
         self._guard: Guard | None = None
         self._logs: dict[str, Path] = {}
         self._made = 0
@@ -112,18 +112,18 @@ class Cluster:
     async def start(self) -> None:
         """See ``System``."""
         assert self._guard is None, "a cluster can be started only once"
-        (self._folder / "logs").mkdir(parents=True, exist_ok=True)
+        (self._directory / "logs").mkdir(parents=True, exist_ok=True)
         try:
             self._guard = await Guard.open()
-            entry.set(self._doors.open(self._guard.folder / CERTS))
+            current_credentials.set(self._security.open(self._guard.directory / CERTS))
             for _ in range(self._size):
-                self.lay_out()
-            self._api = Api(self.direct_url(self.nodes[0]))
+                self.create_node()
+            self._api = AdminClient(self.direct_url(self.nodes[0]))
             await self._api.open()
             for name in self.nodes:
                 await self.launch(name)
             await self._wait_for_leader()
-            if (login := entry.get().login) is not None:
+            if (login := current_credentials.get().login) is not None:
                 await enable_auth(self.direct_url(self.nodes[0]), login[1])
         except BaseException:
             await self.stop()
@@ -133,7 +133,7 @@ class Cluster:
         """See ``System``."""
         guard, self._guard = self._guard, None
         api, self._api = self._api, None
-        await self.network.end_tasks()
+        await self.network.cancel_tasks()
         if guard is not None:
             await guard.close()
         await self.network.close()
@@ -142,17 +142,17 @@ class Cluster:
 
     def client_url(self, node: str) -> str:
         """See ``System``."""
-        return self.by_name[node].place.told_client_url
+        return self.by_name[node].place.advertise_client_url
 
     def direct_url(self, node: str) -> str:
         """See ``System``."""
         return self.by_name[node].place.client_url
 
-    async def look(self) -> Sequence[NodeState]:
+    async def poll(self) -> Sequence[NodeState]:
         """See ``System``."""
         nodes = list(self.by_name.values())
-        answers = await asyncio.gather(*map(self._status, nodes))
-        return [self._seen(node, status) for node, status in zip(nodes, answers, strict=True)]
+        responds = await asyncio.gather(*map(self._status, nodes))
+        return [self._seen(node, status) for node, status in zip(nodes, responds, strict=True)]
 
     def logs(self) -> Mapping[str, Path]:
         """See ``System``. Removed nodes are included."""
@@ -161,7 +161,7 @@ class Cluster:
     # ---------------------------------------------------------------- nodes
 
     @property
-    def api(self) -> Api:
+    def api(self) -> AdminClient:
         """The client for the harness's own requests."""
         assert self._api is not None, "the cluster is not started"
         return self._api
@@ -175,25 +175,25 @@ class Cluster:
         """Return a node by name."""
         return self.by_name[name]
 
-    def lay_out(self, *, joining: bool = False) -> Node:
+    def create_node(self, *, joining: bool = False) -> Node:
         """Create a node with a new name and its proxies, without starting it."""
         assert self._guard is not None
         self._made += 1
         name = f"n{self._made}"
         client, peer, told_client, told_peer = free_ports(4)
-        scheme = self._doors.scheme
+        scheme = self._security.scheme
         place = Place(
             name,
             client_url=f"{scheme}://{HOST}:{client}",
             peer_url=f"{scheme}://{HOST}:{peer}",
-            told_client_url=f"{scheme}://{HOST}:{told_client}",
-            told_peer_url=f"{scheme}://{HOST}:{told_peer}",
-            data=self._guard.folder / name,
-            log=self._folder / "logs" / f"{name}.log",
+            advertise_client_url=f"{scheme}://{HOST}:{told_client}",
+            advertise_peer_url=f"{scheme}://{HOST}:{told_peer}",
+            data=self._guard.directory / name,
+            log=self._directory / "logs" / f"{name}.log",
         )
         self.network.add_clients_proxy(name, told_client, HOST, client)
         self.network.add_peers_proxy(name, told_peer, HOST, peer)
-        self.network.node_is_gone(name)
+        self.network.node_stopped(name)
         self._logs[name] = place.log
         self.by_name[name] = node = Node(place, existing=joining, joining=joining)
         return node
@@ -205,8 +205,8 @@ class Cluster:
         if node.runs:
             return
         if node.joining or not node.cluster:
-            node.cluster = {other.name: other.place.told_peer_url for other in self.by_name.values()}
-        more = (*self._flags, *self._doors.flags(self._guard.folder / CERTS))
+            node.cluster = {other.name: other.place.advertise_peer_url for other in self.by_name.values()}
+        more = (*self._flags, *self._security.flags(self._guard.directory / CERTS))
         words = command(
             self._program, node.place, node.cluster, self._token, existing=node.existing, more=more
         )
@@ -215,18 +215,18 @@ class Cluster:
 
     async def end(self, names: Iterable[str], number: signal.Signals = signal.SIGKILL) -> int:
         """Signal the nodes together, wait until they have exited, and return how many were running."""
-        self.note_crashes()  # a node that had already exited must count as a crash
+        self.record_crashes()  # a node that had already exited must count as a crash
         nodes = [self.node(name) for name in names]
         ended = 0
         for node in nodes:
             node.down = True
             ended += node.process is not None and node.process.send(number)
         for node in nodes:
-            if not await self.is_gone(node.name, GONE_SECONDS) and node.process is not None:
+            if not await self.wait_exited(node.name, EXIT_SECONDS) and node.process is not None:
                 node.process.send(signal.SIGKILL)  # it did not exit in time
-                await self.is_gone(node.name, GONE_SECONDS)
+                await self.wait_exited(node.name, EXIT_SECONDS)
             node.stopped = False
-            self.network.node_is_gone(node.name)
+            self.network.node_stopped(node.name)
         return ended
 
     def pause(self, name: str) -> None:
@@ -235,7 +235,7 @@ class Cluster:
         if node.process is not None and node.process.send(signal.SIGSTOP):
             node.stopped = True
 
-    def stands_still(self, name: str) -> bool:
+    def is_paused(self, name: str) -> bool:
         """Return whether the operating system reports the node's process as stopped."""
         process = self.node(name).process
         return process is not None and process.is_stopped()
@@ -254,7 +254,7 @@ class Cluster:
         node = self.by_name.pop(name)
         shutil.rmtree(node.place.data, ignore_errors=True)
 
-    def note_crashes(self) -> list[str]:
+    def record_crashes(self) -> list[str]:
         """Record the nodes that have exited unexpectedly since the last call, and return their names."""
         nodes = self.by_name.values()
         found = [node.name for node in nodes if not (node.down or node.joining or node.runs)]
@@ -267,17 +267,17 @@ class Cluster:
         """Return the last lines of a node's log."""
         return "\n".join(launch.tail(self._logs[name], LAST_LINES).lines)
 
-    async def answers(self, name: str, seconds: float) -> bool:
+    async def responds(self, name: str, seconds: float) -> bool:
         """Wait until a node responds. Return False on timeout or if it has exited."""
         node = self.node(name)
         deadline = asyncio.get_running_loop().time() + seconds
         while asyncio.get_running_loop().time() < deadline and node.runs:
             if await self._status(node) is not None:
                 return True
-            await asyncio.sleep(ASK_AGAIN_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
         return False
 
-    async def is_gone(self, name: str, seconds: float) -> bool:
+    async def wait_exited(self, name: str, seconds: float) -> bool:
         """Wait until a node's process has exited. Return False on timeout."""
         node = self.node(name)
         deadline = asyncio.get_running_loop().time() + seconds
@@ -288,31 +288,31 @@ class Cluster:
         return True
 
     @property
-    def takes_orders(self) -> bool:
+    def has_fault_endpoint(self) -> bool:
         """Whether the nodes serve the fault endpoint."""
         return bool(self._program.token)
 
-    def verbs(self, name: str) -> FaultVerbs:
+    def fault_client(self, name: str) -> FaultClient:
         """Return a client for a node's fault endpoint."""
-        return self.api.verbs(self.direct_url(name), self._program.token)
+        return self.api.fault_client(self.direct_url(name), self._program.token)
 
     # ---------------------------------------------------------------- internals
 
     async def _wait_for_leader(self) -> None:
         deadline = asyncio.get_running_loop().time() + START_SECONDS
         while True:
-            states = await self.look()
+            states = await self.poll()
             # Status polls bypass the proxies, which may not have noticed yet that their node is up.
             if self.network.listens and all(state.role in ("leader", "follower") for state in states):
                 return
-            if self.note_crashes():
+            if self.record_crashes():
                 name, lines = self.crashes[0]
                 self.crashes.clear()  # a failed startup is a harness error, not a finding
                 raise ChaosError(f"{name} exited during startup\n{lines}")
             if asyncio.get_running_loop().time() > deadline:
                 lines = self.last_lines(self.nodes[0])
                 raise ChaosError(f"the nodes did not agree on a leader within {START_SECONDS:g} s\n{lines}")
-            await asyncio.sleep(ASK_AGAIN_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
 
     async def _status(self, node: Node) -> StatusResponse | None:
         if node.stopped or not node.runs:

@@ -7,5 +7,5 @@ class ChaosError(RaftKvError):
     """The harness cannot continue: the system does not start, or a prerequisite is missing."""
 
 
-class NotNow(RaftKvError):
+class NotApplicable(RaftKvError):
     """A fault cannot be injected in the system's current state, but may be later."""

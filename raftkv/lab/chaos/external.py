@@ -7,10 +7,10 @@ from random import Random
 
 from raftkv.client.endpoint import Endpoint
 from raftkv.errors import ConfigError, RaftKvError
-from raftkv.lab.chaos.clients.admin import Api
+from raftkv.lab.chaos.clients.admin import AdminClient
 from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.chaos.proxy.network import Network
-from raftkv.lab.chaos.system import Can, NodeState
+from raftkv.lab.chaos.system import Capability, NodeState
 from raftkv.lab.cluster.layout import HOST
 from raftkv.lab.cluster.ports import free_ports
 from raftkv.schema.maintenance import StatusResponse
@@ -23,7 +23,7 @@ class External:
     """
 
     name = "external"
-    abilities = frozenset({Can.CLIENT_LINKS})
+    capabilities = frozenset({Capability.CLIENT_LINKS})
 
     def __init__(self, endpoints: Sequence[str], random: Random) -> None:
         """Validate the client URLs. Raises ``ConfigError``."""
@@ -38,7 +38,7 @@ class External:
         self._direct = {f"e{number}": endpoint for number, endpoint in enumerate(parsed, 1)}
         self._told: dict[str, str] = {}
         self._members: dict[int, str] = {}
-        self._api = Api(parsed[0].url)
+        self._api = AdminClient(parsed[0].url)
 
     @property
     def nodes(self) -> Sequence[str]:
@@ -52,7 +52,7 @@ class External:
             port = free_ports(1)[0]
             self.network.add_clients_proxy(name, port, endpoint.host, endpoint.port)
             self._told[name] = f"http://{HOST}:{port}"
-        states = await self.look()
+        states = await self.poll()
         if not any(state.role for state in states):
             raise ChaosError(
                 f"none of {', '.join(endpoint.url for endpoint in self._direct.values())} responds"
@@ -71,7 +71,7 @@ class External:
         """See ``System``."""
         return self._direct[node].url
 
-    async def look(self) -> Sequence[NodeState]:
+    async def poll(self) -> Sequence[NodeState]:
         """See ``System``. Here ``up`` means that the node responds."""
         answers = await asyncio.gather(*map(self._status, self.nodes))
         for name, status in zip(self.nodes, answers, strict=True):

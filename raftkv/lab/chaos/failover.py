@@ -17,15 +17,15 @@ from raftkv.lab.chaos.systems import make_system
 from raftkv.schema.kv import PutRequest
 
 NODES = 3
-PATIENCE = 60.0
-EVERY_SECONDS = 0.025
+TIMEOUT_SECONDS = 60.0
+WRITE_INTERVAL_SECONDS = 0.025
 """Seconds between write attempts at each surviving node, whether or not earlier ones have finished."""
 
-REST_SECONDS = 2.0
+STABLE_SECONDS = 2.0
 """Seconds of stable operation before each kill. Without them, a lucky election would be measured."""
 
 
-class Measured(NamedTuple):
+class FailoverTimes(NamedTuple):
     """Failover times of one system, in seconds from the signal to the first acknowledged write."""
 
     system: str
@@ -36,18 +36,18 @@ class Measured(NamedTuple):
 
 
 async def measure_failover(
-    systems: Sequence[str], runs: int, tell: Callable[[str], None], *, pause: bool = False
-) -> list[Measured]:
+    systems: Sequence[str], runs: int, on_progress: Callable[[str], None], *, pause: bool = False
+) -> list[FailoverTimes]:
     """Kill the leader of each system ``runs`` times. The systems take turns, and all keep running.
 
     With ``pause`` the leader gets SIGSTOP instead: its connections stay open, so only a timeout reveals the
     failure. Raises ``ChaosError`` if a system does not start, or acknowledges no write within a minute.
     """
-    with tempfile.TemporaryDirectory(prefix="raftkv-failover-") as folder:
+    with tempfile.TemporaryDirectory(prefix="raftkv-failover-") as directory:
         async with AsyncExitStack() as stack:
             clusters = []
             for name in systems:
-                cluster = make_system(name, NODES, Path(folder, name))
+                cluster = make_system(name, NODES, Path(directory, name))
                 if not isinstance(cluster, Cluster):
                     raise ChaosError(f"cannot kill the leader of {name!r}")
                 stack.push_async_callback(cluster.stop)
@@ -57,9 +57,9 @@ async def measure_failover(
             for number in range(runs):
                 for cluster in clusters:
                     times[cluster.name].append(await _fail_once(cluster, pause=pause))
-                    tell(f"{number + 1}/{runs} {cluster.name}: {times[cluster.name][-1]:.3f} s")
+                    on_progress(f"{number + 1}/{runs} {cluster.name}: {times[cluster.name][-1]:.3f} s")
     return [
-        Measured(one.name, one.version, times[one.name], median(times[one.name]), max(times[one.name]))
+        FailoverTimes(one.name, one.version, times[one.name], median(times[one.name]), max(times[one.name]))
         for one in clusters
     ]
 
@@ -67,36 +67,36 @@ async def measure_failover(
 async def _fail_once(cluster: Cluster, *, pause: bool) -> float:
     """Kill or pause the leader, restore it afterwards, and return the seconds until a write succeeded."""
     leader = await _settled(cluster)
-    await asyncio.sleep(REST_SECONDS)
+    await asyncio.sleep(STABLE_SECONDS)
     async with AsyncExitStack() as stack:
         ports = [
-            await stack.enter_async_context(HttpPort(cluster.direct_url(name), perf_counter, PATIENCE))
+            await stack.enter_async_context(HttpPort(cluster.direct_url(name), perf_counter, TIMEOUT_SECONDS))
             for name in cluster.nodes
             if name != leader
         ]
         await asyncio.gather(*map(_write, ports))  # open the connections in advance
-        gone = perf_counter()  # the loop's clock may have only milliseconds, and is cached per iteration
+        signalled = perf_counter()  # the loop's clock may have only milliseconds, and is cached per iteration
         if pause:
             cluster.pause(leader)
         ending = asyncio.create_task(cluster.end([] if pause else [leader]))
         try:
-            acknowledged = await asyncio.wait_for(_first_write(ports), PATIENCE)
+            acknowledged = await asyncio.wait_for(_first_write(ports), TIMEOUT_SECONDS)
         except TimeoutError:
-            raise ChaosError(f"{cluster.name}: no write was acknowledged in {PATIENCE:g} s") from None
+            raise ChaosError(f"{cluster.name}: no write was acknowledged in {TIMEOUT_SECONDS:g} s") from None
         finally:
             await ending
     if pause:
         cluster.resume(leader)
     else:
         await cluster.launch(leader)
-    return acknowledged - gone
+    return acknowledged - signalled
 
 
 async def _settled(cluster: Cluster) -> str:
     """Wait until all nodes follow one leader, and return its name."""
-    deadline = asyncio.get_running_loop().time() + PATIENCE
+    deadline = asyncio.get_running_loop().time() + TIMEOUT_SECONDS
     while asyncio.get_running_loop().time() < deadline:
-        states = await cluster.look()
+        states = await cluster.poll()
         leaders = {state.leader for state in states}
         if len(leaders) == 1 and "" not in leaders and all(state.role for state in states):
             return leaders.pop()
@@ -106,21 +106,21 @@ async def _settled(cluster: Cluster) -> str:
 
 async def _first_write(ports: Sequence[HttpPort]) -> float:
     """Send writes until one is acknowledged, and return the time of the acknowledgement."""
-    asked: set[asyncio.Task[bool]] = set()
+    in_flight: set[asyncio.Task[bool]] = set()
     try:
         while True:
-            asked |= {asyncio.create_task(_write(port)) for port in ports}
-            done, asked = await asyncio.wait(
-                asked, timeout=EVERY_SECONDS, return_when=asyncio.FIRST_COMPLETED
+            in_flight |= {asyncio.create_task(_write(port)) for port in ports}
+            done, in_flight = await asyncio.wait(
+                in_flight, timeout=WRITE_INTERVAL_SECONDS, return_when=asyncio.FIRST_COMPLETED
             )
             if any(task.result() for task in done):
                 return perf_counter()
             if done:
-                await asyncio.sleep(EVERY_SECONDS)
+                await asyncio.sleep(WRITE_INTERVAL_SECONDS)
     finally:
-        for task in asked:
+        for task in in_flight:
             task.cancel()
-        await asyncio.gather(*asked, return_exceptions=True)
+        await asyncio.gather(*in_flight, return_exceptions=True)
 
 
 async def _write(port: HttpPort) -> bool:

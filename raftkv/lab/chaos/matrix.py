@@ -7,16 +7,16 @@ from typing import NamedTuple
 
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
-from raftkv.lab.chaos.options import Order, carry_out
+from raftkv.lab.chaos.options import RunOptions, execute
 from raftkv.lab.chaos.report.record import Record, RunVerdict
-from raftkv.lab.chaos.runner import State
+from raftkv.lab.chaos.runner import Progress
 from raftkv.lab.chaos.systems import make_system
 from raftkv.lab.workloads import NAMES
 from raftkv.lab.workloads.lock import UNFENCED
 
 HEADER = ("WORKLOAD", "FAULTS", "VERDICT", "OPS/S", "UNKNOWN", "FAULTS FIRED", "LEADERS", "FOUND")
 
-WORST_FIRST = (RunVerdict.FAILED, RunVerdict.ERROR, RunVerdict.WEAK, RunVerdict.PASSED)
+WORST_FIRST = (RunVerdict.FAILED, RunVerdict.ERROR, RunVerdict.INCONCLUSIVE, RunVerdict.PASSED)
 
 
 class Cell(NamedTuple):
@@ -29,7 +29,7 @@ class Cell(NamedTuple):
 class Result(NamedTuple):
     """The options and record of one run."""
 
-    order: Order
+    options: RunOptions
     record: Record
 
 
@@ -54,12 +54,12 @@ def cells(workloads: str, faults: str, system: str) -> list[Cell]:
 
 
 async def run_all(
-    orders: Iterable[Order], tell: Callable[[State], None], done: Callable[[Result], None]
+    runs: Iterable[RunOptions], on_progress: Callable[[Progress], None], done: Callable[[Result], None]
 ) -> list[Result]:
     """Execute the runs in sequence, calling ``done`` after each."""
     results = []
-    for order in orders:
-        result = Result(order, await carry_out(order, tell))
+    for options in runs:
+        result = Result(options, await execute(options, on_progress))
         results.append(result)
         done(result)
         await asyncio.sleep(0)
@@ -69,7 +69,7 @@ async def run_all(
 def worst(verdicts: Iterable[RunVerdict]) -> RunVerdict:
     """Return the worst verdict. No runs at all are inconclusive."""
     found = set(verdicts)
-    return next((verdict for verdict in WORST_FIRST if verdict in found), RunVerdict.WEAK)
+    return next((verdict for verdict in WORST_FIRST if verdict in found), RunVerdict.INCONCLUSIVE)
 
 
 def rows(results: Sequence[Result]) -> list[tuple[str, ...]]:
@@ -82,8 +82,8 @@ def _row(result: Result) -> tuple[str, ...]:
     found = [one.model for one in record.findings if one.verdict.reason]
     why = ", ".join(found) or record.error or "; ".join(record.reasons)
     return (
-        result.order.workload,
-        result.order.faults,
+        result.options.workload,
+        result.options.faults,
         record.verdict.value,
         f"{figures['per_second']:.0f}",
         f"{figures['unknown_share']:.1%}",

@@ -10,20 +10,20 @@ from typing import Any, NamedTuple
 
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.chaos.analysis.coverage import MIN_OPS
-from raftkv.lab.chaos.clients.credentials import OPEN, Doors
+from raftkv.lab.chaos.clients.credentials import INSECURE, Security
 from raftkv.lab.chaos.cluster import Cluster
-from raftkv.lab.chaos.report.folder import make_folder, write_folder
+from raftkv.lab.chaos.report.folder import make_run_directory, write_run_directory
 from raftkv.lab.chaos.report.record import Record
 from raftkv.lab.chaos.report.report import write_reports
-from raftkv.lab.chaos.runner import Clock, Parts, Run, Settings, State
+from raftkv.lab.chaos.runner import Clock, Components, Progress, Run, Settings
 from raftkv.lab.chaos.schedule import Schedule
 from raftkv.lab.chaos.systems import make_system
 from raftkv.lab.core_loader import core_named
 from raftkv.lab.workloads import make
 from raftkv.raft import Part
 
-CLIENTS_A_NODE = 16
-FEW_CLIENTS_A_NODE = 2
+CLIENTS_PER_NODE = 16
+QUEUEING_CLIENTS_PER_NODE = 2
 QUEUEING = frozenset({"lock", "unfenced", "election"})
 """Workloads whose clients all wait in one queue. With many clients, leases would expire in the queue."""
 
@@ -32,7 +32,7 @@ NEVER = "1000000000"
 """A ``--snapshot-count`` that is never reached, for cores that do not support snapshots."""
 
 
-class Order(NamedTuple):
+class RunOptions(NamedTuple):
     """The options of ``chaos run``.
 
     ``faults`` is all, none, or comma-separated groups. ``clients`` 0 chooses a number that suits the
@@ -49,7 +49,7 @@ class Order(NamedTuple):
     endpoints: Sequence[str] = ()
     through: str = "http"
     clients: int = 0
-    doors: Doors = OPEN
+    security: Security = INSECURE
     core: str = ""
     min_ops: int = MIN_OPS
 
@@ -62,7 +62,7 @@ class Order(NamedTuple):
             words += ["--through", self.through]
         if self.clients:
             words += ["--clients", str(self.clients)]
-        words += [f"--{name}" for name, is_there in self.doors._asdict().items() if is_there]
+        words += [f"--{name}" for name, enabled in self.security._asdict().items() if enabled]
         if self.core:
             place, _, name = self.core.rpartition(":")
             words += ["--core", f"{Path(place).absolute()}:{name}" if place.endswith(".py") else self.core]
@@ -73,76 +73,78 @@ class Order(NamedTuple):
         return words
 
 
-async def carry_out(order: Order, tell: Callable[[State], None]) -> Record:
+async def execute(options: RunOptions, on_progress: Callable[[Progress], None]) -> Record:
     """Execute a run, and write its directory whatever the outcome. A harness error goes into the record.
 
     Raises ``ConfigError`` or ``ChaosError``, before starting anything, if the options cannot be run.
     """
-    record = Record(_facts(order))
-    run = _prepare(order, record, tell)
-    make_folder(order.out)
+    record = Record(_facts(options))
+    run = _prepare(options, record, on_progress)
+    make_run_directory(options.out)
     try:
         await run.run()
     except RaftKvError as error:
         record.error = record.error or str(error)
     finally:
-        write_folder(order.out, record)
-        write_reports(order.out, record)
+        write_run_directory(options.out, record)
+        write_reports(options.out, record)
     return record
 
 
-def _prepare(order: Order, record: Record, tell: Callable[[State], None]) -> Run:
+def _prepare(options: RunOptions, record: Record, on_progress: Callable[[Progress], None]) -> Run:
     clock = Clock()
     system = make_system(
-        order.system,
-        order.nodes,
-        order.out,
-        seed=order.seed,
-        endpoints=order.endpoints,
-        doors=order.doors,
-        flags=_core_flags(order),
+        options.system,
+        options.nodes,
+        options.out,
+        seed=options.seed,
+        endpoints=options.endpoints,
+        security=options.security,
+        flags=_core_flags(options),
     )
-    each = FEW_CLIENTS_A_NODE if order.workload in QUEUEING else CLIENTS_A_NODE
-    clients = order.clients or each * len(order.endpoints or range(order.nodes))
-    random = Random(f"{order.seed}/{order.workload}")  # noqa: S311
-    workload = make(order.workload, clients=clients, random=random)
+    each = QUEUEING_CLIENTS_PER_NODE if options.workload in QUEUEING else CLIENTS_PER_NODE
+    clients = options.clients or each * len(options.endpoints or range(options.nodes))
+    random = Random(f"{options.seed}/{options.workload}")  # noqa: S311
+    workload = make(options.workload, clients=clients, random=random)
 
     def seen() -> int:
         return run.seen()
 
-    faults = Schedule(system, order.faults, order.seed, clock=clock, safe_revision=seen)
+    faults = Schedule(system, options.faults, options.seed, clock=clock, safe_revision=seen)
     crashes: Callable[[], Sequence[tuple[str, str]]] = (
         (lambda: system.crashes) if isinstance(system, Cluster) else tuple
     )
     record.facts |= {"clients": clients, "kinds": [[kind.name, kind.group] for kind in faults.kinds]}
-    parts = Parts(system, workload, faults, clock, tell, crashes)
-    run = Run(parts, Settings(order.seconds, order.seed, clients, order.through, order.min_ops), record)
+    parts = Components(system, workload, faults, clock, on_progress, crashes)
+    run = Run(
+        parts, Settings(options.seconds, options.seed, clients, options.through, options.min_ops), record
+    )
     return run
 
 
-def _core_flags(order: Order) -> Sequence[str]:
+def _core_flags(options: RunOptions) -> Sequence[str]:
     """Return the flags that make a node run another core. Raises ``ConfigError`` if it does not exist."""
-    if not order.core:
+    if not options.core:
         return ()
-    if order.system != "raftkv":
-        raise ConfigError(f"--core {order.core}: only raftkv can run another core, not {order.system}")
-    parts = getattr(core_named(order.core), "parts", frozenset(Part))
+    if options.system != "raftkv":
+        raise ConfigError(f"--core {options.core}: only raftkv can run another core, not {options.system}")
+    parts = getattr(core_named(options.core), "parts", frozenset(Part))
     snapshots = () if Part.SNAPSHOTS in parts else ("--snapshot-count", NEVER)
-    return ("--core", order.core, "--check-rules", "true", *snapshots)
+    return ("--core", options.core, "--check-rules", "true", *snapshots)
 
 
-def _facts(order: Order) -> dict[str, Any]:
+def _facts(options: RunOptions) -> dict[str, Any]:
     return {
-        "system": order.system,
+        "system": options.system,
         "version": "",
-        "nodes": len(order.endpoints) or order.nodes,
-        "workload": order.workload,
-        "faults": order.faults,
-        "seed": order.seed,
-        "time": order.seconds,
-        "through": order.through,
-        "min_ops": order.min_ops,
-        "command": order.command(),
+        "nodes": len(options.endpoints) or options.nodes,
+        "workload": options.workload,
+        "faults": options.faults,
+        "seed": options.seed,
+        "time": options.seconds,
+        "through": options.through,
+        "min_ops": options.min_ops,
+        "command": options.command(),
         "started": datetime.now(UTC).isoformat(timespec="seconds"),
         "machine": machine(),
     }

@@ -13,19 +13,19 @@ from typing import NamedTuple, Protocol
 
 from raftkv.lab.chaos.analysis.change_log import (
     FIRST_REVISION,
-    Told,
-    Witness,
+    NodeWatcher,
+    ObservedRevision,
     agreement,
     as_line,
-    left_out,
-    told_by,
-    truth_of,
+    complete_change_log,
+    merge_observed,
+    skipped,
 )
 from raftkv.lab.chaos.analysis.convergence import converge
-from raftkv.lab.chaos.analysis.coverage import MIN_OPS, RECOVERY_SECONDS, Wanted, measure, shortcomings
-from raftkv.lab.chaos.clients.workers import Crowd, through
+from raftkv.lab.chaos.analysis.coverage import MIN_OPS, RECOVERY_SECONDS, Thresholds, measure, shortcomings
+from raftkv.lab.chaos.clients.workers import Workers, port_factory
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.report.record import Look, Record, RunVerdict
+from raftkv.lab.chaos.report.record import Record, RunVerdict, Sample
 from raftkv.lab.chaos.system import FaultRecord, System
 from raftkv.lab.checkers.registry import MODELS
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
@@ -38,21 +38,21 @@ HEALING = "healing"
 WATCHING = "watching"
 """Name of the check that every node eventually delivers all revisions to a watch on all keys."""
 
-LEAST_STEP = 1e-7
+MIN_STEP_SECONDS = 1e-7
 """Smallest difference in seconds between two readings of the run's clock."""
 
-UNTOLD = "the change log is incomplete, so responses were only checked against each other"
+INCOMPLETE_CHANGE_LOG = "the change log is incomplete, so responses were only checked against each other"
 """The reason given for a run that is inconclusive because its change log has gaps."""
 
 CRASHES = "crashes"
 """Name of the check that no node exits unexpectedly."""
 
-LOOK_SECONDS = 0.1
+POLL_SECONDS = 0.1
 HEAL_SECONDS = 60.0
 """Seconds that a healed system gets to serve every client again, and as many again to converge."""
 
 PREPARE_SECONDS = 30.0
-WITNESS_SECONDS = 60.0
+WATCHER_SECONDS = 60.0
 """Seconds that a healed node gets to deliver its remaining revisions to its watcher."""
 
 
@@ -70,7 +70,7 @@ class FaultKind(Protocol):
         ...
 
 
-class Faults(Protocol):
+class FaultSource(Protocol):
     """The source of a run's faults. ``Schedule`` implements it."""
 
     @property
@@ -97,16 +97,16 @@ class Faults(Protocol):
 
 
 class Settings(NamedTuple):
-    """Settings of a run. ``seconds`` is the length of the workload phase; ``through`` is http or client."""
+    """Settings of a run. ``seconds`` is the length of the workload phase; ``port_factory`` is http or client."""
 
     seconds: float
     seed: int
     clients: int
-    through: str = "http"
+    port_factory: str = "http"
     min_ops: int = MIN_OPS
 
 
-class State(NamedTuple):
+class Progress(NamedTuple):
     """A progress update. ``acknowledged`` counts the operations of the last second."""
 
     phase: str
@@ -133,33 +133,33 @@ class Clock:
 
     def __call__(self) -> float:
         """Return the time."""
-        self._last = max(perf_counter() - self._zero, self._last + LEAST_STEP)
+        self._last = max(perf_counter() - self._zero, self._last + MIN_STEP_SECONDS)
         return self._last
 
 
 @dataclass
-class Parts:
+class Components:
     """The components of a run. ``crashes`` returns the crashed nodes, each with its last log lines."""
 
     system: System
     workload: Workload
-    faults: Faults
+    faults: FaultSource
     clock: Clock
-    tell: Callable[[State], None]
+    on_progress: Callable[[Progress], None]
     crashes: Callable[[], Sequence[tuple[str, str]]] = tuple
 
 
 class Run:
     """One run. Its ``record`` is filled in even if the run is aborted."""
 
-    def __init__(self, parts: Parts, settings: Settings, record: Record) -> None:
+    def __init__(self, parts: Components, settings: Settings, record: Record) -> None:
         self.record = record
         self._parts = parts
         self._settings = settings
-        self._witnesses: dict[str, Witness] = {}
-        way = through(settings.through, parts.system, parts.clock, self.seen)
-        self._crowd = Crowd(parts.system, parts.workload, way, parts.clock)
-        record.operations = self._crowd.operations
+        self._watchers: dict[str, NodeWatcher] = {}
+        way = port_factory(settings.through, parts.system, parts.clock, self.seen)
+        self._workers = Workers(parts.system, parts.workload, way, parts.clock)
+        record.operations = self._workers.operations
         self._phase = "start"
 
     async def run(self) -> None:
@@ -184,16 +184,16 @@ class Run:
         self.record.facts["version"] = parts.system.version
         self.record.facts["node_names"] = list(parts.system.nodes)
         self._phase = "prepare"
-        async with _beside(self._watch_nodes), _beside(self._look):
-            await self._crowd.prepare(PREPARE_SECONDS)
+        async with _in_background(self._watch_nodes), _in_background(self._sample_nodes):
+            await self._workers.prepare(PREPARE_SECONDS)
             parts.clock.begin()
-            self.record.looks.clear()
-            async with _beside(self._report):
+            self.record.samples.clear()
+            async with _in_background(self._report):
                 self._phase = "run"
                 faults = asyncio.create_task(parts.faults.run(settings.seconds))
                 try:
                     longer = partial(self._is_recovering, faults)
-                    await self._crowd.work(settings.clients, settings.seed, settings.seconds, longer)
+                    await self._workers.work(settings.clients, settings.seed, settings.seconds, longer)
                     self._phase = "heal"
                     await self._healed(faults)
                 finally:
@@ -209,7 +209,7 @@ class Run:
         ended = max((one.ended for one in records), default=None)
         if ended is None or clock() >= ended + RECOVERY_SECONDS:
             return False
-        newest = takewhile(lambda one: (one.returned or inf) > ended, reversed(self._crowd.operations))
+        newest = takewhile(lambda one: (one.returned or inf) > ended, reversed(self._workers.operations))
         return sum(one.outcome == "ok" for one in newest) < self._settings.min_ops
 
     async def _healed(self, faults: "asyncio.Task[None]") -> None:
@@ -217,44 +217,44 @@ class Run:
         try:
             await faults
         except ChaosError as error:
-            self.record.findings.append(found_one(HEALING, "liveness", str(error)))
+            self.record.findings.append(violation(HEALING, "liveness", str(error)))
 
     async def _settle(self) -> None:
         """Run the clients' final operations, then wait for the nodes and the watchers to catch up."""
         self._phase = "last words"
-        await self._crowd.last_words(HEAL_SECONDS)
+        await self._workers.last_words(HEAL_SECONDS)
         self._phase = "converge"
         ends, finding = await converge(self._parts.system, HEAL_SECONDS)
         self.record.ends = ends
         self.record.findings.append(finding)
         if ends and finding.verdict.validity is Validity.VALID:
-            await self._hear_witnesses(ends[0].revision)
+            await self._wait_for_watchers(ends[0].revision)
         self._phase = "check"
 
     def seen(self) -> int:
         """Return the highest revision up to which some watcher has received everything."""
-        return max((one.position for one in self._witnesses.values()), default=0)
+        return max((one.position for one in self._watchers.values()), default=0)
 
-    async def _hear_witnesses(self, revision: int) -> None:
+    async def _wait_for_watchers(self, revision: int) -> None:
         """Wait until the watcher of every current node has reached ``revision``.
 
         All nodes are up and hold that revision, so a failure to deliver it is a finding.
         """
-        until = self._parts.clock() + WITNESS_SECONDS
-        while late := self._late_witnesses(revision):
+        until = self._parts.clock() + WATCHER_SECONDS
+        while late := self._late_watchers(revision):
             if self._parts.clock() >= until:
-                text = f"{WITNESS_SECONDS:g} s after all nodes held revision {revision}: {'; '.join(late)}"
-                self.record.findings.append(found_one(WATCHING, "liveness", text))
+                text = f"{WATCHER_SECONDS:g} s after all nodes held revision {revision}: {'; '.join(late)}"
+                self.record.findings.append(violation(WATCHING, "liveness", text))
                 return
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
 
-    def _late_witnesses(self, revision: int) -> list[str]:
+    def _late_watchers(self, revision: int) -> list[str]:
         """Describe the watchers that have not reached ``revision``."""
-        found = {name: self._witnesses.get(name) for name in self._parts.system.nodes}
-        heard = {name: one.position if one is not None else 0 for name, one in found.items()}
+        found = {name: self._watchers.get(name) for name in self._parts.system.nodes}
+        on_record = {name: one.position if one is not None else 0 for name, one in found.items()}
         return [
             f"the watch on {name} has only reached revision {position}"
-            for name, position in heard.items()
+            for name, position in on_record.items()
             if position < revision
         ]
 
@@ -271,36 +271,36 @@ class Run:
                 for name in [name for name in tasks if name not in system.nodes]:
                     tasks.pop(name).cancel()
                 for name in [name for name in system.nodes if name not in tasks]:
-                    witness = self._witnesses.setdefault(name, Witness(name))
-                    tasks[name] = asyncio.create_task(witness.watch(_url_of(system, name)))
-                await asyncio.sleep(LOOK_SECONDS)
+                    watcher = self._watchers.setdefault(name, NodeWatcher(name))
+                    tasks[name] = asyncio.create_task(watcher.watch(_url_of(system, name)))
+                await asyncio.sleep(POLL_SECONDS)
         finally:
             for task in tasks.values():
                 task.cancel()
             await asyncio.gather(*tasks.values(), return_exceptions=True)
 
-    async def _look(self) -> None:
+    async def _sample_nodes(self) -> None:
         """Sample the nodes' states ten times a second."""
-        clock, looks = self._parts.clock, self.record.looks
+        clock, samples = self._parts.clock, self.record.samples
         while True:
             begun = clock()
-            nodes = await self._parts.system.look()
-            looks.append(Look(begun, tuple(nodes)))
-            await asyncio.sleep(max(0.0, LOOK_SECONDS - (clock() - begun)))
+            nodes = await self._parts.system.sample()
+            samples.append(Sample(begun, tuple(nodes)))
+            await asyncio.sleep(max(0.0, POLL_SECONDS - (clock() - begun)))
 
     async def _report(self) -> None:
         """Report progress once a second."""
-        told = 0
+        observed = 0
         while True:
             await asyncio.sleep(1.0)
-            new = self._crowd.operations[told:]
-            told += len(new)
+            new = self._workers.operations[observed:]
+            observed += len(new)
             acknowledged = sum(one.outcome == "ok" for one in new)
-            leader = self.record.looks[-1].nodes if self.record.looks else ()
+            leader = self.record.samples[-1].nodes if self.record.samples else ()
             names = [node.name for node in leader if node.role == "leader"]
             active = tuple(self._parts.faults.active)
-            self._parts.tell(
-                State(self._phase, self._parts.clock(), acknowledged, active, " ".join(names) or "nobody")
+            self._parts.on_progress(
+                Progress(self._phase, self._parts.clock(), acknowledged, active, " ".join(names) or "nobody")
             )
 
     # ---------------------------------------------------------------- the verdict
@@ -317,43 +317,43 @@ class Run:
     def _check(self) -> None:
         """Check everything that was recorded, even if the run was aborted."""
         record, workload = self.record, self._parts.workload
-        told = told_by({name: one.seen for name, one in self._witnesses.items()})
-        odd = [text for one in self._witnesses.values() for text in one.odd]
-        odd += left_out(self._witnesses.values())
-        truth, crashes = self._truth(told), self._parts.crashes()
+        observed = merge_observed({name: one.seen for name, one in self._watchers.items()})
+        anomalies = [text for one in self._watchers.values() for text in one.anomalies]
+        anomalies += skipped(self._watchers.values())
+        truth, crashes = self._change_log(observed), self._parts.crashes()
         record.operations.sort(key=lambda done: done.call)
         record.faults = list(self._parts.faults.records)
-        record.changes = [as_line(one) for one in told]
+        record.changes = [as_line(one) for one in observed]
         record.histories = workload.histories(truth)
         record.findings = [
             *workload.check(truth),
-            agreement(told, odd),
-            *self._crowd.findings(),
+            agreement(observed, anomalies),
+            *self._workers.findings(),
             *(
-                found_one(CRASHES, "crash", f"{name} exited unexpectedly:\n{end}")
+                violation(CRASHES, "crash", f"{name} exited unexpectedly:\n{end}")
                 for name, end in crashes[:1]
             ),
             *record.findings,
         ]
-        judge(record, self.wanted(), self._parts.system.logs().values())
+        judge(record, self.thresholds(), self._parts.system.logs().values())
 
-    def _truth(self, told: Sequence[Told]) -> Truth | None:
+    def _change_log(self, observed: Sequence[ObservedRevision]) -> Truth | None:
         """Return the change log if it has no gap up to the nodes' final revision, or None."""
-        truth = truth_of(told)
+        truth = complete_change_log(observed)
         last = self.record.ends[0].revision if self.record.ends else 0
         known = truth.changes[-1].revision if truth is not None and truth.changes else FIRST_REVISION
         if truth is None or not last or known < last:
-            self.record.reasons.append(UNTOLD)
+            self.record.reasons.append(INCOMPLETE_CHANGE_LOG)
             return None
         return truth._replace(compacted=max(end.compact_revision for end in self.record.ends))
 
-    def wanted(self) -> Wanted:
+    def thresholds(self) -> Thresholds:
         """Return the run's coverage thresholds."""
         kinds = tuple((kind.name, kind.group) for kind in self._parts.faults.kinds)
-        return Wanted(kinds, self._settings.seconds, self._settings.min_ops)
+        return Thresholds(kinds, self._settings.seconds, self._settings.min_ops)
 
 
-def found_one(model: str, name: str, text: str) -> Finding:
+def violation(model: str, name: str, text: str) -> Finding:
     """Return a finding for a single violation that does not come from a history."""
     return Finding(model, Verdict(Validity.INVALID, 1, text, anomalies=(Anomaly(name, text),)), 1)
 
@@ -362,11 +362,11 @@ def _url_of(system: System, name: str) -> Callable[[], str]:
     return lambda: system.direct_url(name)
 
 
-def judge(record: Record, wanted: Wanted, logs: Iterable[Path] = ()) -> None:
+def judge(record: Record, thresholds: Thresholds, logs: Iterable[Path] = ()) -> None:
     """Add the statistics, reasons and verdict to a record that has its findings."""
-    figures = measure(record.operations, record.looks, record.faults, wanted, logs)
+    figures = measure(record.operations, record.samples, record.faults, thresholds, logs)
     record.figures = figures.as_object()
-    record.reasons += shortcomings(figures, wanted)
+    record.reasons += shortcomings(figures, thresholds)
     record.reasons += unchecked(record.findings)
     record.reasons += [
         f"{one.model}: the check was inconclusive: {one.verdict.reason}"
@@ -390,11 +390,11 @@ def verdict_of(findings: Sequence[Finding], error: str, reasons: Sequence[str]) 
         return RunVerdict.FAILED
     if error:
         return RunVerdict.ERROR
-    return RunVerdict.WEAK if reasons else RunVerdict.PASSED
+    return RunVerdict.INCONCLUSIVE if reasons else RunVerdict.PASSED
 
 
 @asynccontextmanager
-async def _beside(work: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
+async def _in_background(work: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
     """Run a background task for the duration of a block. If the task fails, so does the block."""
     block = asyncio.current_task()
     assert block is not None

@@ -14,32 +14,32 @@ from random import Random
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.analysis.coverage import kinds_needed
 from raftkv.lab.chaos.cluster import Cluster
-from raftkv.lab.chaos.errors import ChaosError, NotNow
+from raftkv.lab.chaos.errors import ChaosError, NotApplicable
 from raftkv.lab.chaos.external import External
 from raftkv.lab.chaos.nemesis.catalogue import Kind, Lane, kinds_for
 from raftkv.lab.chaos.system import Effect, Fault, FaultRecord
 
-LONGEST = 6.0
+MAX_FAULT_SECONDS = 6.0
 """Longest duration of a fault in seconds, unless its kind needs longer."""
 
-SHORTEST = 0.8
-COMFORTABLE = 4.0
+MIN_FAULT_SECONDS = 0.8
+REPEAT_SLOT_SECONDS = 4.0
 """Seconds budgeted per fault, including its setup and pause, once every kind has run."""
 
-LONGEST_OUTAGE = 1.5
-SHARE = 0.6
+MAX_OUTAGE_SECONDS = 1.5
+ACTIVE_SHARE = 0.6
 """Fraction of its time slot for which a fault is active. The rest is for setup, recovery and a pause."""
 
-PAUSE = 0.25
+PAUSE_SHARE = 0.25
 """Length of the pause after a fault, as a fraction of the fault's duration."""
 
-BOLD = 0.15
+OVERLAP_PROBABILITY = 0.15
 """Probability that a fault which disables nodes starts even though others are already disabled."""
 
-PATIENCE = 3.0
+MAX_WAIT_SECONDS = 3.0
 """Seconds that it otherwise waits for them to recover; less if many faults are still due."""
 
-FIRST_SECONDS = 60.0
+FIRST_ROUND_SECONDS = 60.0
 """Seconds during which a repeat of a node-disabling kind yields to kinds that have not run yet."""
 
 OVERTIME_SECONDS = 60.0
@@ -48,13 +48,13 @@ OVERTIME_SECONDS = 60.0
 OVERTIME_FAULT_SECONDS = 1.5
 """Duration of a fault in overtime, unless its kind needs longer to have an effect."""
 
-AGAIN_SECONDS = 0.2
+RETRY_SECONDS = 0.2
 HEAL_SECONDS = 60.0
 
-Heard = Callable[[FaultRecord], None]
+OnRecord = Callable[[FaultRecord], None]
 
 
-def unheard(record: FaultRecord) -> None:
+def ignore(record: FaultRecord) -> None:
     """Ignore a fault record."""
 
 
@@ -74,7 +74,7 @@ class Schedule:
         *,
         clock: Callable[[], float],
         safe_revision: Callable[[], int],
-        heard: Heard = unheard,
+        on_record: OnRecord = ignore,
     ) -> None:
         self.kinds: Sequence[Kind] = kinds_for(faults, system)
         self.records: list[FaultRecord] = []
@@ -84,16 +84,16 @@ class Schedule:
         self._clock = clock
         if isinstance(system, Cluster):
             system.safe_revision = safe_revision
-        self._heard = heard
+        self._on_record = on_record
         self._reserved: Lane | None = None
         self._begun = 0.0
-        self._has_room: dict[Lane, bool] = {}
+        self._has_time: dict[Lane, bool] = {}
 
     @property
     def missed(self) -> list[str]:
         """The kinds that have not run yet or had no effect."""
-        proved = {record.kind for record in self.records if record.effects}
-        return [kind.name for kind in self.kinds if kind.name not in proved]
+        effective = {record.kind for record in self.records if record.effects}
+        return [kind.name for kind in self.kinds if kind.name not in effective]
 
     async def run(self, seconds: float) -> None:
         """Inject faults for ``seconds``, end them, and wait until the system has recovered.
@@ -119,7 +119,7 @@ class Schedule:
             if len(self.missed) <= may_be_missed or self._clock() >= deadline:
                 return
             if kind.name in self.missed:
-                await self._have(kind, random, OVERTIME_FAULT_SECONDS, inf)
+                await self._run_fault(kind, random, OVERTIME_FAULT_SECONDS, inf)
                 await self.heal()
 
     async def heal(self) -> None:
@@ -127,97 +127,103 @@ class Schedule:
         if not isinstance(self._system, Cluster):
             return
         cluster, end = self._system, self._clock() + HEAL_SECONDS
-        cluster.note_crashes()
+        cluster.record_crashes()
         for name in cluster.nodes:
             await cluster.launch(name)
         while True:
-            states = await cluster.look()
+            states = await cluster.poll()
             leaders = {state.leader for state in states if state.role}
             if len(leaders) == 1 and "" not in leaders and all(state.role for state in states):
                 return
             if self._clock() > end:
                 ill = "; ".join(f"{state.name}: {state.role or 'no answer'}" for state in states)
                 raise ChaosError(f"the cluster has not recovered {HEAL_SECONDS:g} s after the faults: {ill}")
-            await asyncio.sleep(AGAIN_SECONDS)
+            await asyncio.sleep(RETRY_SECONDS)
 
     # ---------------------------------------------------------------- one lane
 
     async def _run_lane(self, lane: Lane, kinds: Sequence[Kind], end: float) -> None:
-        random = Random(f"{self._seed}:faults:{lane}")  # noqa: S311  chance from a seed is the point
+        random = Random(f"{self._seed}:faults:{lane}")  # noqa: S311  seeded on purpose
         first = True
-        self._has_room[lane] = (end - self._clock()) / len(kinds) >= LONGEST
+        self._has_time[lane] = (end - self._clock()) / len(kinds) >= MAX_FAULT_SECONDS
         while self._clock() < end:
-            fitting = len(kinds) if first else max(1, int((end - self._clock()) / COMFORTABLE))
+            fitting = len(kinds) if first else max(1, int((end - self._clock()) / REPEAT_SLOT_SECONDS))
             deck = random.sample(kinds, len(kinds))
             deck.sort(
                 key=lambda kind: kind.name not in self.missed
             )  # kinds without an effect so far go first
             first, deck = False, deck[:fitting]
-            bold = {kind.name for kind in kinds if random.random() < BOLD}
+            overlapping = {kind.name for kind in kinds if random.random() < OVERLAP_PROBABILITY}
             began, again = self._clock(), list(self.missed)
             while deck and self._clock() < end:
                 kind = deck.pop(0)
                 share = (end - self._clock()) / (len(deck) + 1)
-                is_time = kind.name in bold or self._clock() > began + min(PATIENCE, share * PAUSE)
-                may_come = not kind.impairs or self._may_impair(kind, is_time=is_time)
-                came = may_come and await self._have(kind, random, min(share * SHARE, LONGEST), end)
-                if came:
+                overdue = kind.name in overlapping or self._clock() > began + min(
+                    MAX_WAIT_SECONDS, share * PAUSE_SHARE
+                )
+                may_start = not kind.impairs or self._may_impair(kind, overdue=overdue)
+                ran = may_start and await self._run_fault(
+                    kind, random, min(share * ACTIVE_SHARE, MAX_FAULT_SECONDS), end
+                )
+                if ran:
                     began = self._clock()
-                    self._give_back(lane)
+                    self._release_reservation(lane)
                     if kind.name not in again or kind.name not in self.missed:
                         continue
                     again.remove(kind.name)
-                elif may_come and kind.needs_all:
+                elif may_start and kind.needs_all:
                     self._reserved = lane
                 deck.insert(0 if self._reserved is lane else len(deck), kind)
-                await asyncio.sleep(AGAIN_SECONDS)
-        self._give_back(lane)
+                await asyncio.sleep(RETRY_SECONDS)
+        self._release_reservation(lane)
 
-    def _may_impair(self, kind: Kind, *, is_time: bool) -> bool:
+    def _may_impair(self, kind: Kind, *, overdue: bool) -> bool:
         """Return whether a fault may disable nodes: not while another lane is waiting for them."""
         if self._reserved not in (None, kind.lane) or self._others_first(kind):
             return False
-        return is_time or self._can_bear_more()
+        return overdue or self._has_spare_node()
 
     def _others_first(self, kind: Kind) -> bool:
         """Return whether this kind has already run while a kind in another lane still waits for nodes."""
         come = {record.kind for record in self.records}
         waiting = [one for one in self.kinds if one.impairs and one.name not in {*come, *self.active}]
-        is_first = self._clock() < self._begun + FIRST_SECONDS
+        is_first = self._clock() < self._begun + FIRST_ROUND_SECONDS
         return is_first and kind.name in come and any(one.lane is not kind.lane for one in waiting)
 
-    def _give_back(self, lane: Lane) -> None:
+    def _release_reservation(self, lane: Lane) -> None:
         """Release this lane's reservation, so that other lanes may disable nodes again."""
         if self._reserved is lane:
             self._reserved = None
 
-    def _can_bear_more(self) -> bool:
+    def _has_spare_node(self) -> bool:
         """Return whether a majority would remain if one more node were disabled."""
         if not isinstance(self._system, Cluster):
             return True
         return self._system.impaired < (len(self._system.nodes) - 1) // 2
 
-    async def _have(self, kind: Kind, random: Random, seconds: float, end: float) -> bool:
+    async def _run_fault(self, kind: Kind, random: Random, seconds: float, end: float) -> bool:
         """Run one fault and the pause after it. Return False if it cannot be injected now."""
         fault, begun = kind.make(), self._clock()
         try:
             targets, detail = await fault.begin(self._system, random)
-        except NotNow:
+        except NotApplicable:
             return False
         except RaftKvError as error:  # under faults, requests to the system are expected to fail
             self._note(FaultRecord(kind.name, kind.group, (), "", begun, self._clock(), error=str(error)))
             return False
         self.active.append(kind.name)
-        most = min(seconds, LONGEST_OUTAGE) if kind.outage else seconds
-        least = max(SHORTEST, kind.least, kind.long if self._has_room[kind.lane] else 0.0)
-        lasting = max(least, random.uniform(0.7, 1.0) * most)
+        longest = min(seconds, MAX_OUTAGE_SECONDS) if kind.outage else seconds
+        min_seconds = max(
+            MIN_FAULT_SECONDS, kind.min_seconds, kind.preferred_seconds if self._has_time[kind.lane] else 0.0
+        )
+        lasting = max(min_seconds, random.uniform(0.7, 1.0) * longest)
         await asyncio.sleep(max(0.0, min(lasting, end - self._clock())))
         effects, problem = await self._end(fault)
         self.active.remove(kind.name)
         self._note(
             FaultRecord(kind.name, kind.group, targets, detail, begun, self._clock(), tuple(effects), problem)
         )
-        await asyncio.sleep(max(0.0, min(lasting * PAUSE, end - self._clock())))
+        await asyncio.sleep(max(0.0, min(lasting * PAUSE_SHARE, end - self._clock())))
         return True
 
     async def _end(self, fault: Fault) -> tuple[Sequence[Effect], str]:
@@ -228,4 +234,4 @@ class Schedule:
 
     def _note(self, record: FaultRecord) -> None:
         self.records.append(record)
-        self._heard(record)
+        self._on_record(record)

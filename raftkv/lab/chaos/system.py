@@ -7,7 +7,7 @@ from random import Random
 from typing import Any, NamedTuple, Protocol
 
 
-class Can(StrEnum):
+class Capability(StrEnum):
     """A class of faults that a system supports. An ``external`` one supports only ``CLIENT_LINKS``."""
 
     PROCESSES = "processes"
@@ -44,7 +44,7 @@ class System(Protocol):
 
     name: str
     version: str
-    abilities: frozenset[Can]
+    capabilities: frozenset[Capability]
 
     @property
     def nodes(self) -> Sequence[str]:
@@ -67,7 +67,7 @@ class System(Protocol):
         """Return the node's own URL, for watchers and status polls, which faults must not affect."""
         ...
 
-    async def look(self) -> Sequence[NodeState]:
+    async def poll(self) -> Sequence[NodeState]:
         """Poll all nodes concurrently at their direct URLs, waiting at most half a second."""
         ...
 
@@ -101,7 +101,7 @@ class Fault(Protocol):
 
     kind: str
     group: str
-    needs: Can
+    needs: Capability
 
     async def begin(self, system: Any, random: Random) -> tuple[tuple[str, ...], str]:
         """Inject the fault, and return its targets and a description. Raises ``NotApplicable``."""

@@ -5,7 +5,7 @@ from pathlib import Path
 from random import Random
 
 from raftkv.errors import ConfigError
-from raftkv.lab.chaos.clients.credentials import OPEN, Doors
+from raftkv.lab.chaos.clients.credentials import INSECURE, Security
 from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.external import External
 from raftkv.lab.cluster.programs import etcd_program, raftkv_program
@@ -17,13 +17,13 @@ SIZES = (3, 5)
 def make_system(
     name: str,
     nodes: int,
-    folder: Path,
+    directory: Path,
     *,
     seed: int = 0,
     endpoints: Sequence[str] = (),
     flags: Sequence[str] = (),
-    orders: bool = True,
-    doors: Doors = OPEN,
+    fault_endpoint: bool = True,
+    security: Security = INSECURE,
 ) -> Cluster | External:
     """Return a system by name, without starting it.
 
@@ -33,13 +33,15 @@ def make_system(
     run at full speed. ``security`` applies to nodes that the harness starts. Raises ``ConfigError``, and
     ``ChaosError`` if etcd is not installed.
     """
-    random = Random(f"{seed}:links")  # noqa: S311  chance from a seed is the point
+    random = Random(f"{seed}:links")  # noqa: S311  seeded on purpose
     if name == "external":
         return External(endpoints, random)
     if nodes not in SIZES:
         raise ConfigError(f"a cluster under test has {' or '.join(map(str, SIZES))} nodes, not {nodes}")
     if name == "raftkv":
-        return Cluster(raftkv_program(orders=orders), nodes, folder, random, flags, doors=doors)
+        return Cluster(
+            raftkv_program(fault_endpoint=fault_endpoint), nodes, directory, random, flags, security=security
+        )
     if name == "etcd":
-        return Cluster(etcd_program(), nodes, folder, random, flags, doors=doors)
+        return Cluster(etcd_program(), nodes, directory, random, flags, security=security)
     raise ConfigError(f"unknown system {name!r}; choose from: {', '.join(SYSTEMS)}")

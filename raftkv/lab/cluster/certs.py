@@ -14,14 +14,14 @@ from typing import Final, NamedTuple
 from raftkv.tls import generate
 from raftkv.tls.contexts import utc_now
 
-LOCAL: Final = ("localhost", "127.0.0.1", "::1")
-CLIENTS: Final = "ca"
-MEMBERS: Final = "peer-ca"
-TAKEN: Final = frozenset({CLIENTS, MEMBERS, "server", "peer"})
+LOOPBACK_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
+CLIENT_CA: Final = "ca"
+PEER_CA: Final = "peer-ca"
+RESERVED_NAMES: Final = frozenset({CLIENT_CA, PEER_CA, "server", "peer"})
 """File names that are not available for client certificates."""
 
 
-class Wanted(NamedTuple):
+class CertificateRequest(NamedTuple):
     """A certificate to issue: its file name, common name (CN), signing CA, hosts and key usages."""
 
     file: str
@@ -32,7 +32,7 @@ class Wanted(NamedTuple):
 
 
 def make(
-    folder: Path,
+    directory: Path,
     hosts: Sequence[str],
     clients: Sequence[str],
     days: int,
@@ -46,33 +46,37 @@ def make(
     certificates. A certificate that expires within ``leeway`` days is also reissued, and ``renews`` reissues
     all except the CAs. Existing keys are kept.
     """
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     made = []
     signers = {}
-    for file, title in ((CLIENTS, "raftkv clients"), (MEMBERS, "raftkv members")):
-        found = generate.load(folder, file)
+    for file, title in ((CLIENT_CA, "raftkv clients"), (PEER_CA, "raftkv members")):
+        found = generate.load(directory, file)
         if found is None:
             found = generate.authority(title)
-            made.append(generate.save(folder, file, found))
+            made.append(generate.save(directory, file, found))
         signers[file] = found
     end = utc_now() + timedelta(days=days)
-    for wanted in _wanted(hosts, clients):
-        old = generate.load(folder, wanted.file)
+    for request in _requests(hosts, clients):
+        old = generate.load(directory, request.file)
         known = [] if old is None else old.hosts
-        ends = old is not None and old.certificate.not_valid_after_utc < utc_now() + timedelta(days=leeway)
-        if old is None or renews or ends or not {*wanted.hosts} <= {*known}:
-            names = [*dict.fromkeys((*known, *wanted.hosts))]
+        expiring = old is not None and old.certificate.not_valid_after_utc < utc_now() + timedelta(
+            days=leeway
+        )
+        if old is None or renews or expiring or not {*request.hosts} <= {*known}:
+            names = [*dict.fromkeys((*known, *request.hosts))]
             key = None if old is None else old.key
-            new = generate.signed(wanted.name, names, wanted.uses, signers[wanted.signer], end=end, key=key)
-            made.append(generate.save(folder, wanted.file, new))
+            new = generate.signed(
+                request.name, names, request.uses, signers[request.signer], end=end, key=key
+            )
+            made.append(generate.save(directory, request.file, new))
     return made
 
 
-def _wanted(hosts: Sequence[str], clients: Sequence[str]) -> list[Wanted]:
-    here = [*dict.fromkeys((*LOCAL, socket.gethostname(), *hosts))]
+def _requests(hosts: Sequence[str], clients: Sequence[str]) -> list[CertificateRequest]:
+    here = [*dict.fromkeys((*LOOPBACK_HOSTS, socket.gethostname(), *hosts))]
     both = (generate.SERVER, generate.CLIENT)  # etcd connects to itself with its server certificate
     return [
-        Wanted("server", "raftkv", CLIENTS, here, both),
-        Wanted("peer", "raftkv-peer", MEMBERS, here, both),
-        *(Wanted(name, name, CLIENTS, (), (generate.CLIENT,)) for name in clients),
+        CertificateRequest("server", "raftkv", CLIENT_CA, here, both),
+        CertificateRequest("peer", "raftkv-peer", PEER_CA, here, both),
+        *(CertificateRequest(name, name, CLIENT_CA, (), (generate.CLIENT,)) for name in clients),
     ]

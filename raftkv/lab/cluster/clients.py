@@ -17,16 +17,16 @@ class Clients:
 
     def __init__(self, login: Callable[[], Login | None] = lambda: None) -> None:
         self._login = login
-        self._made: dict[tuple[str, ...], SyncClient] = {}
+        self._clients: dict[tuple[str, ...], SyncClient] = {}
 
     def of(
         self, members: Sequence[MemberPlace], timeout: float = 10.0, patience: float | None = None
     ) -> SyncClient:
         """Return the client for these members. The timeouts, in seconds, are fixed by the first call."""
         urls = tuple(member.client_url for member in members)
-        made = self._made.get(urls)
-        if made is None:
-            made = self._made[urls] = SyncClient(
+        client = self._clients.get(urls)
+        if client is None:
+            client = self._clients[urls] = SyncClient(
                 urls, timeout, patience, login=self._login(), tls=members[0].tls
             )
-        return made
+        return client

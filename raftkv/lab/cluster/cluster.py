@@ -22,10 +22,10 @@ from raftkv.lab.cluster.errors import (
     NotOurs,
     PortsInUse,
     WrongArguments,
-    verb,
+    command_hint,
 )
-from raftkv.lab.cluster.faults import Faults
-from raftkv.lab.cluster.health import ClusterView, closed, look, look_at
+from raftkv.lab.cluster.faults import ClusterFaults
+from raftkv.lab.cluster.health import ClusterView, fetch_cluster_status, fetch_member_status, not_listening
 from raftkv.lab.cluster.layout import Layout, MemberPlace
 from raftkv.lab.cluster.lock import exclusive, is_locked
 from raftkv.lab.cluster.membership import Membership
@@ -34,16 +34,16 @@ from raftkv.lab.cluster.processes import Process, wait_until
 
 STOP_SECONDS = 5.0
 START_SECONDS = 30.0
-PARTED_SECONDS = 3.0
+PARTITIONED_SECONDS = 3.0
 """Seconds a restarted member gets to find a leader during a partition, where it may be in the minority."""
-_LOOK_SECONDS = 2.0
+_STATUS_SECONDS = 2.0
 _LAST_LINES = 15
 _MAX_LOG_BYTES = 16 * 1024 * 1024
 
-Say = Callable[[str], None]
+Reporter = Callable[[str], None]
 
 
-def silent(text: str) -> None:
+def discard(text: str) -> None:
     """Ignore a progress message."""
 
 
@@ -67,7 +67,11 @@ class LocalCluster:
     """
 
     def __init__(
-        self, layout: Layout, say: Say = silent, note: Say = silent, clients: Clients | None = None
+        self,
+        layout: Layout,
+        say: Reporter = discard,
+        note: Reporter = discard,
+        clients: Clients | None = None,
     ) -> None:
         self.layout = layout
         self.clients = clients or Clients()
@@ -76,7 +80,7 @@ class LocalCluster:
 
     @classmethod
     def open(
-        cls, root: Path, say: Say = silent, note: Say = silent, clients: Clients | None = None
+        cls, root: Path, say: Reporter = discard, note: Reporter = discard, clients: Clients | None = None
     ) -> "LocalCluster":
         """Open the cluster in ``root``. Raises ``NoCluster``."""
         return cls(layouts.load(root.resolve()), say, note, clients)
@@ -88,9 +92,9 @@ class LocalCluster:
         size: int | None = None,
         ports: Sequence[int] = (),
         flags: Sequence[str] = (),
-        say: Say = silent,
+        say: Reporter = discard,
         *,
-        note: Say = silent,
+        note: Reporter = discard,
         chaos: bool | None = None,
         core: str | None = None,
         core_on: Sequence[str] = (),
@@ -116,21 +120,21 @@ class LocalCluster:
         try:
             layout = layouts.load(root.resolve())
         except NoCluster:
-            folder = layouts.temporary_folder() if temporary else root.resolve()
+            folder = layouts.temporary_directory() if temporary else root.resolve()
             layout = layouts.plan(folder, 3 if size is None else size, ports, flags)
             link = str(root.absolute()) if temporary else ""
             layout = layout._replace(chaos=bool(chaos), temporary=link)
             layout = _with_core(layout, core, core_on)
             layout = _create(layout.with_tls() if tls else layout)
-        _check_same(layout, size, ports, temporary=temporary)
+        _check_matches(layout, size, ports, temporary=temporary)
         if tls and not layout.tls:
             raise WrongArguments(
                 f"the cluster in {layout.root} was created without TLS; to create another one, choose a "
-                f"directory with --data or remove this one: {verb('clean')}"
+                f"directory with --data or remove this one: {command_hint('clean')}"
             )
         cluster = cls(layout, say, note)
         wanted = layout if chaos is None else layout._replace(chaos=chaos)
-        cluster._change_kind(_with_core(wanted, core, core_on))
+        cluster._change_options(_with_core(wanted, core, core_on))
         return cluster
 
     def up(self, seconds: float = START_SECONDS) -> list[str]:
@@ -144,21 +148,21 @@ class LocalCluster:
             for member in self.layout.members:
                 if self.resume(member.name):
                     self._say(f"resumed {member.name}, which was paused")
-            idle = [member for member in self.layout.members if self._process(member) is None]
-            if not idle:
+            stopped = [member for member in self.layout.members if self._process(member) is None]
+            if not stopped:
                 return []
-            _check_ports(idle)
-            self._check_data(idle)
+            _check_ports(stopped)
+            self._check_data(stopped)
             started: list[MemberPlace] = []
             try:
-                for member in idle:
+                for member in stopped:
                     started.append(member)
                     self._start(member)
-                self._say(f"started {_names(idle)}, waiting for a leader")
-                if not self._are_parted(started, seconds):
-                    self._wait(started, lambda: closed(started) or self.look().missing, seconds)
+                self._say(f"started {_names(stopped)}, waiting for a leader")
+                if not self._restore_partitions(started, seconds):
+                    self._wait(started, lambda: not_listening(started) or self.look().missing, seconds)
             except BaseException:
-                self._end(started)
+                self._stop_members(started)
                 raise
             return [member.name for member in started]
 
@@ -169,7 +173,7 @@ class LocalCluster:
         """
         with exclusive(self.layout.root):
             running = [member for member in self.layout.members if self._process(member) is not None]
-            self._end(running)
+            self._stop_members(running)
         if self.layout.temporary:
             self.clean()
         return [member.name for member in running]
@@ -208,7 +212,7 @@ class LocalCluster:
         member = self.layout.member(name)
         with exclusive(self.layout.root):
             process = self._process(member)
-            self._end([member])
+            self._stop_members([member])
             return None if process is None else process.pid
 
     def restart(self, name: str, seconds: float = START_SECONDS) -> bool:
@@ -220,17 +224,21 @@ class LocalCluster:
         member = self.layout.member(name)
         with exclusive(self.layout.root):
             self._check_data([member])
-            self._end([member])
+            self._stop_members([member])
             _check_ports([member])
             self._start(member)
             running = sum(process.pid is not None and not process.paused for process in self.processes())
             quorum = running > len(self.layout.members) // 2
             try:
-                if self._are_parted([member], seconds):
-                    return wait_until(lambda: look_at(member, _LOOK_SECONDS).healthy, PARTED_SECONDS, 0.05)
-                self._wait([member], lambda: _why_not_up(member, quorum=quorum), seconds)
+                if self._restore_partitions([member], seconds):
+                    return wait_until(
+                        lambda: fetch_member_status(member, _STATUS_SECONDS).healthy,
+                        PARTITIONED_SECONDS,
+                        0.05,
+                    )
+                self._wait([member], lambda: _why_not_ready(member, quorum=quorum), seconds)
             except MemberDied:
-                self._end([member])
+                self._stop_members([member])
                 raise
             return quorum
 
@@ -242,14 +250,14 @@ class LocalCluster:
         target, view = self.layout.member(name), self.look()
         leader = next((member for member in view.members if member.name == view.leader), None)
         if leader is None:
-            raise NoLeader(f"there is no leader to transfer leadership from; see: {verb('status')}")
+            raise NoLeader(f"there is no leader to transfer leadership from; see: {command_hint('status')}")
         if leader.name != target.name:
-            number = next(member.member_id for member in view.members if member.name == target.name)
-            if not number:
+            member_id = next(member.member_id for member in view.members if member.name == target.name)
+            if not member_id:
                 raise NotHealthy(
-                    f"{target.name} does not respond, so it cannot become leader; see: {verb('status')}"
+                    f"{target.name} does not respond, so it cannot become leader; see: {command_hint('status')}"
                 )
-            body = {"targetID": str(number)}
+            body = {"targetID": str(member_id)}
             self.clients.of([self.layout.member(leader.name)]).post_json(
                 "/v3/maintenance/transfer-leadership", body
             )
@@ -271,19 +279,19 @@ class LocalCluster:
             _check_ports([member])
             membership = Membership(before.members, self._note, self.clients)
             try:
-                number = membership.add_learner(member)
+                member_id = membership.add_learner(member)
             except OutcomeUnknown:
-                self._forget(membership, member)
+                self._undo_add(membership, member)
                 raise
             try:
                 self._say(f"added {member.name} as a learner; waiting for it to catch up")
                 self._save(before._replace(members=(*before.members, member), changed=True))
                 self._start(member)
-                self._wait([member], lambda: _why_not_up(member, quorum=False), seconds)
-                membership.promote(number)
-                self._wait([member], lambda: _why_not_up(member, quorum=True), seconds)
+                self._wait([member], lambda: _why_not_ready(member, quorum=False), seconds)
+                membership.promote(member_id)
+                self._wait([member], lambda: _why_not_ready(member, quorum=True), seconds)
             except BaseException:
-                self._forget(membership, member)
+                self._undo_add(membership, member)
                 raise
             return member
 
@@ -294,14 +302,14 @@ class LocalCluster:
             member = self.layout.member(name)
             others = [other for other in self.layout.members if other != member]
             if not others:
-                raise WrongArguments(f"{member.name} is the only member; to stop it: {verb('down')}")
+                raise WrongArguments(f"{member.name} is the only member; to stop it: {command_hint('down')}")
             Membership(others, self._note, self.clients).remove(member)
             process = self._process(member)
             if process is not None and not process.wait_gone(STOP_SECONDS):
-                self._end([member])  # it has not learned of its removal, or it would have exited
+                self._stop_members([member])  # it has not learned of its removal, or it would have exited
             self._drop(member)
 
-    def _forget(self, membership: Membership, member: MemberPlace) -> None:
+    def _undo_add(self, membership: Membership, member: MemberPlace) -> None:
         """Roll back a failed ``add``.
 
         The member keeps running until it is removed: once promoted, its vote may be needed to commit its own
@@ -310,10 +318,12 @@ class LocalCluster:
         try:
             membership.remove(member)
         except RaftKvError as error:
-            self._say(f"{member.name} may still be in the cluster: {error}; see: {verb('member list')}")
+            self._say(
+                f"{member.name} may still be in the cluster: {error}; see: {command_hint('member list')}"
+            )
             return
         if member in self.layout.members:
-            self._end([member])
+            self._stop_members([member])
             self._drop(member)
 
     def _drop(self, member: MemberPlace) -> None:
@@ -338,7 +348,9 @@ class LocalCluster:
             if self._process(member) is not None or is_locked(self.layout.data(member) / "member/wal/lock")
         ]
         if running:
-            raise ClusterRunning(f"still running: {_names(running)}; stop the cluster first: {verb('down')}")
+            raise ClusterRunning(
+                f"still running: {_names(running)}; stop the cluster first: {command_hint('down')}"
+            )
 
     def clean(self) -> list[Path]:
         """Delete the cluster's data, and return the paths left behind because raftkv did not create them.
@@ -373,15 +385,15 @@ class LocalCluster:
         """Return the process state of every member."""
         return [self._member_process(member) for member in self.layout.members]
 
-    def look(self, timeout: float = _LOOK_SECONDS) -> ClusterView:
+    def look(self, timeout: float = _STATUS_SECONDS) -> ClusterView:
         """Fetch every member's status, waiting at most ``timeout`` seconds for each request."""
-        return look(self.layout.members, timeout, self._paused())
+        return fetch_cluster_status(self.layout.members, timeout, self._paused())
 
-    def faults(self) -> Faults:
+    def faults(self) -> ClusterFaults:
         """Return the fault-injection client. Raises ``WrongArguments`` without ``--chaos``."""
-        away = [process.name for process in self.processes() if process.paused or process.pid is None]
+        unreachable = [process.name for process in self.processes() if process.paused or process.pid is None]
         # Another program may have taken a stopped member's port, and must not receive the token.
-        return Faults(self.layout, away)
+        return ClusterFaults(self.layout, unreachable)
 
     def _paused(self) -> list[str]:
         return [process.name for process in self.processes() if process.paused]
@@ -430,14 +442,14 @@ class LocalCluster:
     def _check_data(self, members: Sequence[MemberPlace]) -> None:
         """Raise ``DataLost`` if one of these members has lost its data while others still have theirs."""
         layout = self.layout
-        whole = [member for member in layout.members if layout.has_data(member)]
+        with_data = [member for member in layout.members if layout.has_data(member)]
         for member in members:
-            if whole and member not in whole and layout.answered_file(member).exists():
-                first, gone = whole[0].name, member.name
+            if with_data and member not in with_data and layout.answered_file(member).exists():
+                first, gone = with_data[0].name, member.name
                 raise DataLost(
                     f"the data of {gone} is missing from {layout.data(member)}, and an empty member with "
-                    f"that name might vote twice. Start the others ({verb(f'restart {first}')}), remove it "
-                    f"with {verb(f'remove {gone}')}, and add a new one with {verb('add')}"
+                    f"that name might vote twice. Start the others ({command_hint(f'restart {first}')}), remove it "
+                    f"with {command_hint(f'remove {gone}')}, and add a new one with {command_hint('add')}"
                 )
 
     def _wait(self, started: Sequence[MemberPlace], missing: Callable[[], str], seconds: float) -> None:
@@ -458,18 +470,18 @@ class LocalCluster:
         for member in started:
             self.layout.answered_file(member).touch()
 
-    def _are_parted(self, started: Sequence[MemberPlace], seconds: float) -> bool:
+    def _restore_partitions(self, started: Sequence[MemberPlace], seconds: float) -> bool:
         """Reapply active partitions to restarted members, which lost them. Return whether any applies."""
         if not self.layout.chaos:
             return False
 
-        def silent_ones() -> str:
-            return ", ".join(filter(None, (_why_not_up(member, quorum=False) for member in started)))
+        def unresponsive() -> str:
+            return ", ".join(filter(None, (_why_not_ready(member, quorum=False) for member in started)))
 
-        self._wait(started, silent_ones, seconds)
-        return self.faults().tell_cuts([member.name for member in started])
+        self._wait(started, unresponsive, seconds)
+        return self.faults().restore_cuts([member.name for member in started])
 
-    def _change_kind(self, wanted: Layout) -> None:
+    def _change_options(self, wanted: Layout) -> None:
         """Save changed ``--chaos`` and ``--core`` options. No member may be running."""
         if wanted != self.layout:
             self.check_stopped()
@@ -487,7 +499,7 @@ class LocalCluster:
         lines = launch.tail(log, _LAST_LINES).lines
         return "\n".join([f"last lines of {log}:", *(f"  {line}" for line in lines)])
 
-    def _end(self, members: Sequence[MemberPlace]) -> None:
+    def _stop_members(self, members: Sequence[MemberPlace]) -> None:
         """Send SIGTERM to the members, then SIGKILL to any still running after ``STOP_SECONDS``."""
         running = {member.name: process for member in members if (process := self._process(member))}
         for process in running.values():
@@ -500,9 +512,9 @@ class LocalCluster:
                 process.wait_gone(STOP_SECONDS)
 
 
-def _why_not_up(member: MemberPlace, *, quorum: bool) -> str:
+def _why_not_ready(member: MemberPlace, *, quorum: bool) -> str:
     """Return why a member is not ready, or "". Without a ``quorum`` it only has to respond."""
-    view = look_at(member, _LOOK_SECONDS)
+    view = fetch_member_status(member, _STATUS_SECONDS)
     return f"{member.name}: {view.reason}" if view.reason and (quorum or not view.member_id) else ""
 
 
@@ -520,7 +532,7 @@ def _create(layout: Layout) -> Layout:
         from raftkv.lab.cluster import certs  # noqa: F401 - fails early if cryptography is missing
     if layout.temporary:
         layouts.link_to(layout.root, Path(layout.temporary))
-    layouts.make_folder(layout)
+    layouts.make_directory(layout)
     with exclusive(layout.root):
         if not (layout.root / layouts.MARKER).exists():
             layouts.save(layout)
@@ -538,22 +550,22 @@ def _check_ports(members: Sequence[MemberPlace]) -> None:
         raise PortsInUse("\n".join([*taken, "stop that process, or choose other ports with --ports"]))
 
 
-def _check_same(layout: Layout, size: int | None, ports: Sequence[int], *, temporary: bool) -> None:
+def _check_matches(layout: Layout, size: int | None, ports: Sequence[int], *, temporary: bool) -> None:
     found = tuple(port for member in layout.members for port in (member.client_port, member.peer_port))
     if size is not None and size != len(layout.members):
         raise WrongArguments(
             f"the cluster in {layout.root} has {len(layout.members)} members, not {size}; "
-            f"to create another one, choose a directory with --data or remove this one: {verb('clean')}"
+            f"to create another one, choose a directory with --data or remove this one: {command_hint('clean')}"
         )
     if temporary and not layout.temporary:
         raise WrongArguments(
             f"the cluster in {layout.root} is not temporary; to create a temporary one, choose another "
-            f"directory with --data or remove this one: {verb('clean')}"
+            f"directory with --data or remove this one: {command_hint('clean')}"
         )
     if ports and tuple(ports) != found:
         raise WrongArguments(
             f"the cluster in {layout.root} uses the ports {','.join(map(str, found))}; "
-            f"to create another one, choose a directory with --data or remove this one: {verb('clean')}"
+            f"to create another one, choose a directory with --data or remove this one: {command_hint('clean')}"
         )
 
 

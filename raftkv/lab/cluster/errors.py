@@ -5,7 +5,7 @@ import os
 from raftkv.errors import RaftKvError
 
 
-def verb(text: str) -> str:
+def command_hint(text: str) -> str:
     """Return a subcommand as the user would type it: ``raftkv up`` or ``./cluster.sh up``."""
     return f"{os.environ.get('RAFTKV_PROGRAM', 'raftkv')} {text}"
 

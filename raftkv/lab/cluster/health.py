@@ -74,20 +74,22 @@ class ClusterView(NamedTuple):
         return max(other.commit for other in self.members) - member.applied
 
 
-def look(members: Sequence[MemberPlace], timeout: float, paused: Collection[str] = ()) -> ClusterView:
+def fetch_cluster_status(
+    members: Sequence[MemberPlace], timeout: float, paused: Collection[str] = ()
+) -> ClusterView:
     """Fetch the status of all members concurrently, so that a hung one does not hide the others.
 
     A hung member costs ``timeout`` seconds. Members named in ``paused`` are not contacted.
     """
 
     def ask(member: MemberPlace) -> MemberView:
-        return _silent(member, PAUSED) if member.name in paused else look_at(member, timeout)
+        return _no_status(member, PAUSED) if member.name in paused else fetch_member_status(member, timeout)
 
     with ThreadPoolExecutor(max_workers=len(members)) as pool:
         return ClusterView(tuple(pool.map(ask, members)))
 
 
-def closed(members: Iterable[MemberPlace]) -> str:
+def not_listening(members: Iterable[MemberPlace]) -> str:
     """Name the members that do not accept client connections yet, or return "" if all do.
 
     This is cheaper than a status request, which leaves the CPU to the members that are starting.
@@ -100,23 +102,23 @@ def closed(members: Iterable[MemberPlace]) -> str:
     return f"not listening yet: {', '.join(names)}" if names else ""
 
 
-def look_at(member: MemberPlace, timeout: float) -> MemberView:
+def fetch_member_status(member: MemberPlace, timeout: float) -> MemberView:
     """Fetch one member's status and health, without logging in, because a login needs a leader."""
     client = SyncClient([member.client_url], timeout, tls=member.tls)
     try:
         status = _status(client)
         view = _view(member, status, "")
     except RaftKvError as error:
-        return _silent(member, _short(error, member))
+        return _no_status(member, _reason(error, member))
     except (TypeError, ValueError, KeyError, AttributeError) as error:
-        return _silent(member, f"malformed status: {error}")
+        return _no_status(member, f"malformed status: {error}")
     errors = status.get("errors") or []
     if errors:
         return view._replace(reason=", ".join(str(text).strip() for text in errors))
     try:
         healthy, reason = client.health()
     except RaftKvError as error:
-        return view._replace(reason=_short(error, member))
+        return view._replace(reason=_reason(error, member))
     return view if healthy else view._replace(reason=reason or "not healthy")
 
 
@@ -137,7 +139,7 @@ def _status(client: SyncClient) -> dict[str, Any]:
     }
 
 
-def _silent(member: MemberPlace, reason: str) -> MemberView:
+def _no_status(member: MemberPlace, reason: str) -> MemberView:
     """Return the status of a member that did not respond."""
     return MemberView(member.name, member.client_url, 0, 0, 0, 0, 0, reason)
 
@@ -155,5 +157,5 @@ def _view(member: MemberPlace, status: dict[str, Any], reason: str) -> MemberVie
     )
 
 
-def _short(error: RaftKvError, member: MemberPlace) -> str:
+def _reason(error: RaftKvError, member: MemberPlace) -> str:
     return str(error).removeprefix(f"{member.client_url}: ")

@@ -33,7 +33,7 @@ def command(layout: Layout, member: MemberPlace) -> list[str]:
     ]
 
 
-def certificate_flags(folder: Path) -> Iterator[str]:
+def certificate_flags(directory: Path) -> Iterator[str]:
     """Yield the TLS flags for the files that ``certs.make`` writes. Only peers must present certificates."""
     for flag, file in (
         ("cert-file", "server.pem"),
@@ -42,7 +42,7 @@ def certificate_flags(folder: Path) -> Iterator[str]:
         ("peer-key-file", "peer-key.pem"),
         ("peer-trusted-ca-file", "peer-ca.pem"),
     ):
-        yield from (f"--{flag}", str(folder / file))
+        yield from (f"--{flag}", str(directory / file))
 
 
 def environment(environ: Mapping[str, str]) -> dict[str, str]:

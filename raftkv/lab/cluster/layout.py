@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from raftkv.lab.cluster.errors import NoCluster, NotOurs, UnknownMember, WrongArguments, verb
+from raftkv.lab.cluster.errors import NoCluster, NotOurs, UnknownMember, WrongArguments, command_hint
 from raftkv.tls.trust import Tls
 
 DEFAULT_FOLDER = ".raftkv"
@@ -21,11 +21,11 @@ OWN_FILES = (MARKER, LOCK, TOKEN, CERTS)
 FORMAT = 1
 HOST = "127.0.0.1"
 CERTIFICATE_DAYS = 365
-LEEWAY_DAYS = 30
+RENEW_WITHIN_DAYS = 30
 DEFAULT_PORTS = (2379, 2380, 22379, 22380, 32379, 32380, 42379, 42380, 52379, 52380)
 """Client and peer ports of n1, n2, ..., following the convention of etcd's local cluster."""
 MAX_MEMBERS = len(DEFAULT_PORTS) // 2
-TEMPORARY = "raftkv-"
+TEMPORARY_PREFIX = "raftkv-"
 """Name prefix of the directories of temporary clusters, which ``down`` deletes."""
 
 
@@ -204,17 +204,17 @@ def make_certificates(layout: Layout) -> None:
     """
     from raftkv.lab.cluster import certs as lab
 
-    lab.make(layout.certs, [], ["root"], CERTIFICATE_DAYS, leeway=LEEWAY_DAYS)
+    lab.make(layout.certs, [], ["root"], CERTIFICATE_DAYS, leeway=RENEW_WITHIN_DAYS)
 
 
-def temporary_folder() -> Path:
+def temporary_directory() -> Path:
     """Return an unused path in the system's temporary directory."""
-    return Path(tempfile.gettempdir()).resolve() / f"{TEMPORARY}{secrets.token_hex(6)}"
+    return Path(tempfile.gettempdir()).resolve() / f"{TEMPORARY_PREFIX}{secrets.token_hex(6)}"
 
 
 def is_temporary(folder: Path) -> bool:
     """Return whether ``temporary_directory`` could have produced this path."""
-    return folder.parent == Path(tempfile.gettempdir()).resolve() and folder.name.startswith(TEMPORARY)
+    return folder.parent == Path(tempfile.gettempdir()).resolve() and folder.name.startswith(TEMPORARY_PREFIX)
 
 
 def link_to(folder: Path, link: Path) -> None:
@@ -232,7 +232,7 @@ def link_to(folder: Path, link: Path) -> None:
         ) from None
 
 
-def make_folder(layout: Layout) -> None:
+def make_directory(layout: Layout) -> None:
     """Create the cluster's directory, or accept an empty one. Raises ``NotOurs`` otherwise."""
     root = layout.root
     if root.exists() and not root.is_dir():
@@ -274,7 +274,7 @@ def load(root: Path) -> Layout:
     try:
         content = json.loads(marker.read_text(encoding="utf-8"))
     except (FileNotFoundError, NotADirectoryError):
-        raise NoCluster(f"there is no cluster in {root}; start one with: {verb('up')}") from None
+        raise NoCluster(f"there is no cluster in {root}; start one with: {command_hint('up')}") from None
     except ValueError as error:
         raise NotOurs(
             f"{marker} cannot be read: {error}; inspect the directory and remove it yourself"

@@ -10,7 +10,7 @@ from raftkv.lab.cluster.errors import LocalError
 from raftkv.lab.cluster.layout import LOCK
 from raftkv.lab.cluster.processes import wait_until
 
-_PATIENCE = 60.0
+_TIMEOUT_SECONDS = 60.0
 
 
 @contextmanager
@@ -21,7 +21,7 @@ def exclusive(root: Path) -> Iterator[None]:
     """
     held: list[int] = []
     try:
-        if not wait_until(lambda: _try(root / LOCK, held), _PATIENCE):
+        if not wait_until(lambda: _try_lock(root / LOCK, held), _TIMEOUT_SECONDS):
             raise LocalError(f"another raftkv command is still working on {root}; try again when it is done")
         yield
     finally:
@@ -29,7 +29,7 @@ def exclusive(root: Path) -> Iterator[None]:
             os.close(descriptor)
 
 
-def _try(path: Path, held: list[int]) -> bool:
+def _try_lock(path: Path, held: list[int]) -> bool:
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

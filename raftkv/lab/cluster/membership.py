@@ -5,14 +5,14 @@ from typing import Any
 
 from raftkv.client import Refused
 from raftkv.lab.cluster.clients import Clients
-from raftkv.lab.cluster.errors import NotHealthy, verb
+from raftkv.lab.cluster.errors import NotHealthy, command_hint
 from raftkv.lab.cluster.layout import MemberPlace
 from raftkv.lab.cluster.processes import wait_until
 
-PATIENCE_SECONDS = 20.0
+RETRY_SECONDS = 20.0
 """Seconds for which a change is retried. A member counts as connected only after five seconds."""
 
-LATER = frozenset(
+TEMPORARY_REFUSALS = frozenset(
     {
         "etcdserver: unhealthy cluster",
         "etcdserver: re-configuration failed due to not enough started members",
@@ -29,18 +29,20 @@ class Membership:
     ``NotHealthy``.
     """
 
-    def __init__(self, asked: Sequence[MemberPlace], note: Callable[[str], None], clients: Clients) -> None:
-        self._client = clients.of(asked)
+    def __init__(
+        self, reachable: Sequence[MemberPlace], note: Callable[[str], None], clients: Clients
+    ) -> None:
+        self._client = clients.of(reachable)
         self._note = note
 
     def add_learner(self, member: MemberPlace) -> int:
         """Add a non-voting member and return its id."""
-        answer = self._change("add", {"peerURLs": [member.peer_url], "isLearner": True})
-        return int(answer["member"]["ID"])
+        response = self._change("add", {"peerURLs": [member.peer_url], "isLearner": True})
+        return int(response["member"]["ID"])
 
-    def promote(self, number: int) -> None:
+    def promote(self, member_id: int) -> None:
         """Promote a learner to a voter as soon as it has caught up."""
-        self._change("promote", {"ID": str(number)})
+        self._change("promote", {"ID": str(member_id)})
 
     def remove(self, member: MemberPlace) -> bool:
         """Remove a member permanently. Return False if it is no longer in the cluster."""
@@ -52,24 +54,24 @@ class Membership:
 
     def _change(self, change: str, body: dict[str, Any]) -> dict[str, Any]:
         refusals: list[Refused] = []
-        answers: list[dict[str, Any]] = []
+        responses: list[dict[str, Any]] = []
 
         def settled() -> bool:
             try:
-                answers.append(self._client.change_members(change, body))
+                responses.append(self._client.change_members(change, body))
             except Refused as refusal:
-                if str(refusal) not in LATER:
+                if str(refusal) not in TEMPORARY_REFUSALS:
                     raise
                 refusals.append(refusal)
                 self._note(f"not yet: {refusal}")
-            return bool(answers)
+            return bool(responses)
 
         try:
-            if not wait_until(settled, PATIENCE_SECONDS, 0.2):
+            if not wait_until(settled, RETRY_SECONDS, 0.2):
                 raise NotHealthy(
                     f"membership changes need a healthy cluster ({refusals[-1]}): all members must be "
-                    f"running and connected; see: {verb('status')}"
+                    f"running and connected; see: {command_hint('status')}"
                 )
         finally:
             self._note("")
-        return answers[0]
+        return responses[0]

@@ -14,15 +14,15 @@ from raftkv.lab.cluster.processes import command_line
 
 _SOCKET_TABLES = Path("/proc/net")
 _LISTEN = "0A"
-_CLOSING = "06"
+_TIME_WAIT = "06"
 _COMMAND_WIDTH = 120
-_LOWEST_FREE, _HIGHEST_FREE = 10_000, 32_768
+_MIN_PORT, _MAX_PORT = 10_000, 32_768
 """Range of ``free_ports``. Ephemeral ports start at 32768 on Linux and at 49152 on macOS."""
 
-_MOST_KEPT = 100
+_MAX_RESERVED = 100
 """Ports reserved per process; beyond it the oldest is released. Each reservation is an open file."""
 
-_kept: deque[int] = deque()
+_reserved: deque[int] = deque()
 """File descriptors of this process's port reservations, oldest first."""
 
 
@@ -51,17 +51,17 @@ def free_ports(count: int) -> list[int]:
     """
     workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
     number = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % workers
-    candidates = list(range(_LOWEST_FREE + number, _HIGHEST_FREE, workers))
+    candidates = list(range(_MIN_PORT + number, _MAX_PORT, workers))
     SystemRandom().shuffle(candidates)
     found: list[int] = []
     while len(found) < count:
         port = candidates.pop()
-        if port not in DEFAULT_PORTS and is_free(port) and _keep(port):
+        if port not in DEFAULT_PORTS and is_free(port) and _reserve(port):
             found.append(port)
     return found
 
 
-def _keep(port: int) -> bool:
+def _reserve(port: int) -> bool:
     """Reserve a port by binding the UDP port of the same number. Return False if another process has it.
 
     raftkv does not use UDP, so this does not disturb a server on the TCP port. The reservation is visible to
@@ -72,9 +72,9 @@ def _keep(port: int) -> bool:
             lock.bind((HOST, port))
         except OSError:
             return False
-        _kept.append(lock.detach())
-    if len(_kept) > _MOST_KEPT:
-        os.close(_kept.popleft())
+        _reserved.append(lock.detach())
+    if len(_reserved) > _MAX_RESERVED:
+        os.close(_reserved.popleft())
     return True
 
 
@@ -122,7 +122,7 @@ def _sockets(port: int) -> Iterator[tuple[str, str]]:
 
 def _is_closing(port: int) -> bool:
     states = [state for state, _ in _sockets(port)]
-    return bool(states) and all(state == _CLOSING for state in states)
+    return bool(states) and all(state == _TIME_WAIT for state in states)
 
 
 def _holds(pid: int, wanted: set[str]) -> bool:

@@ -123,7 +123,7 @@ def start(command: Sequence[str], log: Path, environment: Mapping[str, str]) -> 
         (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
         (os.POSIX_SPAWN_OPEN, 1, str(log), flags, 0o600),
         (os.POSIX_SPAWN_DUP2, 1, 2),
-        *((os.POSIX_SPAWN_CLOSE, descriptor) for descriptor in _handed_down()),
+        *((os.POSIX_SPAWN_CLOSE, descriptor) for descriptor in _inheritable_descriptors()),
     ]
     try:
         pid = _spawn(command, environment, actions, setsid=True)
@@ -167,7 +167,7 @@ def _spawn_without_setsid(
     return pid
 
 
-def _handed_down() -> list[int]:
+def _inheritable_descriptors() -> list[int]:
     """Return the file descriptors above 2 that a child process would inherit.
 
     Python's own are not inheritable, but those of the calling shell are: a script's lock or pipe would stay

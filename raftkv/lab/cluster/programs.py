@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 import raftkv
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.system import Can
+from raftkv.lab.chaos.system import Capability
 from raftkv.lab.cluster import launch
-from raftkv.lab.faults.token import VARIABLE
+from raftkv.lab.faults.token import TOKEN_VARIABLE
 
 SNAPSHOT_COUNT = 1000
 """Entries between snapshots. It is small, so that a one-minute run takes many snapshots."""
@@ -22,7 +22,16 @@ SNAPSHOT_COUNT = 1000
 PROGRESS_INTERVAL = "100ms"
 """Interval of watch progress notifications: the shortest allowed, because watches are short-lived."""
 
-_SHARED = frozenset({Can.PROCESSES, Can.LINKS, Can.CLIENT_LINKS, Can.MEMBERS, Can.TRANSFER, Can.SNAPSHOTS})
+_SHARED = frozenset(
+    {
+        Capability.PROCESSES,
+        Capability.LINKS,
+        Capability.CLIENT_LINKS,
+        Capability.MEMBERS,
+        Capability.TRANSFER,
+        Capability.SNAPSHOTS,
+    }
+)
 
 
 class Program(NamedTuple):
@@ -35,7 +44,7 @@ class Program(NamedTuple):
     version: str
     arguments: tuple[str, ...]
     environment: dict[str, str]
-    abilities: frozenset[Can]
+    capabilities: frozenset[Capability]
     token: str = ""
 
 
@@ -45,25 +54,25 @@ class Place(NamedTuple):
     name: str
     client_url: str
     peer_url: str
-    told_client_url: str
-    told_peer_url: str
+    advertise_client_url: str
+    advertise_peer_url: str
     data: Path
     log: Path
 
 
-def raftkv_program(*, orders: bool) -> Program:
-    """Return this package as the program; ``orders``: its nodes can be told to have faults."""
+def raftkv_program(*, fault_endpoint: bool) -> Program:
+    """Return this package as the program; ``fault_endpoint``: its nodes can be told to have faults."""
     arguments = (sys.executable, "-m", "raftkv", "serve")
     environment = launch.environment(os.environ)
-    if not orders:
+    if not fault_endpoint:
         return Program("raftkv", raftkv.__version__, arguments, environment, _SHARED)
     token = secrets.token_hex(16)
     return Program(
         "raftkv",
         raftkv.__version__,
         (*arguments, "--chaos"),
-        {**environment, VARIABLE: token},
-        _SHARED | {Can.DISKS, Can.CLOCKS},
+        {**environment, TOKEN_VARIABLE: token},
+        _SHARED | {Capability.DISKS, Capability.CLOCKS},
         token,
     )
 
@@ -118,9 +127,9 @@ def command(
         *("--name", place.name),
         *("--data-dir", str(place.data)),
         *("--listen-client-urls", place.client_url),
-        *("--advertise-client-urls", place.told_client_url),
+        *("--advertise-client-urls", place.advertise_client_url),
         *("--listen-peer-urls", place.peer_url),
-        *("--initial-advertise-peer-urls", place.told_peer_url),
+        *("--initial-advertise-peer-urls", place.advertise_peer_url),
         *("--initial-cluster", ",".join(f"{name}={url}" for name, url in cluster.items())),
         *("--initial-cluster-state", "existing" if existing else "new"),
         *("--initial-cluster-token", token),

@@ -8,13 +8,13 @@ from raftkv.client import SyncClient
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import LocalError
-from raftkv.lab.cluster.faults import Faults, in_words
+from raftkv.lab.cluster.faults import ClusterFaults, describe_faults
 from raftkv.lab.cluster.layout import Layout
 
-PAGE = "/raftkv/v1/status"
+STATUS_PATH = "/raftkv/v1/status"
 
 
-class MemberSight(NamedTuple):
+class MemberDetails(NamedTuple):
     """A member's connectivity and data size.
 
     ``sees`` names the members whose messages reach it, or is None if it did not respond. ``size`` is in
@@ -29,51 +29,53 @@ class MemberSight(NamedTuple):
     size: int = 0
 
 
-class Sight(NamedTuple):
+class ClusterDetails(NamedTuple):
     """The details of all members by name, and a description of each active fault."""
 
-    members: Mapping[str, MemberSight]
+    members: Mapping[str, MemberDetails]
     faults: tuple[str, ...]
 
 
-def see(layout: Layout, silent: Sequence[str], timeout: float, clients: Clients) -> Sight:
+def fetch_details(
+    layout: Layout, unreachable: Sequence[str], timeout: float, clients: Clients
+) -> ClusterDetails:
     """Fetch the details of all members except the ``unreachable`` ones. With authentication, this needs root.
 
     A sees B if B responds and reports that its stream to A is up, so no member's claim about another member
     is trusted.
     """
-    asked = [member for member in layout.members if member.name not in silent]
+    asked = [member for member in layout.members if member.name not in unreachable]
     with ThreadPoolExecutor(max(1, len(asked))) as pool:
-        found = pool.map(_page, [clients.of([member], timeout) for member in asked])
+        found = pool.map(_fetch_raftkv_status, [clients.of([member], timeout) for member in asked])
         pages = {member.name: page for member, page in zip(asked, found, strict=True) if page is not None}
-    members = {member.name: _member(pages.get(member.name), pages) for member in layout.members}
-    return Sight(members, tuple(in_words(_faults(layout, silent))))
+    members = {member.name: _member_details(pages.get(member.name), pages) for member in layout.members}
+    return ClusterDetails(members, tuple(describe_faults(_faults(layout, unreachable))))
 
 
-def _faults(layout: Layout, silent: Sequence[str]) -> dict[str, dict[str, Any] | None]:
+def _faults(layout: Layout, unreachable: Sequence[str]) -> dict[str, dict[str, Any] | None]:
     if not layout.chaos:
         return {}
     try:
-        return Faults(layout, silent).look()
+        return ClusterFaults(layout, unreachable).look()
     except (LocalError, OSError):  # the token file is missing, so faults can be neither set nor read
         return {}
 
 
-def _page(client: SyncClient) -> dict[str, Any] | None:
+def _fetch_raftkv_status(client: SyncClient) -> dict[str, Any] | None:
     try:
-        page = client.get_json(PAGE)
+        page = client.get_json(STATUS_PATH)
     except RaftKvError:
         return None
     return page if "connected" in page else None
 
 
-def _member(page: Mapping[str, Any] | None, pages: Mapping[str, Mapping[str, Any]]) -> MemberSight:
+def _member_details(page: Mapping[str, Any] | None, pages: Mapping[str, Mapping[str, Any]]) -> MemberDetails:
     """Extract a member's details from its status, and find the members that report a stream to it."""
     if page is None:
-        return MemberSight()
+        return MemberDetails()
     sees = [name for name, other in pages.items() if page["member_id"] in other["connected"]]
     store = page["store"]
-    return MemberSight(
+    return MemberDetails(
         tuple(sees),
         page["last_index"],
         page["snapshot_index"],

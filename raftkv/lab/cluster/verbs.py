@@ -26,16 +26,17 @@ from typing import Any, Final
 
 import aiohttp
 
+from raftkv._moved import renamed
 from raftkv.lab.cluster.errors import LocalError
 from raftkv.lab.cluster.faults import PATH
-from raftkv.lab.faults.spec import Orders, encode
+from raftkv.lab.faults.spec import FaultSpec, encode
 
 SNAPSHOT_PATH: Final = f"{PATH}/snapshot"
 SECONDS: Final = 5.0
 SNAPSHOT_SECONDS: Final = 60.0
 
 
-class VerbRefused(LocalError):
+class FaultRefused(LocalError):
     """A member rejected a request. ``status`` is 400 (bad value), 401 (bad token) or 404 (no ``--chaos``)."""
 
     def __init__(self, url: str, status: int, reason: str) -> None:
@@ -43,7 +44,7 @@ class VerbRefused(LocalError):
         self.status = status
 
 
-class FaultVerbs:
+class FaultClient:
     """Asynchronous client for the fault endpoint of one member. ``url`` is its client URL, not a proxy's.
 
     Every method raises ``FaultRefused`` if the member rejects the request. It raises ``aiohttp.ClientError``
@@ -59,13 +60,13 @@ class FaultVerbs:
         """Return the active faults and their effects so far."""
         return await self._call("GET", PATH, b"", SECONDS)
 
-    async def order(self, orders: Orders) -> dict[str, Any]:
+    async def order(self, orders: FaultSpec) -> dict[str, Any]:
         """Apply a fault specification atomically, and return the resulting state as ``look`` does."""
         return await self._call("POST", PATH, encode(orders), SECONDS)
 
     async def heal(self) -> dict[str, Any]:
         """Clear all faults, and return the resulting state as ``look`` does."""
-        return await self.order(Orders(heal=True))
+        return await self.order(FaultSpec(heal=True))
 
     async def snapshot(self) -> dict[str, Any]:
         """Make the member take a snapshot, and return its index, term and size in bytes."""
@@ -86,5 +87,8 @@ class FaultVerbs:
                 answer = {"error": await reply.text()}
             if reply.status != 200 or not isinstance(answer, dict):
                 reason = answer.get("error", "") if isinstance(answer, dict) else "not an object"
-                raise VerbRefused(self._url, reply.status, str(reason).strip())
+                raise FaultRefused(self._url, reply.status, str(reason).strip())
             return answer
+
+
+__getattr__ = renamed(__name__)

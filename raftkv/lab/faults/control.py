@@ -9,27 +9,27 @@ from typing import Any, NamedTuple
 from raftkv.errors import InvalidRequest
 from raftkv.lab.faults.clock import FaultyClock
 from raftkv.lab.faults.disk import FaultyDisk
-from raftkv.lab.faults.spec import DISKS, ClockFault, DiskFault, LinkFault, Orders, link_json
+from raftkv.lab.faults.spec import DISKS, ClockFault, DiskFault, FaultSpec, LinkFault, link_json
 from raftkv.lab.faults.transport import Ends, FaultyTransport
 from raftkv.server.node.transport import Transport
 from raftkv.server.storage.disk import Disk
 from raftkv.trace import Emit, FaultSet, discard
 
 Fault = DiskFault | LinkFault | ClockFault
-Place = str | Ends
+Component = str | Ends
 """The component that has a fault: a disk's name, "clock", or the ends of a link."""
 
 CLOCK = "clock"
 
 
-class _Limit(NamedTuple):
+class _Expiry(NamedTuple):
     """When a fault expires, on the event loop's clock, and the timer that clears it."""
 
     deadline: float
     handle: asyncio.TimerHandle
 
 
-class Faults:
+class FaultController:
     """Owner of the faulty wrappers around a member's disks, transport and clock.
 
     ``wall`` returns seconds since the epoch. Call ``attach`` before ``apply``.
@@ -41,82 +41,82 @@ class Faults:
         self._transport: FaultyTransport | None = None
         self._random = random
         self._emit: Emit = discard
-        self._limits: dict[Place, _Limit] = {}
+        self._expiries: dict[Component, _Expiry] = {}
         self._member_id = 0
         self._names: Callable[[], Mapping[int, str]] = dict
 
-    def over_disk(self, name: str, disk: Disk) -> FaultyDisk:
+    def wrap_disk(self, name: str, disk: Disk) -> FaultyDisk:
         """Wrap a disk. ``name`` is one of ``DISKS``."""
         assert name in DISKS, name
         self._disks[name] = FaultyDisk(disk)
         return self._disks[name]
 
-    def over_transport(self, transport: Transport, member_id: int) -> FaultyTransport:
+    def wrap_transport(self, transport: Transport, member_id: int) -> FaultyTransport:
         """Wrap the peer transport."""
         self._member_id = member_id
         self._transport = FaultyTransport(transport, member_id, self._random)
         return self._transport
 
-    def introduced(self, names: Callable[[], Mapping[int, str]], emit: Emit) -> None:
+    def attach(self, names: Callable[[], Mapping[int, str]], emit: Emit) -> None:
         """Set the source of member names by id ("" if unnamed), and the sink for fault events."""
         self._names = names
         self._emit = emit
 
     # ---------------------------------------------------------------- applying faults
 
-    def order(self, orders: Orders) -> None:
+    def apply(self, spec: FaultSpec) -> None:
         """Apply a fault specification. Raises InvalidRequest, with no effect, for a link of other members."""
-        links = [(self._ends(link), link) for link in orders.links]
-        if orders.heal:
+        links = [(self._ends(link), link) for link in spec.links]
+        if spec.heal:
             self.heal()
-        for name, fault in orders.disks.items():
+        for name, fault in spec.disks.items():
             self._set(name, fault)
         for ends, link in links:
             self._set(ends, link)
-        if orders.clock is not None:
-            self._set(CLOCK, orders.clock)
+        if spec.clock is not None:
+            self._set(CLOCK, spec.clock)
 
     def heal(self) -> None:
         """Clear all faults."""
-        for place in self._places():
-            if _is_any(self._fault(place)):
-                self._set(place, _none_like(self._fault(place)))
+        for component in self._components():
+            if _is_active(self._fault(component)):
+                self._set(component, _cleared(self._fault(component)))
 
-    def _set(self, place: Place, fault: Fault) -> None:
+    def _set(self, component: Component, fault: Fault) -> None:
         """Replace a component's fault and schedule its expiry."""
-        if (limit := self._limits.pop(place, None)) is not None:
-            limit.handle.cancel()
-        was_any = _is_any(self._fault(place)) if place in self._places() else False
+        if (expiry := self._expiries.pop(component, None)) is not None:
+            expiry.handle.cancel()
+        was_active = _is_active(self._fault(component)) if component in self._components() else False
         match fault:
             case DiskFault():
-                assert isinstance(place, str)
-                self._disks[place].set(fault)
+                assert isinstance(component, str)
+                self._disks[component].set(fault)
             case LinkFault():
                 assert self._transport is not None
-                assert isinstance(place, tuple)
-                self._transport.set(place, fault)
+                assert isinstance(component, tuple)
+                self._transport.set(component, fault)
             case ClockFault():
                 self.clock.set(fault)
-        if _is_any(fault) and fault.seconds is not None:
+        if _is_active(fault) and fault.seconds is not None:
             loop = asyncio.get_running_loop()
             deadline = loop.time() + fault.seconds
-            self._limits[place] = _Limit(deadline, loop.call_at(deadline, self._end, place))
-        if was_any or _is_any(fault):
-            ends = tuple(map(self._name, place)) if isinstance(place, tuple) else ()
-            self._emit(FaultSet(self._called(place), _in_words(fault), ends))
+            self._expiries[component] = _Expiry(deadline, loop.call_at(deadline, self._expire, component))
+        if was_active or _is_active(fault):
+            ends = tuple(map(self._name, component)) if isinstance(component, tuple) else ()
+            self._emit(FaultSet(self._label(component), _describe(fault), ends))
 
-    def _end(self, place: Place) -> None:
-        self._set(place, _none_like(self._fault(place)))
+    def _expire(self, component: Component) -> None:
+        self._set(component, _cleared(self._fault(component)))
 
-    def _places(self) -> list[Place]:
+    def _components(self) -> list[Component]:
         links = self._transport.links if self._transport is not None else {}
         return [*self._disks, *links, CLOCK]
 
-    def _fault(self, place: Place) -> Fault:
-        if isinstance(place, str):
-            return self.clock.fault if place == CLOCK else self._disks[place].fault
+    def _fault(self, component: Component) -> Fault:
+        if isinstance(component, str):
+            return self.clock.fault if component == CLOCK else self._disks[component].fault
         assert self._transport is not None
-        return self._transport.links[place].fault
+        return self._transport.links[component].fault
 
     # ---------------------------------------------------------------- members
 
@@ -144,47 +144,49 @@ class Faults:
     def _name(self, member: int) -> str:
         return self._names().get(member) or f"{member:x}"
 
-    def _called(self, place: Place) -> str:
-        if isinstance(place, tuple):
-            return f"the link from {self._name(place[0])} to {self._name(place[1])}"
-        return f"the {place}" if place == CLOCK else f"the disk of the {place}"
+    def _label(self, component: Component) -> str:
+        if isinstance(component, tuple):
+            return f"the link from {self._name(component[0])} to {self._name(component[1])}"
+        return f"the {component}" if component == CLOCK else f"the disk of the {component}"
 
     # ---------------------------------------------------------------- reporting
 
-    def look(self) -> dict[str, Any]:
+    def state(self) -> dict[str, Any]:
         """Return the active faults and all effects so far, in the JSON form of ``cluster.fault_client``."""
         links = self._transport.links if self._transport is not None else {}
         offset = {"offset_ms": self.clock.offset_ms}
         return {
             "member": self._name(self._member_id),
             "disk": {
-                name: self._shown(name, disk.fault, asdict(disk.effects))
+                name: self._as_json(name, disk.fault, asdict(disk.effects))
                 for name, disk in self._disks.items()
             },
             "links": [
-                self._shown(ends, link.fault, {**asdict(link.effects), "held": link.held})
+                self._as_json(ends, link.fault, {**asdict(link.effects), "held": link.held})
                 for ends, link in links.items()
             ],
-            "clock": self._shown(CLOCK, self.clock.fault, asdict(self.clock.effects)) | offset,
+            "clock": self._as_json(CLOCK, self.clock.fault, asdict(self.clock.effects)) | offset,
         }
 
-    def _shown(self, place: Place, fault: Fault, effects: dict[str, Any]) -> dict[str, Any]:
+    def _as_json(self, component: Component, fault: Fault, effects: dict[str, Any]) -> dict[str, Any]:
         fields = fault._asdict()
         if isinstance(fault, LinkFault):
-            assert isinstance(place, tuple)
-            fields = link_json(fault._replace(source=self._name(place[0]), target=self._name(place[1])))
+            assert isinstance(component, tuple)
+            fields = link_json(
+                fault._replace(source=self._name(component[0]), target=self._name(component[1]))
+            )
         fields.pop("seconds", None)
-        limit = self._limits.get(place)
-        left = None if limit is None else max(0.0, limit.deadline - asyncio.get_running_loop().time())
+        expiry = self._expiries.get(component)
+        left = None if expiry is None else max(0.0, expiry.deadline - asyncio.get_running_loop().time())
         return {**fields, "seconds_left": left, "effects": effects}
 
 
-def _is_any(fault: Fault) -> bool:
+def _is_active(fault: Fault) -> bool:
     """Return whether a fault has any effect. One with only zeros clears a fault."""
-    return fault != _none_like(fault)._replace(seconds=fault.seconds)
+    return fault != _cleared(fault)._replace(seconds=fault.seconds)
 
 
-def _none_like(fault: Fault) -> Fault:
+def _cleared(fault: Fault) -> Fault:
     match fault:
         case DiskFault():
             return DiskFault()
@@ -194,14 +196,14 @@ def _none_like(fault: Fault) -> Fault:
             return ClockFault()
 
 
-def _in_words(fault: Fault) -> str:
+def _describe(fault: Fault) -> str:
     """Describe a fault for the log."""
     fields: Sequence[tuple[str, Any]] = list(fault._asdict().items())
-    told = [
+    parts = [
         name.replace("_", " ") if value is True else f"{name.replace('_', ' ')} {value:g}"
         for name, value in fields
         if value and name not in ("source", "target", "seconds")
     ]
-    if not told:
+    if not parts:
         return "cleared"
-    return ", ".join(told) + (f", for {fault.seconds:g} s" if fault.seconds is not None else "")
+    return ", ".join(parts) + (f", for {fault.seconds:g} s" if fault.seconds is not None else "")

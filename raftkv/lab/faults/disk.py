@@ -34,7 +34,7 @@ class FaultyDisk:
         self.effects = DiskEffects()
         self.fault = DiskFault()
         self._disk = disk
-        self._turn = asyncio.Lock()
+        self._serial = asyncio.Lock()
         self._changed = asyncio.Event()
 
     def set(self, fault: DiskFault) -> None:
@@ -45,41 +45,41 @@ class FaultyDisk:
 
     async def list(self, directory: str) -> list[str]:
         """See ``Disk``."""
-        return await self.in_turn(lambda: self._disk.list(directory))
+        return await self.serialized(lambda: self._disk.list(directory))
 
     async def make_directories(self, path: str) -> None:
         """See ``Disk``."""
-        await self.in_turn(lambda: self._disk.make_directories(path))
+        await self.serialized(lambda: self._disk.make_directories(path))
 
     async def create(self, path: str) -> File:
         """See ``Disk``."""
-        return FaultyFile(self, path, await self.in_turn(lambda: self._disk.create(path)))
+        return FaultyFile(self, path, await self.serialized(lambda: self._disk.create(path)))
 
     async def open(self, path: str) -> File:
         """See ``Disk``."""
-        return FaultyFile(self, path, await self.in_turn(lambda: self._disk.open(path)))
+        return FaultyFile(self, path, await self.serialized(lambda: self._disk.open(path)))
 
     async def rename(self, source: str, target: str) -> None:
         """See ``Disk``."""
-        await self.in_turn(lambda: self._disk.rename(source, target))
+        await self.serialized(lambda: self._disk.rename(source, target))
 
     async def remove(self, path: str) -> None:
         """See ``Disk``."""
-        await self.in_turn(lambda: self._disk.remove(path))
+        await self.serialized(lambda: self._disk.remove(path))
 
     async def sync_directory(self, path: str) -> None:
         """See ``Disk``."""
 
         async def sync() -> None:
-            self.fail_if_told(path)
+            self.maybe_fail_sync(path)
             await self._disk.sync_directory(path)
-            await self.linger()
+            await self.delay_sync()
 
-        await self.in_turn(sync)
+        await self.serialized(sync)
 
     async def lock(self, path: str) -> Lock:
         """See ``Disk``."""
-        return await self.in_turn(lambda: self._disk.lock(path))
+        return await self.serialized(lambda: self._disk.lock(path))
 
     async def nonce(self) -> bytes:
         """See ``Disk``."""
@@ -87,23 +87,23 @@ class FaultyDisk:
 
     async def close(self) -> None:
         """See ``Disk``."""
-        await self.in_turn(self._disk.close)
+        await self.serialized(self._disk.close)
 
     # ---------------------------------------------------------------- used by FaultyFile
 
-    async def in_turn(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def serialized(self, call: Callable[[], Awaitable[T]]) -> T:
         """Run a call after all earlier calls have finished."""
-        async with self._turn:
+        async with self._serial:
             return await call()
 
-    def fail_if_told(self, path: str) -> None:
+    def maybe_fail_sync(self, path: str) -> None:
         """Raise StorageError if the next fsync is set to fail."""
         if self.fault.fail_fsyncs:
             self.fault = self.fault._replace(fail_fsyncs=self.fault.fail_fsyncs - 1)
             self.effects.fsyncs_failed += 1
             raise StorageError(f"{path}: sync failed: Input/output error (injected fault)")
 
-    async def linger(self) -> None:
+    async def delay_sync(self) -> None:
         """Wait for the injected fsync delay, or until the fault is replaced."""
         if not self.fault.slow_fsync_ms:
             return
@@ -158,10 +158,10 @@ class FaultyFile:
             await self._disk.refuse_growth("write", self._path, self._file, offset + len(data))
             if sync and self._disk.fault.fail_fsyncs:
                 await self._file.write(offset, data, sync=False)
-                self._fail_if_told()
+                self._maybe_fail_sync()
             await self._file.write(offset, data, sync=sync)
             if sync:
-                await self._disk.linger()
+                await self._disk.delay_sync()
 
         await self._run(write)
 
@@ -178,19 +178,19 @@ class FaultyFile:
         """See ``File``."""
 
         async def sync() -> None:
-            self._fail_if_told()
+            self._maybe_fail_sync()
             await self._file.sync()
-            await self._disk.linger()
+            await self._disk.delay_sync()
 
         await self._run(sync)
 
     async def close(self) -> None:
         """See ``File``."""
-        await self._disk.in_turn(self._file.close)
+        await self._disk.serialized(self._file.close)
 
-    def _fail_if_told(self) -> None:
+    def _maybe_fail_sync(self) -> None:
         try:
-            self._disk.fail_if_told(self._path)
+            self._disk.maybe_fail_sync(self._path)
         except StorageError:
             self._failed = True
             raise
@@ -201,4 +201,4 @@ class FaultyFile:
                 raise StorageError(f"{self._path}: an earlier sync of this file failed")
             return await call()
 
-        return await self._disk.in_turn(checked)
+        return await self._disk.serialized(checked)

@@ -13,11 +13,11 @@ from typing import Final
 from raftkv.lab.faults.spec import LinkFault
 from raftkv.raft.messages import AppendEntries, ForwardProposals, Message
 
-MOST_HELD: Final = 10_000
-MOST_HELD_BYTES: Final = 64 * 1024 * 1024
+MAX_HELD_MESSAGES: Final = 10_000
+MAX_HELD_BYTES: Final = 64 * 1024 * 1024
 """Messages and bytes that may wait on one delayed link. Beyond either, messages are dropped."""
 
-PART_BYTES: Final = 200
+ENTRY_OVERHEAD_BYTES: Final = 200
 """Approximate memory overhead of one entry or proposal, in bytes."""
 
 
@@ -42,7 +42,7 @@ class FaultyLink:
         self._held: deque[tuple[float, Message]] = deque()
         self._held_bytes = 0
         self._due: asyncio.TimerHandle | None = None
-        self._whole = asyncio.Event()
+        self._connected = asyncio.Event()
         self.set(fault)
 
     @property
@@ -58,11 +58,11 @@ class FaultyLink:
         """
         self.fault = fault
         if fault.cut:
-            self._whole.clear()
+            self._connected.clear()
             self.drop_held()
         else:
-            self._whole.set()
-            self._hurry()
+            self._connected.set()
+            self._shorten_delays()
 
     def carry(self, message: Message) -> None:
         """Send a message over the link, without blocking."""
@@ -70,17 +70,17 @@ class FaultyLink:
         if fault.cut or (fault.drop and self._random.random() < fault.drop):
             self.effects.dropped += 1
             return
-        self._pass_on(message)
+        self._forward(message)
         if fault.duplicate and self._random.random() < fault.duplicate:
             self.effects.duplicated += 1
-            self._pass_on(message)
+            self._forward(message)
 
     async def passable(self) -> None:
         """Wait until a request has crossed the link.
 
         TCP retransmits lost data, so a request waits while the link is cut and is never dropped.
         """
-        await self._whole.wait()
+        await self._connected.wait()
         if seconds := self._delay():
             self.effects.delayed += 1
             await asyncio.sleep(seconds)
@@ -97,13 +97,13 @@ class FaultyLink:
         jitter = self.fault.jitter_ms
         return (self.fault.delay_ms + self._random.uniform(-jitter, jitter)) / 1000
 
-    def _pass_on(self, message: Message) -> None:
+    def _forward(self, message: Message) -> None:
         delay = self._delay()
         if not delay and not self._held:
             self._deliver(message)
             return
         size = _size_of(message)
-        if len(self._held) >= MOST_HELD or self._held_bytes + size > MOST_HELD_BYTES:
+        if len(self._held) >= MAX_HELD_MESSAGES or self._held_bytes + size > MAX_HELD_BYTES:
             self.effects.dropped += 1
             return
         self.effects.delayed += 1
@@ -113,7 +113,7 @@ class FaultyLink:
         if self._due is None:
             self._release(0.0)
 
-    def _hurry(self) -> None:
+    def _shorten_delays(self) -> None:
         """Shorten the wait of delayed messages to at most the current delay."""
         if not self._held:
             return
@@ -140,8 +140,8 @@ def _size_of(message: Message) -> int:
     """Estimate a message's memory use in bytes, most of which is client data."""
     match message:
         case AppendEntries():
-            return sum(PART_BYTES + len(entry.data) for entry in message.entries)
+            return sum(ENTRY_OVERHEAD_BYTES + len(entry.data) for entry in message.entries)
         case ForwardProposals():
-            return sum(PART_BYTES + len(command) for command in message.commands)
+            return sum(ENTRY_OVERHEAD_BYTES + len(command) for command in message.commands)
         case _:
             return 0

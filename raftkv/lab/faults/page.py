@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 from aiohttp import web
 
 from raftkv.errors import InvalidRequest, MessageTooLarge, NodeStopped, NoSpace, TooManyRequests
-from raftkv.lab.faults.control import Faults
+from raftkv.lab.faults.control import FaultController
 from raftkv.lab.faults.spec import decode
 from raftkv.lab.faults.token import Token
 from raftkv.server.api.debug.endpoints import PREFIX, error_response, json_response
@@ -17,15 +17,15 @@ from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.config import is_loopback
 from raftkv.server.node.node import Node
 
-MOST_BYTES: Final = 64 * 1024
+MAX_BODY_BYTES: Final = 64 * 1024
 BUDGET_BYTES: Final = 1024 * 1024
 """Total bytes of partly received request bodies. Beyond it, requests get status 413."""
 
 
-class FaultPages:
+class FaultEndpoint:
     """Handlers for one member's fault routes. Each checks the HTTP method itself."""
 
-    def __init__(self, faults: Faults, token: Token, node: Node) -> None:
+    def __init__(self, faults: FaultController, token: Token, node: Node) -> None:
         self._faults = faults
         self._token = token
         self._node = node
@@ -37,26 +37,26 @@ class FaultPages:
 
     async def chaos(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
         """Return the active faults, after applying the body of a POST."""
-        answer = await self._chaos(request)
+        response = await self._chaos(request)
         origin = request.headers.get("Origin")
-        if origin is not None and self._is_of_a_member(origin):
-            answer.headers["Access-Control-Allow-Origin"] = origin
-        return answer
+        if origin is not None and self._is_member_origin(origin):
+            response.headers["Access-Control-Allow-Origin"] = origin
+        return response
 
     async def _chaos(self, request: web.BaseRequest) -> web.StreamResponse:
         if (refusal := self._refusal(request, "GET, POST")) is not None:
             return refusal
         if request.method == "POST":
             try:
-                body = await read_body(request, MOST_BYTES, MOST_BYTES, self._budget)
-                self._faults.order(decode(body))
+                body = await read_body(request, MAX_BODY_BYTES, MAX_BODY_BYTES, self._budget)
+                self._faults.apply(decode(body))
             except InvalidRequest as error:
-                return _hidden(error_response(400, str(error)))
+                return _private(error_response(400, str(error)))
             except (MessageTooLarge, TooManyRequests) as error:
-                return _ended(error_response(413, f"the body is too large: {error}"))
+                return _closing(error_response(413, f"the body is too large: {error}"))
             except BodyTooSlow:
-                return _ended(error_response(408, "timed out reading the body"))
-        return _hidden(json_response(self._faults.look()))
+                return _closing(error_response(408, "timed out reading the body"))
+        return _private(json_response(self._faults.state()))
 
     async def snapshot(self, request: web.BaseRequest, query: Query) -> web.StreamResponse:
         """Take a snapshot now."""
@@ -65,46 +65,46 @@ class FaultPages:
         try:
             await self._node.snapshot_now()
         except (NoSpace, NodeStopped) as error:
-            return _hidden(error_response(503, str(error)))
+            return _private(error_response(503, str(error)))
         found = self._node.snapshots()
         if not found:
-            return _hidden(
+            return _private(
                 error_response(503, "no entry has been applied yet, so there is nothing to snapshot")
             )
         index, term, _ = found[-1].snapshot
-        return _hidden(json_response({"index": index, "term": term, "bytes": found[-1].size}))
+        return _private(json_response({"index": index, "term": term, "bytes": found[-1].size}))
 
-    def _is_of_a_member(self, origin: str) -> bool:
+    def _is_member_origin(self, origin: str) -> bool:
         """Return whether ``origin`` is a local member of this cluster. Its live page calls all members."""
-        place = _place_here(origin)
+        address = _loopback_origin(origin)
         members = self._node.machine.membership.members()
-        return place is not None and any(
-            place == _place_here(url) for member in members for url in member.client_urls
+        return address is not None and any(
+            address == _loopback_origin(url) for member in members for url in member.client_urls
         )
 
     def _refusal(self, request: web.BaseRequest, methods: str) -> web.Response | None:
         """Return the error response for a request that must be rejected, or None."""
-        if (reason := _stranger(request)) is not None:
-            return _ended(error_response(403, reason))
+        if (reason := _why_remote(request)) is not None:
+            return _closing(error_response(403, reason))
         own = f"{request.scheme}://{request.headers.get('Host', '')}"
         origins = request.headers.getall("Origin", [])
-        if not all(origin == own or self._is_of_a_member(origin) for origin in origins):
-            return _ended(error_response(403, "fault injection does not accept cross-origin requests"))
+        if not all(origin == own or self._is_member_origin(origin) for origin in origins):
+            return _closing(error_response(403, "fault injection does not accept cross-origin requests"))
         given = request.headers.getall("Authorization", [])
-        if len(given) != 1 or not self._token.fits(given[0]):
-            answer = error_response(
+        if len(given) != 1 or not self._token.matches(given[0]):
+            response = error_response(
                 401, "send Authorization: Bearer TOKEN, with the token this member was started with"
             )
-            answer.headers["WWW-Authenticate"] = "Bearer"
-            return _ended(answer)
+            response.headers["WWW-Authenticate"] = "Bearer"
+            return _closing(response)
         if request.method not in methods.split(", "):
-            answer = error_response(405, f"use {methods}")
-            answer.headers["Allow"] = methods
-            return _ended(answer)
+            response = error_response(405, f"use {methods}")
+            response.headers["Allow"] = methods
+            return _closing(response)
         return None
 
 
-def _place_here(url: str) -> tuple[str, int | None] | None:
+def _loopback_origin(url: str) -> tuple[str, int | None] | None:
     """Return the scheme and port of a loopback URL, or None for any other URL."""
     try:
         parts = urlsplit(url)
@@ -113,7 +113,7 @@ def _place_here(url: str) -> tuple[str, int | None] | None:
         return None
 
 
-def _stranger(request: web.BaseRequest) -> str | None:
+def _why_remote(request: web.BaseRequest) -> str | None:
     """Return why a request is rejected as remote, by its peer address or its Host header, or None."""
     address = request.transport.get_extra_info("peername") if request.transport is not None else None
     if not isinstance(address, tuple) or not is_loopback(str(address[0])):
@@ -123,14 +123,14 @@ def _stranger(request: web.BaseRequest) -> str | None:
     return None
 
 
-def _hidden(response: web.Response) -> web.Response:
+def _private(response: web.Response) -> web.Response:
     """Mark a response as uncacheable and unreadable by other origins."""
     response.headers["Cache-Control"] = "no-store"
     replies.without_origin(response)
     return response
 
 
-def _ended(response: web.Response) -> web.Response:
+def _closing(response: web.Response) -> web.Response:
     """Mark a response to close the connection, because the request body has not been read."""
     response.force_close()
-    return _hidden(response)
+    return _private(response)

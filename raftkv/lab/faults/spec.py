@@ -18,19 +18,20 @@ from collections.abc import Mapping, Sequence
 from math import isfinite
 from typing import Any, Final, NamedTuple
 
+from raftkv._moved import renamed
 from raftkv.errors import InvalidRequest
 
 LOG, SNAPSHOTS = "log", "snapshots"  # as in server.hooks, which is too slow to import here
 DISKS: Final = (LOG, SNAPSHOTS)
 
-MOST_SECONDS: Final = 3600.0
-MOST_MS: Final = 60_000.0
-MOST_FSYNCS: Final = 1000
-MOST_JUMP_MS: Final = 10 * 366 * 24 * 3600 * 1000.0
-MOST_PPM: Final = 1_000_000.0
-MOST_LINKS: Final = 64
+MAX_SECONDS: Final = 3600.0
+MAX_DELAY_MS: Final = 60_000.0
+MAX_FSYNCS: Final = 1000
+MAX_JUMP_MS: Final = 10 * 366 * 24 * 3600 * 1000.0
+MAX_DRIFT_PPM: Final = 1_000_000.0
+MAX_LINKS: Final = 64
 
-SHOWN: Final = 40
+MAX_QUOTED_CHARS: Final = 40
 """Characters of an invalid value that an error message quotes. The rest is truncated."""
 
 
@@ -76,7 +77,7 @@ class ClockFault(NamedTuple):
     seconds: float | None = None
 
 
-class Orders(NamedTuple):
+class FaultSpec(NamedTuple):
     """One atomic request: clear all faults if ``heal`` is set, then apply the other fields."""
 
     heal: bool = False
@@ -88,50 +89,50 @@ class Orders(NamedTuple):
 # ---------------------------------------------------------------- to JSON
 
 
-def encode(orders: Orders) -> bytes:
+def encode(spec: FaultSpec) -> bytes:
     """Encode a specification as a request body."""
-    document: dict[str, Any] = {"heal": True} if orders.heal else {}
-    if orders.disks:
-        document["disk"] = {name: _given(fault) for name, fault in orders.disks.items()}
-    if orders.links:
-        document["links"] = [link_json(link) for link in orders.links]
-    if orders.clock is not None:
-        document["clock"] = _given(orders.clock)
+    document: dict[str, Any] = {"heal": True} if spec.heal else {}
+    if spec.disks:
+        document["disk"] = {name: _set_fields(fault) for name, fault in spec.disks.items()}
+    if spec.links:
+        document["links"] = [link_json(link) for link in spec.links]
+    if spec.clock is not None:
+        document["clock"] = _set_fields(spec.clock)
     return json.dumps(document).encode()
 
 
 def link_json(link: LinkFault) -> dict[str, Any]:
     """Return a link fault as a JSON object, in which its ends are ``from`` and ``to``."""
-    fields = _given(link)
+    fields = _set_fields(link)
     return {"from": fields.pop("source"), "to": fields.pop("target"), **fields}
 
 
-def _given(fault: DiskFault | LinkFault | ClockFault) -> dict[str, Any]:
+def _set_fields(fault: DiskFault | LinkFault | ClockFault) -> dict[str, Any]:
     return {name: value for name, value in fault._asdict().items() if value is not None}
 
 
 # ---------------------------------------------------------------- from JSON
 
 
-def decode(body: bytes) -> Orders:
+def decode(body: bytes) -> FaultSpec:
     """Decode a request body. Raises InvalidRequest, naming the invalid value and what is allowed."""
     try:
-        return _orders(json.loads(body.decode() or "{}", parse_constant=_refuse_constant))
+        return _spec(json.loads(body.decode() or "{}", parse_constant=_refuse_constant))
     except RecursionError:
         raise InvalidRequest("the body is nested too deeply") from None
     except ValueError as error:
         raise InvalidRequest(f"the body is not JSON: {str(error)[:200]}") from None
 
 
-def _orders(document: Any) -> Orders:
-    whole = _Fields("", document, ("heal", "disk", "links", "clock"))
-    disks = _Fields("disk", whole.value("disk", {}), DISKS)
-    links = whole.value("links", [])
-    if not isinstance(links, list) or len(links) > MOST_LINKS:
-        raise InvalidRequest(f"links: {_shown(links)} is not a list of at most {MOST_LINKS}")
-    clock = whole.value("clock", None)
-    return Orders(
-        heal=whole.switch("heal"),
+def _spec(document: Any) -> FaultSpec:
+    top = _Fields("", document, ("heal", "disk", "links", "clock"))
+    disks = _Fields("disk", top.value("disk", {}), DISKS)
+    links = top.value("links", [])
+    if not isinstance(links, list) or len(links) > MAX_LINKS:
+        raise InvalidRequest(f"links: {_quote(links)} is not a list of at most {MAX_LINKS}")
+    clock = top.value("clock", None)
+    return FaultSpec(
+        heal=top.boolean("heal"),
         disks={name: _disk(f"disk.{name}", disks.value(name, {})) for name in DISKS if disks.has(name)},
         links=tuple(_link(f"links[{number}]", link) for number, link in enumerate(links)),
         clock=None if clock is None else _clock(clock),
@@ -141,13 +142,13 @@ def _orders(document: Any) -> Orders:
 class _Fields:
     """Reader for the fields of the JSON object at ``path``. It rejects unknown fields immediately."""
 
-    def __init__(self, place: str, value: Any, known: Sequence[str]) -> None:
-        self._place = place
+    def __init__(self, path: str, value: Any, known: Sequence[str]) -> None:
+        self._path = path
         if not isinstance(value, dict):
-            raise InvalidRequest(f"{place or 'the body'}: {_shown(value)} is not an object")
+            raise InvalidRequest(f"{path or 'the body'}: {_quote(value)} is not an object")
         for name in value:
             if name not in known:
-                raise InvalidRequest(f"{self._name(_shown(name))}: unknown field; use {', '.join(known)}")
+                raise InvalidRequest(f"{self._name(_quote(name))}: unknown field; use {', '.join(known)}")
         self._value: dict[str, Any] = value
 
     def has(self, name: str) -> bool:
@@ -156,10 +157,10 @@ class _Fields:
     def value(self, name: str, default: Any) -> Any:
         return self._value.get(name, default)
 
-    def switch(self, name: str) -> bool:
+    def boolean(self, name: str) -> bool:
         value = self._value.get(name, False)
         if not isinstance(value, bool):
-            raise InvalidRequest(f"{self._name(name)}: {_shown(value)} is not true or false")
+            raise InvalidRequest(f"{self._name(name)}: {_quote(value)} is not true or false")
         return value
 
     def number(self, name: str, low: float, high: float) -> float:
@@ -167,7 +168,7 @@ class _Fields:
         fits = isinstance(value, int | float) and not isinstance(value, bool)
         if not fits or not low <= value <= high or not isfinite(value):
             raise InvalidRequest(
-                f"{self._name(name)}: {_shown(value)} is not a number from {low:g} to {high:g}"
+                f"{self._name(name)}: {_quote(value)} is not a number from {low:g} to {high:g}"
             )
         return float(value)
 
@@ -180,7 +181,7 @@ class _Fields:
     def seconds(self) -> float | None:
         if self._value.get("seconds") is None:
             return None
-        seconds = self.number("seconds", 0, MOST_SECONDS)
+        seconds = self.number("seconds", 0, MAX_SECONDS)
         if not seconds:
             raise InvalidRequest(f"{self._name('seconds')}: use a number above 0, or omit it for no expiry")
         return seconds
@@ -188,32 +189,32 @@ class _Fields:
     def member(self, name: str) -> str:
         value = self._value.get(name)
         if not isinstance(value, str) or not value:
-            raise InvalidRequest(f"{self._name(name)}: {_shown(value)} is not a member's name or id")
+            raise InvalidRequest(f"{self._name(name)}: {_quote(value)} is not a member's name or id")
         return value
 
     def _name(self, field: str) -> str:
-        return f"{self._place}.{field}" if self._place else field
+        return f"{self._path}.{field}" if self._path else field
 
 
-def _disk(place: str, value: Any) -> DiskFault:
-    fields = _Fields(place, value, DiskFault._fields)
+def _disk(path: str, value: Any) -> DiskFault:
+    fields = _Fields(path, value, DiskFault._fields)
     return DiskFault(
-        fields.number("slow_fsync_ms", 0, MOST_MS),
-        fields.count("fail_fsyncs", MOST_FSYNCS),
-        fields.switch("full"),
+        fields.number("slow_fsync_ms", 0, MAX_DELAY_MS),
+        fields.count("fail_fsyncs", MAX_FSYNCS),
+        fields.boolean("full"),
         fields.seconds(),
     )
 
 
-def _link(place: str, value: Any) -> LinkFault:
-    fields = _Fields(place, value, ("from", "to", *LinkFault._fields[2:]))
-    delay, jitter = fields.number("delay_ms", 0, MOST_MS), fields.number("jitter_ms", 0, MOST_MS)
+def _link(path: str, value: Any) -> LinkFault:
+    fields = _Fields(path, value, ("from", "to", *LinkFault._fields[2:]))
+    delay, jitter = fields.number("delay_ms", 0, MAX_DELAY_MS), fields.number("jitter_ms", 0, MAX_DELAY_MS)
     if jitter > delay:
-        raise InvalidRequest(f"{place}.jitter_ms: {jitter:g} is above delay_ms, {delay:g}")
+        raise InvalidRequest(f"{path}.jitter_ms: {jitter:g} is above delay_ms, {delay:g}")
     return LinkFault(
         fields.member("from"),
         fields.member("to"),
-        fields.switch("cut"),
+        fields.boolean("cut"),
         delay,
         jitter,
         fields.number("drop", 0, 1),
@@ -225,8 +226,8 @@ def _link(place: str, value: Any) -> LinkFault:
 def _clock(value: Any) -> ClockFault:
     fields = _Fields("clock", value, ClockFault._fields)
     return ClockFault(
-        fields.number("jump_ms", -MOST_JUMP_MS, MOST_JUMP_MS),
-        fields.number("drift_ppm", -MOST_PPM, MOST_PPM),
+        fields.number("jump_ms", -MAX_JUMP_MS, MAX_JUMP_MS),
+        fields.number("drift_ppm", -MAX_DRIFT_PPM, MAX_DRIFT_PPM),
         fields.seconds(),
     )
 
@@ -235,6 +236,9 @@ def _refuse_constant(text: str) -> float:
     raise ValueError(f"{text} is not a JSON number")
 
 
-def _shown(value: Any) -> str:
+def _quote(value: Any) -> str:
     text = json.dumps(value)
-    return text if len(text) <= SHOWN else f"{text[:SHOWN]}..."
+    return text if len(text) <= MAX_QUOTED_CHARS else f"{text[:MAX_QUOTED_CHARS]}..."
+
+
+__getattr__ = renamed(__name__)

@@ -8,10 +8,10 @@ from typing import Final
 
 from raftkv.errors import ConfigError
 
-SHORTEST: Final = 16
-LONGEST: Final = 256
-READ_BYTES: Final = 4096
-VARIABLE: Final = "RAFTKV_CHAOS_TOKEN"
+MIN_TOKEN_CHARS: Final = 16
+MAX_TOKEN_CHARS: Final = 256
+MAX_TOKEN_FILE_BYTES: Final = 4096
+TOKEN_VARIABLE: Final = "RAFTKV_CHAOS_TOKEN"
 
 
 class Token:
@@ -19,16 +19,21 @@ class Token:
 
     def __init__(self, text: str, source: str) -> None:
         """Validate a token. Raises ConfigError, whose message does not contain the token."""
-        fits = SHORTEST <= len(text) <= LONGEST and text.isascii() and text.isprintable() and " " not in text
-        if not fits:
+        matches = (
+            MIN_TOKEN_CHARS <= len(text) <= MAX_TOKEN_CHARS
+            and text.isascii()
+            and text.isprintable()
+            and " " not in text
+        )
+        if not matches:
             raise ConfigError(
-                f"{source}: a token must have {SHORTEST} to {LONGEST} printable characters without spaces; "
+                f"{source}: a token must have {MIN_TOKEN_CHARS} to {MAX_TOKEN_CHARS} printable characters without spaces; "
                 f"generate one with: python -c 'import secrets; print(secrets.token_hex(16))'"
             )
         self.source = source
         self._digest = sha256(text.encode()).digest()
 
-    def fits(self, header: str) -> bool:
+    def matches(self, header: str) -> bool:
         """Return whether an Authorization header carries this token, comparing in constant time."""
         scheme, _, given = header.partition(" ")
         digest = sha256(given.encode("utf-8", "surrogateescape")).digest()
@@ -38,15 +43,15 @@ class Token:
 def read_token(path: str, given: str) -> Token:
     """Return the token from the file at ``path`` or from the environment (``given``). Raises ConfigError."""
     if path and given:
-        raise ConfigError(f"--chaos-token-file is given and {VARIABLE} is set; use one of them")
+        raise ConfigError(f"--chaos-token-file is given and {TOKEN_VARIABLE} is set; use one of them")
     if path:
-        return Token(_read(path), f"--chaos-token-file {path}")
+        return Token(_read_private_file(path), f"--chaos-token-file {path}")
     if given:
-        return Token(given, VARIABLE)
-    raise ConfigError(f"--chaos needs a token: give --chaos-token-file FILE, or set {VARIABLE}")
+        return Token(given, TOKEN_VARIABLE)
+    raise ConfigError(f"--chaos needs a token: give --chaos-token-file FILE, or set {TOKEN_VARIABLE}")
 
 
-def _read(path: str) -> str:
+def _read_private_file(path: str) -> str:
     """Read a file that must belong to this user and be inaccessible to all others."""
     flag = f"--chaos-token-file {path}"
     try:
@@ -59,7 +64,7 @@ def _read(path: str) -> str:
                 raise ConfigError(f"{flag}: the file belongs to another user; use one that you own")
             if state.st_mode & (stat.S_IRWXG | stat.S_IRWXO):
                 raise ConfigError(f"{flag}: other users can read or write the file; run: chmod 600 {path}")
-            content = os.read(descriptor, READ_BYTES)
+            content = os.read(descriptor, MAX_TOKEN_FILE_BYTES)
         finally:
             os.close(descriptor)
     except OSError as error:

@@ -9,22 +9,22 @@ import pytest
 from raftkv.classroom.answer import Answer
 from raftkv.classroom.card import Card
 from raftkv.classroom.exercises.ex14_cluster import LINEARIZABLE, live
-from raftkv.lab.chaos.options import Order
-from raftkv.lab.chaos.report.record import Done, Record, RunVerdict
-from raftkv.lab.chaos.runner import found_one
+from raftkv.lab.chaos.options import RunOptions
+from raftkv.lab.chaos.report.record import ClientOperation, Record, RunVerdict
+from raftkv.lab.chaos.runner import violation
 
-DONE = Done(0.0, 1.0, 0, "n1", "register", "write 1", "ok")
+DONE = ClientOperation(0.0, 1.0, 0, "n1", "register", "write 1", "ok")
 LOST = DONE._replace(outcome="unknown")
 
 
-def check(monkeypatch: pytest.MonkeyPatch, record: Record) -> tuple[Order, Card | None]:
-    runs: list[Order] = []
+def check(monkeypatch: pytest.MonkeyPatch, record: Record) -> tuple[RunOptions, Card | None]:
+    runs: list[RunOptions] = []
 
-    async def carry_out(order: Order, tell: object) -> Record:
+    async def carry_out(order: RunOptions, tell: object) -> Record:
         runs.append(order)
         return record
 
-    monkeypatch.setattr(live, "carry_out", carry_out)
+    monkeypatch.setattr(live, "execute", carry_out)
     card = live.check_live(Answer(Path("/home/ex14_cluster.py"), ModuleType("answer")), 7, LINEARIZABLE)
     return runs[0], card
 
@@ -33,7 +33,7 @@ def test_a_clean_run_with_enough_operations_passes_and_is_deleted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     order, card = check(
-        monkeypatch, Record({}, operations=[DONE] * live.MIN_OPERATIONS, verdict=RunVerdict.WEAK)
+        monkeypatch, Record({}, operations=[DONE] * live.MIN_OPERATIONS, verdict=RunVerdict.INCONCLUSIVE)
     )
     assert card is None
     assert (order.core, order.seed) == ("/home/ex14_cluster.py:MyRaft", 7)
@@ -43,13 +43,13 @@ def test_a_clean_run_with_enough_operations_passes_and_is_deleted(
 @pytest.mark.parametrize(
     ("record", "detail"),
     [
-        (Record({}, operations=[DONE, LOST], verdict=RunVerdict.WEAK), "only 1 operations succeeded"),
+        (Record({}, operations=[DONE, LOST], verdict=RunVerdict.INCONCLUSIVE), "only 1 operations succeeded"),
         (Record({}, error="n3 ended while it started"), "n3 ended while it started"),
         (
             Record(
                 {},
                 operations=[DONE] * live.MIN_OPERATIONS,
-                findings=[found_one("register", "order", "no order gives these answers")],
+                findings=[violation("register", "order", "no order gives these answers")],
                 verdict=RunVerdict.FAILED,
             ),
             "register: no order gives these answers",

@@ -8,7 +8,7 @@ class Echo:
     """Says back what it hears, and remembers it. ``accepted``: connections so far."""
 
     def __init__(self) -> None:
-        self.heard = bytearray()
+        self.on_record = bytearray()
         self.accepted = 0
         self.port = 0
         self._server: asyncio.Server | None = None
@@ -27,7 +27,7 @@ class Echo:
         self.accepted += 1
         try:
             while data := await reader.read(65536):
-                self.heard += data
+                self.on_record += data
                 writer.write(data)
                 await writer.drain()
             writer.write_eof()

@@ -9,8 +9,8 @@ from typing import NamedTuple
 from raftkv.client.endpoint import Endpoint, Endpoints
 from raftkv.client.http import Http
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.runner import Clock, State
-from raftkv.lab.chaos.system import Can, Effect, FaultRecord, NodeState
+from raftkv.lab.chaos.runner import Clock, Progress
+from raftkv.lab.chaos.system import Capability, Effect, FaultRecord, NodeState
 from raftkv.lab.cluster import free_ports
 from raftkv.lab.member import build
 from raftkv.schema.maintenance import StatusRequest, StatusResponse
@@ -23,7 +23,7 @@ class InProcess:
 
     name = "in process"
     version = "of this tree"
-    abilities = frozenset({Can.PROCESSES})
+    capabilities = frozenset({Capability.PROCESSES})
 
     def __init__(self, folder: Path, nodes: int = 3) -> None:
         ports = free_ports(2 * nodes)
@@ -55,7 +55,7 @@ class InProcess:
     async def start(self) -> None:
         for name in self._configs:
             await self.start_node(name)
-        while not any(node.role == "leader" for node in await self.look()):
+        while not any(node.role == "leader" for node in await self.poll()):
             await asyncio.sleep(0.02)
 
     async def start_node(self, name: str) -> None:
@@ -78,7 +78,7 @@ class InProcess:
     def direct_url(self, node: str) -> str:
         return self._urls[node]
 
-    async def look(self) -> Sequence[NodeState]:
+    async def poll(self) -> Sequence[NodeState]:
         return await asyncio.gather(*map(self._look_at, self._configs))
 
     async def _look_at(self, name: str) -> NodeState:
@@ -138,5 +138,5 @@ class Stops(Quiet):
                 self.records.append(record)
 
 
-def unheard(state: State) -> None:
+def unheard(state: Progress) -> None:
     """Take how far a run is, and tell nobody."""

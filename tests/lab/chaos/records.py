@@ -3,7 +3,7 @@
 import base64
 from typing import Any
 
-from raftkv.lab.chaos.report.record import Done, Look, NodeEnd, Record, RunVerdict
+from raftkv.lab.chaos.report.record import ClientOperation, FinalState, Record, RunVerdict, Sample
 from raftkv.lab.chaos.system import Effect, FaultRecord, NodeState
 from raftkv.lab.checkers.formats.history_jsonl import write_history
 from raftkv.lab.checkers.history import Operation, Outcome
@@ -42,11 +42,11 @@ def a_record(text: str = "fine") -> Record:
     """A run of four seconds with everything in it; ``text`` stands wherever a system may put words."""
     history = operations()
     done = [
-        Done(*one[1:3], one.process, f"n{one.process % 3 + 1}", "register", f"{one.input[0]} {text}",
+        ClientOperation(*one[1:3], one.process, f"n{one.process % 3 + 1}", "register", f"{one.input[0]} {text}",
              one.outcome.value, text, text)
         for one in history
     ]  # fmt: skip
-    looks = [Look(number / 10, (leading(number), NodeState(text, number < 10))) for number in range(40)]
+    samples = [Sample(number / 10, (leading(number), NodeState(text, number < 10))) for number in range(40)]
     fault = FaultRecord("kill-one", "kill", (text,), text, 1.0, 2.0, (Effect(text, 1.0),))
     facts = {
         "system": "raftkv", "version": text, "nodes": 3, "workload": "register", "faults": "kill", "seed": 7,
@@ -56,13 +56,13 @@ def a_record(text: str = "fine") -> Record:
     return Record(
         facts,
         operations=done,
-        looks=looks,
+        samples=samples,
         faults=[fault, fault._replace(kind="kill-all", effects=(), error=text)],
         changes=changes(),
-        ends=[NodeEnd("n1", 21, 7, 0, "same"), NodeEnd("n2", 21, 7, 0, "same")],
+        ends=[FinalState("n1", 21, 7, 0, "same"), FinalState("n2", 21, 7, 0, "same")],
         histories={"cas-register": list(write_history(history, CasRegister()))},
         findings=[Finding("cas-register", Verdict(Validity.VALID, 40), 41)],
-        verdict=RunVerdict.WEAK,
+        verdict=RunVerdict.INCONCLUSIVE,
     )
 
 

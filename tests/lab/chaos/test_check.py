@@ -12,10 +12,10 @@ import pytest
 from raftkv.cli.main import main
 from raftkv.lab.chaos.analysis.convergence import MODEL, difference, finding
 from raftkv.lab.chaos.check import check_again
-from raftkv.lab.chaos.report.folder import Folder, write_folder
-from raftkv.lab.chaos.report.record import NodeEnd, Record, RunVerdict
+from raftkv.lab.chaos.report.folder import RunDirectory, write_run_directory
+from raftkv.lab.chaos.report.record import FinalState, Record, RunVerdict
 from raftkv.lab.chaos.report.report_data import repeat_command
-from raftkv.lab.chaos.runner import UNTOLD, found_one, unchecked, verdict_of
+from raftkv.lab.chaos.runner import INCOMPLETE_CHANGE_LOG, unchecked, verdict_of, violation
 from raftkv.lab.checkers.etcd.lock import LockRun
 from raftkv.lab.checkers.formats.runs_jsonl import write_locks
 from raftkv.lab.checkers.history import HistoryError, Operation
@@ -25,7 +25,7 @@ from tests.lab.chaos.records import EVIL, a_record
 
 
 def written(folder: Path, record: Record) -> Path:
-    write_folder(folder / "run", record)
+    write_run_directory(folder / "run", record)
     return folder / "run"
 
 
@@ -37,7 +37,7 @@ def change_line(file: Path, number: int, **values: Any) -> None:
 
 def test_a_folder_is_read_as_it_was_written(tmp_path: Path) -> None:
     record = a_record(EVIL)
-    found = Folder(written(tmp_path, record)).record()
+    found = RunDirectory(written(tmp_path, record)).record()
     record.findings, record.histories = [], {}
     assert found == record
 
@@ -66,7 +66,7 @@ def test_faults_begin_and_end_in_the_history(tmp_path: Path) -> None:
 
 def test_a_sound_run_stays_weak_and_is_not_more_than_that(tmp_path: Path) -> None:
     record = check_again(written(tmp_path, a_record()))
-    assert record.verdict is RunVerdict.WEAK
+    assert record.verdict is RunVerdict.INCONCLUSIVE
     assert all(one.verdict.validity is Validity.VALID for one in record.findings)
     assert {one.model for one in record.findings} == {"cas-register", "witnesses", "convergence"}
     assert (tmp_path / "run" / "report.html").exists()
@@ -92,7 +92,7 @@ def test_a_planted_wrong_answer_is_found_with_its_time(tmp_path: Path) -> None:
 
 def test_who_reads_no_more_of_it_does_not_change_the_exit_code(tmp_path: Path) -> None:
     record = a_record()
-    record.findings.append(found_one("crashes", "crash", "n1 ended by itself"))
+    record.findings.append(violation("crashes", "crash", "n1 ended by itself"))
     words = [sys.executable, "-m", "raftkv", "chaos", "check", str(written(tmp_path, record))]
     with subprocess.Popen(words, stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
@@ -115,7 +115,7 @@ def test_the_order_of_the_lines_hides_nothing(tmp_path: Path) -> None:
     folder = written(tmp_path, record)
     lines = (folder / "changes.jsonl").read_text().splitlines()
     (folder / "changes.jsonl").write_text("\n".join(reversed(lines)) + "\n")
-    assert check_again(folder).verdict is RunVerdict.WEAK
+    assert check_again(folder).verdict is RunVerdict.INCONCLUSIVE
 
 
 def test_nodes_that_ended_differently_are_found(tmp_path: Path) -> None:
@@ -126,7 +126,7 @@ def test_nodes_that_ended_differently_are_found(tmp_path: Path) -> None:
 
 def test_what_no_file_shows_is_kept_as_it_was_found(tmp_path: Path) -> None:
     record = a_record()
-    record.findings.append(found_one("crashes", "crash", "n1 ended by itself"))
+    record.findings.append(violation("crashes", "crash", "n1 ended by itself"))
     found = check_again(written(tmp_path, record))
     assert found.verdict is RunVerdict.FAILED
     assert found.findings[-1].verdict.reason == "n1 ended by itself"
@@ -134,7 +134,7 @@ def test_what_no_file_shows_is_kept_as_it_was_found(tmp_path: Path) -> None:
 
 def test_a_write_that_was_lost_is_kept_although_the_history_by_itself_is_fine(tmp_path: Path) -> None:
     record = a_record()
-    record.findings = [found_one("cas-register", "durability", "write r1 8 was acknowledged, and never made")]
+    record.findings = [violation("cas-register", "durability", "write r1 8 was acknowledged, and never made")]
     found = check_again(written(tmp_path, record))
     assert found.verdict is RunVerdict.FAILED
     assert len([one for one in found.findings if one.model == "cas-register"]) == 1
@@ -144,7 +144,7 @@ def test_a_false_alarm_of_an_older_search_goes_away(tmp_path: Path) -> None:
     record = a_record()
     refused = Verdict(Validity.INVALID, 1, "no order", refused=(a_record_operation(),))
     record.findings = [Finding("cas-register", refused, 41)]
-    assert check_again(written(tmp_path, record)).verdict is RunVerdict.WEAK
+    assert check_again(written(tmp_path, record)).verdict is RunVerdict.INCONCLUSIVE
 
 
 def a_record_operation() -> Any:
@@ -155,9 +155,9 @@ def a_record_operation() -> Any:
 
 def test_that_changes_are_missing_stays_a_reason(tmp_path: Path) -> None:
     record = a_record()
-    record.reasons = [UNTOLD, "something that is measured again"]
+    record.reasons = [INCOMPLETE_CHANGE_LOG, "something that is measured again"]
     reasons = check_again(written(tmp_path, record)).reasons
-    assert UNTOLD in reasons
+    assert INCOMPLETE_CHANGE_LOG in reasons
     assert "something that is measured again" not in reasons
 
 
@@ -208,10 +208,10 @@ def test_what_is_no_folder_of_a_run_is_refused(text: str, tmp_path: Path) -> Non
 
 
 def test_nodes_that_are_equal_have_the_same_hash_and_compaction_if_they_tell() -> None:
-    ends = [NodeEnd("n1", 9, 1, 5, "x"), NodeEnd("n2", 9, 1, 5, "x"), NodeEnd("n3", 9, -1, 0, "x")]
+    ends = [FinalState("n1", 9, 1, 5, "x"), FinalState("n2", 9, 1, 5, "x"), FinalState("n3", 9, -1, 0, "x")]
     assert difference(ends) == ""
-    assert "hashes differ" in difference([*ends, NodeEnd("n4", 9, 3, 5, "x")])
-    assert "compacted to n1: 5, n2: 5, n4: 7" in difference([*ends, NodeEnd("n4", 9, 1, 7, "x")])
+    assert "hashes differ" in difference([*ends, FinalState("n4", 9, 3, 5, "x")])
+    assert "compacted to n1: 5, n2: 5, n4: 7" in difference([*ends, FinalState("n4", 9, 1, 7, "x")])
     assert "revisions" in difference([ends[0], ends[1]._replace(revision=8)])
 
 
@@ -222,7 +222,7 @@ def released_run(tmp_path):
 
 
 def test_a_run_recorded_by_the_first_release_is_checked_again(released_run):
-    assert Folder(released_run).run["figures"]["leader_changes"] == 0
+    assert RunDirectory(released_run).run["figures"]["leader_changes"] == 0
     record = check_again(released_run)
     assert (record.verdict, record.figures["leader_changes"]) == (RunVerdict.PASSED, 1)
     assert repeat_command(record) == (
@@ -252,16 +252,16 @@ def test_a_corrupt_file_is_refused_with_its_line(name, line, cause, released_run
 
 def test_nodes_that_never_answer_are_a_finding() -> None:
     assert finding([], "n1: no answer").verdict.anomalies[0].name == "liveness"
-    different = [NodeEnd("n1", 9, 1, 5, "x"), NodeEnd("n2", 9, 1, 5, "y")]
+    different = [FinalState("n1", 9, 1, 5, "x"), FinalState("n2", 9, 1, 5, "y")]
     found = finding(different, difference(different))
     assert (found.model, found.verdict.anomalies[0].name) == (MODEL, "divergence")
 
 
 def test_what_was_found_counts_more_than_that_the_run_broke_off() -> None:
-    wrong, fine = found_one("crashes", "crash", "x"), Finding("kv", Verdict(Validity.VALID, 1), 1)
+    wrong, fine = violation("crashes", "crash", "x"), Finding("kv", Verdict(Validity.VALID, 1), 1)
     unknown = Finding("kv", Verdict(Validity.UNKNOWN, 1, "budget"), 1)
     assert verdict_of([fine, wrong], "broke", ["few"]) is RunVerdict.FAILED
     assert verdict_of([fine], "broke", ["few"]) is RunVerdict.ERROR
-    assert verdict_of([fine], "", ["few"]) is RunVerdict.WEAK
+    assert verdict_of([fine], "", ["few"]) is RunVerdict.INCONCLUSIVE
     assert verdict_of([fine], "", []) is RunVerdict.PASSED
-    assert verdict_of([unknown], "", ["kv: no answer"]) is RunVerdict.WEAK
+    assert verdict_of([unknown], "", ["kv: no answer"]) is RunVerdict.INCONCLUSIVE

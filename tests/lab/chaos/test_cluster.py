@@ -15,7 +15,7 @@ async def test_clients_get_in_as_soon_as_it_is_started(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also where a node has a leader before its proxy has found that it listens."""
-    monkeypatch.setattr("raftkv.lab.chaos.proxy.proxy.AGAIN_SECONDS", 3.0)
+    monkeypatch.setattr("raftkv.lab.chaos.proxy.proxy.PROBE_SECONDS", 3.0)
     cluster = Cluster(raftkv_program(orders=False), 1, tmp_path, Random(1))
     await cluster.start()
     try:

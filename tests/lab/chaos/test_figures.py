@@ -3,37 +3,37 @@
 import pytest
 
 from raftkv.lab.chaos.analysis.coverage import (
-    Wanted,
+    Thresholds,
     covered,
     leader_changes,
     measure,
     shortcomings,
     unavailable,
 )
-from raftkv.lab.chaos.report.record import Done, Look
+from raftkv.lab.chaos.report.record import ClientOperation, Sample
 from raftkv.lab.chaos.system import Effect, FaultRecord, NodeState
 
-WANTED = Wanted((("kill-all", "kill"), ("split", "partition")), 60.0)
+WANTED = Thresholds((("kill-all", "kill"), ("split", "partition")), 60.0)
 
 
-def done(call: float, outcome: str = "ok") -> Done:
+def done(call: float, outcome: str = "ok") -> ClientOperation:
     returned = None if outcome == "unknown" else call + 0.01
-    return Done(call, returned, 0, "n1", "kv", "get k1", outcome)
+    return ClientOperation(call, returned, 0, "n1", "kv", "get k1", outcome)
 
 
 def fault(kind: str, group: str, begun: float, ended: float) -> FaultRecord:
     return FaultRecord(kind, group, ("n1",), "", begun, ended, (Effect("process ended", 1.0),))
 
 
-def look(time: float, term: int, leader: str) -> Look:
+def poll(time: float, term: int, leader: str) -> Sample:
     nodes = tuple(
         NodeState(name, True, "leader" if name == leader else "follower", term) for name in ("n1", "n2", "n3")
     )
-    return Look(time, nodes)
+    return Sample(time, nodes)
 
 
 OPERATIONS = [done(number / 250) for number in range(250 * 60)]
-LOOKS = [look(0.0, 1, "n1"), look(10.0, 2, "n2"), look(20.0, 3, "n1"), look(30.0, 4, "n3")]
+LOOKS = [poll(0.0, 1, "n1"), poll(10.0, 2, "n2"), poll(20.0, 3, "n1"), poll(30.0, 4, "n3")]
 FAULTS = [
     fault("kill-one", "kill", 0.0, 20.0),
     fault("kill-all", "kill", 15.0, 30.0),
@@ -42,12 +42,12 @@ FAULTS = [
 
 
 def reasons(
-    operations: list[Done] = OPERATIONS,
-    looks: list[Look] = LOOKS,
+    operations: list[ClientOperation] = OPERATIONS,
+    samples: list[Sample] = LOOKS,
     faults: list[FaultRecord] = FAULTS,
-    wanted: Wanted = WANTED,
+    wanted: Thresholds = WANTED,
 ) -> list[str]:
-    return shortcomings(measure(operations, looks, faults, wanted), wanted)
+    return shortcomings(measure(operations, samples, faults, wanted), wanted)
 
 
 def only(found: list[str]) -> str:
@@ -126,13 +126,13 @@ def test_a_kind_that_never_proved_anything() -> None:
 
 
 def test_too_few_leader_changes() -> None:
-    assert "2 leader changes" in only(reasons(looks=LOOKS[:3]))
+    assert "2 leader changes" in only(reasons(samples=LOOKS[:3]))
 
 
 def test_no_kill_of_the_whole_cluster() -> None:
     faults = [FAULTS[0], FAULTS[1]._replace(effects=()), FAULTS[2]]
     assert any("whole cluster" in reason for reason in reasons(faults=faults))
-    others = Wanted((("kill-one", "kill"), ("split", "partition")), 60.0)
+    others = Thresholds((("kill-one", "kill"), ("split", "partition")), 60.0)
     assert reasons(faults=faults, wanted=others) == []
     early = WANTED._replace(seconds=29.0)
     assert not any("whole cluster" in reason for reason in reasons(faults=faults, wanted=early))
@@ -140,17 +140,17 @@ def test_no_kill_of_the_whole_cluster() -> None:
 
 def test_without_faults_only_the_operations_count() -> None:
     wanted = WANTED._replace(kinds=())
-    assert reasons(looks=[], faults=[], wanted=wanted) == []
+    assert reasons(samples=[], faults=[], wanted=wanted) == []
 
 
 def test_faults_that_end_no_leader_need_no_leader_changes() -> None:
-    wanted = Wanted((("slow disk", "disk"),), 60.0)
-    assert reasons(looks=LOOKS[:1], faults=[fault("slow disk", "disk", 0.0, 50.0)], wanted=wanted) == []
+    wanted = Thresholds((("slow disk", "disk"),), 60.0)
+    assert reasons(samples=LOOKS[:1], faults=[fault("slow disk", "disk", 0.0, 50.0)], wanted=wanted) == []
 
 
 @pytest.mark.parametrize(("seconds", "changes"), [(10.0, 0), (20.0, 1), (40.0, 2), (60.0, 3), (600.0, 3)])
 def test_a_short_run_needs_fewer_leader_changes(seconds: float, changes: int) -> None:
-    wanted = Wanted((("kill-one", "kill"),), seconds)
+    wanted = Thresholds((("kill-one", "kill"),), seconds)
     operations = [done(number / 250) for number in range(int(250 * seconds))]
     faults = [fault("kill-one", "kill", 0.0, seconds)]
     assert reasons(operations, LOOKS[: changes + 1], faults, wanted) == []
@@ -161,11 +161,11 @@ def test_a_short_run_needs_fewer_leader_changes(seconds: float, changes: int) ->
 def test_a_short_run_needs_fewer_kinds_and_always_one() -> None:
     kinds = tuple((f"kind {number}", "disk") for number in range(6))
     operations = OPERATIONS[: 250 * 20]
-    wanted = Wanted(kinds, 20.0)
+    wanted = Thresholds(kinds, 20.0)
     two = [fault("kind 0", "disk", 0.0, 10.0), fault("kind 1", "disk", 10.0, 20.0)]
     assert reasons(operations, LOOKS, two, wanted) == []
     assert "at least 2" in only(reasons(operations, LOOKS, [two[0]._replace(ended=20.0)], wanted))
-    short = Wanted(kinds, 5.0)
+    short = Thresholds(kinds, 5.0)
     none = [two[0]._replace(effects=())]
     assert "at least 1" in only(reasons(OPERATIONS[: 250 * 5], LOOKS, none, short))
 
@@ -181,15 +181,15 @@ def test_faults_at_the_same_time_count_once() -> None:
 
 
 def test_leaders_of_older_terms_and_looks_without_one_are_no_change() -> None:
-    looks = [look(0, 2, "n1"), look(1, 1, "n2"), look(2, 2, ""), look(3, 2, "n1"), look(4, 3, "n1")]
-    assert leader_changes(looks) == 1
+    samples = [poll(0, 2, "n1"), poll(1, 1, "n2"), poll(2, 2, ""), poll(3, 2, "n1"), poll(4, 3, "n1")]
+    assert leader_changes(samples) == 1
     assert leader_changes([]) == 0
 
 
 def test_leaders_between_two_samples_are_counted_by_their_terms():
-    assert leader_changes([look(0, 2, "n1"), look(1, 4, "n1")]) == 2
-    assert leader_changes([look(0, 2, ""), look(1, 3, "n2")]) == 1  # the first leader was killed at once
-    assert leader_changes([look(0, 2, "n1"), look(1, 9, "")]) == 0  # nobody won
+    assert leader_changes([poll(0, 2, "n1"), poll(1, 4, "n1")]) == 2
+    assert leader_changes([poll(0, 2, ""), poll(1, 3, "n2")]) == 1  # the first leader was killed at once
+    assert leader_changes([poll(0, 2, "n1"), poll(1, 9, "")]) == 0  # nobody won
 
 
 @pytest.mark.parametrize(
@@ -199,7 +199,7 @@ def test_logs_name_every_term_that_had_a_leader(line, tmp_path):
     logs = [tmp_path / name for name in ("n1.log", "n2.log", "never-started.log")]
     logs[0].write_text(f"{line.format(2)}\nn1: became candidate in term 3\n{line.format(7)}\n")
     logs[1].write_bytes(b"\xff\n" + line.format(4).encode())
-    assert leader_changes([look(0, 2, "n1")], logs) == 2
+    assert leader_changes([poll(0, 2, "n1")], logs) == 2
 
 
 def test_a_second_without_an_answer_is_a_window() -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftkv.lab.chaos.proxy.peer_id import MAX_HEAD_BYTES, is_whole, source_of
+from raftkv.lab.chaos.proxy.peer_id import MAX_HEADER_BYTES, is_complete, source_of
 from raftkv.server.peer.handshake import Hello
 
 ETCD_STREAM = (
@@ -30,13 +30,13 @@ RAFTKV_HEAD = "".join(
         (b"GET /raft/probing HTTP/1.1\r\nHost: x\r\n\r\n", 0),
         (b"GET / HTTP/1.1\r\nX-Server-From: not hex\r\n\r\n", 0),
         (b"GET / HTTP/1.1\r\nHost: x\r\n\r\nx\r\nX-Server-From: 1\r\n", 0),  # in the body
-        (b"\x16\x03\x01" + bytes(MAX_HEAD_BYTES), 0),
+        (b"\x16\x03\x01" + bytes(MAX_HEADER_BYTES), 0),
     ],
 )
 def test_the_source_is_the_member_that_the_first_request_names(first: bytes, source: int) -> None:
-    assert is_whole(first)
+    assert is_complete(first)
     assert source_of(first) == source
 
 
 def test_a_head_is_waited_for() -> None:
-    assert not any(is_whole(ETCD_STREAM[:length]) for length in range(len(ETCD_STREAM)))
+    assert not any(is_complete(ETCD_STREAM[:length]) for length in range(len(ETCD_STREAM)))

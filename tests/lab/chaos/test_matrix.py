@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 
 from raftkv.errors import ConfigError
-from raftkv.lab.chaos.analysis.coverage import Wanted
+from raftkv.lab.chaos.analysis.coverage import Thresholds
 from raftkv.lab.chaos.matrix import HEADER, Result, as_markdown, cells, rows, worst
-from raftkv.lab.chaos.options import Order
+from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.report.record import RunVerdict
-from raftkv.lab.chaos.runner import found_one, judge
+from raftkv.lab.chaos.runner import judge, violation
 from raftkv.lab.workloads import NAMES
 from tests.lab.chaos.records import a_record
 
@@ -49,9 +49,9 @@ def test_the_worst_verdict_is_that_of_all() -> None:
 
 def test_each_run_has_a_row() -> None:
     record = a_record()
-    record.findings.append(found_one("crashes", "crash", "n1 ended | by itself\nlast words"))
-    judge(record, Wanted((), 4.0))
-    order = Order("raftkv", 3, "register", "kill", 4.0, 7, Path("run"))
+    record.findings.append(violation("crashes", "crash", "n1 ended | by itself\nlast words"))
+    judge(record, Thresholds((), 4.0))
+    order = RunOptions("raftkv", 3, "register", "kill", 4.0, 7, Path("run"))
     [row] = rows([Result(order, record)])
     assert row[:3] == ("register", "kill", "failed")
     assert row[-1] == "crashes"

@@ -13,9 +13,9 @@ import pytest
 
 from raftkv.lab.chaos.nemesis.partitions import Flapping
 from raftkv.lab.chaos.proxy import listener as door
-from raftkv.lab.chaos.proxy.link import Counters, Link, Quality
+from raftkv.lab.chaos.proxy.link import Counters, Impairment, Link
 from raftkv.lab.chaos.proxy.network import CLIENTS, Network, since
-from raftkv.lab.chaos.proxy.pipe import MAX_WAITING, Pipe
+from raftkv.lab.chaos.proxy.pipe import MAX_BUFFERED_BYTES, Pipe
 from raftkv.lab.cluster import free_ports
 from raftkv.server.main import loop_factory
 from raftkv.server.peer.handshake import Hello
@@ -82,7 +82,7 @@ async def test_what_is_held_arrives_when_the_hold_ends(way: tuple[str, str]) -> 
         hold = wires.network.hold([way])
         writer.write(b"held")
         await until(lambda: wires.counters(way).held == 4)
-        assert bytes(wires.echo.heard) == (b"before " if way == TO_NODE else b"before held")
+        assert bytes(wires.echo.on_record) == (b"before " if way == TO_NODE else b"before held")
         wires.network.release(hold, reset=False)
         assert await reader.readexactly(4) == b"held"
         assert since(hold).held == 4
@@ -137,7 +137,7 @@ async def test_a_reset_breaks_what_is_stuck_and_nothing_else() -> None:
         assert await is_broken(stuck[0])
         idle[1].write(b"y")
         assert await idle[0].readexactly(1) == b"y"
-        assert bytes(wires.echo.heard) == b"xxy"
+        assert bytes(wires.echo.on_record) == b"xxy"
         assert since(hold).resets == 1
 
 
@@ -151,7 +151,7 @@ async def test_who_hung_up_during_a_hold_is_still_heard_after_it() -> None:
         writer.close()
         await until(lambda: wires.counters(TO_NODE).held == 4)
         wires.network.release(hold, reset=False)
-        await until(lambda: bytes(wires.echo.heard) == b"xlate")
+        await until(lambda: bytes(wires.echo.on_record) == b"xlate")
 
 
 async def is_refused(wires: Wired) -> bool:
@@ -173,7 +173,7 @@ async def refuses(wires: Wired) -> None:
 async def test_a_node_that_is_not_there_refuses_until_it_is(peers: bool) -> None:
     async with wired(peers=peers) as wires:
         await wires.echo.__aexit__()
-        wires.network.node_is_gone("n1")
+        wires.network.node_stopped("n1")
         await refuses(wires)
         assert await is_refused(wires)
         await wires.echo.__aenter__()
@@ -195,7 +195,7 @@ async def test_a_node_that_ended_by_itself_refuses_once_somebody_noticed() -> No
 async def test_the_port_of_a_node_that_is_gone_stays_its_own() -> None:
     async with wired() as wires:
         await wires.echo.__aexit__()
-        wires.network.node_is_gone("n1")
+        wires.network.node_stopped("n1")
         with socket.socket() as other, pytest.raises(OSError, match="in use"):
             other.bind((HOST, wires.port))
 
@@ -204,7 +204,7 @@ async def test_the_port_of_a_node_that_is_gone_stays_its_own() -> None:
 async def test_a_cut_link_to_a_node_that_is_gone_hangs_and_does_not_refuse(way: tuple[str, str]) -> None:
     async with wired() as wires:
         await wires.echo.__aexit__()
-        wires.network.node_is_gone("n1")
+        wires.network.node_stopped("n1")
         await refuses(wires)
         hold = wires.network.hold([way])
         reader, writer = await wires.connect()
@@ -220,7 +220,7 @@ async def test_a_cut_link_of_one_node_lets_others_hang_but_not_refuse() -> None:
     async with wired(peers=True) as wires:
         wires.network.add_peers_proxy("n2", free_ports(1)[0], HOST, wires.echo.port)
         await wires.echo.__aexit__()
-        wires.network.node_is_gone("n1")
+        wires.network.node_stopped("n1")
         clients = wires.network.hold([TO_NODE])
         await refuses(wires)
         hold = wires.network.hold([("n1", "n2")])
@@ -233,7 +233,7 @@ async def test_a_cut_link_of_one_node_lets_others_hang_but_not_refuse() -> None:
 async def test_cuts_that_come_and_go_leave_no_port_behind() -> None:
     async with wired() as wires:
         await wires.echo.__aexit__()
-        wires.network.node_is_gone("n1")
+        wires.network.node_stopped("n1")
         for _ in range(20):
             hold = wires.network.hold([TO_NODE])
             wires.network.release(hold, reset=False)
@@ -252,12 +252,12 @@ async def test_cuts_that_come_and_go_leave_no_port_behind() -> None:
 @pytest.mark.parametrize(
     "quality",
     [
-        Quality(delay=0.01, jitter=0.01),
-        Quality(rate=1_000_000),
-        Quality(loss=0.3),
+        Impairment(delay=0.01, jitter=0.01),
+        Impairment(rate=1_000_000),
+        Impairment(loss=0.3),
     ],
 )
-async def test_a_bad_link_delivers_all_of_it_in_order(quality: Quality) -> None:
+async def test_a_bad_link_delivers_all_of_it_in_order(quality: Impairment) -> None:
     data = Random(2).randbytes(20_000)
     async with wired() as wires:
         reader, writer = await wires.connect()
@@ -274,7 +274,7 @@ async def test_a_bad_link_delivers_all_of_it_in_order(quality: Quality) -> None:
 async def test_what_is_late_arrives_at_once_when_the_link_is_good_again() -> None:
     async with wired() as wires:
         reader, writer = await wires.connect()
-        quality = Quality(delay=3600)
+        quality = Impairment(delay=3600)
         whole = wires.network.degrade([TO_NODE], quality)
         writer.write(b"late")
         await until(lambda: since(whole).delayed == 4)
@@ -285,7 +285,7 @@ async def test_what_is_late_arrives_at_once_when_the_link_is_good_again() -> Non
 async def test_a_link_breaks_connections() -> None:
     async with wired() as wires:
         reader, writer = await wires.connect()
-        whole = wires.network.degrade([FROM_NODE], Quality(reset=1.0))
+        whole = wires.network.degrade([FROM_NODE], Impairment(reset=1.0))
         writer.write(b"x")
         assert await is_broken(reader)
         assert since(whole).resets == 1
@@ -299,9 +299,9 @@ async def test_what_waits_is_bounded_and_nothing_of_it_is_lost() -> None:
         await reader.readexactly(1)
         hold = wires.network.hold([TO_NODE])
         writer.write(data)
-        await until(lambda: wires.counters(TO_NODE).held >= MAX_WAITING)
+        await until(lambda: wires.counters(TO_NODE).held >= MAX_BUFFERED_BYTES)
         await asyncio.sleep(0.05)  # in which it would go on reading
-        assert wires.network.waiting_bytes() < MAX_WAITING + 1024 * 1024
+        assert wires.network.waiting_bytes() < MAX_BUFFERED_BYTES + 1024 * 1024
         wires.network.release(hold, reset=False)
         assert await reader.readexactly(len(data)) == data
 
@@ -354,7 +354,7 @@ async def test_one_way_lets_what_goes_the_other_way_pass() -> None:
         await reader.readexactly(len(head))
         hold = wires.network.hold([("n1", "n2")])
         writer.write(b"message")
-        await until(lambda: bytes(wires.echo.heard) == head + b"message")
+        await until(lambda: bytes(wires.echo.on_record) == head + b"message")
         await until(lambda: since(hold).held == 7)
         wires.network.release(hold, reset=False)
         assert await reader.readexactly(7) == b"message"
@@ -388,14 +388,14 @@ async def test_a_stranger_who_becomes_known_has_to_connect_again() -> None:
 
 async def test_the_owner_of_a_connection_is_asked_where_it_does_not_say() -> None:
     async with Echo() as echo:
-        asked: list[int] = []
-        network, port = Network(Random(1), lambda port: asked.append(port) or "n2"), free_ports(1)[0]  # type: ignore[func-returns-value]
+        requests: list[int] = []
+        network, port = Network(Random(1), lambda port: requests.append(port) or "n2"), free_ports(1)[0]  # type: ignore[func-returns-value]
         network.add_peers_proxy("n1", port, HOST, echo.port)
         hold = network.hold([("n2", "n1")])
         reader, writer = await asyncio.open_connection(HOST, port)
         writer.write(b"GET /raft/probing HTTP/1.1\r\n\r\n")
         await until(lambda: since(hold).hung == 1)
-        assert asked == [writer.get_extra_info("sockname")[1]]
+        assert requests == [writer.get_extra_info("sockname")[1]]
         await network.close()
         assert await is_broken(reader)
         writer.close()
@@ -407,10 +407,10 @@ async def test_the_owner_of_a_connection_is_asked_where_it_does_not_say() -> Non
 class Counted(Pipe):
     """A pipe that counts how often it looks whether something is due."""
 
-    looks = 0
+    samples = 0
 
     def _pump(self) -> None:
-        self.looks += 1
+        self.samples += 1
         super()._pump()
 
 
@@ -431,12 +431,12 @@ def test_a_late_piece_is_not_asked_for_all_the_time_where_the_clock_is_coarse() 
 
     async def late(delay: float) -> int:
         link, sink = Link("a", "b", Random(1)), Sink()
-        link.add(Quality(delay=delay))
+        link.add(Impairment(delay=delay))
         pipe = Counted(link, lambda: None)
         pipe.write_to(sink)
         pipe.feed(b"x")
         await until(lambda: sink.got == [b"x"])
-        return pipe.looks
+        return pipe.samples
 
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         assert [runner.run(late(0.005 + number * 0.00013)) for number in range(10)] == [3] * 10
@@ -465,7 +465,7 @@ async def test_a_connection_that_was_just_taken_is_not_forgotten_when_the_node_g
         with socket.create_connection((HOST, wires.port)) as client:
             for _ in range(turns):
                 await asyncio.sleep(0)
-            wires.network.node_is_gone("n1")
+            wires.network.node_stopped("n1")
             client.setblocking(False)
             with suppress(ConnectionResetError):
                 async with asyncio.timeout(20):
@@ -482,7 +482,7 @@ async def test_who_finds_no_room_waits_until_there_is_some(monkeypatch: pytest.M
             raise refused.pop()
         return honest(self)
 
-    monkeypatch.setattr(door, "AGAIN_SECONDS", 0.01)
+    monkeypatch.setattr(door, "RETRY_SECONDS", 0.01)
     async with wired() as wires:
         monkeypatch.setattr(socket.socket, "accept", accept)
         reader, writer = await wires.connect()

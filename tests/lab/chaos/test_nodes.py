@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from raftkv.lab.chaos.errors import ChaosError, NotNow
-from raftkv.lab.chaos.nemesis.nodes import OfNodes
+from raftkv.lab.chaos.errors import ChaosError, NotApplicable
+from raftkv.lab.chaos.nemesis.nodes import NodeFault
 from raftkv.lab.chaos.system import Effect
 
 
-class Strikes(OfNodes):
+class Strikes(NodeFault):
     """Fails where it is told to: at its begin, at its end."""
 
     def __init__(self, *fails: str) -> None:
@@ -20,12 +20,12 @@ class Strikes(OfNodes):
         self.fails = fails
         self.mended = 0
 
-    async def _strike(self, random: Random) -> str:
+    async def _inject(self, random: Random) -> str:
         if "begin" in self.fails:
             raise ChaosError("half-way")
         return "struck"
 
-    async def _mend(self) -> Sequence[Effect]:
+    async def _recover(self) -> Sequence[Effect]:
         self.mended += 1
         if "end" in self.fails:
             raise ChaosError("it did not come back")
@@ -43,7 +43,7 @@ def a_cluster() -> Any:
 async def test_nobody_else_has_a_node_until_the_fault_is_over() -> None:
     cluster, fault = a_cluster(), Strikes()
     assert await fault.begin(cluster, Random(1)) == (("n1",), "struck")
-    with pytest.raises(NotNow):
+    with pytest.raises(NotApplicable):
         await Strikes().begin(cluster, Random(1))
     assert cluster.claims == {"n1"}
     assert await fault.end() == [Effect("nodes struck", 1)]

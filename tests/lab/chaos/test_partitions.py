@@ -86,9 +86,9 @@ def test_the_leader_is_on_one_side_of_a_bridge() -> None:
 
 def test_in_a_ring_of_five_each_hears_a_majority_and_no_two_the_same() -> None:
     for cut, _ in draws(partitions.ring, 5):
-        heard = [frozenset(hears(cut, node, 5)) for node in NODES]
-        assert [len(one) for one in heard] == [3] * 5
-        assert len(set(heard)) == 5
+        on_record = [frozenset(hears(cut, node, 5)) for node in NODES]
+        assert [len(one) for one in on_record] == [3] * 5
+        assert len(set(on_record)) == 5
 
 
 def test_in_a_ring_of_three_each_hears_one_other() -> None:

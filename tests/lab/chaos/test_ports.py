@@ -10,7 +10,7 @@ from raftkv.client.outcome import LeaseNotFound
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.clients.client_port import ClientPort
 from raftkv.lab.chaos.clients.http_port import HttpPort
-from raftkv.lab.chaos.clients.wire import WAYS
+from raftkv.lab.chaos.clients.wire import ROUTES
 from raftkv.lab.cluster import free_ports
 from raftkv.lab.workloads.outcomes import NotSent, WrongAnswer, is_definite
 from raftkv.schema.election import LeaderRequest
@@ -100,7 +100,7 @@ async def test_what_may_have_happened_is_unknown_and_never_sent_again(
     error = await failure(way)
     assert isinstance(error, RaftKvError)
     assert not is_definite(error)
-    assert len(member.asked) == 1
+    assert len(member.requests) == 1
 
 
 async def test_half_an_answer_leaves_it_open(way: Callable[[], Any], member: Member) -> None:
@@ -133,9 +133,9 @@ async def test_no_leader_is_definite_and_asked_again_by_the_client_only(member: 
     error = await failure(lambda: HttpPort(member.url, clock, 0.5))
     assert isinstance(error, RaftKvError)
     assert is_definite(error)
-    assert len(member.asked) == 1
+    assert len(member.requests) == 1
     await failure(lambda: ClientPort([member.url], clock, 0.5))
-    assert len(member.asked) > 2
+    assert len(member.requests) > 2
 
 
 async def test_errors_keep_what_a_workload_asks_for(way: Callable[[], Any], member: Member) -> None:
@@ -155,7 +155,7 @@ async def test_an_unanswered_write_is_given_up_when_its_time_is_over(member: Mem
     member.act = is_silent
     async with HttpPort(member.url, clock, 60.0) as port:
         task = asyncio.create_task(port.call(PUT))
-        while not member.asked:
+        while not member.requests:
             await asyncio.sleep(0)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
@@ -165,8 +165,8 @@ async def test_an_unanswered_write_is_given_up_when_its_time_is_over(member: Mem
 
 
 async def test_a_keepalive_is_one_request_and_one_response(way: Callable[[], Any], member: Member) -> None:
-    async def act(asked: Asked, reply: Reply) -> None:
-        await reply.json({"result": {"header": HEADER, "ID": asked.body["ID"], "TTL": "9"}})
+    async def act(requests: Asked, reply: Reply) -> None:
+        await reply.json({"result": {"header": HEADER, "ID": requests.body["ID"], "TTL": "9"}})
 
     member.act = act
     async with way() as port:
@@ -175,7 +175,7 @@ async def test_a_keepalive_is_one_request_and_one_response(way: Callable[[], Any
 
 
 async def test_every_request_of_a_workload_has_a_path_of_its_own() -> None:
-    assert len({way.path for way in WAYS.values()}) == len(WAYS)
+    assert len({way.path for way in ROUTES.values()}) == len(ROUTES)
 
 
 async def test_a_compaction_waits_until_what_it_takes_away_was_seen(
@@ -190,18 +190,18 @@ async def test_a_compaction_waits_until_what_it_takes_away_was_seen(
         async with make() as port:
             await port.call(CompactionRequest(revision=5))
             assert seen == [5]
-            assert len(member.asked) == 1
+            assert len(member.requests) == 1
             monkeypatch.setattr("raftkv.lab.chaos.clients.wire.SEEN_SECONDS", 0.05)
             with pytest.raises(NotSent):
                 await port.call(CompactionRequest(revision=6))
-            assert len(member.asked) == 1
-        member.asked.clear()
+            assert len(member.requests) == 1
+        member.requests.clear()
 
 
 # ---------------------------------------------------------------- watches
 
 
-async def _one_event(asked: Asked, reply: Reply) -> None:
+async def _one_event(requests: Asked, reply: Reply) -> None:
     await reply.begin_stream()
     await reply.result({"header": HEADER, "created": True})
     await reply.result({"header": HEADER, "events": [{"kv": {"key": "aw==", "mod_revision": "5"}}]})
@@ -217,11 +217,11 @@ async def test_a_watch_brings_its_responses_and_ends_with_its_stream(member: Mem
         found = [response async for response in responses]
     assert [response.created for response in found] == [True, False]
     assert found[1].events[0].kv.mod_revision == 5
-    assert len(member.asked) == 1
+    assert len(member.requests) == 1
 
 
 async def test_a_watch_that_is_cancelled_brings_that_last(member: Member) -> None:
-    async def act(asked: Asked, reply: Reply) -> None:
+    async def act(requests: Asked, reply: Reply) -> None:
         await reply.begin_stream()
         await reply.result({"header": HEADER, "canceled": True, "compact_revision": "9"})
         await asyncio.Event().wait()
@@ -235,10 +235,10 @@ async def test_a_watch_that_is_cancelled_brings_that_last(member: Member) -> Non
 
 
 async def test_a_watch_of_what_is_compacted_ends_through_the_client_as_at_a_node(member: Member) -> None:
-    async def act(asked: Asked, reply: Reply) -> None:
+    async def act(requests: Asked, reply: Reply) -> None:
         await reply.begin_stream()
         await reply.result({"header": HEADER, "created": True})
-        if len(member.asked) > 1:
+        if len(member.requests) > 1:
             await reply.result({"header": HEADER, "canceled": True, "compact_revision": "9"})
             await asyncio.Event().wait()
         await reply.end_stream()
@@ -260,7 +260,7 @@ async def test_a_watch_of_a_node_that_is_gone_was_not_sent() -> None:
 
 
 async def test_a_watch_through_the_client_keeps_a_revision_together(member: Member) -> None:
-    async def act(asked: Asked, reply: Reply) -> None:
+    async def act(requests: Asked, reply: Reply) -> None:
         await reply.begin_stream()
         await reply.result({"header": HEADER, "created": True})
         events = [{"kv": {"key": key, "mod_revision": number}} for key, number in TWO_AND_ONE]
@@ -280,7 +280,7 @@ TWO_AND_ONE = (("aw==", "6"), ("bA==", "6"), ("aw==", "7"))
 
 
 async def test_a_line_of_a_watch_that_is_none_is_a_finding(member: Member) -> None:
-    async def act(asked: Asked, reply: Reply) -> None:
+    async def act(requests: Asked, reply: Reply) -> None:
         await reply.begin_stream()
         await reply.chunk(b'{"result": 7}\n')
         await asyncio.Event().wait()
@@ -295,7 +295,7 @@ async def test_a_line_of_a_watch_that_is_none_is_a_finding(member: Member) -> No
 
 
 async def test_the_leaders_of_an_election_come_as_a_stream(way: Callable[[], Any], member: Member) -> None:
-    async def act(asked: Asked, reply: Reply) -> None:
+    async def act(requests: Asked, reply: Reply) -> None:
         await reply.begin_stream()
         await reply.result({"header": HEADER, "kv": {"key": "aw=="}})
         await reply.end_stream()

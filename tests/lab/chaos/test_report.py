@@ -122,7 +122,7 @@ def test_each_second_has_its_counts_and_latencies() -> None:
 
 
 def test_nodes_have_stretches_of_role_and_term() -> None:
-    first, second = lanes(a_record("n2").looks)
+    first, second = lanes(a_record("n2").samples)
     assert [one[2:] for one in first["stretches"]] == [["leader", 2], ["leader", 3]]
     assert [one[2] for one in second["stretches"]] == ["silent", "down"]
     assert second["stretches"][1][:2] == [1.0, 3.9]

@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 
 from raftkv.lab.chaos import runner
-from raftkv.lab.chaos.analysis.change_log import Witness
+from raftkv.lab.chaos.analysis.change_log import NodeWatcher
 from raftkv.lab.chaos.clients.workers import OPERATION_SECONDS
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.report.folder import Folder, write_folder
+from raftkv.lab.chaos.report.folder import RunDirectory, write_run_directory
 from raftkv.lab.chaos.report.record import Record, RunVerdict
-from raftkv.lab.chaos.runner import Clock, Parts, Run, Settings
+from raftkv.lab.chaos.runner import Clock, Components, Run, Settings
 from raftkv.lab.checkers.registry import MODELS, examine_file
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.workloads import make
@@ -35,7 +35,7 @@ def a_run(
 ) -> Run:
     clock = Clock()
     made = make(workload, clients=settings.clients, random=Random(settings.seed))
-    parts = Parts(system, made, faults(system, clock), clock, unheard)
+    parts = Components(system, made, faults(system, clock), clock, unheard)
     facts = {"system": "raftkv", "nodes": 3, "workload": workload, "seed": settings.seed}
     return Run(parts, settings, Record(facts))
 
@@ -48,15 +48,15 @@ async def test_a_sound_system_has_no_finding_and_its_histories_say_so_again(
     run = a_run(InProcess(tmp_path), workload, settings=SETTINGS._replace(through=through))
     await run.run()
     record = run.record
-    assert record.verdict in (RunVerdict.PASSED, RunVerdict.WEAK), record.findings
+    assert record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE), record.findings
     assert not record.error
     assert {one.model for one in record.findings} >= {"witnesses", "answers", "last words", "convergence"}
     assert all(one.verdict.validity is Validity.VALID for one in record.findings)
     assert sum(one.outcome == "ok" for one in record.operations) > 20
     assert len({line["revision"] for line in record.changes}) == record.ends[0].revision - 1
     assert {tuple(line["nodes"]) for line in record.changes} == {("n1", "n2", "n3")}
-    write_folder(tmp_path / "run", record)
-    for model, file in Folder(tmp_path / "run").histories().items():
+    write_run_directory(tmp_path / "run", record)
+    for model, file in RunDirectory(tmp_path / "run").histories().items():
         assert model in MODELS
         assert examine_file(file, model).verdict.validity is Validity.VALID
 
@@ -64,11 +64,11 @@ async def test_a_sound_system_has_no_finding_and_its_histories_say_so_again(
 async def test_a_node_that_comes_and_goes_is_survived(tmp_path: Path) -> None:
     run = a_run(InProcess(tmp_path), faults=Stops, settings=SETTINGS._replace(seconds=2.0))
     await run.run()
-    assert run.record.verdict in (RunVerdict.PASSED, RunVerdict.WEAK), run.record.findings
+    assert run.record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE), run.record.findings
     assert run.record.figures["fired"]["stop"] >= 1
     assert run.record.faults[0].targets == ("n1",)
     assert run.record.figures["coverage"][-1]["after"] >= SETTINGS.min_ops  # clients outlast the last fault
-    assert run.record.looks
+    assert run.record.samples
 
 
 async def test_a_run_that_is_interrupted_ends_its_system_and_keeps_what_it_has(tmp_path: Path) -> None:
@@ -82,11 +82,11 @@ async def test_a_run_that_is_interrupted_ends_its_system_and_keeps_what_it_has(t
     assert task.cancelled()
     assert run.record.verdict is RunVerdict.ERROR
     assert len(run.record.operations) >= 20
-    assert not [node for node in await system.look() if node.up]
-    write_folder(tmp_path / "run", run.record)
+    assert not [node for node in await system.poll() if node.up]
+    write_run_directory(tmp_path / "run", run.record)
     found = json.loads((tmp_path / "run" / "run.json").read_text())
     assert (found["verdict"], found["error"]) == ("error", "it was interrupted")
-    assert Folder(tmp_path / "run").record().operations == run.record.operations
+    assert RunDirectory(tmp_path / "run").record().operations == run.record.operations
 
 
 async def test_a_system_that_does_not_start_is_an_error(tmp_path: Path) -> None:
@@ -103,13 +103,13 @@ async def test_a_system_that_does_not_start_is_an_error(tmp_path: Path) -> None:
 
 async def test_what_breaks_beside_the_clients_breaks_the_run(tmp_path: Path) -> None:
     class Blind(InProcess):
-        looks = 0
+        samples = 0
 
-        async def look(self) -> Any:
-            self.looks += 1
-            if self.looks > 30:
+        async def poll(self) -> Any:
+            self.samples += 1
+            if self.samples > 30:
                 raise ValueError("no eyes")
-            return await super().look()
+            return await super().poll()
 
     run = a_run(Blind(tmp_path), settings=SETTINGS._replace(seconds=600.0))
     with pytest.raises(ChaosError, match="no eyes"):
@@ -119,13 +119,13 @@ async def test_what_breaks_beside_the_clients_breaks_the_run(tmp_path: Path) -> 
 
 async def test_some_clients_wait_until_a_node_itself_says_that_the_time_is_over(tmp_path: Path) -> None:
     run = a_run(InProcess(tmp_path), "register", settings=SETTINGS._replace(seconds=0.3))
-    way, patience = run._crowd.way, list[float]()
+    way, patience = run._workers.way, list[float]()
 
     def noting(node: str, seconds: float) -> Any:
         patience.append(seconds)
         return way(node, seconds)
 
-    run._crowd.way = noting
+    run._workers.way = noting
     await run.run()
     assert max(patience) > Config().request_timeout > min(patience)
     assert max(patience) < OPERATION_SECONDS
@@ -145,12 +145,12 @@ async def test_clients_that_get_garbage_have_found_something(tmp_path: Path) -> 
 async def test_a_node_that_does_not_tell_its_witness_all_is_found(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def says_nothing(self: Witness, url: Callable[[], str]) -> None:
+    async def says_nothing(self: NodeWatcher, url: Callable[[], str]) -> None:
         await (asyncio.Event().wait() if self.name == "n2" else watch(self, url))
 
-    watch = Witness.watch
-    monkeypatch.setattr(Witness, "watch", says_nothing)
-    monkeypatch.setattr(runner, "WITNESS_SECONDS", 0.5)
+    watch = NodeWatcher.watch
+    monkeypatch.setattr(NodeWatcher, "watch", says_nothing)
+    monkeypatch.setattr(runner, "WATCHER_SECONDS", 0.5)
     run = a_run(InProcess(tmp_path))
     await run.run()
     assert run.record.verdict is RunVerdict.FAILED
@@ -160,10 +160,10 @@ async def test_a_node_that_does_not_tell_its_witness_all_is_found(
 
 
 async def test_a_witness_that_breaks_breaks_the_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    def breaks(self: Witness, response: Any) -> None:
+    def breaks(self: NodeWatcher, response: Any) -> None:
         raise ValueError("no ears")
 
-    monkeypatch.setattr(Witness, "take", breaks)
+    monkeypatch.setattr(NodeWatcher, "take", breaks)
     run = a_run(InProcess(tmp_path), settings=SETTINGS._replace(seconds=600.0))
     with pytest.raises(ChaosError, match="no ears"):
         await run.run()

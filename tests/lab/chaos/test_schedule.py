@@ -9,18 +9,18 @@ from typing import Any
 import pytest
 
 from raftkv.errors import ConfigError, RequestTimedOut
-from raftkv.lab.chaos.errors import NotNow
+from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.nemesis.catalogue import (
     ELECTION_SECONDS,
     GROUPS,
     KINDS,
-    TIME_OUT_SECONDS,
+    REQUEST_TIMEOUT_SECONDS,
     Kind,
     Lane,
     kinds_for,
 )
-from raftkv.lab.chaos.schedule import HEAL_SECONDS, LONGEST_OUTAGE, Schedule
-from raftkv.lab.chaos.system import Can, Effect, FaultRecord
+from raftkv.lab.chaos.schedule import HEAL_SECONDS, MAX_OUTAGE_SECONDS, Schedule
+from raftkv.lab.chaos.system import Capability, Effect, FaultRecord
 from raftkv.lab.sim.loop import SimLoop
 from raftkv.server.config import Config
 
@@ -29,7 +29,7 @@ class Nothing:
     """A system that has every ability, and no nodes."""
 
     name = "nothing"
-    abilities = frozenset(Can)
+    capabilities = frozenset(Capability)
 
 
 class Told:
@@ -55,7 +55,7 @@ class Shy(Told):
     async def begin(self, system: Any, random: Random) -> tuple[tuple[str, ...], str]:
         begun = await super().begin(system, random)
         if self.times[self.kind] <= 2:
-            raise NotNow("later")
+            raise NotApplicable("later")
         return begun
 
 
@@ -74,7 +74,7 @@ class Crowded(Told):
         if self.times.get("taken", 0) + wanted > 3:
             if self.kind in ALL_NODES:
                 REFUSED.append(self.kind)
-            raise NotNow("taken")
+            raise NotApplicable("taken")
         if REFUSED:
             assert self.kind == REFUSED[0], f"{self.kind} takes a node that {REFUSED[0]} waits for"
             REFUSED.clear()
@@ -92,7 +92,7 @@ class Narrow(Told):
 
     async def begin(self, system: Any, random: Random) -> tuple[tuple[str, ...], str]:
         if self.times.get("there", 0):
-            raise NotNow("another one is there")
+            raise NotApplicable("another one is there")
         self.times["there"] = 1
         return await super().begin(system, random)
 
@@ -157,7 +157,9 @@ def test_faults_of_one_lane_do_not_overlap_and_outages_are_short(loop: SimLoop) 
     for lane in Lane:
         inside = [one for one in records if by_name[one.kind].lane == lane]
         assert all(one.ended <= two.begun for one, two in pairwise(inside))
-    assert all(one.ended - one.begun <= LONGEST_OUTAGE + 0.5 for one in records if by_name[one.kind].outage)
+    assert all(
+        one.ended - one.begun <= MAX_OUTAGE_SECONDS + 0.5 for one in records if by_name[one.kind].outage
+    )
 
 
 def test_a_node_hears_nothing_until_requests_time_out_where_there_is_time(loop: SimLoop) -> None:
@@ -166,7 +168,7 @@ def test_a_node_hears_nothing_until_requests_time_out_where_there_is_time(loop: 
         max(one.ended - one.begun for one in records if one.kind == "partition-deaf")
         for records in (run(loop, schedule(loop, 4, partitions), 60), run(loop, schedule(loop, 4), 60))
     ]
-    assert lasted[0] >= TIME_OUT_SECONDS > Config().request_timeout > lasted[1]
+    assert lasted[0] >= REQUEST_TIMEOUT_SECONDS > Config().request_timeout > lasted[1]
 
 
 @pytest.mark.parametrize("group", ["partition", "pause"])
@@ -263,7 +265,7 @@ def test_groups_are_chosen_by_name_and_by_what_a_system_can() -> None:
     system: Any = Nothing()
     assert {kind.group for kind in kinds_for("kill, pause", system)} == {"kill", "pause"}
     assert kinds_for("all", system) == KINDS
-    system.abilities = frozenset({Can.CLIENT_LINKS})
+    system.capabilities = frozenset({Capability.CLIENT_LINKS})
     assert {kind.group for kind in kinds_for("all", system)} == {"client-links"}
     with pytest.raises(ConfigError, match="nothing can't have faults of the group kill"):
         kinds_for("kill", system)

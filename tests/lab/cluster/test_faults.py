@@ -7,7 +7,7 @@ import pytest
 
 from raftkv.lab.cluster import layout as layouts
 from raftkv.lab.cluster.errors import WrongArguments
-from raftkv.lab.cluster.faults import Faults, cuts_between, groups_of, in_words, links_of
+from raftkv.lab.cluster.faults import ClusterFaults, cuts_between, describe_faults, parse_groups, parse_links
 from raftkv.lab.cluster.launch import command
 from raftkv.lab.cluster.layout import MemberPlace, next_member, plan
 from raftkv.tls.trust import Tls
@@ -26,13 +26,13 @@ NAMES = ["n1", "n2", "n3"]
     ],
 )
 def test_sides_of_a_partition(text: str, sides: list[list[str]]) -> None:
-    assert groups_of(text, NAMES) == sides
+    assert parse_groups(text, NAMES) == sides
 
 
 @pytest.mark.parametrize("text", ["", "1|", "1|1", "4|1", "1,2,3", "1;2"])
 def test_what_is_no_partition_is_refused(text: str) -> None:
     with pytest.raises(WrongArguments):
-        groups_of(text, NAMES)
+        parse_groups(text, NAMES)
 
 
 def test_a_partition_cuts_both_ways_or_one() -> None:
@@ -43,12 +43,12 @@ def test_a_partition_cuts_both_ways_or_one() -> None:
 
 
 def test_links() -> None:
-    assert links_of("1-n2", NAMES, oneway=False) == {("n1", "n2"), ("n2", "n1")}
-    assert links_of("2-1", NAMES, oneway=True) == {("n2", "n1")}
-    assert links_of("3", NAMES, oneway=True) == {("n3", "n1"), ("n3", "n2")}
+    assert parse_links("1-n2", NAMES, oneway=False) == {("n1", "n2"), ("n2", "n1")}
+    assert parse_links("2-1", NAMES, oneway=True) == {("n2", "n1")}
+    assert parse_links("3", NAMES, oneway=True) == {("n3", "n1"), ("n3", "n2")}
     for text in ("1-1", "1-4", "", "1-", "-1"):
         with pytest.raises(WrongArguments):
-            links_of(text, NAMES, oneway=False)
+            parse_links(text, NAMES, oneway=False)
 
 
 def link(source: str, target: str, **faults: float) -> dict[str, Any]:
@@ -71,13 +71,13 @@ def test_faults_in_words_name_each_link_once_from_what_both_ends_say() -> None:
         "n2": told(link("n1", "n2", cut=True), link("n2", "n1", cut=True), jump_ms=3000.0, offset_ms=3000.0),
         "n3": None,
     }
-    assert in_words(looks) == ["n1-n2 cut", "n1>n3 200 ms late", "n2 clock +3.0 s"]
-    assert in_words({"n1": told(link("n1", "n2")), "n2": told()}) == []
+    assert describe_faults(looks) == ["n1-n2 cut", "n1>n3 200 ms late", "n2 clock +3.0 s"]
+    assert describe_faults({"n1": told(link("n1", "n2")), "n2": told()}) == []
 
 
 def test_a_cluster_without_chaos_says_how_to_get_one(tmp_path: Path) -> None:
     with pytest.raises(WrongArguments, match="up --chaos"):
-        Faults(plan(tmp_path / "c", 3))
+        ClusterFaults(plan(tmp_path / "c", 3))
 
 
 def test_a_new_member_gets_the_lowest_free_name_and_the_usual_ports(tmp_path: Path) -> None:
@@ -94,7 +94,7 @@ def test_a_new_member_gets_the_lowest_free_name_and_the_usual_ports(tmp_path: Pa
 
 def test_how_members_are_started_is_remembered(tmp_path: Path) -> None:
     kind = plan(tmp_path / "c", 1)._replace(chaos=True, core="my.py:Mine", changed=True, temporary="/link")
-    layouts.make_folder(kind)
+    layouts.make_directory(kind)
     layouts.save(kind)
     assert layouts.load(kind.root) == kind
     words = " ".join(command(kind, kind.members[0]))
@@ -105,7 +105,7 @@ def test_how_members_are_started_is_remembered(tmp_path: Path) -> None:
 
 def test_a_core_runs_on_the_members_that_are_named(tmp_path: Path) -> None:
     layout = plan(tmp_path / "c", 3)._replace(core="my.py:Mine", core_on=("n2",))
-    layouts.make_folder(layout)
+    layouts.make_directory(layout)
     layouts.save(layout)
     assert layouts.load(layout.root) == layout
     own = ["--core" in command(layout, member) for member in (*layout.members, next_member(layout))]
@@ -114,7 +114,7 @@ def test_a_core_runs_on_the_members_that_are_named(tmp_path: Path) -> None:
 
 def test_a_cluster_with_tls_stays_one_and_its_new_members_have_it_too(tmp_path: Path) -> None:
     layout = plan(tmp_path / "c", 1).with_tls()
-    layouts.make_folder(layout)
+    layouts.make_directory(layout)
     layouts.save(layout)
     assert layouts.load(layout.root) == layout
     new = next_member(layout)
@@ -129,7 +129,7 @@ def test_a_cluster_with_tls_stays_one_and_its_new_members_have_it_too(tmp_path: 
 
 def test_the_token_is_its_owner_s_alone_and_made_once(tmp_path: Path) -> None:
     layout = plan(tmp_path / "c", 1)
-    layouts.make_folder(layout)
+    layouts.make_directory(layout)
     layouts.make_token(layout)
     first = layout.token_file.read_text()
     layouts.make_token(layout)

@@ -19,7 +19,7 @@ from raftkv.server.config import Config
 @pytest.fixture
 def layout(tmp_path: Path) -> Layout:
     layout = plan(tmp_path / "c", 3, (1, 2, 3, 4, 5, 6), ("--log-level", "debug"))
-    layouts.make_folder(layout)
+    layouts.make_directory(layout)
     layouts.save(layout)
     return layout
 
@@ -66,11 +66,11 @@ def test_a_folder_that_is_not_there_holds_no_cluster(tmp_path: Path) -> None:
 def test_an_empty_folder_is_taken_and_not_removed_later_and_a_file_is_not_taken(tmp_path: Path) -> None:
     (tmp_path / "empty").mkdir()
     found = plan(tmp_path / "empty", 1)
-    layouts.make_folder(found)
+    layouts.make_directory(found)
     assert found.made_folder is False
     (tmp_path / "file").write_text("mine")
     with pytest.raises(NotOurs):
-        layouts.make_folder(plan(tmp_path / "file", 1))
+        layouts.make_directory(plan(tmp_path / "file", 1))
 
 
 @pytest.mark.parametrize("name", ["", "n", "x1", "../n1", "n1/../..", "n²", "N1"])
@@ -135,7 +135,7 @@ def test_a_log_that_is_not_there_has_no_lines(tmp_path: Path) -> None:
 def test_the_lock_is_held_by_one_at_a_time_and_freed_at_the_end(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(locks, "_PATIENCE", 0.05)
+    monkeypatch.setattr(locks, "_TIMEOUT_SECONDS", 0.05)
     with (
         locks.exclusive(tmp_path),
         pytest.raises(LocalError, match="another raftkv command"),

@@ -13,7 +13,7 @@ from tests.cli.command import environment
 
 TAKES = """
 from raftkv.lab.cluster import ports
-ports._LOWEST_FREE, ports._HIGHEST_FREE = {}, {}
+ports._MIN_PORT, ports._MAX_PORT = {}, {}
 print(*ports.free_ports(20), flush=True)
 input()
 """
@@ -72,8 +72,8 @@ def test_two_runs_of_tests_get_different_ports_as_long_as_both_live(monkeypatch:
     """Nobody listens on any of them yet."""
     lowest = min(ports.free_ports(10))
     monkeypatch.delenv("PYTEST_XDIST_WORKER_COUNT", raising=False)
-    monkeypatch.setattr(ports, "_LOWEST_FREE", lowest)
-    monkeypatch.setattr(ports, "_HIGHEST_FREE", lowest + 60)
+    monkeypatch.setattr(ports, "_MIN_PORT", lowest)
+    monkeypatch.setattr(ports, "_MAX_PORT", lowest + 60)
     command = [sys.executable, "-c", TAKES.format(lowest, lowest + 60)]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=environment()) as other:
@@ -82,14 +82,14 @@ def test_two_runs_of_tests_get_different_ports_as_long_as_both_live(monkeypatch:
         ours = set(ports.free_ports(20))
         other.kill()
     assert (len(theirs), len(ours), theirs & ours) == (20, 20, set())
-    assert all(ports._keep(port) for port in theirs), "they are free again"
+    assert all(ports._reserve(port) for port in theirs), "they are free again"
 
 
 def test_a_process_keeps_the_last_ports_that_it_was_given(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ports, "_MOST_KEPT", len(ports._kept) + 2)
-    before = len(ports._kept)
+    monkeypatch.setattr(ports, "_MAX_RESERVED", len(ports._reserved) + 2)
+    before = len(ports._reserved)
     ports.free_ports(5)
-    assert len(ports._kept) == before + 2
+    assert len(ports._reserved) == before + 2
 
 
 def test_a_long_command_line_is_cut(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,8 +11,8 @@ from typing import Any
 import aiohttp
 
 from raftkv.lab.cluster.ports import free_ports
-from raftkv.lab.cluster.verbs import FaultVerbs
-from raftkv.lab.faults.spec import LinkFault, Orders
+from raftkv.lab.cluster.verbs import FaultClient
+from raftkv.lab.faults.spec import FaultSpec, LinkFault
 from raftkv.lab.member import build
 from raftkv.raft import Role
 from raftkv.server.config import Config
@@ -65,7 +65,7 @@ class Member:
         self.server = server
         self.name = server.config.name
         self.url = server.config.listen_client_urls[0]
-        self.verbs = FaultVerbs(session, self.url, TOKEN)
+        self.verbs = FaultClient(session, self.url, TOKEN)
         self.task = asyncio.create_task(server.run())
         self._lines = lines
         self._session = session
@@ -130,4 +130,4 @@ async def tell_links(members: list[Member], links: list[LinkFault]) -> None:
     for member in members:
         own = tuple(link for link in links if member.name in (link.source, link.target))
         if own:
-            await member.verbs.order(Orders(links=own))
+            await member.verbs.order(FaultSpec(links=own))

@@ -8,14 +8,14 @@ import aiohttp
 import pytest
 
 from raftkv.errors import StorageError
-from raftkv.lab.cluster.verbs import VerbRefused
-from raftkv.lab.faults.spec import ClockFault, DiskFault, LinkFault, Orders
+from raftkv.lab.cluster.verbs import FaultRefused
+from raftkv.lab.faults.spec import ClockFault, DiskFault, FaultSpec, LinkFault
 from tests.lab.faults.running import Member, configs, leader_of, running, tell_links, until
 
 
 async def test_a_full_disk_refuses_writes_clearly_and_goes_on_when_there_is_room(tmp_path: Path) -> None:
     async with running(configs(tmp_path)) as [member]:
-        await member.verbs.order(Orders(disks={"log": DiskFault(full=True)}))
+        await member.verbs.order(FaultSpec(disks={"log": DiskFault(full=True)}))
         status, answer, written = 200, {}, 0
         while status == 200:
             status, answer = await member.put(100)
@@ -32,8 +32,8 @@ async def test_a_full_disk_refuses_writes_clearly_and_goes_on_when_there_is_room
 
 async def test_a_full_disk_for_snapshots_lets_them_fail_and_writes_go_on(tmp_path: Path) -> None:
     async with running(configs(tmp_path)) as [member]:
-        await member.verbs.order(Orders(disks={"snapshots": DiskFault(full=True)}))
-        with pytest.raises(VerbRefused, match=r"503: .*No space left on device") as caught:
+        await member.verbs.order(FaultSpec(disks={"snapshots": DiskFault(full=True)}))
+        with pytest.raises(FaultRefused, match=r"503: .*No space left on device") as caught:
             await member.verbs.snapshot()
         assert caught.value.status == 503
         assert "will be retried" in member.log
@@ -55,7 +55,7 @@ async def test_a_failed_fsync_ends_the_member_and_what_was_acknowledged_is_there
     async with running(settings) as [member]:
         _, answer = await member.put()
         revision = int(answer["header"]["revision"])
-        await member.verbs.order(Orders(disks={"log": DiskFault(fail_fsyncs=1)}))
+        await member.verbs.order(FaultSpec(disks={"log": DiskFault(fail_fsyncs=1)}))
         putting = asyncio.create_task(member.put())
         await asyncio.wait({member.task})
         with pytest.raises(ExceptionGroup) as caught:
@@ -71,7 +71,7 @@ async def test_a_failed_fsync_ends_the_member_and_what_was_acknowledged_is_there
 
 async def test_slow_fsyncs_delay_and_are_counted(tmp_path: Path) -> None:
     async with running(configs(tmp_path)) as [member]:
-        await member.verbs.order(Orders(disks={"log": DiskFault(slow_fsync_ms=50)}))
+        await member.verbs.order(FaultSpec(disks={"log": DiskFault(slow_fsync_ms=50)}))
         begin = asyncio.get_running_loop().time()
         for _ in range(3):
             assert await member.can_write()
@@ -87,7 +87,7 @@ async def test_a_clock_that_jumps_is_seen_in_log_lines_and_by_nothing_that_count
     async with running(configs(tmp_path)) as [member]:
         term = member.server.node.status().term
         year = 365 * 24 * 3600 * 1000.0
-        await member.verbs.order(Orders(clock=ClockFault(jump_ms=5 * year)))
+        await member.verbs.order(FaultSpec(clock=ClockFault(jump_ms=5 * year)))
         line = member.log.splitlines()[-1]
         ahead = datetime.fromisoformat(line.split()[0]) - datetime.now(UTC)
         assert abs(ahead.total_seconds() - 5 * year / 1000) < 60
@@ -107,10 +107,10 @@ async def test_leases_go_by_a_clock_that_nobody_sets(year: float, tmp_path: Path
             return int((await member.ask("/v3/lease/timetolive", {"ID": lease})).get("TTL", 0))
 
         await member.ask("/v3/lease/grant", {"ID": 7, "TTL": 600})
-        await member.verbs.order(Orders(clock=ClockFault(jump_ms=year)))
+        await member.verbs.order(FaultSpec(clock=ClockFault(jump_ms=year)))
         assert await seconds_left(7) > 300
         stands_still = ClockFault(jump_ms=year, drift_ppm=-1_000_000)
-        await member.verbs.order(Orders(clock=stands_still))
+        await member.verbs.order(FaultSpec(clock=stands_still))
         await member.ask("/v3/lease/grant", {"ID": 8, "TTL": 1})
 
         async def is_over() -> bool:
@@ -159,7 +159,7 @@ async def test_links_of_one_direction_by_id_lose_messages_at_one_end(tmp_path: P
         follower = next(one for one in members if one is not leader)
         ends = [f"{one.server.node.member_id:x}" for one in (leader, follower)]
         told = await follower.verbs.order(
-            Orders(links=(LinkFault(*ends, drop=0.5, duplicate=0.5, delay_ms=5),))
+            FaultSpec(links=(LinkFault(*ends, drop=0.5, duplicate=0.5, delay_ms=5),))
         )
         [link] = told["links"]
         assert (link["from"], link["to"]) == (leader.name, follower.name)
@@ -188,8 +188,8 @@ async def test_leadership_goes_to_who_is_named(tmp_path: Path) -> None:
 async def test_a_failed_fsync_of_a_snapshot_ends_the_member_too_and_harms_nothing(tmp_path: Path) -> None:
     settings = configs(tmp_path)
     async with running(settings) as [member]:
-        await member.verbs.order(Orders(disks={"snapshots": DiskFault(fail_fsyncs=1)}))
-        with pytest.raises((VerbRefused, aiohttp.ClientError)):
+        await member.verbs.order(FaultSpec(disks={"snapshots": DiskFault(fail_fsyncs=1)}))
+        with pytest.raises((FaultRefused, aiohttp.ClientError)):
             await member.verbs.snapshot()
         await asyncio.wait({member.task})
         assert isinstance(member.task.exception(), ExceptionGroup)

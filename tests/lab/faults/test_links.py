@@ -151,8 +151,8 @@ def test_messages_are_lost_and_doubled_by_chance(run: Run) -> None:
 
 
 def test_what_waits_is_bounded(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(links, "MOST_HELD", 3)
-    monkeypatch.setattr(links, "MOST_HELD_BYTES", 3 * links.PART_BYTES + 100)
+    monkeypatch.setattr(links, "MAX_HELD_MESSAGES", 3)
+    monkeypatch.setattr(links, "MAX_HELD_BYTES", 3 * links.ENTRY_OVERHEAD_BYTES + 100)
     came: list[Message] = []
 
     async def story() -> None:

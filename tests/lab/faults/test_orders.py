@@ -8,11 +8,11 @@ from hypothesis import strategies as st
 
 from raftkv.errors import InvalidRequest
 from raftkv.lab.faults.spec import (
-    MOST_JUMP_MS,
+    MAX_JUMP_MS,
     ClockFault,
     DiskFault,
+    FaultSpec,
     LinkFault,
-    Orders,
     decode,
     encode,
 )
@@ -33,9 +33,9 @@ link_faults = st.builds(
     st.floats(0, 1),
     seconds,
 )
-clock_faults = st.builds(ClockFault, st.floats(-MOST_JUMP_MS, MOST_JUMP_MS), st.floats(-1e6, 1e6), seconds)
+clock_faults = st.builds(ClockFault, st.floats(-MAX_JUMP_MS, MAX_JUMP_MS), st.floats(-1e6, 1e6), seconds)
 orders = st.builds(
-    Orders,
+    FaultSpec,
     st.booleans(),
     st.dictionaries(st.sampled_from(["log", "snapshots"]), disk_faults),
     st.lists(link_faults, max_size=3).map(tuple),
@@ -44,12 +44,12 @@ orders = st.builds(
 
 
 @given(orders)
-def test_orders_arrive_as_they_were_given(given: Orders) -> None:
+def test_orders_arrive_as_they_were_given(given: FaultSpec) -> None:
     assert decode(encode(given)) == given
 
 
 def test_nothing_is_an_order_too() -> None:
-    assert decode(b"") == decode(b"{}") == Orders()
+    assert decode(b"") == decode(b"{}") == FaultSpec()
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_what_makes_no_sense_is_named(document: object, text: str) -> None:
 )
 def test_what_is_no_json_is_refused_and_the_text_can_be_sent(body: bytes) -> None:
     try:
-        assert decode(body) == Orders(heal=True)
+        assert decode(body) == FaultSpec(heal=True)
     except InvalidRequest as error:
         assert len(str(error).encode()) < 400
 

@@ -11,10 +11,10 @@ import aiohttp
 import pytest
 
 from raftkv.errors import ConfigError
-from raftkv.lab.cluster.verbs import FaultVerbs, VerbRefused
+from raftkv.lab.cluster.verbs import FaultClient, FaultRefused
 from raftkv.lab.faults import page
 from raftkv.lab.faults.page import is_loopback
-from raftkv.lab.faults.spec import ClockFault, DiskFault, LinkFault, Orders
+from raftkv.lab.faults.spec import ClockFault, DiskFault, FaultSpec, LinkFault
 from raftkv.lab.member import build
 from raftkv.server.api.http import connection
 from raftkv.server.config import Config
@@ -190,7 +190,7 @@ async def test_without_chaos_there_is_nothing(tmp_path: Path) -> None:
                     session.request(method, member.url + path, headers=BEARER) as reply,
                 ):
                     assert reply.status == 404
-        with pytest.raises(VerbRefused, match="404: 404 page not found"):
+        with pytest.raises(FaultRefused, match="404: 404 page not found"):
             await member.verbs.look()
         assert isinstance(member.server.node.wal._disk, FileDisk)
         assert "fault injection is enabled" not in member.log
@@ -261,7 +261,7 @@ async def test_the_token_may_come_from_the_environment_and_is_shown_nowhere(tmp_
     assert TOKEN not in repr(settings)
     async with running(settings) as [member]:
         assert (await member.verbs.look())["member"] == "n1"
-        await member.verbs.order(Orders(clock=ClockFault(jump_ms=1)))
+        await member.verbs.order(FaultSpec(clock=ClockFault(jump_ms=1)))
         assert TOKEN not in member.log
 
 
@@ -283,13 +283,13 @@ async def test_what_is_in_force_and_what_it_did_is_shown(tmp_path: Path) -> None
             },
         }
         told = await member.verbs.order(
-            Orders(disks={"snapshots": DiskFault(slow_fsync_ms=5, full=True, seconds=100)})
+            FaultSpec(disks={"snapshots": DiskFault(slow_fsync_ms=5, full=True, seconds=100)})
         )
         found = told["disk"]["snapshots"]
         assert (found["slow_fsync_ms"], found["full"]) == (5, True)
         assert 0 < found["seconds_left"] <= 100
         assert told["disk"]["log"] == NO_DISK_FAULT
-        told = await member.verbs.order(Orders(disks={"snapshots": DiskFault(fail_fsyncs=7)}))
+        told = await member.verbs.order(FaultSpec(disks={"snapshots": DiskFault(fail_fsyncs=7)}))
         assert told["disk"]["snapshots"] == {**NO_DISK_FAULT, "fail_fsyncs": 7}
         told = await member.verbs.heal()
         assert told["disk"] == {"log": NO_DISK_FAULT, "snapshots": NO_DISK_FAULT}
@@ -303,7 +303,7 @@ async def test_what_is_in_force_and_what_it_did_is_shown(tmp_path: Path) -> None
 
 async def test_faults_end_by_themselves_in_time(tmp_path: Path) -> None:
     async with running(configs(tmp_path)) as [member]:
-        order = Orders(
+        order = FaultSpec(
             disks={
                 "log": DiskFault(slow_fsync_ms=1, seconds=0.05),
                 "snapshots": DiskFault(full=True, seconds=3600),
@@ -321,8 +321,8 @@ async def test_faults_end_by_themselves_in_time(tmp_path: Path) -> None:
         assert shown["disk"]["snapshots"]["full"]
         assert (shown["disk"]["log"]["seconds_left"], shown["clock"]["offset_ms"]) == (None, 0)
         # one that takes the place of another has its own end, or none
-        await member.verbs.order(Orders(clock=ClockFault(jump_ms=1, seconds=0.02)))
-        await member.verbs.order(Orders(clock=ClockFault(jump_ms=2)))
+        await member.verbs.order(FaultSpec(clock=ClockFault(jump_ms=1, seconds=0.02)))
+        await member.verbs.order(FaultSpec(clock=ClockFault(jump_ms=2)))
         await asyncio.sleep(0.1)
         assert (await member.verbs.look())["clock"]["jump_ms"] == 2
 
@@ -334,8 +334,8 @@ async def test_an_order_with_a_mistake_is_refused_whole(tmp_path: Path) -> None:
             ((LinkFault("n1", "n9"),), "links: to: there is no member 'n9'; there are n1"),
             ((LinkFault("n1", "n1"),), "one of them, not both, has to be n1, the member that is asked"),
         ):
-            with pytest.raises(VerbRefused, match=text) as caught:
-                await member.verbs.order(Orders(heal=True, links=links, clock=clock))
+            with pytest.raises(FaultRefused, match=text) as caught:
+                await member.verbs.order(FaultSpec(heal=True, links=links, clock=clock))
             assert caught.value.status == 400
         status, answer, _ = await ask(
             member, BEARER, "POST", b'{"clock": {"jump_ms": 5}, "disk": {"log": 1}}'
@@ -353,10 +353,10 @@ async def test_methods_and_bodies_that_are_not_taken(tmp_path: Path, monkeypatch
             assert (status, headers["Allow"]) == (405, "GET, POST")
         status, _, headers = await ask(member, BEARER, path=f"{PATH}/snapshot")
         assert (status, headers["Allow"]) == (405, "POST")
-        status, answer, headers = await ask(member, BEARER, "POST", b" " * (page.MOST_BYTES + 1))
+        status, answer, headers = await ask(member, BEARER, "POST", b" " * (page.MAX_BODY_BYTES + 1))
         assert (status, headers["Connection"]) == (413, "close")
         assert "too large" in answer["error"]
-        status, _, _ = await ask(member, BEARER, "POST", b" " * (page.MOST_BYTES - 2) + b"{}")
+        status, _, _ = await ask(member, BEARER, "POST", b" " * (page.MAX_BODY_BYTES - 2) + b"{}")
         assert status == 200
         # who has no token is not read: the answer comes while the body is still to come
         status, _, _ = await ask(member, {"Content-Length": "999999"}, "POST")
@@ -374,7 +374,7 @@ async def test_strangers_leave_nothing_in_the_log(tmp_path: Path, caplog: pytest
 async def test_a_client_says_what_it_was_told(tmp_path: Path) -> None:
     async with running(configs(tmp_path)) as [member], aiohttp.ClientSession() as session:
         with pytest.raises(
-            VerbRefused, match=f"{member.url}: 401: send Authorization: Bearer TOKEN"
+            FaultRefused, match=f"{member.url}: 401: send Authorization: Bearer TOKEN"
         ) as caught:
-            await FaultVerbs(session, member.url, "wrong").look()
+            await FaultClient(session, member.url, "wrong").look()
         assert caught.value.status == 401

@@ -11,8 +11,8 @@ from typing import Any, Final
 import jwt
 from aiohttp import web
 
-from raftkv.lab.faults.control import Faults
-from raftkv.lab.faults.page import FaultPages
+from raftkv.lab.faults.control import FaultController
+from raftkv.lab.faults.page import FaultEndpoint
 from raftkv.lab.faults.token import Token
 from raftkv.schema.auth import (
     AuthEnableRequest,
@@ -131,7 +131,7 @@ def router_of(node: FakeNode, events: EventBus) -> api.Router:
     """Return the router of a member that was started with ``--chaos``."""
     asked = SimpleNamespace(machine=node.machine, snapshot_now=node.snapshot_now, snapshots=list)
     token = Token(FAULTS.removeprefix("Bearer "), "the tests")
-    faults = FaultPages(Faults(lambda: NOW, Random(0)), token, asked)  # type: ignore[arg-type]
+    faults = FaultEndpoint(FaultController(lambda: NOW, Random(0)), token, asked)  # type: ignore[arg-type]
     router = api.Router(
         node,  # type: ignore[arg-type]
         lambda: NOW,

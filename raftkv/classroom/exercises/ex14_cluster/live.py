@@ -8,9 +8,9 @@ from tempfile import mkdtemp
 from raftkv.classroom.answer import Answer
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import Claim
-from raftkv.lab.chaos.options import Order, carry_out
+from raftkv.lab.chaos.options import RunOptions, execute
 from raftkv.lab.chaos.report.record import Record, RunVerdict
-from raftkv.lab.chaos.runner import State
+from raftkv.lab.chaos.runner import Progress
 from raftkv.lab.checkers.verdict import Validity
 
 RUN_SECONDS = 60.0
@@ -29,7 +29,7 @@ def check_live(answer: Answer, seed: int, claim: Claim) -> Card | None:
     Unlike the other checks, this one is not deterministic.
     """
     directory = Path(mkdtemp(prefix="raftkv-learn-"))
-    order = Order(
+    order = RunOptions(
         "raftkv",
         3,
         "register",
@@ -40,14 +40,14 @@ def check_live(answer: Answer, seed: int, claim: Claim) -> Card | None:
         clients=CLIENTS,
         core=f"{answer.path}:MyRaft",
     )
-    record = asyncio.run(carry_out(order, _ignore_progress))
-    if record.verdict in (RunVerdict.PASSED, RunVerdict.WEAK) and _done(record) >= MIN_OPERATIONS:
+    record = asyncio.run(execute(order, _ignore_progress))
+    if record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE) and _done(record) >= MIN_OPERATIONS:
         shutil.rmtree(directory)
         return None
     return Card(claim, _wrong(record), answer.path.name, origin=f"full report: {order.out / 'report.html'}")
 
 
-def _ignore_progress(state: State) -> None:
+def _ignore_progress(state: Progress) -> None:
     """Ignore a progress update."""
 
 

@@ -23,7 +23,7 @@ from raftkv.text.values import plain
 MODEL = "witnesses"
 """Name of the check that all nodes report the same changes."""
 
-AGAIN_SECONDS = 0.2
+RETRY_SECONDS = 0.2
 FIRST_REVISION = 1
 """The revision of an empty store."""
 
@@ -31,7 +31,7 @@ Revisions = dict[int, tuple[Change, ...]]
 """The changes of each revision, in log order."""
 
 
-class Witness:
+class NodeWatcher:
     """Records one node's changes: ``seen`` by revision, complete up to ``position``.
 
     ``compacted`` lists the ranges that were compacted before they could be received, each as the last
@@ -43,8 +43,8 @@ class Witness:
         self.name = name
         self.seen: Revisions = {}
         self.position = FIRST_REVISION
-        self.forgotten: list[tuple[int, int]] = []
-        self.odd: list[str] = []
+        self.compacted: list[tuple[int, int]] = []
+        self.anomalies: list[str] = []
 
     async def watch(self, url: Callable[[], str]) -> None:
         """Watch until cancelled. ``url`` is called for each attempt, because a node's address may change."""
@@ -55,8 +55,8 @@ class Witness:
                     await self._listen(port)
             except (RaftKvError, WrongAnswer, KeyError) as error:
                 if isinstance(error, WrongAnswer):
-                    self.odd.append(f"{self.name}: {error}")
-            await asyncio.sleep(AGAIN_SECONDS)
+                    self.anomalies.append(f"{self.name}: {error}")
+            await asyncio.sleep(RETRY_SECONDS)
 
     async def _listen(self, port: HttpPort) -> None:
         request = WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=self.position + 1)
@@ -67,7 +67,7 @@ class Witness:
     def take(self, response: WatchResponse) -> None:
         """Record a watch response."""
         if response.canceled and response.compact_revision > self.position:
-            self.forgotten.append((self.position, response.compact_revision))
+            self.compacted.append((self.position, response.compact_revision))
             self.position = response.compact_revision  # a gap, unless another watcher saw these revisions
         revisions: Revisions = {}
         for event in response.events:
@@ -75,14 +75,14 @@ class Witness:
             revisions[change.revision] = (*revisions.get(change.revision, ()), change)
         for revision, changes in revisions.items():
             if revision <= self.position:
-                self.odd.append(f"{self.name}: revision {revision} was delivered after {self.position}")
+                self.anomalies.append(f"{self.name}: revision {revision} was delivered after {self.position}")
             self.seen[revision] = changes
             self.position = max(self.position, revision)
 
-    def passed_over(self) -> list[int]:
+    def skipped_revisions(self) -> list[int]:
         """Return the revisions that the node skipped, although every revision has a change."""
         absent = [one for one in range(FIRST_REVISION + 1, self.position) if one not in self.seen]
-        return [one for one in absent if not any(before < one <= last for before, last in self.forgotten)]
+        return [one for one in absent if not any(before < one <= last for before, last in self.compacted)]
 
 
 def _change(event: Event) -> Change:
@@ -94,7 +94,7 @@ def _change(event: Event) -> Change:
     return Change(kv.mod_revision, kv.key, kv.value, kv.create_revision, kv.version, kv.lease)
 
 
-class Told(NamedTuple):
+class ObservedRevision(NamedTuple):
     """The changes of one revision, and the nodes that reported them."""
 
     revision: int
@@ -102,28 +102,28 @@ class Told(NamedTuple):
     nodes: tuple[str, ...]
 
 
-def told_by(witnesses: Mapping[str, Revisions]) -> list[Told]:
+def merge_observed(watchers: Mapping[str, Revisions]) -> list[ObservedRevision]:
     """Merge the watchers' changes in revision order. Two entries for one revision are a divergence."""
     found: dict[tuple[int, tuple[Change, ...]], list[str]] = {}
-    for name, revisions in witnesses.items():
+    for name, revisions in watchers.items():
         for revision, changes in revisions.items():
             found.setdefault((revision, changes), []).append(name)
     ordered = sorted(found.items(), key=lambda item: item[0][0])
-    return [Told(revision, changes, tuple(names)) for (revision, changes), names in ordered]
+    return [ObservedRevision(revision, changes, tuple(names)) for (revision, changes), names in ordered]
 
 
-def truth_of(told: Sequence[Told]) -> Truth | None:
+def complete_change_log(observed: Sequence[ObservedRevision]) -> Truth | None:
     """Return the complete change log, or None if a revision is missing or the nodes disagree on one."""
-    revisions = [one.revision for one in told]
+    revisions = [one.revision for one in observed]
     first = FIRST_REVISION + 1
     if revisions != list(range(first, first + len(revisions))):
         return None
-    return Truth([change for one in told for change in one.changes])
+    return Truth([change for one in observed for change in one.changes])
 
 
-def left_out(witnesses: Iterable[Witness]) -> list[str]:
+def skipped(watchers: Iterable[NodeWatcher]) -> list[str]:
     """Describe each node that skipped revisions and then delivered later ones."""
-    found = [(one, one.passed_over()) for one in witnesses]
+    found = [(one, one.skipped_revisions()) for one in watchers]
     return [
         f"{one.name}: the watch skipped {len(missing)} revisions: {missing[0]}, ..."
         for one, missing in found
@@ -131,40 +131,41 @@ def left_out(witnesses: Iterable[Witness]) -> list[str]:
     ]
 
 
-def agreement(told: Sequence[Told], odd: Iterable[str] = ()) -> Finding:
+def agreement(observed: Sequence[ObservedRevision], anomalies: Iterable[str] = ()) -> Finding:
     """Check that all nodes report the same changes for each revision. ``problems`` are other watch errors."""
-    anomalies = [Anomaly("order", text) for text in odd][:1]
-    for before, after in pairwise(told):
+    anomalies = [Anomaly("order", text) for text in anomalies][:1]
+    for before, after in pairwise(observed):
         if before.revision == after.revision:
-            text = f"revision {before.revision}: {_said(before)}, and {_said(after)}"
+            text = f"revision {before.revision}: {_describe(before)}, and {_describe(after)}"
             anomalies.append(Anomaly("divergence", text))
             break
     validity = Validity.INVALID if anomalies else Validity.VALID
     reason = anomalies[0].text if anomalies else ""
-    verdict = Verdict(validity, len(told), reason, anomalies=tuple(anomalies))
-    return Finding(MODEL, verdict, len(told))
+    verdict = Verdict(validity, len(observed), reason, anomalies=tuple(anomalies))
+    return Finding(MODEL, verdict, len(observed))
 
 
-def _said(told: Told) -> str:
+def _describe(observed: ObservedRevision) -> str:
     changes = ", ".join(
         f"deleted {plain(one.key)}" if one.value is None else f"put {plain(one.key)} {plain(one.value[:80])}"
-        for one in told.changes
+        for one in observed.changes
     )
-    return f"{' and '.join(told.nodes)} reported: {changes}"
+    return f"{' and '.join(observed.nodes)} reported: {changes}"
 
 
 # ---------------------------------------------------------------- changes.jsonl
 
 
-def as_line(told: Told) -> dict[str, Any]:
+def as_line(observed: ObservedRevision) -> dict[str, Any]:
     """Return an observed revision as a JSON object, with keys and values in Base64."""
     changes = [
-        [_text(one.key), None if one.value is None else _text(one.value), *one[3:]] for one in told.changes
+        [_text(one.key), None if one.value is None else _text(one.value), *one[3:]]
+        for one in observed.changes
     ]
-    return {"revision": told.revision, "changes": changes, "nodes": list(told.nodes)}
+    return {"revision": observed.revision, "changes": changes, "nodes": list(observed.nodes)}
 
 
-def from_line(line: Mapping[str, Any]) -> Told:
+def from_line(line: Mapping[str, Any]) -> ObservedRevision:
     """Parse the output of ``as_line``. Raises KeyError, TypeError or ValueError for anything else."""
     revision = int(line["revision"])
     changes = tuple(
@@ -176,7 +177,7 @@ def from_line(line: Mapping[str, Any]) -> Told:
         )
         for key, value, *rest in line["changes"]
     )
-    return Told(revision, changes, tuple(map(str, line["nodes"])))
+    return ObservedRevision(revision, changes, tuple(map(str, line["nodes"])))
 
 
 def _text(data: bytes) -> str:

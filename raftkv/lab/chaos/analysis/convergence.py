@@ -10,7 +10,7 @@ from raftkv.client.http import Http
 from raftkv.client.outcome import Refused, WrongAnswer
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.clients.credentials import connections
-from raftkv.lab.chaos.report.record import NodeEnd
+from raftkv.lab.chaos.report.record import FinalState
 from raftkv.lab.chaos.system import System
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding
@@ -19,23 +19,23 @@ from raftkv.schema.kv import RangeRequest, RangeResponse
 from raftkv.schema.maintenance import HashKVRequest, HashKVResponse, StatusRequest, StatusResponse
 
 MODEL = "convergence"
-ASK_SECONDS = 5.0
-AGAIN_SECONDS = 0.2
+REQUEST_SECONDS = 5.0
+POLL_SECONDS = 0.2
 DIFFER_SECONDS = 5.0
 """Seconds for which nodes at the same revision may differ, since one may be installing a snapshot."""
 
 NO_HASH = -1
 
 
-async def converge(system: System, seconds: float) -> tuple[list[NodeEnd], Finding]:
+async def converge(system: System, seconds: float) -> tuple[list[FinalState], Finding]:
     """Wait until all nodes hold the same data, and return their final states and the finding."""
     clock = asyncio.get_running_loop().time
     deadline, differ_since = clock() + seconds, 0.0
-    http = connections([system.direct_url(system.nodes[0])], ASK_SECONDS)
+    http = connections([system.direct_url(system.nodes[0])], REQUEST_SECONDS)
     await http.open()
     try:
         while True:
-            ends, problem = await _ask(http, system)
+            ends, problem = await _fetch_states(http, system)
             if not problem:
                 problem = difference(ends)
                 differ_since = differ_since or clock()
@@ -44,12 +44,12 @@ async def converge(system: System, seconds: float) -> tuple[list[NodeEnd], Findi
             late = clock() >= deadline or (differ_since and clock() >= differ_since + DIFFER_SECONDS)
             if not problem or late:
                 return ends, finding(ends, problem)
-            await asyncio.sleep(AGAIN_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
     finally:
         await http.close()
 
 
-async def _ask(http: Http, system: System) -> tuple[list[NodeEnd], str]:
+async def _fetch_states(http: Http, system: System) -> tuple[list[FinalState], str]:
     """Return the nodes' states, and the reason why they cannot be compared yet, or ""."""
     where = {name: Endpoint.parse(system.direct_url(name)) for name in system.nodes}
     answers = await asyncio.gather(*(_state(http, node) for node in where.values()))
@@ -60,14 +60,16 @@ async def _ask(http: Http, system: System) -> tuple[list[NodeEnd], str]:
     if len(set(revisions.values())) > 1:
         return _without_hash(revisions), f"the revisions are {_listed(revisions)}"
     try:
-        ends = await asyncio.gather(*(_end(http, name, where[name], revisions[name]) for name in where))
+        ends = await asyncio.gather(
+            *(_final_state(http, name, where[name], revisions[name]) for name in where)
+        )
     except RaftKvError as error:
         return _without_hash(revisions), str(error)
     return list(ends), ""
 
 
-def _without_hash(revisions: dict[str, int]) -> list[NodeEnd]:
-    return [NodeEnd(name, revision, NO_HASH, 0, "") for name, revision in revisions.items()]
+def _without_hash(revisions: dict[str, int]) -> list[FinalState]:
+    return [FinalState(name, revision, NO_HASH, 0, "") for name, revision in revisions.items()]
 
 
 def _listed(values: dict[str, Any]) -> str:
@@ -83,7 +85,7 @@ async def _state(http: Http, node: Endpoint) -> int | str:
     return reply.header.revision if reply.header is not None else "a status without a header"
 
 
-async def _end(http: Http, name: str, node: Endpoint, revision: int) -> NodeEnd:
+async def _final_state(http: Http, name: str, node: Endpoint, revision: int) -> FinalState:
     """Read and hash a node's local data at a revision."""
     request = RangeRequest(key=b"\0", range_end=b"\0", revision=revision, serializable=True)
     found = await http.ask(node, "/v3/kv/range", request, RangeResponse)
@@ -96,11 +98,11 @@ async def _end(http: Http, name: str, node: Endpoint, revision: int) -> NodeEnd:
     except (WrongAnswer, Refused) as error:
         if isinstance(error, Refused) and error.status != 404:
             raise
-        return NodeEnd(name, revision, NO_HASH, 0, contents)  # etcd 3.5 serves HashKV over gRPC only
-    return NodeEnd(name, revision, reply.hash, reply.compact_revision, contents)
+        return FinalState(name, revision, NO_HASH, 0, contents)  # etcd 3.5 serves HashKV over gRPC only
+    return FinalState(name, revision, reply.hash, reply.compact_revision, contents)
 
 
-def difference(ends: Sequence[NodeEnd]) -> str:
+def difference(ends: Sequence[FinalState]) -> str:
     """Describe how the nodes' final states differ, or return "" if they are equal."""
     if len({end.revision for end in ends}) > 1:
         return f"the revisions are {_listed({end.name: end.revision for end in ends})}"
@@ -116,7 +118,7 @@ def difference(ends: Sequence[NodeEnd]) -> str:
     return ""
 
 
-def finding(ends: Sequence[NodeEnd], problem: str) -> Finding:
+def finding(ends: Sequence[FinalState], problem: str) -> Finding:
     """Return the finding of the convergence check."""
     if not problem:
         return Finding(MODEL, Verdict(Validity.VALID, len(ends)), len(ends))

@@ -1,16 +1,16 @@
-"""Coverage of a run, and the thresholds below which it is inconclusive ("weak").
+"""Coverage of a run, and the thresholds below which it is inconclusive.
 
 ========================  ==========================================================================
 ``acknowledged``          at least ``--min-ops`` operations were acknowledged; their rate does not matter
-``unknown``               under 20 % of the operations that may have had an effect ended unknown
+``unknown``               under 20 % of the operations that may have had an effect have an unknown outcome
 ``fault share``           a fault is active for at least 60 % of the time
 ``kinds``                 each chosen kind of fault was covered at least once: it had an effect, and at least
                           ``--min-ops`` operations were acknowledged during it and in the 10 s after it
-``leader changes``        at least 3, where a fault that ends leaders was chosen
+``leader changes``        at least 3, where a fault that deposes leaders was chosen
 ``whole cluster``         at least one kill of all nodes, where such a kind was chosen
 ========================  ==========================================================================
 
-They are meant for a minute or more. A run of t < 60 s has to have t/60 of the leader changes and of the
+These are for runs of a minute or more. A run of t < 60 s needs t/60 of the leader changes and of the
 kinds, rounded down, and the kill of all nodes only from 30 s on. The other thresholds are never scaled.
 """
 
@@ -23,7 +23,7 @@ from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from raftkv.lab.chaos.report.record import Done, Look
+from raftkv.lab.chaos.report.record import ClientOperation, Sample
 from raftkv.lab.chaos.system import FaultRecord
 
 MIN_OPS = 10
@@ -32,19 +32,19 @@ MIN_OPS = 10
 RECOVERY_SECONDS = 10.0
 """Seconds after the end of a fault in which an acknowledged operation counts for that fault."""
 
-MOST_UNKNOWN = 0.2
-LEAST_FAULT_SHARE = 0.6
-LEAST_LEADER_CHANGES = 3
-FULL_SECONDS = 60.0
-POWER_SECONDS = 30.0
+MAX_UNKNOWN_SHARE = 0.2
+MIN_FAULT_SHARE = 0.6
+MIN_LEADER_CHANGES = 3
+FULL_RUN_SECONDS = 60.0
+KILL_ALL_FROM_SECONDS = 30.0
 
-ENDS_LEADERS = frozenset({"kill", "pause", "partition", "torn", "transfer"})
+DEPOSING_GROUPS = frozenset({"kill", "pause", "partition", "torn", "transfer"})
 """Fault groups that cause leader changes."""
 
 KILLS_ALL = "kill-all"
 """The fault kind that kills all nodes together."""
 
-SILENT_SECONDS = 1.0
+UNAVAILABLE_SECONDS = 1.0
 """Seconds without an acknowledged operation that count as a window of unavailability."""
 
 
@@ -52,7 +52,7 @@ _ELECTED = re.compile(rb"became leader (?:in|at) term (\d+)")
 """The line that raftkv and etcd log when a node wins an election."""
 
 
-class Wanted(NamedTuple):
+class Thresholds(NamedTuple):
     """The options that set a run's coverage thresholds: fault kinds with groups, time, and ``--min-ops``.
 
     ``recovery`` is False for a run that was recorded by a version whose clients stopped with the last fault.
@@ -75,7 +75,7 @@ class FaultCoverage(NamedTuple):
     covered: bool
 
 
-class Figures(NamedTuple):
+class Statistics(NamedTuple):
     """Statistics of a run. Times are in seconds, and shares are fractions between 0 and 1."""
 
     seconds: float
@@ -99,19 +99,19 @@ class Figures(NamedTuple):
 
 
 def measure(
-    operations: Sequence[Done],
-    looks: Sequence[Look],
+    operations: Sequence[ClientOperation],
+    samples: Sequence[Sample],
     faults: Sequence[FaultRecord],
-    wanted: Wanted,
+    thresholds: Thresholds,
     logs: Iterable[Path] = (),
-) -> Figures:
+) -> Statistics:
     """Compute the statistics for the workload phase, which starts at time 0."""
-    seconds = wanted.seconds
+    seconds = thresholds.seconds
     within = [one for one in operations if one.call < seconds]
     outcomes = Counter(one.outcome for one in within)
     possible = outcomes["ok"] + outcomes["unknown"]
-    proven = [one for one in faults if one.effects and not one.error]
-    return Figures(
+    effective = [one for one in faults if one.effects and not one.error]
+    return Statistics(
         seconds,
         len(within),
         outcomes["ok"],
@@ -120,37 +120,37 @@ def measure(
         outcomes["ok"] / seconds,
         outcomes["unknown"] / possible if possible else 1.0,
         covered([(one.begun, one.ended) for one in faults], seconds) / seconds,
-        dict(Counter(one.kind for one in proven)),
-        leader_changes(looks, logs),
-        sum(one.kind == KILLS_ALL for one in proven),
+        dict(Counter(one.kind for one in effective)),
+        leader_changes(samples, logs),
+        sum(one.kind == KILLS_ALL for one in effective),
         unavailable(within, seconds),
-        fault_coverage(operations, faults, wanted),
+        fault_coverage(operations, faults, thresholds),
     )
 
 
 def fault_coverage(
-    operations: Iterable[Done], faults: Iterable[FaultRecord], wanted: Wanted
+    operations: Iterable[ClientOperation], faults: Iterable[FaultRecord], thresholds: Thresholds
 ) -> list[FaultCoverage]:
     """Return the coverage of each fault.
 
     Operations during and after a fault are added up, because some faults leave no quorum while they last.
     """
     moments = sorted(one.returned for one in operations if one.outcome == "ok" and one.returned is not None)
-    exempt_after = inf if wanted.recovery else wanted.seconds - RECOVERY_SECONDS
+    exempt_after = inf if thresholds.recovery else thresholds.seconds - RECOVERY_SECONDS
     found = []
     for fault in faults:
         first, end = bisect_left(moments, fault.begun), bisect_right(moments, fault.ended)
         last = bisect_right(moments, fault.ended + RECOVERY_SECONDS)
-        enough = last - first >= wanted.min_ops or fault.ended > exempt_after
+        enough = last - first >= thresholds.min_ops or fault.ended > exempt_after
         is_covered = enough and bool(fault.effects) and not fault.error
         found.append(FaultCoverage(fault.kind, fault.begun, end - first, last - end, is_covered))
     return found
 
 
-def covered(stretches: Iterable[tuple[float, float]], seconds: float) -> float:
+def covered(intervals: Iterable[tuple[float, float]], seconds: float) -> float:
     """Return how many seconds of [0, seconds] lie within at least one interval."""
     total, until = 0.0, 0.0
-    for begun, ended in sorted(stretches):
+    for begun, ended in sorted(intervals):
         begin, end = max(begun, until), min(ended, seconds)
         if end > begin:
             total += end - begin
@@ -158,7 +158,7 @@ def covered(stretches: Iterable[tuple[float, float]], seconds: float) -> float:
     return total
 
 
-def leader_changes(looks: Iterable[Look], logs: Iterable[Path] = ()) -> int:
+def leader_changes(samples: Iterable[Sample], logs: Iterable[Path] = ()) -> int:
     """Return the number of terms that had a leader, less one. A term has at most one (thesis §3.4).
 
     The nodes' logs name every such term, however short it was. Without logs, the result is how far the term
@@ -167,9 +167,9 @@ def leader_changes(looks: Iterable[Look], logs: Iterable[Path] = ()) -> int:
     if elected := {term for log in logs for term in _elected_terms(log)}:
         return len(elected) - 1
     first, last = 0, 0
-    for look in looks:
-        first = first or max((node.term for node in look.nodes), default=0)
-        last = max([last, *(node.term for node in look.nodes if node.leader or node.role == "leader")])
+    for sample in samples:
+        first = first or max((node.term for node in sample.nodes), default=0)
+        last = max([last, *(node.term for node in sample.nodes if node.leader or node.role == "leader")])
     return max(0, last - first)
 
 
@@ -181,67 +181,67 @@ def _elected_terms(log: Path) -> set[int]:
         return set()
 
 
-def unavailable(operations: Sequence[Done], seconds: float) -> list[tuple[float, float]]:
+def unavailable(operations: Sequence[ClientOperation], seconds: float) -> list[tuple[float, float]]:
     """Return the intervals of a second or more in which no operation was acknowledged."""
     moments = sorted(one.returned for one in operations if one.outcome == "ok" and one.returned is not None)
     edges = [0.0, *(moment for moment in moments if 0 <= moment <= seconds), seconds]
     pairs = pairwise(edges)
-    return [(round(begin, 3), round(end, 3)) for begin, end in pairs if end - begin >= SILENT_SECONDS]
+    return [(round(begin, 3), round(end, 3)) for begin, end in pairs if end - begin >= UNAVAILABLE_SECONDS]
 
 
-def shortcomings(figures: Figures, wanted: Wanted) -> list[str]:
+def shortcomings(statistics: Statistics, thresholds: Thresholds) -> list[str]:
     """Return the reasons why a run with these statistics is inconclusive, or [] if it is not."""
     reasons = []
-    if figures.acknowledged < wanted.min_ops:
+    if statistics.acknowledged < thresholds.min_ops:
         reasons.append(
-            f"{figures.acknowledged} acknowledged operations; at least {wanted.min_ops} needed (--min-ops)"
+            f"{statistics.acknowledged} acknowledged operations; at least {thresholds.min_ops} needed (--min-ops)"
         )
-    if figures.unknown_share >= MOST_UNKNOWN:
+    if statistics.unknown_share >= MAX_UNKNOWN_SHARE:
         reasons.append(
-            f"{figures.unknown_share:.0%} of the operations have an unknown outcome; "
-            f"must be under {MOST_UNKNOWN:.0%}"
+            f"{statistics.unknown_share:.0%} of the operations have an unknown outcome; "
+            f"must be under {MAX_UNKNOWN_SHARE:.0%}"
         )
-    if wanted.kinds:
-        reasons += _of_faults(figures, wanted)
+    if thresholds.kinds:
+        reasons += _fault_shortcomings(statistics, thresholds)
     return reasons
 
 
-def _of_faults(figures: Figures, wanted: Wanted) -> list[str]:
-    share, reasons = min(1.0, wanted.seconds / FULL_SECONDS), []
-    if figures.fault_share < LEAST_FAULT_SHARE:
+def _fault_shortcomings(statistics: Statistics, thresholds: Thresholds) -> list[str]:
+    share, reasons = min(1.0, thresholds.seconds / FULL_RUN_SECONDS), []
+    if statistics.fault_share < MIN_FAULT_SHARE:
         reasons.append(
-            f"a fault was active for {figures.fault_share:.0%} of the time; "
-            f"at least {LEAST_FAULT_SHARE:.0%} needed"
+            f"a fault was active for {statistics.fault_share:.0%} of the time; "
+            f"at least {MIN_FAULT_SHARE:.0%} needed"
         )
-    reasons += _uncovered_kinds(figures, wanted)
-    changes = int(LEAST_LEADER_CHANGES * share)
-    ends_leaders = any(group in ENDS_LEADERS for _, group in wanted.kinds)
-    if ends_leaders and figures.leader_changes < changes:
-        reasons.append(f"{figures.leader_changes} leader changes; at least {changes} needed")
-    kills_all = any(kind == KILLS_ALL for kind, _ in wanted.kinds)
-    if kills_all and wanted.seconds >= POWER_SECONDS and not figures.whole_cluster_kills:
+    reasons += _uncovered_kinds(statistics, thresholds)
+    changes = int(MIN_LEADER_CHANGES * share)
+    deposes = any(group in DEPOSING_GROUPS for _, group in thresholds.kinds)
+    if deposes and statistics.leader_changes < changes:
+        reasons.append(f"{statistics.leader_changes} leader changes; at least {changes} needed")
+    kills_all = any(kind == KILLS_ALL for kind, _ in thresholds.kinds)
+    if kills_all and thresholds.seconds >= KILL_ALL_FROM_SECONDS and not statistics.whole_cluster_kills:
         reasons.append("the whole cluster was never killed at once")
     return reasons
 
 
 def kinds_needed(chosen: int, seconds: float) -> int:
     """Return how many of the chosen kinds of fault a run of this length has to cover."""
-    return min(chosen, int(chosen * (seconds / FULL_SECONDS)) or 1)
+    return min(chosen, int(chosen * (seconds / FULL_RUN_SECONDS)) or 1)
 
 
-def _uncovered_kinds(figures: Figures, wanted: Wanted) -> list[str]:
+def _uncovered_kinds(statistics: Statistics, thresholds: Thresholds) -> list[str]:
     """Return the reason why too few kinds of fault were covered, or nothing."""
-    needed = kinds_needed(len(wanted.kinds), wanted.seconds)
-    covered_kinds = {one.kind for one in figures.coverage if one.covered}
-    missing = sorted(kind for kind, _ in wanted.kinds if kind not in covered_kinds)
-    count = len(wanted.kinds) - len(missing)
+    needed = kinds_needed(len(thresholds.kinds), thresholds.seconds)
+    covered_kinds = {one.kind for one in statistics.coverage if one.covered}
+    missing = sorted(kind for kind, _ in thresholds.kinds if kind not in covered_kinds)
+    count = len(thresholds.kinds) - len(missing)
     if count >= needed:
         return []
-    parts = [f"{count} of {len(wanted.kinds)} kinds of fault were covered; at least {needed} needed"]
-    if absent := [kind for kind in missing if not figures.fired.get(kind)]:
+    parts = [f"{count} of {len(thresholds.kinds)} kinds of fault were covered; at least {needed} needed"]
+    if absent := [kind for kind in missing if not statistics.fired.get(kind)]:
         parts.append(f"never injected, or without effect: {', '.join(absent)}")
-    if idle := [kind for kind in missing if figures.fired.get(kind)]:
+    if idle := [kind for kind in missing if statistics.fired.get(kind)]:
         parts.append(
-            f"fewer than {wanted.min_ops} operations (--min-ops) during and after: {', '.join(idle)}"
+            f"fewer than {thresholds.min_ops} operations (--min-ops) during and after: {', '.join(idle)}"
         )
     return ["; ".join(parts)]

@@ -6,8 +6,8 @@ from typing import Any, TypeVar
 import aiohttp
 
 from raftkv.client.endpoint import Endpoint
-from raftkv.lab.chaos.clients.credentials import connections, entry
-from raftkv.lab.cluster.verbs import FaultVerbs
+from raftkv.lab.chaos.clients.credentials import connections, current_credentials
+from raftkv.lab.cluster.verbs import FaultClient
 from raftkv.schema.cluster import (
     Member,
     MemberAddRequest,
@@ -29,42 +29,42 @@ from raftkv.schema.maintenance import (
     StatusResponse,
 )
 
-LOOK_SECONDS = 0.5
+STATUS_SECONDS = 0.5
 CHANGE_SECONDS = 5.0
 
 M = TypeVar("M")
 
 
-class Api:
+class AdminClient:
     """Client for administrative requests. Each is sent once, and raises the errors of ``raftkv.client``."""
 
     def __init__(self, url: str) -> None:
-        self._looking = connections([url], LOOK_SECONDS)
+        self._polling = connections([url], STATUS_SECONDS)
         self._changing = connections([url], CHANGE_SECONDS)
         self._session: aiohttp.ClientSession | None = None
 
     async def open(self) -> None:
         """Create the connection pools, without sending anything."""
-        await asyncio.gather(self._looking.open(), self._changing.open())
-        tls = entry.get().tls
+        await asyncio.gather(self._polling.open(), self._changing.open())
+        tls = current_credentials.get().tls
         connector = aiohttp.TCPConnector(ssl=True if tls is None else tls.context())
         self._session = aiohttp.ClientSession(connector=connector)
 
     async def close(self) -> None:
         """Close all connections."""
-        await asyncio.gather(self._looking.close(), self._changing.close())
+        await asyncio.gather(self._polling.close(), self._changing.close())
         if self._session is not None:
             await self._session.close()
 
-    def verbs(self, url: str, token: str) -> FaultVerbs:
+    def fault_client(self, url: str, token: str) -> FaultClient:
         """Return a client for the fault endpoint of a raftkv node that runs with ``--chaos``."""
         assert self._session is not None, "the client is not open"
-        return FaultVerbs(self._session, url, token)
+        return FaultClient(self._session, url, token)
 
     async def status(self, url: str) -> StatusResponse:
         """Fetch a node's status, waiting at most half a second."""
         where = Endpoint.parse(url)
-        return await self._looking.ask(where, "/v3/maintenance/status", StatusRequest(), StatusResponse)
+        return await self._polling.ask(where, "/v3/maintenance/status", StatusRequest(), StatusResponse)
 
     async def members(self, url: str) -> list[Member]:
         """Return a node's local view of the member list."""

@@ -13,12 +13,12 @@ from raftkv.client.outcome import Compacted, NoAnswer, WatchCanceled
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.clients.credentials import client, connections
 from raftkv.lab.chaos.clients.http_port import CALL_SECONDS, WAIT_SECONDS, HttpPort
-from raftkv.lab.chaos.clients.wire import Seen, as_workloads_have_it, everything, until_seen, way_of
+from raftkv.lab.chaos.clients.wire import SeenRevision, delay_compaction, route_of, unlimited, workload_error
 from raftkv.schema import kv, lease
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.watch import Event, FilterType, WatchCreateRequest, WatchResponse
 
-REPEATABLE = (
+RETRYABLE = (
     lease.LeaseKeepAliveRequest,
     lease.LeaseTimeToLiveRequest,
     lease.LeaseLeasesRequest,
@@ -44,7 +44,7 @@ class ClientPort:
         urls: Sequence[str],
         clock: Callable[[], float],
         seconds: float = CALL_SECONDS,
-        seen: Seen = everything,
+        seen: SeenRevision = unlimited,
     ) -> None:
         """Create a port that tries ``urls`` in order, with ``seconds`` for all attempts together.
 
@@ -52,7 +52,7 @@ class ClientPort:
         """
         self._seen = seen
         self.failure = ""
-        self.asked = 0
+        self.requests = 0
         self._client = client(urls, seconds)
         self._http = connections(urls, seconds)
         self._clock = clock
@@ -78,26 +78,28 @@ class ClientPort:
 
     async def call(self, message: Any) -> Any:
         """Send a request through the client, and convert its result to an API response."""
-        self.asked += 1
-        await until_seen(message, self._seen)
+        self.requests += 1
+        await delay_compaction(message, self._seen)
         try:
             return await self._do(message)
         except RaftKvError as error:
             self.failure = str(error)
-            raise as_workloads_have_it(error) from error
+            raise workload_error(error) from error
 
     @singledispatchmethod
     async def _do(self, message: Any) -> Any:
-        way = way_of(message)
-        repeatable = isinstance(message, REPEATABLE)
-        if way.waits:
-            waiting: Coroutine[Any, Any, Any] = self._http.wait(way.path, message, way.reply, asyncio.Event())
+        route = route_of(message)
+        repeatable = isinstance(message, RETRYABLE)
+        if route.waits:
+            waiting: Coroutine[Any, Any, Any] = self._http.wait(
+                route.path, message, route.reply, asyncio.Event()
+            )
             try:
                 return await asyncio.wait_for(waiting, WAIT_SECONDS)
             except TimeoutError:
                 raise NoAnswer(f"no response in {WAIT_SECONDS:g} s") from None
         return await self._http.call(
-            way.path, message, way.reply, repeatable=repeatable, streamed=way.streamed
+            route.path, message, route.reply, repeatable=repeatable, streamed=route.streamed
         )
 
     @_do.register
@@ -135,7 +137,7 @@ class ClientPort:
     @asynccontextmanager
     async def watch(self, request: WatchCreateRequest) -> AsyncIterator[AsyncIterator[WatchResponse]]:
         """Open the client's watch, which fails over to other nodes. Each revision is one response."""
-        self.asked += 1
+        self.requests += 1
         end = request.range_end or None
         watch = self._client.watch(
             request.key,
@@ -149,12 +151,12 @@ class ClientPort:
                 yield _responses(watch)
         except RaftKvError as error:
             self.failure = str(error)
-            raise as_workloads_have_it(error) from error
+            raise workload_error(error) from error
 
     @asynccontextmanager
     async def observe(self, request: LeaderRequest) -> AsyncIterator[AsyncIterator[LeaderResponse]]:
         """Observe an election directly at the first node, because ``Client`` hides duplicates."""
-        self.asked += 1
+        self.requests += 1
         first = HttpPort(self._http.endpoints.all[0].url, self.now, self._http.timeout)
         async with first as port, port.observe(request) as responses:
             yield responses

@@ -27,12 +27,12 @@ from raftkv.schema.auth import (
 from raftkv.tls.trust import Tls
 
 ROOT = "root"
-DAYS = 7
+CERTIFICATE_DAYS = 7
 """Validity of a run's certificates in days, which is longer than any run."""
 
 SETUP_SECONDS = 30.0
 
-BCRYPT = ("--bcrypt-cost", "4")
+BCRYPT_FLAGS = ("--bcrypt-cost", "4")
 """The lowest bcrypt cost: all clients log in again after each fault, and hashing is not under test."""
 
 
@@ -43,7 +43,7 @@ class _RunTls(Tls):
     context = cache(Tls.context)
 
 
-class Doors(NamedTuple):
+class Security(NamedTuple):
     """Security options of the system under test: ``tls`` on all ports, and ``auth`` for all requests."""
 
     tls: bool = False
@@ -54,45 +54,45 @@ class Doors(NamedTuple):
         """The scheme of the system's URLs."""
         return "https" if self.tls else "http"
 
-    def open(self, folder: Path) -> "Entry":
+    def open(self, directory: Path) -> "Credentials":
         """Generate the certificates, in ``directory``, and the password that these options need."""
         tls = None
         if self.tls:
             from raftkv.lab.cluster import certs
 
-            certs.make(folder, [], [], DAYS)
-            tls = _RunTls(cacert=str(folder / "ca.pem"))
-        return Entry(tls, (ROOT, secrets.token_hex(8)) if self.auth else None)
+            certs.make(directory, [], [], CERTIFICATE_DAYS)
+            tls = _RunTls(cacert=str(directory / "ca.pem"))
+        return Credentials(tls, (ROOT, secrets.token_hex(8)) if self.auth else None)
 
-    def flags(self, folder: Path) -> list[str]:
+    def flags(self, directory: Path) -> list[str]:
         """Return the flags that each node needs for the files that ``create_credentials`` wrote."""
-        certificates = certificate_flags(folder) if self.tls else ()
-        return [*certificates, *(BCRYPT if self.auth else ())]
+        certificates = certificate_flags(directory) if self.tls else ()
+        return [*certificates, *(BCRYPT_FLAGS if self.auth else ())]
 
 
-OPEN = Doors()
+INSECURE = Security()
 
 
-class Entry(NamedTuple):
+class Credentials(NamedTuple):
     """The TLS settings and login that a client needs."""
 
     tls: Tls | None = None
     login: tuple[str, str] | None = None
 
 
-NOTHING = Entry()
-entry: ContextVar[Entry] = ContextVar("entry", default=NOTHING)
+NO_CREDENTIALS = Credentials()
+current_credentials: ContextVar[Credentials] = ContextVar("entry", default=NO_CREDENTIALS)
 
 
 def connections(urls: Sequence[str], seconds: float) -> Http:
     """Return a connection pool with the run's credentials and a request timeout of ``seconds``."""
-    known = entry.get()
+    known = current_credentials.get()
     return Http(Endpoints(urls), seconds, known.login, known.tls)
 
 
 def client(urls: Sequence[str], seconds: float) -> Client:
     """Return a client with the run's credentials."""
-    known = entry.get()
+    known = current_credentials.get()
     return Client(urls, timeout=seconds, login=known.login, tls=known.tls)
 
 

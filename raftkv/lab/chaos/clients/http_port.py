@@ -11,7 +11,7 @@ from raftkv.client.http import Stream
 from raftkv.client.outcome import NoAnswer
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.clients.credentials import connections
-from raftkv.lab.chaos.clients.wire import Seen, as_workloads_have_it, everything, until_seen, way_of
+from raftkv.lab.chaos.clients.wire import SeenRevision, delay_compaction, route_of, unlimited, workload_error
 from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
@@ -38,7 +38,7 @@ class HttpPort:
         url: str,
         clock: Callable[[], float],
         seconds: float = CALL_SECONDS,
-        seen: Seen = everything,
+        seen: SeenRevision = unlimited,
     ) -> None:
         """Create a port with the run's ``clock`` and a request timeout of ``seconds``.
 
@@ -46,19 +46,19 @@ class HttpPort:
         """
         self._seen = seen
         self.failure = ""
-        self.asked = 0
+        self.requests = 0
         self._http = connections([url], seconds)
-        self._patient = connections([url], WAIT_SECONDS)
+        self._blocking = connections([url], WAIT_SECONDS)
         self._clock = clock
 
     async def __aenter__(self) -> Self:
-        await asyncio.gather(self._http.open(), self._patient.open())
+        await asyncio.gather(self._http.open(), self._blocking.open())
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await asyncio.gather(self._http.close(), self._patient.close())
+        await asyncio.gather(self._http.close(), self._blocking.close())
 
     def now(self) -> float:
         """Return the run's time in seconds."""
@@ -70,15 +70,15 @@ class HttpPort:
 
     async def call(self, message: Any) -> Any:
         """Send a request once, and return its response."""
-        self.asked += 1
-        way = way_of(message)
-        await until_seen(message, self._seen)
+        self.requests += 1
+        route = route_of(message)
+        await delay_compaction(message, self._seen)
         try:
-            http = self._patient if way.waits else self._http
-            return await http.ask(self._node, way.path, message, way.reply, streamed=way.streamed)
+            http = self._blocking if route.waits else self._http
+            return await http.ask(self._node, route.path, message, route.reply, streamed=route.streamed)
         except RaftKvError as error:
             self.failure = str(error)
-            raise as_workloads_have_it(error) from error
+            raise workload_error(error) from error
 
     @asynccontextmanager
     async def watch(self, request: WatchCreateRequest) -> AsyncIterator[AsyncIterator[WatchResponse]]:
@@ -95,12 +95,12 @@ class HttpPort:
 
     @asynccontextmanager
     async def _stream(self, path: str, message: Any, reply: type[M]) -> AsyncIterator[AsyncIterator[M]]:
-        self.asked += 1
+        self.requests += 1
         try:
             stream = await self._http.stream(self._node, path, message, reply, self._http.timeout)
         except RaftKvError as error:
             self.failure = str(error)
-            raise as_workloads_have_it(error) from error
+            raise workload_error(error) from error
         try:
             yield _responses(stream)
         finally:
@@ -119,7 +119,7 @@ async def _responses(stream: Stream[M]) -> AsyncGenerator[M, None]:
         except NoAnswer:
             return
         except RaftKvError as error:
-            raise as_workloads_have_it(error) from error
+            raise workload_error(error) from error
         yield response
 
 

@@ -10,7 +10,7 @@ from raftkv.lab.workloads.outcomes import NotSent, WrongAnswer
 from raftkv.schema import election, kv, lease, lock
 
 
-class Way(NamedTuple):
+class Route(NamedTuple):
     """A request's HTTP path and response type.
 
     A ``streamed`` response arrives as one line of a stream. A request that ``waits`` may block for as long as
@@ -23,47 +23,47 @@ class Way(NamedTuple):
     waits: bool = False
 
 
-WAYS: dict[type, Way] = {
-    kv.RangeRequest: Way("/v3/kv/range", kv.RangeResponse),
-    kv.PutRequest: Way("/v3/kv/put", kv.PutResponse),
-    kv.DeleteRangeRequest: Way("/v3/kv/deleterange", kv.DeleteRangeResponse),
-    kv.TxnRequest: Way("/v3/kv/txn", kv.TxnResponse),
-    kv.CompactionRequest: Way("/v3/kv/compaction", kv.CompactionResponse),
-    lease.LeaseGrantRequest: Way("/v3/lease/grant", lease.LeaseGrantResponse),
-    lease.LeaseRevokeRequest: Way("/v3/lease/revoke", lease.LeaseRevokeResponse),
-    lease.LeaseKeepAliveRequest: Way("/v3/lease/keepalive", lease.LeaseKeepAliveResponse, streamed=True),
-    lease.LeaseTimeToLiveRequest: Way("/v3/lease/timetolive", lease.LeaseTimeToLiveResponse),
-    lease.LeaseLeasesRequest: Way("/v3/lease/leases", lease.LeaseLeasesResponse),
-    lock.LockRequest: Way("/v3/lock/lock", lock.LockResponse, waits=True),
-    lock.UnlockRequest: Way("/v3/lock/unlock", lock.UnlockResponse),
-    election.CampaignRequest: Way("/v3/election/campaign", election.CampaignResponse, waits=True),
-    election.ProclaimRequest: Way("/v3/election/proclaim", election.ProclaimResponse),
-    election.LeaderRequest: Way("/v3/election/leader", election.LeaderResponse),
-    election.ResignRequest: Way("/v3/election/resign", election.ResignResponse),
+ROUTES: dict[type, Route] = {
+    kv.RangeRequest: Route("/v3/kv/range", kv.RangeResponse),
+    kv.PutRequest: Route("/v3/kv/put", kv.PutResponse),
+    kv.DeleteRangeRequest: Route("/v3/kv/deleterange", kv.DeleteRangeResponse),
+    kv.TxnRequest: Route("/v3/kv/txn", kv.TxnResponse),
+    kv.CompactionRequest: Route("/v3/kv/compaction", kv.CompactionResponse),
+    lease.LeaseGrantRequest: Route("/v3/lease/grant", lease.LeaseGrantResponse),
+    lease.LeaseRevokeRequest: Route("/v3/lease/revoke", lease.LeaseRevokeResponse),
+    lease.LeaseKeepAliveRequest: Route("/v3/lease/keepalive", lease.LeaseKeepAliveResponse, streamed=True),
+    lease.LeaseTimeToLiveRequest: Route("/v3/lease/timetolive", lease.LeaseTimeToLiveResponse),
+    lease.LeaseLeasesRequest: Route("/v3/lease/leases", lease.LeaseLeasesResponse),
+    lock.LockRequest: Route("/v3/lock/lock", lock.LockResponse, waits=True),
+    lock.UnlockRequest: Route("/v3/lock/unlock", lock.UnlockResponse),
+    election.CampaignRequest: Route("/v3/election/campaign", election.CampaignResponse, waits=True),
+    election.ProclaimRequest: Route("/v3/election/proclaim", election.ProclaimResponse),
+    election.LeaderRequest: Route("/v3/election/leader", election.LeaderResponse),
+    election.ResignRequest: Route("/v3/election/resign", election.ResignResponse),
 }
 """The route of every request that a workload may send."""
 
-GOOD = 200
+HTTP_OK = 200
 
 SEEN_SECONDS = 1.0
-AGAIN_SECONDS = 0.02
+POLL_SECONDS = 0.02
 
-Seen = Callable[[], int]
+SeenRevision = Callable[[], int]
 """Returns the revision up to which some watcher has recorded all changes."""
 
 
-def everything() -> int:
+def unlimited() -> int:
     """Return the highest possible revision, so that no compaction has to wait."""
     return 2**63 - 1
 
 
-def way_of(message: Any) -> Way:
+def route_of(message: Any) -> Route:
     """Return a request's route. A request that no workload sends is a bug in the harness."""
-    assert type(message) in WAYS, f"no route for {type(message).__name__}"
-    return WAYS[type(message)]
+    assert type(message) in ROUTES, f"no route for {type(message).__name__}"
+    return ROUTES[type(message)]
 
 
-def as_workloads_have_it(error: RaftKvError) -> Exception:
+def workload_error(error: RaftKvError) -> Exception:
     """Convert a client error to the exception that a workload expects from its port.
 
     A request that was never sent becomes ``NotSent``. A complete response that does not match its request
@@ -74,12 +74,12 @@ def as_workloads_have_it(error: RaftKvError) -> Exception:
     match reason:
         case outcome.Unreachable():
             return NotSent(str(reason))
-        case outcome.WrongAnswer(status=status) if status == GOOD:
+        case outcome.WrongAnswer(status=status) if status == HTTP_OK:
             return WrongAnswer(str(reason))
     return error
 
 
-async def until_seen(message: Any, seen: Seen) -> None:
+async def delay_compaction(message: Any, seen: SeenRevision) -> None:
     """Delay a compaction until the watchers have recorded its revision. Raises ``NotSent`` on timeout.
 
     Otherwise the first clients after a restart could compact changes that no watcher has seen.
@@ -91,4 +91,4 @@ async def until_seen(message: Any, seen: Seen) -> None:
     while seen() < message.revision:
         if clock() >= deadline:
             raise NotSent(f"the watchers have not reached revision {message.revision} yet")
-        await asyncio.sleep(AGAIN_SECONDS)
+        await asyncio.sleep(POLL_SECONDS)

@@ -8,9 +8,9 @@ from typing import Protocol
 
 from raftkv.lab.chaos.clients.client_port import ClientPort
 from raftkv.lab.chaos.clients.http_port import CALL_SECONDS, HttpPort
-from raftkv.lab.chaos.clients.wire import Seen
+from raftkv.lab.chaos.clients.wire import SeenRevision
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.report.record import Done
+from raftkv.lab.chaos.report.record import ClientOperation
 from raftkv.lab.chaos.system import System
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
@@ -28,68 +28,70 @@ LIVENESS = "last words"
 OPERATION_SECONDS = 8.0
 """Timeout in seconds for one operation, including any wait for a lock. After it the outcome is unknown."""
 
-PATIENT_SECONDS = 7.5
+LONG_CALL_SECONDS = 7.5
 """Request timeout in seconds of every fourth client.
 
 etcd responds "timed out" after 7 s, and some clients have to wait long enough to receive that response.
 """
 
-REST_SECONDS = 0.05
-LONGEST_REST = 1.0
+BACKOFF_SECONDS = 0.05
+MAX_BACKOFF_SECONDS = 1.0
 """Back-off in seconds after a failed operation: doubled for each consecutive failure, up to the maximum."""
 
-THINKING_SECONDS = 0.004
+MAX_THINK_SECONDS = 0.004
 """Longest pause in seconds between two operations. Without a pause the clients would use all CPUs."""
 
-EVERY = 1000
+PROCESS_STEP = 1000
 """Step between one client's process numbers. As in Jepsen, an unknown outcome retires a number."""
 
 MAX_ANSWER_CHARS = 200
 
 
-class OwnPort(Port, Protocol):
+class CountingPort(Port, Protocol):
     """A ``Port`` that also keeps the message of its last failed call and counts its requests."""
 
     failure: str
-    asked: int
+    requests: int
 
 
-Way = Callable[[str, float], AbstractAsyncContextManager[OwnPort]]
+PortFactory = Callable[[str, float], AbstractAsyncContextManager[CountingPort]]
 """Creates a port from the name of the node to try first and a request timeout in seconds."""
 
 
-def through(name: str, system: System, clock: Callable[[], float], seen: Seen) -> Way:
-    """Return the port factory for ``--through``: ``http`` (one node each) or ``client`` (``Client``)."""
+def port_factory(name: str, system: System, clock: Callable[[], float], seen: SeenRevision) -> PortFactory:
+    """Return the port factory for ``--port_factory``: ``http`` (one node each) or ``client`` (``Client``)."""
     if name == "http":
-        return lambda node, patience: HttpPort(system.client_url(node), clock, patience, seen)
+        return lambda node, timeout: HttpPort(system.client_url(node), clock, timeout, seen)
 
-    def by_client(node: str, patience: float) -> ClientPort:
+    def by_client(node: str, timeout: float) -> ClientPort:
         others = [other for other in system.nodes if other != node]
-        return ClientPort([system.client_url(one) for one in (node, *others)], clock, patience, seen)
+        return ClientPort([system.client_url(one) for one in (node, *others)], clock, timeout, seen)
 
     return by_client
 
 
-class Crowd:
+class Workers:
     """All clients of a run.
 
     ``operations`` records what they did, ``malformed`` the responses that did not match their requests, and
     ``unserved`` the final operations that never succeeded.
     """
 
-    def __init__(self, system: System, workload: Workload, way: Way, clock: Callable[[], float]) -> None:
-        self.operations: list[Done] = []
-        self.odd: list[str] = []
+    def __init__(
+        self, system: System, workload: Workload, make_port: PortFactory, clock: Callable[[], float]
+    ) -> None:
+        self.operations: list[ClientOperation] = []
+        self.anomalies: list[str] = []
         self.unserved: list[str] = []
         self.system = system
         self.workload = workload
-        self.way = way
+        self.make_port = make_port
         self.clock = clock
 
     async def prepare(self, seconds: float) -> None:
         """Write the workload's initial data. Raises ``ChaosError`` and the port's errors."""
         try:
-            async with asyncio.timeout(seconds), self.way(self.system.nodes[0], CALL_SECONDS) as port:
+            async with asyncio.timeout(seconds), self.make_port(self.system.nodes[0], CALL_SECONDS) as port:
                 await self.workload.prepare(port)
         except TimeoutError:
             raise ChaosError(f"the workload's initial data could not be written in {seconds:g} s") from None
@@ -99,13 +101,13 @@ class Crowd:
     async def work(self, count: int, seed: int, until: float, longer: Callable[[], bool] = bool) -> None:
         """Run ``count`` clients until the run's clock reaches ``until``, and then while ``longer()``."""
 
-        def goes_on() -> bool:
+        def keep_going() -> bool:
             return self.clock() < until or longer()
 
         self._count = count
-        members = [_Member(self, self.workload.client(number), number) for number in range(count)]
-        self._members = members
-        work = (one.work(Random(f"{seed}/{one.number}"), goes_on) for one in members)  # noqa: S311
+        pool = [_Worker(self, self.workload.client(number), number) for number in range(count)]
+        self._pool = pool
+        work = (one.work(Random(f"{seed}/{one.number}"), keep_going) for one in pool)  # noqa: S311
         tasks = [asyncio.create_task(one) for one in work]
         try:
             await asyncio.gather(*tasks)
@@ -117,13 +119,13 @@ class Crowd:
     async def last_words(self, seconds: float) -> None:
         """Retry each client's final operations until they succeed, and add the rest to ``unserved``."""
         until = self.clock() + seconds
-        await asyncio.gather(*(one.last_words(until) for one in self._members))
+        await asyncio.gather(*(one.last_words(until) for one in self._pool))
 
     def findings(self) -> list[Finding]:
         """Return the findings that apply to every workload."""
         count = len(self.operations)
         return [
-            _finding(MODEL, "wrong answer", self.odd, count),
+            _finding(MODEL, "wrong answer", self.anomalies, count),
             _finding(LIVENESS, "liveness", self.unserved, count),
         ]
 
@@ -140,80 +142,80 @@ def _finding(model: str, name: str, texts: list[str], count: int) -> Finding:
     return Finding(model, verdict, count)
 
 
-def _rest(failures: int) -> float:
+def _backoff(failures: int) -> float:
     """Return the back-off in seconds after this many consecutive failures."""
-    return min(REST_SECONDS * 2.0 ** min(failures - 1, 10), LONGEST_REST) if failures else 0.0
+    return min(BACKOFF_SECONDS * 2.0 ** min(failures - 1, 10), MAX_BACKOFF_SECONDS) if failures else 0.0
 
 
-class _Member:
+class _Worker:
     """One client worker."""
 
-    def __init__(self, crowd: Crowd, client: Client, number: int) -> None:
+    def __init__(self, workers: Workers, client: Client, number: int) -> None:
         self.number = number
-        self._crowd = crowd
+        self._workers = workers
         self._client = client
         self._process = number
         # In `mixed`, every twelfth client has the same role. Unshifted, they would share one node of three.
-        self._seat = number + number // len(TURNS)
-        self._patience = PATIENT_SECONDS if self._seat % 4 == 1 else CALL_SECONDS
+        self._slot = number + number // len(TURNS)
+        self._timeout = LONG_CALL_SECONDS if self._slot % 4 == 1 else CALL_SECONDS
 
-    async def work(self, random: Random, goes_on: Callable[[], bool]) -> None:
-        crowd = self._crowd
+    async def work(self, random: Random, keep_going: Callable[[], bool]) -> None:
+        workers = self._workers
         failures = 0
-        async with _Connection(crowd, self._patience) as connection:
-            while goes_on():
-                words = crowd.workload.draw(random, self.number)
-                node = crowd.node_of(self._seat)
+        async with _Connection(workers, self._timeout) as connection:
+            while keep_going():
+                words = workers.workload.draw(random, self.number)
+                node = workers.node_of(self._slot)
                 port = await connection.to(node)
                 outcome = await self._do(words, node, port)
-                if port.asked:
+                if port.requests:
                     failures = 0 if outcome is Outcome.OK else failures + 1
-                await asyncio.sleep(random.uniform(0.0, THINKING_SECONDS) + _rest(failures))
+                await asyncio.sleep(random.uniform(0.0, MAX_THINK_SECONDS) + _backoff(failures))
 
     async def last_words(self, until: float) -> None:
-        crowd = self._crowd
-        async with _Connection(crowd, self._patience) as connection:
-            for words in crowd.workload.last_words(self.number):
+        workers = self._workers
+        async with _Connection(workers, self._timeout) as connection:
+            for words in workers.workload.last_words(self.number):
                 attempts = self.number
                 while True:
-                    node = crowd.node_of(attempts)
+                    node = workers.node_of(attempts)
                     if await self._do(words, node, await connection.to(node)) is Outcome.OK:
                         break
-                    if crowd.clock() >= until:
-                        crowd.unserved.append(f"client {self.number}: {' '.join(words)!r} never succeeded")
+                    if workers.clock() >= until:
+                        workers.unserved.append(f"client {self.number}: {' '.join(words)!r} never succeeded")
                         return
                     attempts += 1
-                    await asyncio.sleep(REST_SECONDS)
+                    await asyncio.sleep(BACKOFF_SECONDS)
 
-    async def _do(self, words: Words, node: str, port: OwnPort) -> Outcome:
+    async def _do(self, words: Words, node: str, port: CountingPort) -> Outcome:
         """Run one operation, and record it unless it sent no request (an unlock without a lock, say)."""
-        port.failure, port.asked, begun, error = "", 0, port.now(), ""
+        port.failure, port.requests, begun, error = "", 0, port.now(), ""
         try:
             async with asyncio.timeout(OPERATION_SECONDS):
                 outcome = await self._client.run(words, port)
         except TimeoutError:
-            outcome, error = Outcome.UNKNOWN, "given up"
+            outcome, error = Outcome.UNKNOWN, "timed out"
             self._client.give_up(words, begun)
         except WrongAnswer as wrong:
             outcome, error = Outcome.UNKNOWN, str(wrong)
             self._client.give_up(words, begun)
-            self._crowd.odd.append(f"{node}: {wrong}")
+            self._workers.anomalies.append(f"{node}: {wrong}")
         except asyncio.CancelledError:
             self._client.give_up(words, begun)
-            if port.asked:
-                self._write_down(words, node, begun, Outcome.UNKNOWN, "the run ended")
+            if port.requests:
+                self._record(words, node, begun, Outcome.UNKNOWN, "the run ended")
             raise
-        if port.asked:
+        if port.requests:
             error = error or ("" if outcome is Outcome.OK else port.failure)
-            self._write_down(words, node, begun, outcome, error)
+            self._record(words, node, begun, outcome, error)
         return outcome
 
-    def _write_down(self, words: Words, node: str, begun: float, outcome: Outcome, error: str) -> None:
-        ended = None if outcome is Outcome.UNKNOWN else self._crowd.clock()
+    def _record(self, words: Words, node: str, begun: float, outcome: Outcome, error: str) -> None:
+        ended = None if outcome is Outcome.UNKNOWN else self._workers.clock()
         answer = self._client.answer() if outcome is Outcome.OK else None
-        told = "" if answer is None else plain(answer)[:MAX_ANSWER_CHARS]
-        name = self._crowd.workload.name
-        done = Done(
+        result = "" if answer is None else plain(answer)[:MAX_ANSWER_CHARS]
+        name = self._workers.workload.name
+        done = ClientOperation(
             begun,
             ended,
             self._process,
@@ -222,22 +224,22 @@ class _Member:
             " ".join(words),
             outcome.value,
             error[:MAX_ANSWER_CHARS],
-            told,
+            result,
         )
-        self._crowd.operations.append(done)
+        self._workers.operations.append(done)
         if outcome is Outcome.UNKNOWN:
-            self._process += EVERY
+            self._process += PROCESS_STEP
 
 
 class _Connection:
     """A worker's port to its current node, replaced when the node changes."""
 
-    def __init__(self, crowd: Crowd, patience: float) -> None:
-        self._crowd = crowd
-        self._patience = patience
+    def __init__(self, workers: Workers, timeout: float) -> None:
+        self._workers = workers
+        self._timeout = timeout
         self._node = ""
         self._stack = AsyncExitStack()
-        self._port: OwnPort | None = None
+        self._port: CountingPort | None = None
 
     async def __aenter__(self) -> "_Connection":
         return self
@@ -245,9 +247,9 @@ class _Connection:
     async def __aexit__(self, *_: object) -> None:
         await self._stack.aclose()
 
-    async def to(self, node: str) -> OwnPort:
+    async def to(self, node: str) -> CountingPort:
         if self._port is None or node != self._node:
-            port = self._crowd.way(node, self._patience)
+            port = self._workers.make_port(node, self._timeout)
             await self._stack.aclose()
             self._node, self._port = node, await self._stack.enter_async_context(port)
         assert self._port is not None

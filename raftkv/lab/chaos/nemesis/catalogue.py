@@ -9,8 +9,8 @@ from raftkv.errors import ConfigError
 from raftkv.lab.chaos.nemesis import links, members, orders, partitions, targets, upkeep
 from raftkv.lab.chaos.nemesis.processes import Kill, Pause, RollingRestart
 from raftkv.lab.chaos.nemesis.torn import TornKill
-from raftkv.lab.chaos.proxy.link import Quality
-from raftkv.lab.chaos.system import Can, Fault, System
+from raftkv.lab.chaos.proxy.link import Impairment
+from raftkv.lab.chaos.system import Capability, Fault, System
 
 
 class Lane(StrEnum):
@@ -20,9 +20,9 @@ class Lane(StrEnum):
     lane's random generator.
     """
 
-    COMINGS = "comings and goings"
+    LIFECYCLE = "comings and goings"
     NETWORK = "network"
-    REST = "rest"
+    OTHER = "rest"
 
 
 class Kind(NamedTuple):
@@ -36,13 +36,13 @@ class Kind(NamedTuple):
 
     name: str
     group: str
-    needs: Can
+    needs: Capability
     lane: Lane
     make: Callable[[], Fault]
     outage: bool = False
     impairs: bool = True
-    least: float = 0.0
-    long: float = 0.0
+    min_seconds: float = 0.0
+    preferred_seconds: float = 0.0
 
     @property
     def needs_all(self) -> bool:
@@ -54,7 +54,7 @@ ELECTION_SECONDS = 3.0
 """Seconds of isolation after which the other nodes have certainly elected a new leader."""
 
 
-TIME_OUT_SECONDS = 8.5
+REQUEST_TIMEOUT_SECONDS = 8.5
 """Seconds of isolation after which a node has reported timeouts for requests that others committed.
 
 The request timeout is 7 s, as in etcd.
@@ -62,27 +62,33 @@ The request timeout is 7 s, as in etcd.
 
 
 def _kill(name: str, choose: targets.Choose, *, outage: bool = False) -> Kind:
-    return Kind(name, "kill", Can.PROCESSES, Lane.COMINGS, lambda: Kill(name, choose), outage)
+    return Kind(name, "kill", Capability.PROCESSES, Lane.LIFECYCLE, lambda: Kill(name, choose), outage)
 
 
 def _pause(name: str, choose: targets.Choose, *, outage: bool = False) -> Kind:
-    return Kind(name, "pause", Can.PROCESSES, Lane.REST, lambda: Pause(name, choose), outage)
+    return Kind(name, "pause", Capability.PROCESSES, Lane.OTHER, lambda: Pause(name, choose), outage)
 
 
 def _partition(name: str, draw: partitions.Draw, *, outage: bool = False) -> Kind:
-    return Kind(name, "partition", Can.LINKS, Lane.NETWORK, lambda: partitions.Partition(name, draw), outage)
+    return Kind(
+        name, "partition", Capability.LINKS, Lane.NETWORK, lambda: partitions.Partition(name, draw), outage
+    )
 
 
-def _links(name: str, draw: Callable[[Random], Quality] | None) -> Kind:
-    return _of_links(name, "links", Can.LINKS, links.among_nodes, draw)
+def _links(name: str, draw: Callable[[Random], Impairment] | None) -> Kind:
+    return _of_links(name, "links", Capability.LINKS, links.among_nodes, draw)
 
 
-def _client_links(name: str, draw: Callable[[Random], Quality] | None) -> Kind:
-    return _of_links(name, "client-links", Can.CLIENT_LINKS, links.of_all_clients, draw)
+def _client_links(name: str, draw: Callable[[Random], Impairment] | None) -> Kind:
+    return _of_links(name, "client-links", Capability.CLIENT_LINKS, links.of_all_clients, draw)
 
 
 def _of_links(
-    name: str, group: str, needs: Can, choose: links.Choose, draw: Callable[[Random], Quality] | None
+    name: str,
+    group: str,
+    needs: Capability,
+    choose: links.Choose,
+    draw: Callable[[Random], Impairment] | None,
 ) -> Kind:
     def make() -> Fault:
         if draw is None:
@@ -92,8 +98,8 @@ def _of_links(
     return Kind(name, group, needs, Lane.NETWORK, make, impairs=False)
 
 
-def _order(name: str, group: str, needs: Can, make: Callable[[], Fault]) -> Kind:
-    return Kind(name, group, needs, Lane.REST, make, impairs=False)
+def _harmless(name: str, group: str, needs: Capability, make: Callable[[], Fault]) -> Kind:
+    return Kind(name, group, needs, Lane.OTHER, make, impairs=False)
 
 
 KINDS: tuple[Kind, ...] = (
@@ -102,21 +108,21 @@ KINDS: tuple[Kind, ...] = (
     _kill("kill-minority", targets.minority),
     _kill("kill-majority", targets.majority, outage=True),
     _kill("kill-all", targets.everyone, outage=True),
-    Kind("restart-rolling", "kill", Can.PROCESSES, Lane.COMINGS, RollingRestart),
-    _pause("pause-leader", targets.the_leader)._replace(least=ELECTION_SECONDS),
+    Kind("restart-rolling", "kill", Capability.PROCESSES, Lane.LIFECYCLE, RollingRestart),
+    _pause("pause-leader", targets.the_leader)._replace(min_seconds=ELECTION_SECONDS),
     _pause("pause-follower", targets.a_follower),
     _pause("pause-majority", targets.majority, outage=True),
     _partition("partition-one", partitions.one_alone),
-    _partition("partition-leader", partitions.leader_alone)._replace(least=ELECTION_SECONDS),
+    _partition("partition-leader", partitions.leader_alone)._replace(min_seconds=ELECTION_SECONDS),
     _partition("partition-halves", partitions.halves),
-    _partition("partition-deaf", partitions.deaf)._replace(long=TIME_OUT_SECONDS),
+    _partition("partition-deaf", partitions.deaf)._replace(preferred_seconds=REQUEST_TIMEOUT_SECONDS),
     _partition("partition-mute", partitions.mute),
     _partition("partition-bridge", partitions.bridge),
     _partition("partition-ring", partitions.ring, outage=True),
     Kind(
         "partition-flapping",
         "partition",
-        Can.LINKS,
+        Capability.LINKS,
         Lane.NETWORK,
         lambda: partitions.FlappingPartition("partition-flapping", partitions.one_alone),
     ),
@@ -126,17 +132,19 @@ KINDS: tuple[Kind, ...] = (
     _client_links("clients-slow", links.slow),
     _client_links("clients-lossy", links.lossy),
     _client_links("clients-flapping", None),
-    Kind("clients-cut", "client-links", Can.CLIENT_LINKS, Lane.NETWORK, links.ClientsCut, impairs=False),
-    Kind("kill-torn", "torn", Can.DISKS, Lane.REST, lambda: TornKill(targets.one)),
-    Kind("member-replace", "members", Can.MEMBERS, Lane.COMINGS, members.Replace),
-    Kind("member-learner", "members", Can.MEMBERS, Lane.COMINGS, members.Learner),
-    Kind("disk-eio", "disk", Can.DISKS, Lane.REST, lambda: orders.FailingDisk(targets.one)),
-    _order("disk-slow", "disk", Can.DISKS, lambda: orders.SlowDisk(targets.some)),
-    _order("disk-full", "disk", Can.DISKS, lambda: orders.FullDisk(targets.one)),
-    _order("clock-wrong", "clock", Can.CLOCKS, lambda: orders.WrongClock(targets.some)),
-    _order("transfer-leader", "transfer", Can.TRANSFER, upkeep.Transfer),
-    _order("snapshot-forced", "snapshot", Can.SNAPSHOTS, upkeep.Snapshot),
-    _order("compact", "compact", Can.PROCESSES, upkeep.Compact),
+    Kind(
+        "clients-cut", "client-links", Capability.CLIENT_LINKS, Lane.NETWORK, links.ClientsCut, impairs=False
+    ),
+    Kind("kill-torn", "torn", Capability.DISKS, Lane.OTHER, lambda: TornKill(targets.one)),
+    Kind("member-replace", "members", Capability.MEMBERS, Lane.LIFECYCLE, members.Replace),
+    Kind("member-learner", "members", Capability.MEMBERS, Lane.LIFECYCLE, members.Learner),
+    Kind("disk-eio", "disk", Capability.DISKS, Lane.OTHER, lambda: orders.FailingDisk(targets.one)),
+    _harmless("disk-slow", "disk", Capability.DISKS, lambda: orders.SlowDisk(targets.some)),
+    _harmless("disk-full", "disk", Capability.DISKS, lambda: orders.FullDisk(targets.one)),
+    _harmless("clock-wrong", "clock", Capability.CLOCKS, lambda: orders.WrongClock(targets.some)),
+    _harmless("transfer-leader", "transfer", Capability.TRANSFER, upkeep.Transfer),
+    _harmless("snapshot-forced", "snapshot", Capability.SNAPSHOTS, upkeep.Snapshot),
+    _harmless("compact", "compact", Capability.PROCESSES, upkeep.Compact),
 )
 
 GROUPS = tuple(dict.fromkeys(kind.group for kind in KINDS))
@@ -148,7 +156,7 @@ def kinds_for(text: str, system: System) -> tuple[Kind, ...]:
 
     Raises ``ConfigError`` for an unknown or unsupported group.
     """
-    able = [kind for kind in KINDS if kind.needs in system.abilities]
+    able = [kind for kind in KINDS if kind.needs in system.capabilities]
     if text in ("all", "none"):
         return tuple(able) if text == "all" else ()
     groups = [word.strip() for word in text.split(",")]

@@ -6,9 +6,9 @@ from random import Random
 from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.external import External
 from raftkv.lab.chaos.nemesis.partitions import Flapping, proof
-from raftkv.lab.chaos.proxy.link import Quality
+from raftkv.lab.chaos.proxy.link import Impairment
 from raftkv.lab.chaos.proxy.network import CLIENTS, Hold, Way, since
-from raftkv.lab.chaos.system import Can, Effect
+from raftkv.lab.chaos.system import Capability, Effect
 from raftkv.lab.partitions import between
 
 Choose = Callable[[Random, Sequence[str]], tuple[tuple[str, ...], tuple[Way, ...]]]
@@ -36,26 +36,26 @@ def of_all_clients(random: Random, nodes: Sequence[str]) -> tuple[tuple[str, ...
     return tuple(nodes), between([CLIENTS], nodes)
 
 
-def slow(random: Random) -> Quality:
+def slow(random: Random) -> Impairment:
     """Generate a random delay or bandwidth limit."""
     if random.random() < 0.3:
-        return Quality(rate=random.uniform(20_000, 100_000))
+        return Impairment(rate=random.uniform(20_000, 100_000))
     delay = random.uniform(0.02, 0.15)
-    return Quality(delay=delay, jitter=delay * random.random())
+    return Impairment(delay=delay, jitter=delay * random.random())
 
 
-def lossy(random: Random) -> Quality:
+def lossy(random: Random) -> Impairment:
     """Generate a random packet loss rate, with occasional connection resets."""
-    return Quality(loss=random.uniform(0.02, 0.15), reset=random.choice((0.0, 0.002, 0.01)))
+    return Impairment(loss=random.uniform(0.02, 0.15), reset=random.choice((0.0, 0.002, 0.01)))
 
 
-def in_words(quality: Quality) -> str:
+def describe(impairment: Impairment) -> str:
     """Describe an impairment for the report."""
     words = [
-        f"{quality.delay * 1000:.0f} ms +- {quality.jitter * 1000:.0f}" if quality.delay else "",
-        f"{quality.rate / 1000:.0f} kB/s" if quality.rate else "",
-        f"{quality.loss:.0%} packet loss" if quality.loss else "",
-        f"{quality.reset:.1%} connection resets" if quality.reset else "",
+        f"{impairment.delay * 1000:.0f} ms +- {impairment.jitter * 1000:.0f}" if impairment.delay else "",
+        f"{impairment.rate / 1000:.0f} kB/s" if impairment.rate else "",
+        f"{impairment.loss:.0%} packet loss" if impairment.loss else "",
+        f"{impairment.reset:.1%} connection resets" if impairment.reset else "",
     ]
     return ", ".join(word for word in words if word)
 
@@ -64,7 +64,7 @@ class Degraded:
     """Delay, bandwidth limit or packet loss on some links."""
 
     def __init__(
-        self, kind: str, group: str, needs: Can, choose: Choose, draw: Callable[[Random], Quality]
+        self, kind: str, group: str, needs: Capability, choose: Choose, draw: Callable[[Random], Impairment]
     ) -> None:
         self.kind = kind
         self.group = group
@@ -75,13 +75,13 @@ class Degraded:
     async def begin(self, system: Cluster | External, random: Random) -> tuple[tuple[str, ...], str]:
         """See ``Fault``."""
         targets, ways = self._choose(random, system.nodes)
-        self._network, self._quality = system.network, self._draw(random)
-        self._hold: Hold = system.network.degrade(ways, self._quality)
-        return targets, f"{in_words(self._quality)}: {', '.join(targets)}"
+        self._network, self._impairment = system.network, self._draw(random)
+        self._hold: Hold = system.network.degrade(ways, self._impairment)
+        return targets, f"{describe(self._impairment)}: {', '.join(targets)}"
 
     async def end(self) -> Sequence[Effect]:
         """See ``Fault``."""
-        self._network.restore(self._hold, self._quality)
+        self._network.restore(self._hold, self._impairment)
         counted = since(self._hold)
         found = {
             "bytes delayed": counted.delayed,
@@ -94,7 +94,7 @@ class Degraded:
 class FlappingLinks:
     """Links that are repeatedly cut and restored."""
 
-    def __init__(self, kind: str, group: str, needs: Can, choose: Choose) -> None:
+    def __init__(self, kind: str, group: str, needs: Capability, choose: Choose) -> None:
         self.kind = kind
         self.group = group
         self.needs = needs
@@ -116,7 +116,7 @@ class ClientsCut:
 
     kind = "clients-cut"
     group = "client-links"
-    needs = Can.CLIENT_LINKS
+    needs = Capability.CLIENT_LINKS
 
     async def begin(self, system: Cluster | External, random: Random) -> tuple[tuple[str, ...], str]:
         """See ``Fault``."""

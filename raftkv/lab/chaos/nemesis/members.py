@@ -12,20 +12,20 @@ from random import Random
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.cluster import Cluster, Node
-from raftkv.lab.chaos.errors import ChaosError, NotNow
+from raftkv.lab.chaos.errors import ChaosError, NotApplicable
 from raftkv.lab.chaos.nemesis.targets import claim, leader_of, release
-from raftkv.lab.chaos.system import Can, Effect
+from raftkv.lab.chaos.system import Capability, Effect
 
 STEP_SECONDS = 60.0
 JOIN_SECONDS = 10.0
-AGAIN_SECONDS = 0.2
+RETRY_SECONDS = 0.2
 
 
 class _Change(ABC):
     """A membership change, which runs to completion in its own task."""
 
     group = "members"
-    needs = Can.MEMBERS
+    needs = Capability.MEMBERS
     kind = ""
 
     async def begin(self, system: Cluster, random: Random) -> tuple[tuple[str, ...], str]:
@@ -34,9 +34,9 @@ class _Change(ABC):
         self._old = random.choice(system.nodes)
         self._claimed = [self._old]
         self._done = 0
-        states = await system.look()
+        states = await system.poll()
         if system.claims or not all(state.role in ("leader", "follower") for state in states):
-            raise NotNow("a membership change needs all nodes to be up")
+            raise NotApplicable("a membership change needs all nodes to be up")
         claim(system, self._claimed)
         self._task = system.network.spawn(self._change())
         return (self._old,), self._plan()
@@ -75,10 +75,10 @@ class _Change(ABC):
     async def _add(self, *, learner: bool) -> Node:
         """Add an empty member, start it, and wait until it responds."""
         cluster = self._cluster
-        node = cluster.lay_out(joining=True)
+        node = cluster.create_node(joining=True)
         claim(cluster, [node.name])
         self._claimed.append(node.name)
-        told = node.place.told_peer_url
+        told = node.place.advertise_peer_url
 
         async def added() -> bool:
             url = await self._url(without=node)
@@ -91,7 +91,7 @@ class _Change(ABC):
 
         async def answering() -> bool:
             await cluster.launch(node.name)  # restart it if it could not reach the cluster and exited
-            return await cluster.answers(node.name, JOIN_SECONDS)
+            return await cluster.responds(node.name, JOIN_SECONDS)
 
         await self._until(answering, f"{node.name} has joined")
         node.joining = False
@@ -126,7 +126,7 @@ class _Change(ABC):
                     return
             except RaftKvError as error:
                 reason = str(error)
-            await asyncio.sleep(AGAIN_SECONDS)
+            await asyncio.sleep(RETRY_SECONDS)
         raise ChaosError(f"timed out after {STEP_SECONDS:g} s waiting until {what}; {reason}")
 
 

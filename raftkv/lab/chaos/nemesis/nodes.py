@@ -10,7 +10,7 @@ from raftkv.lab.chaos.nemesis.targets import Choose, claim, release
 from raftkv.lab.chaos.system import Effect
 
 
-class OfNodes(ABC):
+class NodeFault(ABC):
     """Base class for faults that claim whole nodes, which other faults must then leave alone."""
 
     def __init__(self, choose: Choose) -> None:
@@ -22,7 +22,7 @@ class OfNodes(ABC):
         self._names = await self._choose(system, random)
         claim(system, self._names)
         try:
-            return tuple(self._names), await self._strike(random)
+            return tuple(self._names), await self._inject(random)
         except RaftKvError:
             await self.end()
             raise
@@ -30,14 +30,14 @@ class OfNodes(ABC):
     async def end(self) -> Sequence[Effect]:
         """See ``Fault``."""
         try:
-            return await self._mend()
+            return await self._recover()
         finally:
             release(self._cluster, self._names)
 
     @abstractmethod
-    async def _strike(self, random: Random) -> str:
+    async def _inject(self, random: Random) -> str:
         """Inject the fault into the nodes in ``_names``, and describe what was done."""
 
     @abstractmethod
-    async def _mend(self) -> Sequence[Effect]:
+    async def _recover(self) -> Sequence[Effect]:
         """Recover the nodes and return the effects. Also called if ``_inject`` failed."""

@@ -7,11 +7,11 @@ from typing import NamedTuple
 
 from raftkv.lab import partitions
 from raftkv.lab.chaos.cluster import Cluster
-from raftkv.lab.chaos.errors import NotNow
+from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.nemesis.targets import leader_of
-from raftkv.lab.chaos.nemesis.tasks import ended
+from raftkv.lab.chaos.nemesis.tasks import cancel_and_wait
 from raftkv.lab.chaos.proxy.network import Hold, Network, Way, since
-from raftkv.lab.chaos.system import Can, Effect
+from raftkv.lab.chaos.system import Capability, Effect
 
 
 class Cut(NamedTuple):
@@ -110,7 +110,7 @@ class Partition:
     """A partition. When it ends, the held bytes are delivered or their connections are reset."""
 
     group = "partition"
-    needs = Can.LINKS
+    needs = Capability.LINKS
 
     def __init__(self, kind: str, draw: Draw) -> None:
         self.kind = kind
@@ -145,7 +145,7 @@ class Flapping:
 
     async def end(self) -> Sequence[Effect]:
         """Stop flapping, leave the links restored, and return the effects."""
-        await ended(self._task)
+        await cancel_and_wait(self._task)
         return [Effect("times cut", self.times), *proof(self._whole)] if proof(self._whole) else []
 
     async def _flap(self) -> None:
@@ -163,7 +163,7 @@ class FlappingPartition:
     """A partition that repeatedly heals and returns."""
 
     group = "partition"
-    needs = Can.LINKS
+    needs = Capability.LINKS
 
     def __init__(self, kind: str, draw: Draw) -> None:
         self.kind = kind
@@ -185,5 +185,5 @@ class FlappingPartition:
 async def draw_among_all(draw: Draw, cluster: Cluster, random: Random) -> Cut:
     """Generate a partition of the current nodes. Raises ``NotApplicable`` without a leader or three nodes."""
     if len(cluster.nodes) < 3:
-        raise NotNow("a partition of two nodes leaves no majority")
+        raise NotApplicable("a partition of two nodes leaves no majority")
     return draw(random, cluster.nodes, await leader_of(cluster))

@@ -7,40 +7,40 @@ from random import Random
 
 from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.nemesis.nodes import OfNodes
+from raftkv.lab.chaos.nemesis.nodes import NodeFault
 from raftkv.lab.chaos.nemesis.targets import Choose, claim, release
-from raftkv.lab.chaos.system import Can, Effect
+from raftkv.lab.chaos.system import Capability, Effect
 
-BACK_SECONDS = 10.0
+RESTART_SECONDS = 10.0
 """Seconds to wait for a restarted node. Without a quorum it may not respond even then."""
 
 
-async def bring_back(cluster: Cluster, names: Sequence[str]) -> None:
+async def restart(cluster: Cluster, names: Sequence[str]) -> None:
     """Start nodes and wait until they respond. Raises ``ChaosError`` if one of them exits."""
     for name in names:
         await cluster.launch(name)
-    await asyncio.gather(*(cluster.answers(name, BACK_SECONDS) for name in names))
-    if crashed := [name for name in cluster.note_crashes() if name in names]:
+    await asyncio.gather(*(cluster.responds(name, RESTART_SECONDS) for name in names))
+    if crashed := [name for name in cluster.record_crashes() if name in names]:
         raise ChaosError(f"{', '.join(crashed)} exited after being restarted")
 
 
-class Kill(OfNodes):
+class Kill(NodeFault):
     """Kills the chosen nodes together with SIGKILL, losing unwritten data, and restarts them at the end."""
 
     group = "kill"
-    needs = Can.PROCESSES
+    needs = Capability.PROCESSES
 
     def __init__(self, kind: str, choose: Choose) -> None:
         super().__init__(choose)
         self.kind = kind
         self._killed = 0
 
-    async def _strike(self, random: Random) -> str:
+    async def _inject(self, random: Random) -> str:
         self._killed = await self._cluster.end(self._names)
         return f"kill -9 of {', '.join(self._names)}"
 
-    async def _mend(self) -> Sequence[Effect]:
-        await bring_back(self._cluster, self._names)
+    async def _recover(self) -> Sequence[Effect]:
+        await restart(self._cluster, self._names)
         return [Effect("processes killed", self._killed)]
 
 
@@ -49,7 +49,7 @@ class RollingRestart:
 
     kind = "restart-rolling"
     group = "kill"
-    needs = Can.PROCESSES
+    needs = Capability.PROCESSES
 
     async def begin(self, system: Cluster, random: Random) -> tuple[tuple[str, ...], str]:
         """See ``Fault``."""
@@ -71,27 +71,27 @@ class RollingRestart:
     async def _roll(self) -> None:
         for name in self._names:
             self._restarted += await self._cluster.end([name], signal.SIGTERM)
-            await bring_back(self._cluster, [name])
+            await restart(self._cluster, [name])
 
 
-class Pause(OfNodes):
+class Pause(NodeFault):
     """Pauses the chosen nodes with SIGSTOP, which leaves their connections open, and resumes them later."""
 
     group = "pause"
-    needs = Can.PROCESSES
+    needs = Capability.PROCESSES
 
     def __init__(self, kind: str, choose: Choose) -> None:
         super().__init__(choose)
         self.kind = kind
 
-    async def _strike(self, random: Random) -> str:
+    async def _inject(self, random: Random) -> str:
         self._begun = asyncio.get_running_loop().time()
         for name in self._names:
             self._cluster.pause(name)
         return f"SIGSTOP to {', '.join(self._names)}"
 
-    async def _mend(self) -> Sequence[Effect]:
-        stopped = sum(self._cluster.stands_still(name) for name in self._names)
+    async def _recover(self) -> Sequence[Effect]:
+        stopped = sum(self._cluster.is_paused(name) for name in self._names)
         for name in self._names:
             self._cluster.resume(name)
         seconds = asyncio.get_running_loop().time() - self._begun

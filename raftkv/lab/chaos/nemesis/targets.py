@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from random import Random
 
 from raftkv.lab.chaos.cluster import Cluster
-from raftkv.lab.chaos.errors import NotNow
+from raftkv.lab.chaos.errors import NotApplicable
 
 Choose = Callable[[Cluster, Random], Awaitable[list[str]]]
 """Chooses nodes. Raises ``NotApplicable`` if no node qualifies."""
@@ -12,9 +12,9 @@ Choose = Callable[[Cluster, Random], Awaitable[list[str]]]
 
 async def leader_of(cluster: Cluster) -> str:
     """Return the node that claims leadership in the highest term. Raises ``NotApplicable`` if none does."""
-    leaders = [state for state in await cluster.look() if state.role == "leader"]
+    leaders = [state for state in await cluster.poll() if state.role == "leader"]
     if not leaders:
-        raise NotNow("nobody leads")
+        raise NotApplicable("there is no leader")
     return max(leaders, key=lambda state: state.term).name
 
 
@@ -25,9 +25,9 @@ async def the_leader(cluster: Cluster, random: Random) -> list[str]:
 
 async def a_follower(cluster: Cluster, random: Random) -> list[str]:
     """Choose a follower."""
-    followers = [state.name for state in await cluster.look() if state.role == "follower"]
+    followers = [state.name for state in await cluster.poll() if state.role == "follower"]
     if not followers:
-        raise NotNow("nobody follows")
+        raise NotApplicable("there is no follower")
     return [random.choice(followers)]
 
 
@@ -60,7 +60,7 @@ def claim(cluster: Cluster, names: list[str]) -> None:
     """Reserve nodes for one fault until ``release``. Raises ``NotApplicable`` if one is taken."""
     taken = [name for name in names if name in cluster.claims or name not in cluster.by_name]
     if taken:
-        raise NotNow(f"another fault is using {', '.join(taken)}")
+        raise NotApplicable(f"another fault is using {', '.join(taken)}")
     cluster.claims.update(names)
 
 

@@ -3,7 +3,7 @@
 import asyncio
 
 
-async def ended(task: asyncio.Task[None]) -> None:
+async def cancel_and_wait(task: asyncio.Task[None]) -> None:
     """Cancel a task and wait for it. Raises its exception, a bug in the harness, if it had already failed."""
     task.cancel()
     await asyncio.wait({task})

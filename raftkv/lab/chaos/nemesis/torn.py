@@ -10,40 +10,42 @@ from pathlib import Path
 from random import Random
 
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.nemesis.nodes import OfNodes
-from raftkv.lab.chaos.nemesis.processes import bring_back
-from raftkv.lab.chaos.system import Can, Effect
+from raftkv.lab.chaos.nemesis.nodes import NodeFault
+from raftkv.lab.chaos.nemesis.processes import restart
+from raftkv.lab.chaos.system import Capability, Effect
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.inspection import Inspection, inspect
 from raftkv.server.storage.records import BATCH_HEADER_BYTES, BatchHeader, encode_batch
 
-CUT_WORDS = "cut an unfinished batch"
+TRUNCATION_LOG_TEXT = "cut an unfinished batch"
 """Text that a node logs when it truncates a torn tail."""
 
 MAX_PAYLOAD_BYTES = 2000
 
 
-class TornKill(OfNodes):
+class TornKill(NodeFault):
     """Kills the chosen nodes with SIGKILL, and appends a partial batch to each WAL before the restart."""
 
     kind = "kill-torn"
     group = "torn"
-    needs = Can.DISKS
+    needs = Capability.DISKS
 
-    async def _strike(self, random: Random) -> str:
+    async def _inject(self, random: Random) -> str:
         self._cut_before = self._times_cut()
         await self._cluster.end(self._names)
         torn = [await tear(self._cluster.node(name).place.data, random) for name in self._names]
         return f"kill -9, {' and '.join(map(str, torn))} bytes of an unfinished batch"
 
-    async def _mend(self) -> Sequence[Effect]:
-        await bring_back(self._cluster, self._names)
+    async def _recover(self) -> Sequence[Effect]:
+        await restart(self._cluster, self._names)
         found = self._times_cut() - self._cut_before
         return [Effect("torn tails truncated", found)] if found else []
 
     def _times_cut(self) -> int:
         logs = self._cluster.logs()
-        return sum(logs[name].read_text("utf-8", "replace").count(CUT_WORDS) for name in self._names)
+        return sum(
+            logs[name].read_text("utf-8", "replace").count(TRUNCATION_LOG_TEXT) for name in self._names
+        )
 
 
 async def tear(data: Path, random: Random) -> int:

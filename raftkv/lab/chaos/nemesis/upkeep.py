@@ -13,93 +13,93 @@ import aiohttp
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.cluster import Cluster
-from raftkv.lab.chaos.errors import NotNow
+from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.nemesis.targets import leader_of
-from raftkv.lab.chaos.nemesis.tasks import ended
-from raftkv.lab.chaos.system import Can, Effect
+from raftkv.lab.chaos.nemesis.tasks import cancel_and_wait
+from raftkv.lab.chaos.system import Capability, Effect
 
 
-class _Again(ABC):
+class _Periodic(ABC):
     """Base class for an operation that repeats periodically. Failed attempts do not count as effects."""
 
     kind = ""
     group = ""
-    needs = Can.PROCESSES
+    needs = Capability.PROCESSES
     what = ""
     detail = ""
-    pause = 0.5
+    interval_seconds = 0.5
 
     async def begin(self, system: Cluster, random: Random) -> tuple[tuple[str, ...], str]:
         """See ``Fault``."""
         self._cluster = system
-        self._random = Random(random.random())  # noqa: S311  chance from a seed is the point
+        self._random = Random(random.random())  # noqa: S311  seeded on purpose
         self._amount = 0.0
-        self._task = system.network.spawn(self._go_on())
+        self._task = system.network.spawn(self._repeat())
         return tuple(system.nodes), self.detail
 
     async def end(self) -> Sequence[Effect]:
         """See ``Fault``."""
-        await ended(self._task)
+        await cancel_and_wait(self._task)
         return [Effect(self.what, self._amount)] if self._amount else []
 
     @abstractmethod
     async def once(self) -> float:
         """Run the operation and return the size of its effect. It may raise raftkv's errors."""
 
-    async def _go_on(self) -> None:
+    async def _repeat(self) -> None:
         while True:
             # Other faults may have left no leader, or taken the node down.
             with suppress(RaftKvError, aiohttp.ClientError, TimeoutError):
                 self._amount += await self.once()
-            await asyncio.sleep(self._random.uniform(0.5, 1.5) * self.pause)
+            await asyncio.sleep(self._random.uniform(0.5, 1.5) * self.interval_seconds)
 
 
-class Transfer(_Again):
+class Transfer(_Periodic):
     """Transfers leadership to a follower."""
 
     kind = "transfer-leader"
     group = "transfer"
-    needs = Can.TRANSFER
+    needs = Capability.TRANSFER
     what = "leadership transfers"
     detail = "leadership is transferred repeatedly"
-    pause = 1.0
+    interval_seconds = 1.0
 
     async def once(self) -> float:
         """Transfer leadership once."""
         leader = await leader_of(self._cluster)
-        others = [state for state in await self._cluster.look() if state.role == "follower"]
+        others = [state for state in await self._cluster.poll() if state.role == "follower"]
         if not others:
-            raise NotNow("nobody follows")
+            raise NotApplicable("there is no follower")
         target = self._cluster.node(self._random.choice(others).name)
         await self._cluster.api.transfer(self._cluster.direct_url(leader), target.member)
         return 1
 
 
-class Snapshot(_Again):
+class Snapshot(_Periodic):
     """Makes a node rewrite its storage: raftkv takes a snapshot, and etcd defragments its database."""
 
     kind = "snapshot-forced"
     group = "snapshot"
-    needs = Can.SNAPSHOTS
+    needs = Capability.SNAPSHOTS
     what = "stores rewritten"
     detail = "nodes take snapshots"
 
     async def once(self) -> float:
         """Rewrite the storage of one random node."""
         name = self._random.choice(self._cluster.nodes)
-        if self._cluster.takes_orders:
-            await self._cluster.verbs(name).snapshot()
+        if self._cluster.has_fault_endpoint:
+            await self._cluster.fault_client(name).snapshot()
         else:
             await self._cluster.api.defragment(self._cluster.direct_url(name))
         return 1
 
 
-class Compact(_Again):
+class Compact(_Periodic):
     """Compacts the history up to the revision that the run's watchers have recorded."""
 
     kind = "compact"
     group = "compact"
-    needs = Can.PROCESSES
+    needs = Capability.PROCESSES
     what = "revisions compacted"
     detail = "history is compacted"
 

@@ -19,7 +19,7 @@ class Connection:
 
     def __init__(
         self,
-        near: asyncio.Transport,
+        downstream: asyncio.Transport,
         address: tuple[str, int],
         identify: Callable[[int], str],
         links: Callable[[str], tuple[Link, Link]],
@@ -28,8 +28,8 @@ class Connection:
         self.refused = False
         self.member = 0
         self.source = ""
-        self._near: asyncio.Transport | None = near
-        self._far: asyncio.Transport | None = None
+        self._downstream: asyncio.Transport | None = downstream
+        self._upstream: asyncio.Transport | None = None
         self._address = address
         self._identify = identify
         self._links_of = links
@@ -46,7 +46,7 @@ class Connection:
         """Whether a held link is blocking data, an EOF, or the connection attempt itself."""
         if self._links is None or self._forward is None or self._backward is None:
             return False
-        if self._far is None and self._connecting is None and self._near is not None:
+        if self._upstream is None and self._connecting is None and self._downstream is not None:
             return True
         return self._forward.is_held or self._backward.is_held
 
@@ -61,7 +61,7 @@ class Connection:
         self._close_pipes()
         if self._connecting is not None:
             self._connecting.cancel()
-        for side in (self._near, self._far):
+        for side in (self._downstream, self._upstream):
             if side is not None:
                 side.abort()
 
@@ -69,12 +69,12 @@ class Connection:
 
     def begin(self, source: str) -> None:
         """Start relaying, now that the connection is known to come from ``source``."""
-        assert self._near is not None
+        assert self._downstream is not None
         self.source = source
         self._links = forward, backward = self._links_of(source)
         self._forward, self._backward = Pipe(forward, self.abort), Pipe(backward, self.abort)
-        self._forward.read_from(self._near)
-        self._backward.write_to(self._near)
+        self._forward.read_from(self._downstream)
+        self._backward.write_to(self._downstream)
         for link in self._links:
             link.subscribe(id(self), self._connect)
         if forward.is_held or backward.is_held:
@@ -84,34 +84,34 @@ class Connection:
             self._forward.feed(head)
         self._connect()
 
-    def near_said(self, data: bytes) -> None:
+    def downstream_data(self, data: bytes) -> None:
         """Handle bytes from the opener."""
         if self._forward is not None:
             self._forward.feed(data)
             return
         self._head += data
-        if peer_id.is_whole(bytes(self._head)):
+        if peer_id.is_complete(bytes(self._head)):
             self.member = peer_id.source_of(bytes(self._head))
             self.begin(self._identify(self.member))
 
-    def near_ended(self) -> None:
+    def downstream_eof(self) -> None:
         """Handle EOF from the opener."""
         if self._forward is None:
             self.abort()
         else:
-            self._forward.end(lambda: self._end(self._far))
+            self._forward.end(lambda: self._end(self._upstream))
 
-    def near_lost(self) -> None:
+    def downstream_lost(self) -> None:
         """Handle the loss of the opener's connection."""
-        self._near = None
+        self._downstream = None
         if self._backward is not None:
             self._backward.close()
-        if self._far is None or self._forward is None:
+        if self._upstream is None or self._forward is None:
             self._finish()
         else:
-            self._forward.end(self._far.abort)
+            self._forward.end(self._upstream.abort)
 
-    def near_is_full(self, full: bool) -> None:  # noqa: FBT001  one door for asyncio's two calls
+    def downstream_full(self, full: bool) -> None:  # noqa: FBT001  stands for pause_ and resume_writing
         """Handle flow control from the opener's transport."""
         if self._backward is not None:
             self._backward.sink_is_full(full)
@@ -123,44 +123,46 @@ class Connection:
             return
         for link in self._links:
             link.unsubscribe(id(self))
-        if self._connecting is None and self._far is None and self._near is not None:
-            self._connecting = asyncio.get_running_loop().create_task(self._open_far())
+        if self._connecting is None and self._upstream is None and self._downstream is not None:
+            self._connecting = asyncio.get_running_loop().create_task(self._open_upstream())
 
-    async def _open_far(self) -> None:
+    async def _open_upstream(self) -> None:
         try:
-            far, _ = await asyncio.get_running_loop().create_connection(lambda: _Far(self), *self._address)
+            upstream, _ = await asyncio.get_running_loop().create_connection(
+                lambda: _Upstream(self), *self._address
+            )
         except OSError as error:
             self.refused = isinstance(error, ConnectionRefusedError)
             self.abort()  # the next connection attempt is refused immediately
             return
-        self._far = far
-        if self._near is None or self._forward is None or self._backward is None:
-            self._far.abort()
+        self._upstream = upstream
+        if self._downstream is None or self._forward is None or self._backward is None:
+            self._upstream.abort()
             return
-        self._backward.read_from(self._far)
-        self._forward.write_to(self._far)
+        self._backward.read_from(self._upstream)
+        self._forward.write_to(self._upstream)
 
-    def far_said(self, data: bytes) -> None:
+    def upstream_data(self, data: bytes) -> None:
         """Handle bytes from the node."""
         if self._backward is not None:
             self._backward.feed(data)
 
-    def far_ended(self) -> None:
+    def upstream_eof(self) -> None:
         """Handle EOF from the node."""
         if self._backward is not None:
-            self._backward.end(lambda: self._end(self._near))
+            self._backward.end(lambda: self._end(self._downstream))
 
-    def far_lost(self) -> None:
+    def upstream_lost(self) -> None:
         """Handle the loss of the node's connection."""
-        self._far = None
+        self._upstream = None
         if self._forward is not None:
             self._forward.close()
-        if self._near is None or self._backward is None:
+        if self._downstream is None or self._backward is None:
             self._finish()
         else:
-            self._backward.end(self._near.abort)
+            self._backward.end(self._downstream.abort)
 
-    def far_is_full(self, full: bool) -> None:  # noqa: FBT001  as above
+    def upstream_full(self, full: bool) -> None:  # noqa: FBT001  as above
         """Handle flow control from the node's transport."""
         if self._forward is not None:
             self._forward.sink_is_full(full)
@@ -171,7 +173,7 @@ class Connection:
         """Forward an EOF to one side. After the second EOF, close the connection."""
         if side is None or side.is_closing():
             return
-        other = self._near if side is self._far else self._far
+        other = self._downstream if side is self._upstream else self._upstream
         try:
             side.write_eof()
         except OSError:  # the other end broke it, and asyncio is about to report the loss
@@ -191,12 +193,12 @@ class Connection:
 
     def _finish(self) -> None:
         self._close_pipes()
-        if self._connecting is not None and self._far is None:
+        if self._connecting is not None and self._upstream is None:
             self._connecting.cancel()
         self._done()
 
 
-class _Far(asyncio.Protocol):
+class _Upstream(asyncio.Protocol):
     """The asyncio protocol for the node's side of a connection."""
 
     def __init__(self, connection: Connection) -> None:
@@ -204,21 +206,21 @@ class _Far(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """See asyncio."""
-        self._connection.far_said(data)
+        self._connection.upstream_data(data)
 
     def eof_received(self) -> bool:
         """Stay open for the other direction."""
-        self._connection.far_ended()
+        self._connection.upstream_eof()
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
         """See asyncio."""
-        self._connection.far_lost()
+        self._connection.upstream_lost()
 
     def pause_writing(self) -> None:
         """See asyncio."""
-        self._connection.far_is_full(full=True)
+        self._connection.upstream_full(full=True)
 
     def resume_writing(self) -> None:
         """See asyncio."""
-        self._connection.far_is_full(full=False)
+        self._connection.upstream_full(full=False)

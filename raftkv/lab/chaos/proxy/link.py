@@ -8,12 +8,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
 
-RETRANSMISSION = 0.2
+RETRANSMISSION_SECONDS = 0.2
 """Seconds until TCP first retransmits a lost segment. Each further loss doubles it."""
 
 
 @dataclass(slots=True)
-class Quality:
+class Impairment:
     """A link's extra ``delay`` and ``jitter`` in seconds, and its ``rate`` in bytes a second (0: unlimited).
 
     ``loss`` is the probability that a chunk is delayed by a retransmission, and ``reset`` the probability
@@ -48,7 +48,7 @@ class Link:
     random: Random
     counters: Counters = field(default_factory=Counters)
     _holds: list[object] = field(default_factory=list)
-    _qualities: list[Quality] = field(default_factory=list)
+    _impairments: list[Impairment] = field(default_factory=list)
     _listeners: dict[int, Callable[[], None]] = field(default_factory=dict)
     _free_at: float = 0.0
 
@@ -60,7 +60,7 @@ class Link:
     @property
     def is_clear(self) -> bool:
         """Whether the link has no hold and no impairment."""
-        return not self._holds and not self._qualities
+        return not self._holds and not self._impairments
 
     def hold(self, by: object) -> None:
         """Block all traffic until ``release`` is called with the same object. Holds stack."""
@@ -70,16 +70,16 @@ class Link:
         """Release a hold, if it exists. Traffic resumes after the last one."""
         if by in self._holds:
             self._holds.remove(by)
-            self._tell()
+            self._notify()
 
-    def add(self, quality: Quality) -> None:
+    def add(self, impairment: Impairment) -> None:
         """Add an impairment to those that the link already has."""
-        self._qualities.append(quality)
+        self._impairments.append(impairment)
 
-    def remove(self, quality: Quality) -> None:
+    def remove(self, impairment: Impairment) -> None:
         """Remove an impairment, if the link has it."""
-        self._qualities = [other for other in self._qualities if other is not quality]
-        self._tell()
+        self._impairments = [other for other in self._impairments if other is not impairment]
+        self._notify()
 
     def subscribe(self, key: int, listener: Callable[[], None]) -> None:
         """Call ``listener`` whenever a hold or an impairment is removed, until ``unsubscribe``."""
@@ -92,18 +92,18 @@ class Link:
     def due(self, size: int, now: float) -> float | None:
         """Return the delivery time of a chunk of ``size`` bytes sent now, or None to reset its connection."""
         due = now
-        for quality in self._qualities:
-            if quality.reset and self.random.random() < quality.reset:
+        for impairment in self._impairments:
+            if impairment.reset and self.random.random() < impairment.reset:
                 self.counters.resets += 1
                 return None
-            due += max(0.0, quality.delay + self.random.uniform(-quality.jitter, quality.jitter))
-            wait = RETRANSMISSION
-            while quality.loss and self.random.random() < quality.loss:
+            due += max(0.0, impairment.delay + self.random.uniform(-impairment.jitter, impairment.jitter))
+            wait = RETRANSMISSION_SECONDS
+            while impairment.loss and self.random.random() < impairment.loss:
                 self.counters.stalls += 1
                 due += wait
                 wait *= 2
-            if quality.rate:
-                self._free_at = max(self._free_at, now) + size / quality.rate
+            if impairment.rate:
+                self._free_at = max(self._free_at, now) + size / impairment.rate
                 due = max(due, self._free_at)
         if self._holds:
             self.counters.held += size
@@ -111,6 +111,6 @@ class Link:
             self.counters.delayed += size
         return due
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         for listener in list(self._listeners.values()):
             listener()

@@ -15,15 +15,15 @@ from raftkv.lab.cluster.layout import HOST
 
 BACKLOG = 512
 
-AGAIN_SECONDS = 1.0
+RETRY_SECONDS = 1.0
 """Seconds for which accepting pauses after the process runs out of descriptors or memory."""
 
-NO_ROOM = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
+RESOURCE_ERRORS = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
 Serve = Callable[[socket.socket, int], Coroutine[Any, Any, None]]
 
 
-class Door:
+class Listener:
     """A listener that refuses connections until ``open``. Raises OSError if the port is in use.
 
     ``serve`` receives each connection and its source port, and returns when the connection has closed.
@@ -36,7 +36,7 @@ class Door:
         self._loop = asyncio.get_running_loop()
         self._socket = _bound(port)
         self._served: set[asyncio.Task[None]] = set()
-        self._again: asyncio.TimerHandle | None = None
+        self._retry_timer: asyncio.TimerHandle | None = None
 
     def open(self) -> None:
         """Start accepting connections."""
@@ -44,25 +44,25 @@ class Door:
         self._socket.listen(BACKLOG)
         self._listen()
 
-    def shut(self) -> None:
+    def refuse(self) -> None:
         """Refuse new connections. Accepted ones continue, and the port stays bound."""
-        self._leave()
+        self._close_socket()
         self._socket = _bound(self._port)
 
     async def close(self) -> None:
         """Release the port, and wait until every connection has closed."""
-        self._leave()
+        self._close_socket()
         if self._served:
             await asyncio.wait(self._served)
 
     def _listen(self) -> None:
         self._loop.add_reader(self._socket, self._accept)
 
-    def _leave(self) -> None:
+    def _close_socket(self) -> None:
         self.is_open = False
         self._loop.remove_reader(self._socket)
-        if self._again is not None:
-            self._again.cancel()
+        if self._retry_timer is not None:
+            self._retry_timer.cancel()
         self._socket.close()
 
     def _accept(self) -> None:
@@ -71,10 +71,10 @@ class Door:
         except (BlockingIOError, ConnectionAbortedError):
             return  # the client has already disconnected
         except OSError as error:
-            if error.errno not in NO_ROOM:
+            if error.errno not in RESOURCE_ERRORS:
                 raise
             self._loop.remove_reader(self._socket)  # otherwise the loop would spin on it
-            self._again = self._loop.call_later(AGAIN_SECONDS, self._listen)
+            self._retry_timer = self._loop.call_later(RETRY_SECONDS, self._listen)
             return
         connection.setblocking(False)  # noqa: FBT003  its only argument
         task = self._loop.create_task(self._serve(connection, address[1]))

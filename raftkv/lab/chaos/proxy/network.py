@@ -6,7 +6,7 @@ from dataclasses import fields
 from random import Random
 
 from raftkv.lab.chaos.proxy.connection import Connection
-from raftkv.lab.chaos.proxy.link import Counters, Link, Quality
+from raftkv.lab.chaos.proxy.link import Counters, Impairment, Link
 from raftkv.lab.chaos.proxy.proxy import Proxy
 
 CLIENTS = "clients"
@@ -61,10 +61,10 @@ class Network:
         """Whether all proxies accept connections."""
         return all(proxy.listens for proxies in self._proxies.values() for proxy in proxies)
 
-    def node_is_gone(self, node: str) -> None:
+    def node_stopped(self, node: str) -> None:
         """Make the proxies of a stopped node refuse connections until the node listens again."""
         for proxy in self._proxies.get(node, ()):
-            proxy.node_is_gone()
+            proxy.node_stopped()
 
     async def remove(self, node: str) -> None:
         """Close a node's proxies."""
@@ -78,7 +78,7 @@ class Network:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    async def end_tasks(self) -> None:
+    async def cancel_tasks(self) -> None:
         """Cancel the background work of all faults at the end of a run, without healing anything."""
         tasks = list(self._tasks)
         for task in tasks:
@@ -87,7 +87,7 @@ class Network:
 
     async def close(self) -> None:
         """Cancel all background work and close all proxies."""
-        await self.end_tasks()
+        await self.cancel_tasks()
         for node in list(self._proxies):
             await self.remove(node)
 
@@ -131,7 +131,7 @@ class Network:
 
     def hold(self, ways: Iterable[Way]) -> Hold:
         """Block these directions until ``release``. New connections hang."""
-        hold = Hold(self._with_strangers(ways))
+        hold = Hold(self._with_unidentified(ways))
         for link in hold.links:
             link.hold(hold)
         self._regulate()
@@ -148,21 +148,21 @@ class Network:
 
     def counted(self, ways: Iterable[Way]) -> Hold:
         """Return the links of these directions with their current counters, without affecting them."""
-        return Hold(self._with_strangers(ways))
+        return Hold(self._with_unidentified(ways))
 
-    def degrade(self, ways: Iterable[Way], quality: Quality) -> Hold:
+    def degrade(self, ways: Iterable[Way], impairment: Impairment) -> Hold:
         """Impair these directions until ``restore``."""
-        links = self._with_strangers(ways)
+        links = self._with_unidentified(ways)
         for link in links:
-            link.add(quality)
+            link.add(impairment)
         return Hold(links)
 
-    def restore(self, hold: Hold, quality: Quality) -> None:
+    def restore(self, hold: Hold, impairment: Impairment) -> None:
         """Remove an impairment."""
         for link in hold.links:
-            link.remove(quality)
+            link.remove(impairment)
 
-    def _with_strangers(self, ways: Iterable[Way]) -> list[Link]:
+    def _with_unidentified(self, ways: Iterable[Way]) -> list[Link]:
         """Return the links. If they cover all peers of a node, include its link with unidentified peers."""
         chosen = dict.fromkeys(ways)
         for node in self._proxies:

@@ -8,7 +8,7 @@ import re
 
 from raftkv.server.peer.handshake import SOURCE_HEADER
 
-MAX_HEAD_BYTES = 16 * 1024
+MAX_HEADER_BYTES = 16 * 1024
 """Bytes of request headers to wait for. Beyond it, the proxy uses what it has."""
 
 TLS_HANDSHAKE = b"\x16"
@@ -21,12 +21,12 @@ _HEADER = re.compile(
 _END = b"\r\n\r\n"
 
 
-def is_whole(data: bytes) -> bool:
+def is_complete(data: bytes) -> bool:
     """Return whether ``data`` holds the first request's headers, or there is no point in waiting for them.
 
     The proxy cannot read the headers of a TLS connection.
     """
-    return data[:1] == TLS_HANDSHAKE or _END in data or len(data) >= MAX_HEAD_BYTES
+    return data[:1] == TLS_HANDSHAKE or _END in data or len(data) >= MAX_HEADER_BYTES
 
 
 def source_of(data: bytes) -> int:

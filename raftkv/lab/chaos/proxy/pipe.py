@@ -6,10 +6,10 @@ from collections.abc import Callable
 
 from raftkv.lab.chaos.proxy.link import Link
 
-MAX_WAITING = 256 * 1024
+MAX_BUFFERED_BYTES = 256 * 1024
 """Bytes that a pipe buffers. Beyond it the pipe stops reading, which gives the sender backpressure."""
 
-TICK = 0.001
+TICK_SECONDS = 0.001
 """Resolution of uvloop's clock in seconds. A shorter timer would fire immediately, in a busy loop."""
 
 
@@ -32,7 +32,7 @@ class Pipe:
         self._sink_is_full = False
         self._is_reading = True
         self._ending: Callable[[], None] | None = None
-        link.subscribe(id(self), self._pump)
+        link.subscribe(id(self), self._flush)
 
     @property
     def waiting_bytes(self) -> int:
@@ -51,7 +51,7 @@ class Pipe:
     def write_to(self, sink: asyncio.Transport) -> None:
         """Set the destination, and flush what is due."""
         self._sink = sink
-        self._pump()
+        self._flush()
 
     def feed(self, data: bytes) -> None:
         """Forward or buffer bytes from the source."""
@@ -65,18 +65,18 @@ class Pipe:
             self._last_due = max(self._last_due, due)  # keep order: a late chunk delays those behind it
             self._waiting.append((self._last_due, data))
             self._size += len(data)
-            self._pump()
+            self._flush()
         self._regulate()
 
     def end(self, ending: Callable[[], None]) -> None:
         """Handle the source's EOF: call ``ending`` after all bytes have been forwarded."""
         self._ending = ending
-        self._pump()
+        self._flush()
 
-    def sink_is_full(self, full: bool) -> None:  # noqa: FBT001  the two calls of asyncio's flow control
+    def sink_is_full(self, full: bool) -> None:  # noqa: FBT001  stands for pause_ and resume_writing
         """Handle flow control from the destination."""
         self._sink_is_full = full
-        self._pump()
+        self._flush()
 
     def close(self) -> None:
         """Discard the buffer and stop forwarding."""
@@ -88,7 +88,7 @@ class Pipe:
             self._timer.cancel()
             self._timer = None
 
-    def _pump(self) -> None:
+    def _flush(self) -> None:
         """Forward the chunks that are due, and set a timer for the rest."""
         if self._timer is not None:
             self._timer.cancel()
@@ -98,7 +98,7 @@ class Pipe:
         while self._waiting and not self._sink_is_full:
             due, data = self._waiting[0]
             if due > self._loop.time() and not self._link.is_clear:
-                self._timer = self._loop.call_at(due + TICK, self._pump)
+                self._timer = self._loop.call_at(due + TICK_SECONDS, self._flush)
                 return
             self._waiting.popleft()
             self._size -= len(data)
@@ -116,7 +116,7 @@ class Pipe:
         self._sink.write(data)
 
     def _regulate(self) -> None:
-        wanted = self._size < MAX_WAITING and not self._sink_is_full
+        wanted = self._size < MAX_BUFFERED_BYTES and not self._sink_is_full
         if self._source is None or wanted == self._is_reading or self._source.is_closing():
             return
         self._is_reading = wanted

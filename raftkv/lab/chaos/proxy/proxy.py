@@ -7,16 +7,16 @@ from typing import Protocol, cast
 
 from raftkv.lab.chaos.proxy.connection import Connection
 from raftkv.lab.chaos.proxy.link import Link
-from raftkv.lab.chaos.proxy.listener import Door
+from raftkv.lab.chaos.proxy.listener import Listener
 
 MAX_CONNECTIONS = 4096
 """Connections per proxy, including hung ones. Further connections are reset."""
 
-AGAIN_SECONDS = 0.05
+PROBE_SECONDS = 0.05
 """Seconds between connection attempts to a node that is not listening."""
 
 
-class Ways(Protocol):
+class Topology(Protocol):
     """The view of the network that a proxy needs. Endpoints are names."""
 
     def identify(self, member: int, port: int) -> str:
@@ -40,64 +40,64 @@ class Proxy:
     held, however, connections are accepted and hang, because a refusal would not cross the partition either.
     """
 
-    def __init__(self, ways: Ways, target: str, host: str, port: int, source: str = "") -> None:
+    def __init__(self, topology: Topology, target: str, host: str, port: int, source: str = "") -> None:
         self.connections: set[Connection] = set()
-        self._ways = ways
+        self._topology = topology
         self._target = target
         self._address = (host, port)
         self._source = source
-        self._door: Door | None = None
-        self._trying: asyncio.Task[None] | None = None
+        self._listener: Listener | None = None
+        self._probe_task: asyncio.Task[None] | None = None
 
     def open(self, at: int) -> None:
         """Start listening on port ``at``. Raises OSError if it is in use."""
-        self._door = Door(at, self._serve)
+        self._listener = Listener(at, self._serve)
         self.regulate()
 
     async def close(self) -> None:
         """Reset every connection and stop listening."""
-        door, self._door = self._door, None
-        if self._trying is not None:
-            self._trying.cancel()
-            await asyncio.wait({self._trying})
+        listener, self._listener = self._listener, None
+        if self._probe_task is not None:
+            self._probe_task.cancel()
+            await asyncio.wait({self._probe_task})
         self.reset(lambda connection: True)
-        if door is not None:
-            await door.close()
+        if listener is not None:
+            await listener.close()
 
     @property
     def listens(self) -> bool:
         """Whether the proxy accepts connections."""
-        return self._door is not None and self._door.is_open
+        return self._listener is not None and self._listener.is_open
 
-    def node_is_gone(self) -> None:
+    def node_stopped(self) -> None:
         """Record that the node is not listening, and probe it until it is."""
-        if self._trying is None and self._door is not None:
-            self._trying = asyncio.get_running_loop().create_task(self._try())
+        if self._probe_task is None and self._listener is not None:
+            self._probe_task = asyncio.get_running_loop().create_task(self._probe())
             self.regulate()
 
     def regulate(self) -> None:
         """Start or stop listening as needed. Called whenever a link is held or released."""
-        if self._door is None:
+        if self._listener is None:
             return
-        wanted = self._trying is None or self._ways.holds(self._source, self._target)
-        if wanted and not self._door.is_open:
-            self._door.open()
-        elif not wanted and self._door.is_open:
-            self._door.shut()
+        wanted = self._probe_task is None or self._topology.holds(self._source, self._target)
+        if wanted and not self._listener.is_open:
+            self._listener.open()
+        elif not wanted and self._listener.is_open:
+            self._listener.refuse()
 
-    async def _try(self) -> None:
+    async def _probe(self) -> None:
         """Connect to the node repeatedly until it no longer refuses."""
         while True:
             try:
                 _, writer = await asyncio.open_connection(*self._address)
             except ConnectionRefusedError:
-                await asyncio.sleep(AGAIN_SECONDS)
+                await asyncio.sleep(PROBE_SECONDS)
                 continue
             except OSError:
                 break  # let the next real connection report this error
             writer.close()
             break
-        self._trying = None
+        self._probe_task = None
         self.regulate()
 
     def reset(self, chosen: Callable[[Connection], bool]) -> int:
@@ -112,21 +112,26 @@ class Proxy:
         loop = asyncio.get_running_loop()
         over = loop.create_future()
         try:
-            await loop.connect_accepted_socket(lambda: _Near(self, port, over), accepted)
+            await loop.connect_accepted_socket(lambda: _Downstream(self, port, over), accepted)
         except OSError:  # it broke before the transport was set up
             accepted.close()
             return
         await over
 
-    def accept(self, near: asyncio.Transport, port: int, over: "asyncio.Future[None]") -> Connection | None:
+    def accept(
+        self, downstream: asyncio.Transport, port: int, over: "asyncio.Future[None]"
+    ) -> Connection | None:
         """Register a connection, or return None if there are too many. ``over`` completes when it closes."""
-        if self._door is None or len(self.connections) >= MAX_CONNECTIONS:
+        if self._listener is None or len(self.connections) >= MAX_CONNECTIONS:
             return None
         connection = Connection(
-            near,
+            downstream,
             self._address,
-            lambda member: self._ways.identify(member, port),
-            lambda source: (self._ways.link(source, self._target), self._ways.link(self._target, source)),
+            lambda member: self._topology.identify(member, port),
+            lambda source: (
+                self._topology.link(source, self._target),
+                self._topology.link(self._target, source),
+            ),
             lambda: self._done(connection, over),
         )
         self.connections.add(connection)
@@ -139,10 +144,10 @@ class Proxy:
         if not over.done():
             over.set_result(None)
         if connection.refused:
-            self.node_is_gone()
+            self.node_stopped()
 
 
-class _Near(asyncio.Protocol):
+class _Downstream(asyncio.Protocol):
     """The asyncio protocol for the accepted side of a connection."""
 
     def __init__(self, proxy: Proxy, port: int, over: "asyncio.Future[None]") -> None:
@@ -153,35 +158,35 @@ class _Near(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """See asyncio."""
-        near = cast("asyncio.Transport", transport)
-        self._connection = self._proxy.accept(near, self._port, self._over)
+        downstream = cast("asyncio.Transport", transport)
+        self._connection = self._proxy.accept(downstream, self._port, self._over)
         if self._connection is None:
-            near.abort()
+            downstream.abort()
 
     def data_received(self, data: bytes) -> None:
         """See asyncio."""
         if self._connection is not None:
-            self._connection.near_said(data)
+            self._connection.downstream_data(data)
 
     def eof_received(self) -> bool:
         """Stay open for the other direction."""
         if self._connection is not None:
-            self._connection.near_ended()
+            self._connection.downstream_eof()
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
         """See asyncio."""
         if self._connection is not None:
-            self._connection.near_lost()
+            self._connection.downstream_lost()
         elif not self._over.done():
             self._over.set_result(None)
 
     def pause_writing(self) -> None:
         """See asyncio."""
         if self._connection is not None:
-            self._connection.near_is_full(full=True)
+            self._connection.downstream_full(full=True)
 
     def resume_writing(self) -> None:
         """See asyncio."""
         if self._connection is not None:
-            self._connection.near_is_full(full=False)
+            self._connection.downstream_full(full=False)

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from raftkv.errors import ConfigError
-from raftkv.lab.chaos.report.record import FORMAT, Done, Look, NodeEnd, Record, RunVerdict
+from raftkv.lab.chaos.report.record import FORMAT, ClientOperation, FinalState, Record, RunVerdict, Sample
 from raftkv.lab.chaos.system import Effect, FaultRecord, NodeState
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.history import HistoryError, Operation
@@ -37,17 +37,17 @@ INVALID_JSON = "invalid JSON: the file is truncated or corrupt"
 T = TypeVar("T")
 
 
-def make_folder(folder: Path) -> None:
+def make_run_directory(directory: Path) -> None:
     """Create a run directory, or accept an empty one. Raises ``ConfigError`` if it is unusable."""
     try:
-        folder.mkdir(parents=True, exist_ok=True)
-        is_empty = not any(folder.iterdir())
+        directory.mkdir(parents=True, exist_ok=True)
+        is_empty = not any(directory.iterdir())
     except OSError as error:
-        raise ConfigError(f"--out {folder}: {error.strerror}") from error
+        raise ConfigError(f"--out {directory}: {error.strerror}") from error
     if not is_empty:
-        raise ConfigError(f"--out {folder}: the directory is not empty; choose a new one")
-    if not os.access(folder, os.W_OK | os.X_OK):
-        raise ConfigError(f"--out {folder}: the directory is not writable")
+        raise ConfigError(f"--out {directory}: the directory is not empty; choose a new one")
+    if not os.access(directory, os.W_OK | os.X_OK):
+        raise ConfigError(f"--out {directory}: the directory is not writable")
 
 
 def new_run_directory() -> Path:
@@ -56,18 +56,18 @@ def new_run_directory() -> Path:
     return next(path for path in paths if not os.path.lexists(path))
 
 
-def write_folder(folder: Path, record: Record) -> None:
+def write_run_directory(directory: Path, record: Record) -> None:
     """Write all of a run's files except the reports, and the logs, which the nodes write."""
-    folder.mkdir(parents=True, exist_ok=True)
+    directory.mkdir(parents=True, exist_ok=True)
     for model, lines in record.histories.items():
-        _write(folder / f"{HISTORY}{model}.jsonl", with_faults(lines, record.faults))
-    _write(folder / "nodes.jsonl", map(_look_line, record.looks))
-    _write(folder / "changes.jsonl", map(json.dumps, record.changes))
-    _write(folder / "operations.jsonl", (json.dumps(one._asdict()) for one in record.operations))
-    write_run(folder, record)
+        _write(directory / f"{HISTORY}{model}.jsonl", with_faults(lines, record.faults))
+    _write(directory / "nodes.jsonl", map(_sample_line, record.samples))
+    _write(directory / "changes.jsonl", map(json.dumps, record.changes))
+    _write(directory / "operations.jsonl", (json.dumps(one._asdict()) for one in record.operations))
+    write_run(directory, record)
 
 
-def write_run(folder: Path, record: Record) -> None:
+def write_run(directory: Path, record: Record) -> None:
     """Write run.json, which holds the run's options and results."""
     found = {"format": FORMAT, "verdict": record.verdict.value, **record.facts}
     found |= {
@@ -78,7 +78,7 @@ def write_run(folder: Path, record: Record) -> None:
         "ends": [end._asdict() for end in record.ends],
         "faults_done": [fault_object(one) for one in record.faults],
     }
-    (folder / RUN).write_text(json.dumps(found, indent=1) + "\n", encoding="utf-8")
+    (directory / RUN).write_text(json.dumps(found, indent=1) + "\n", encoding="utf-8")
 
 
 def with_faults(lines: Iterable[str], faults: Iterable[FaultRecord]) -> Iterator[str]:
@@ -112,9 +112,9 @@ def _write(path: Path, lines: Iterable[str]) -> None:
         file.writelines(f"{line}\n" for line in lines)
 
 
-def _look_line(look: Look) -> str:
-    nodes = [node._asdict() for node in look.nodes]
-    return json.dumps({"time": round(look.time, 3), "nodes": nodes})
+def _sample_line(sample: Sample) -> str:
+    nodes = [node._asdict() for node in sample.nodes]
+    return json.dumps({"time": round(sample.time, 3), "nodes": nodes})
 
 
 def fault_object(fault: FaultRecord) -> dict[str, Any]:
@@ -165,7 +165,7 @@ def _finite(moment: float | None) -> float | None:
 # ---------------------------------------------------------------- reading
 
 
-class Folder:
+class RunDirectory:
     """Reader for a recorded run. Raises ``HistoryError`` if the path is not one, and ``OSError``."""
 
     def __init__(self, path: Path) -> None:
@@ -199,11 +199,11 @@ class Folder:
         try:
             return Record(
                 facts,
-                operations=self.read_lines("operations.jsonl", lambda line: Done(**line)),
-                looks=self.read_lines("nodes.jsonl", _look),
+                operations=self.read_lines("operations.jsonl", lambda line: ClientOperation(**line)),
+                samples=self.read_lines("nodes.jsonl", _sample),
                 faults=[_fault(one) for one in self.run["faults_done"]],
                 changes=self.read_lines("changes.jsonl", dict),
-                ends=[NodeEnd(**one) for one in self.run["ends"]],
+                ends=[FinalState(**one) for one in self.run["ends"]],
                 figures=self.run["figures"],
                 reasons=list(self.run["reasons"]),
                 verdict=RunVerdict(self.run["verdict"]),
@@ -236,8 +236,8 @@ def corruption(error: Exception) -> str:
     return "a field is missing, unknown or of the wrong type"
 
 
-def _look(line: Mapping[str, Any]) -> Look:
-    return Look(line["time"], tuple(NodeState(**node) for node in line["nodes"]))
+def _sample(line: Mapping[str, Any]) -> Sample:
+    return Sample(line["time"], tuple(NodeState(**node) for node in line["nodes"]))
 
 
 def _fault(found: Mapping[str, Any]) -> FaultRecord:

@@ -20,11 +20,11 @@ class RunVerdict(StrEnum):
 
     PASSED = "passed"
     FAILED = "failed"
-    WEAK = "weak"
+    INCONCLUSIVE = "weak"
     ERROR = "error"
 
 
-class Done(NamedTuple):
+class ClientOperation(NamedTuple):
     """One client operation, for the report. ``returned`` is None if no response arrived.
 
     ``words`` is the operation as text, and ``outcome`` is ok, fail or unknown. ``error`` and ``answer`` are
@@ -42,14 +42,14 @@ class Done(NamedTuple):
     answer: str = ""
 
 
-class Look(NamedTuple):
+class Sample(NamedTuple):
     """The state of all nodes at one time, in seconds on the run's clock."""
 
     time: float
     nodes: tuple[NodeState, ...]
 
 
-class NodeEnd(NamedTuple):
+class FinalState(NamedTuple):
     """A node's final data.
 
     ``hash`` covers keys and history (-1 if unavailable), ``contents`` only the keys.
@@ -72,11 +72,11 @@ class Record:
     """
 
     facts: dict[str, Any]
-    operations: list[Done] = field(default_factory=list)
-    looks: list[Look] = field(default_factory=list)
+    operations: list[ClientOperation] = field(default_factory=list)
+    samples: list[Sample] = field(default_factory=list)
     faults: list[FaultRecord] = field(default_factory=list)
     changes: list[dict[str, Any]] = field(default_factory=list)
-    ends: list[NodeEnd] = field(default_factory=list)
+    ends: list[FinalState] = field(default_factory=list)
     histories: Mapping[str, Sequence[str]] = field(default_factory=dict)
     findings: list[Finding] = field(default_factory=list)
     figures: dict[str, Any] = field(default_factory=dict)

@@ -15,9 +15,9 @@ PAGE, SUMMARY, JUNIT = "report.html", "report.json", "junit.xml"
 _RESULTS = {Validity.VALID: "", Validity.INVALID: "failure", Validity.UNKNOWN: "skipped"}
 
 
-def write_reports(folder: Path, record: Record) -> None:
+def write_reports(directory: Path, record: Record) -> None:
     """Write report.html, report.json and junit.xml."""
-    (folder / PAGE).write_text(render(document(record, folder)), encoding="ascii")
+    (directory / PAGE).write_text(render(document(record, directory)), encoding="ascii")
     found = {
         **summary(record),
         "error": record.error,
@@ -25,8 +25,8 @@ def write_reports(folder: Path, record: Record) -> None:
         "findings": [finding_object(one) for one in record.findings],
         "faults_done": [fault_object(one) for one in record.faults],
     }
-    (folder / SUMMARY).write_text(json.dumps(found, indent=1) + "\n", encoding="utf-8")
-    (folder / JUNIT).write_bytes(junit(record))
+    (directory / SUMMARY).write_text(json.dumps(found, indent=1) + "\n", encoding="utf-8")
+    (directory / JUNIT).write_bytes(junit(record))
 
 
 def junit(record: Record) -> bytes:

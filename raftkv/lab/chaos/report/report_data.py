@@ -6,11 +6,11 @@ from pathlib import Path
 from typing import Any
 
 from raftkv.lab.chaos.report.page import FORMAT
-from raftkv.lab.chaos.report.record import Done, Look, Record, RunVerdict
+from raftkv.lab.chaos.report.record import ClientOperation, Record, RunVerdict, Sample
 from raftkv.lab.chaos.system import FaultRecord, NodeState
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
-from raftkv.lab.cluster.errors import verb
+from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.workloads.lock import UNFENCED
 from raftkv.lab.workloads.port import Finding
 from raftkv.lab.workloads.record import operation_text
@@ -18,7 +18,7 @@ from raftkv.lab.workloads.record import operation_text
 SENTENCES = {
     RunVerdict.PASSED: "No violation was found, and the run's coverage was sufficient.",
     RunVerdict.FAILED: "The system violated one of its guarantees.",
-    RunVerdict.WEAK: "No violation was found, but the run's coverage was too low to pass.",
+    RunVerdict.INCONCLUSIVE: "No violation was found, but the run's coverage was too low to pass.",
     RunVerdict.ERROR: "The run was aborted and has no result.",
 }
 
@@ -31,22 +31,22 @@ NOTES = {
 """Notes that the report shows for particular workloads."""
 
 ALL = "all"
-AROUND_SECONDS = 1.0
+CONTEXT_SECONDS = 1.0
 """Seconds of context shown before and after the violating operations."""
 
-MOST_OPERATIONS = 400
-LONGEST_TEXT = 4000
+MAX_OPERATIONS = 400
+MAX_TEXT_CHARS = 4000
 MAX_CYCLE_LENGTH = 12
 CYCLES = ("G0", "G1c", "G-single", "G-nonadjacent", "G2")
 """Name prefixes of the anomalies that are transaction cycles."""
 
 
-def document(record: Record, folder: Path) -> dict[str, Any]:
+def document(record: Record, directory: Path) -> dict[str, Any]:
     """Return the report page's document for a run."""
     facts = record.facts
     work = float(facts["time"])
     title = f"{facts['workload']} on {facts['system']} {facts.get('version', '')}".strip()
-    first = first_wrong(record.findings)
+    first = first_violation(record.findings)
     return {
         "format": FORMAT,
         "title": title,
@@ -56,16 +56,16 @@ def document(record: Record, folder: Path) -> dict[str, Any]:
         "reasons": [*record.reasons, *([NOTES[facts["workload"]]] if facts["workload"] in NOTES else [])],
         "commands": [
             ["run it again", repeat_command(record)],
-            ["check it again", verb(shlex.join(["chaos", "check", str(folder.absolute())]))],
+            ["check it again", command_hint(shlex.join(["chaos", "check", str(directory.absolute())]))],
         ],
         "work": work,
         "end": _end(record, work),
         "findings": [_finding(one) for one in record.findings],
         "faults": _faults(record),
         "series": series(record.operations, max([work, *(fault.ended for fault in record.faults)])),
-        "lanes": lanes(record.looks),
+        "lanes": lanes(record.samples),
         "unavailable": record.figures.get("unavailable", []),
-        "wrong": None if first is None else wrong(record.operations, *first),
+        "wrong": None if first is None else violation_context(record.operations, *first),
         "cycle": cycle(record.findings),
     }
 
@@ -76,7 +76,7 @@ def repeat_command(record: Record) -> str:
     if "--out" in words:  # recorded by an older version
         place = words.index("--out")
         del words[place : place + 2]
-    return verb(shlex.join(words))
+    return command_hint(shlex.join(words))
 
 
 def _facts(record: Record) -> list[list[str]]:
@@ -93,18 +93,18 @@ def _facts(record: Record) -> list[list[str]]:
         found += [
             ["acknowledged", f"{figures['acknowledged']}, {figures['per_second']:.0f} per second"],
             ["unknown", f"{figures['unknown']}, {figures['unknown_share']:.1%}"],
-            ["turned down", str(figures["failed"])],
+            ["failed", str(figures["failed"])],
             ["under faults", f"{figures['fault_share']:.0%} of the time"],
             ["faults covered", f"{sum(one['covered'] for one in coverage)} of {len(coverage)}"],
             ["leader changes", str(figures["leader_changes"])],
             ["kills of all nodes", str(figures["whole_cluster_kills"])],
         ]
-    return [*found, ["begun", str(facts.get("started", ""))], ["machine", str(facts.get("machine", ""))]]
+    return [*found, ["started", str(facts.get("started", ""))], ["machine", str(facts.get("machine", ""))]]
 
 
 def _end(record: Record, work: float) -> float:
     moments = [work, *(one.returned or one.call for one in record.operations)]
-    moments += [look.time for look in record.looks[-1:]] + [fault.ended for fault in record.faults]
+    moments += [sample.time for sample in record.samples[-1:]] + [fault.ended for fault in record.faults]
     return round(max(moments), 3)
 
 
@@ -117,7 +117,7 @@ def _finding(finding: Finding) -> dict[str, Any]:
         "model": finding.model,
         "verdict": verdict.validity.value,
         "operations": finding.operations,
-        "text": text[:LONGEST_TEXT],
+        "text": text[:MAX_TEXT_CHARS],
     }
 
 
@@ -142,17 +142,17 @@ def _fault(fault: FaultRecord) -> dict[str, Any]:
 # ---------------------------------------------------------------- time series
 
 
-def series(operations: Iterable[Done], seconds: float) -> list[dict[str, Any]]:
+def series(operations: Iterable[ClientOperation], seconds: float) -> list[dict[str, Any]]:
     """Return the throughput and latency per second, for all operations and for each kind."""
     size = max(1, int(seconds + 0.999))
-    kinds: dict[str, list[Done]] = {ALL: []}
+    kinds: dict[str, list[ClientOperation]] = {ALL: []}
     for one in operations:
         kinds[ALL].append(one)
         kinds.setdefault(one.words.partition(" ")[0] or "?", []).append(one)
     return [_series(name, found, size) for name, found in kinds.items()]
 
 
-def _series(name: str, operations: Sequence[Done], size: int) -> dict[str, Any]:
+def _series(name: str, operations: Sequence[ClientOperation], size: int) -> dict[str, Any]:
     counts = {outcome: [0] * size for outcome in ("ok", "fail", "unknown")}
     took: list[list[float]] = [[] for _ in range(size)]
     for one in operations:
@@ -176,19 +176,19 @@ def quantile(ordered: Sequence[float], share: float) -> float | None:
     return round(ordered[min(len(ordered) - 1, int(len(ordered) * share))], 2)
 
 
-def lanes(looks: Sequence[Look]) -> list[dict[str, Any]]:
+def lanes(samples: Sequence[Sample]) -> list[dict[str, Any]]:
     """Return, for each node, the intervals in which its role and term were constant."""
     found: dict[str, list[list[Any]]] = {}
-    for look in looks:
-        for node in look.nodes:
+    for sample in samples:
+        for node in sample.nodes:
             stretches = found.setdefault(node.name, [])
             state = [_role(node), node.term]
-            if stretches and stretches[-1][2:] == state and look.time - stretches[-1][1] < 1.0:
-                stretches[-1][1] = round(look.time, 2)
+            if stretches and stretches[-1][2:] == state and sample.time - stretches[-1][1] < 1.0:
+                stretches[-1][1] = round(sample.time, 2)
                 continue
-            if stretches and look.time - stretches[-1][1] < 1.0:
-                stretches[-1][1] = round(look.time, 2)
-            stretches.append([round(look.time, 2), round(look.time, 2), *state])
+            if stretches and sample.time - stretches[-1][1] < 1.0:
+                stretches[-1][1] = round(sample.time, 2)
+            stretches.append([round(sample.time, 2), round(sample.time, 2), *state])
     return [{"name": name, "stretches": stretches} for name, stretches in found.items()]
 
 
@@ -199,7 +199,7 @@ def _role(node: NodeState) -> str:
 # ---------------------------------------------------------------- violations
 
 
-def first_wrong(findings: Iterable[Finding]) -> tuple[Finding, tuple[Operation, ...]] | None:
+def first_violation(findings: Iterable[Finding]) -> tuple[Finding, tuple[Operation, ...]] | None:
     """Return the first invalid finding that names operations, with those operations."""
     for finding in findings:
         verdict = finding.verdict
@@ -212,20 +212,22 @@ def first_wrong(findings: Iterable[Finding]) -> tuple[Finding, tuple[Operation, 
     return None
 
 
-def wrong(operations: Sequence[Done], finding: Finding, named: tuple[Operation, ...]) -> dict[str, Any]:
+def violation_context(
+    operations: Sequence[ClientOperation], finding: Finding, named: tuple[Operation, ...]
+) -> dict[str, Any]:
     """Return the client operations around those that a finding names."""
     calls = [one.call for one in named]
     ends = [one.returned for one in named if one.returned is not None and one.returned < float("inf")]
-    begin, end = min(calls) - AROUND_SECONDS, max([*calls, *ends]) + AROUND_SECONDS
+    begin, end = min(calls) - CONTEXT_SECONDS, max([*calls, *ends]) + CONTEXT_SECONDS
     near = [one for one in operations if one.call <= end and (one.returned or one.call) >= begin]
     middle = max(calls)
-    near = sorted(sorted(near, key=lambda one: abs(one.call - middle))[:MOST_OPERATIONS])
+    near = sorted(sorted(near, key=lambda one: abs(one.call - middle))[:MAX_OPERATIONS])
     rows = list(dict.fromkeys(sorted(f"{one.node} client {one.process % 1000}" for one in near)))
     return {
         "title": f"{finding.model}: operations around the violation",
         "text": "\n".join(operation_text(one) for one in named[:20]),
         "begin": round(min([begin, *(one.call for one in near)]), 6)
-        if len(near) < MOST_OPERATIONS
+        if len(near) < MAX_OPERATIONS
         else near[0].call,
         "end": round(end, 6),
         "rows": rows,
@@ -233,7 +235,7 @@ def wrong(operations: Sequence[Done], finding: Finding, named: tuple[Operation, 
     }
 
 
-def _near(done: Done, rows: Sequence[str], named: Iterable[Operation]) -> dict[str, Any]:
+def _near(done: ClientOperation, rows: Sequence[str], named: Iterable[Operation]) -> dict[str, Any]:
     answer = f" -> {done.answer}" if done.answer else ""
     error = f" ({done.error})" if done.error else ""
     return {
@@ -246,7 +248,7 @@ def _near(done: Done, rows: Sequence[str], named: Iterable[Operation]) -> dict[s
     }
 
 
-def _is_same(done: Done, operation: Operation) -> bool:
+def _is_same(done: ClientOperation, operation: Operation) -> bool:
     """Return whether a history operation was part of this client operation."""
     returned = float("inf") if done.returned is None else done.returned
     return done.call - 1e-6 <= operation.call <= returned and done.process % 1000 == operation.process % 1000
@@ -262,7 +264,7 @@ def cycle(findings: Iterable[Finding]) -> dict[str, Any] | None:
 
 def _cycle(anomaly: Anomaly) -> dict[str, Any]:
     nodes = [operation_text(one) for one in anomaly.operations[:MAX_CYCLE_LENGTH]]
-    return {"name": anomaly.name, "text": anomaly.text[:LONGEST_TEXT], "nodes": nodes}
+    return {"name": anomaly.name, "text": anomaly.text[:MAX_TEXT_CHARS], "nodes": nodes}
 
 
 def summary(record: Record) -> Mapping[str, Any]:

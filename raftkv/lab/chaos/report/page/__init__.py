@@ -1,26 +1,27 @@
-"""The report's page: one HTML file that holds its document and asks for nothing.
+"""The report page: a self-contained HTML file that embeds its data and makes no requests.
 
-The document is plain JSON; times are seconds from when the clients begin, latencies are milliseconds::
+The data is a JSON document. Times are seconds since the clients started, and latencies are milliseconds::
 
     {
       "format": 1, "title": "kv on raftkv 0.1.0", "verdict": "passed|failed|weak|error",
-      "sentence": "what that means", "facts": [[label, text], ...],
-      "reasons": ["why it is weak, and what else to know", ...],
-      "commands": [[label, text], ...],                 how to run and to check it again
-      "work": 60.0, "end": 65.2,                        when clients stopped, when the run ended
+      "sentence": "explanation of the verdict", "facts": [[label, text], ...],
+      "reasons": ["why the run is inconclusive, and other notes", ...],
+      "commands": [[label, text], ...],                 how to repeat and re-check the run
+      "work": 60.0, "end": 65.2,                        end of the workload phase, end of the run
       "findings": [{"model", "verdict", "operations", "text"}, ...],
       "faults": [{"kind", "targets", "detail", "begun", "ended", "effects", "error",
                   "during", "after", "covered"}, ...],  acknowledged operations, and whether they suffice
-      "series": [{"name", "ok", "fail", "unknown", "p50", "p99", "max"}, ...],   a value a second or null
-      "lanes": [{"name", "stretches": [[begin, end, role, term], ...]}, ...],    role "down": it does not run
+      "series": [{"name", "ok", "fail", "unknown", "p50", "p99", "max"}, ...],   one value or null per second
+      "lanes": [{"name", "stretches": [[begin, end, role, term], ...]}, ...],    role "down": not running
       "unavailable": [[begin, end], ...],
       "wrong": {...} or null, "cycle": {...} or null
     }
 
-``wrong`` is what happened around the first wrong operation: ``title``, ``text``, ``begin``, ``end``, ``rows``
-(names, one a process) and ``operations``: ``row``, ``call``, ``returned`` (null: never), ``text``,
-``outcome``, ``wrong`` (whether it is one of those that are named). ``cycle`` is a cycle of transactions:
-``name``, ``text``, ``nodes`` (a text each, each one before the next one, and the last before the first).
+The page shows the verdict "weak" as "inconclusive". ``wrong`` is the context of the first violation:
+``title``, ``text``, ``begin``, ``end``, ``rows`` (one name per process) and ``operations``, each with
+``row``, ``call``, ``returned`` (null if it never did), ``text``, ``outcome`` and ``wrong`` (whether the
+finding names it). ``cycle`` is a transaction cycle: ``name``, ``text`` and ``nodes`` (one text per
+transaction, each preceding the next, and the last preceding the first).
 """
 
 from typing import Any

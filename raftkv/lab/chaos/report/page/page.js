@@ -1,6 +1,6 @@
 "use strict";
-// Draws the document in #run; its format is described in raftkv/lab/chaos/report/page/__init__.py. Texts reach the page as
-// text nodes only, never as markup.
+// Draws the JSON document in #run, whose format is described in __init__.py beside this file. Strings reach
+// the page only as text nodes, never as markup.
 (() => {
 const run = JSON.parse(document.getElementById("run").textContent);
 const at = (id) => document.getElementById(id);
@@ -22,7 +22,7 @@ function draw(name, attributes, text, title) {
 }
 
 const line = (x1, y1, x2, y2, kind) => draw("line", { x1, y1, x2, y2, class: kind });
-const clipped = (text, most) => (text.length > most ? `${text.slice(0, Math.max(0, most - 1))}\u2026` : text);
+const clipped = (text, limit) => (text.length > limit ? `${text.slice(0, Math.max(0, limit - 1))}\u2026` : text);
 
 function table(id, head, rows) {
   const header = html("tr");
@@ -45,25 +45,25 @@ function pairs(id, list) {
   }
 }
 
-// ---------------------------------------------------------------- what came out
+// ---------------------------------------------------------------- verdict and tables
 
 at("title").textContent = run.title;
 at("verdict").className = run.verdict;
-at("word").textContent = run.verdict;
+at("word").textContent = run.verdict === "weak" ? "inconclusive" : run.verdict;
 at("sentence").textContent = run.sentence;
 at("reasons").append(...run.reasons.map((text) => html("li", text)));
 pairs("facts", run.facts);
 pairs("commands", run.commands);
 const KINDS = { valid: "valid", invalid: "invalid", unknown: "doubt" };
 const badFirst = [...run.findings].sort((a, b) => (a.verdict === "valid") - (b.verdict === "valid"));
-table("findings", ["check", "verdict", "operations", "what was seen"], badFirst.map((one) =>
+table("findings", ["check", "verdict", "operations", "details"], badFirst.map((one) =>
   [[one.model], [one.verdict, KINDS[one.verdict]], [String(one.operations), "number"], [one.text, "text"]]));
-table("faults", ["fault", "targets", "from", "to", "ops during", "ops after", "covered", "what it did", "proof"], run.faults.map((one) =>
+table("faults", ["fault", "targets", "from", "to", "ops during", "ops after", "covered", "description", "effects"], run.faults.map((one) =>
   [[one.kind], [one.targets], [`${one.begun.toFixed(1)} s`, "number"], [`${one.ended.toFixed(1)} s`, "number"],
     [String(one.during ?? ""), "number"], [String(one.after ?? ""), "number"], [one.covered ? "yes" : "no"],
     [one.detail], [one.error ? `failed: ${one.error}` : one.effects || "none"]]));
 
-// ---------------------------------------------------------------- the run over time
+// ---------------------------------------------------------------- timeline
 
 const GUTTER = 136, RIGHT = 8, FAULT_ROW = 16, BAND = 90, LANE = 20, GAP = 22;
 let width = 900;
@@ -79,7 +79,7 @@ function ticks(begin, end, room) {
   return found;
 }
 
-// Faults in as few rows as leave none on top of another.
+// Assign each fault a row, using as few rows as possible without overlaps.
 function packed(faults) {
   const ends = [];
   return faults.map((fault) => {
@@ -185,29 +185,29 @@ function paint() {
     if (t < 0 || t > run.end) return;
     cursor.setAttribute("x1", place);
     cursor.setAttribute("x2", place);
-    tell(t, one);
+    showReadout(t, one);
   };
 }
 
-function tell(t, one) {
+function showReadout(t, one) {
   const i = Math.floor(t), ms = (value) => (value === null || value === undefined ? "-" : `${value} ms`);
   const active = run.faults.filter((fault) => fault.begun <= t && t <= fault.ended).map((fault) => fault.kind);
-  at("readout").textContent = `${t.toFixed(1)} s: ${one.ok[i] ?? 0} ok, ${one.unknown[i] ?? 0} unknown, ${one.fail[i] ?? 0} turned down; `
+  at("readout").textContent = `${t.toFixed(1)} s: ${one.ok[i] ?? 0} ok, ${one.unknown[i] ?? 0} unknown, ${one.fail[i] ?? 0} failed; `
     + `p50 ${ms(one.p50[i])}, p99 ${ms(one.p99[i])}, max ${ms(one.max[i])}; ${active.join(", ") || "no fault"}`;
 }
 
 for (const one of run.series) at("kind").append(html("option", one.name));
 at("kind").addEventListener("change", paint);
 
-for (const [kind, text] of [["ok", "acknowledged"], ["unknown", "unknown"], ["fail", "turned down"], ["p50", "p50"], ["p99", "p99"], ["max", "longest"],
-  ["leader", "leader"], ["follower", "follower"], ["candidate", "knows no leader"], ["learner", "learner"], ["down", "does not run"], ["silent", "no answer"], ["gap", "nothing acknowledged for a second or more"]]) {
+for (const [kind, text] of [["ok", "acknowledged"], ["unknown", "unknown"], ["fail", "failed"], ["p50", "p50"], ["p99", "p99"], ["max", "max"],
+  ["leader", "leader"], ["follower", "follower"], ["candidate", "knows no leader"], ["learner", "learner"], ["down", "not running"], ["silent", "no response"], ["gap", "nothing acknowledged for a second or more"]]) {
   const item = html("li"), sample = draw("svg", { viewBox: "0 0 18 10" });
   sample.append(["p50", "p99", "max"].includes(kind) ? line(0, 5, 18, 5, kind) : draw("rect", { x: 1, y: 1, width: 16, height: 8, class: kind }));
   item.append(sample, text);
   at("legend").append(item);
 }
 
-// ---------------------------------------------------------------- around the first wrong operation
+// ---------------------------------------------------------------- around the first violation
 
 function paintWrong() {
   const found = run.wrong;
@@ -229,7 +229,7 @@ function paintWrong() {
   const ordered = [...found.operations].sort((a, b) => a.wrong - b.wrong);
   for (const one of ordered) {
     const left = place(one.call), long = Math.max(2, place(one.returned ?? found.end) - left), y = 8 + one.row * row;
-    const until = one.returned === null ? "no answer" : `to ${one.returned.toFixed(4)} s`;
+    const until = one.returned === null ? "no response" : `to ${one.returned.toFixed(4)} s`;
     const text = `${one.text}, ${one.outcome}, from ${one.call.toFixed(4)} s ${until}`;
     const box = draw("rect", { x: left, y, width: long, height: row - 5, class: `op ${one.outcome}${one.wrong ? " wrong" : ""}` }, undefined, text);
     box.addEventListener("pointerenter", () => { at("wrong-said").textContent = text; });
@@ -238,7 +238,7 @@ function paintWrong() {
   }
 }
 
-// ---------------------------------------------------------------- a cycle of transactions
+// ---------------------------------------------------------------- transaction cycle
 
 function paintCycle() {
   const found = run.cycle;
