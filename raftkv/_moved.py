@@ -21,7 +21,7 @@ MOVED = {
     "raftkv.faults": "raftkv.lab.faults",
     "raftkv.faults.orders": "raftkv.lab.faults.spec",
     "raftkv.local": "raftkv.lab.cluster",
-    "raftkv.local.verbs": "raftkv.lab.cluster.verbs",
+    "raftkv.local.verbs": "raftkv.lab.cluster.fault_client",
     "raftkv.node": "raftkv.server.node",
     "raftkv.node.config": "raftkv.server.config",
     "raftkv.raft.invariants": "raftkv.lab.invariants.rules",
@@ -46,8 +46,8 @@ RENAMED = {
     "raftkv.server:Server": "raftkv.server.main:Server",
     "raftkv.server:EventLog": "raftkv.server.logs.events:EventLog",
     "raftkv.classroom.answer:Watch": "raftkv.classroom.answer:CallTracer",
-    "raftkv.lab.cluster.verbs:FaultVerbs": "raftkv.lab.cluster.verbs:FaultClient",
-    "raftkv.lab.cluster.verbs:VerbRefused": "raftkv.lab.cluster.verbs:FaultRefused",
+    "raftkv.lab.cluster.fault_client:FaultVerbs": "raftkv.lab.cluster.fault_client:FaultClient",
+    "raftkv.lab.cluster.fault_client:VerbRefused": "raftkv.lab.cluster.fault_client:FaultRefused",
     "raftkv.lab.faults.spec:Orders": "raftkv.lab.faults.spec:FaultSpec",
 }
 """Current module and old name -> current module and name.

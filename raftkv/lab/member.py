@@ -12,8 +12,7 @@ from typing import Any, Final
 from raftkv.errors import ConfigError
 from raftkv.lab.core_loader import core_named, in_words
 from raftkv.lab.faults.control import FaultController
-from raftkv.lab.faults.page import FaultEndpoint
-from raftkv.lab.faults.token import read_token
+from raftkv.lab.faults.endpoint import FaultEndpoint, read_token
 from raftkv.lab.replay.file import RecordFile
 from raftkv.lab.replay.recorder import RecordedCore
 from raftkv.raft import Consensus, Entry, HardState

@@ -1,20 +1,17 @@
 """A cluster that lives as long as one test."""
 
 import asyncio
-import subprocess
-import tempfile
 from collections.abc import Callable, Sequence
-from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
 
 from raftkv.lab import cluster as local
-from raftkv.lab.cluster import free_ports, launch
+from raftkv.lab.cluster import free_ports, launcher
 from raftkv.lab.cluster.errors import NotHealthy
-from raftkv.lab.cluster.faults import ClusterFaults, cuts_between, parse_groups, parse_links
-from raftkv.lab.cluster.health import ClusterView
+from raftkv.lab.cluster.fault_client import ClusterFaults, cuts_between, parse_groups, parse_links
 from raftkv.lab.cluster.processes import wait_until
-from raftkv.testing import guard
+from raftkv.lab.cluster.status import ClusterView
+from raftkv.lab.cluster.watchdog import CLUSTER, Watchdog
 
 if TYPE_CHECKING:
     from raftkv.client import Client
@@ -55,9 +52,8 @@ class LocalCluster:
         self._size = size
         self._flags = ("--heartbeat-interval", str(heartbeat), "--election-timeout", str(election), *flags)
         self._core = core
-        self._folder: Path | None = None
         self._cluster: local.LocalCluster | None = None
-        self._guard: subprocess.Popen[bytes] | None = None
+        self._watchdog: Watchdog | None = None
 
     # ---------------------------------------------------------------- lifecycle
 
@@ -79,12 +75,11 @@ class LocalCluster:
 
     def open(self) -> None:
         """Start all members and block until there is a leader. The caller must call ``close``."""
-        assert self._folder is None, "a cluster can be opened only once"
-        self._folder = Path(tempfile.mkdtemp(prefix="raftkv-test-"))
-        self._guard = guard.start(self._folder)
+        assert self._watchdog is None, "a cluster can be opened only once"
+        self._watchdog = Watchdog("raftkv-test-")
         try:
             self._cluster = local.LocalCluster.open_or_create(
-                guard.root_in(self._folder),
+                self._watchdog.directory / CLUSTER,
                 self._size,
                 free_ports(2 * self._size),
                 self._flags,
@@ -103,9 +98,8 @@ class LocalCluster:
             if cluster is not None:
                 cluster.down()
         finally:
-            if self._guard is not None:
-                self._guard.communicate(b".")  # it removes the folder
-                self._guard = None
+            if self._watchdog is not None:
+                self._watchdog.close()
 
     # ---------------------------------------------------------------- members
 
@@ -133,7 +127,7 @@ class LocalCluster:
     def log(self, name: str, lines: int = 50) -> str:
         """Return the last lines of a member's log."""
         layout = self._running().layout
-        return "\n".join(launch.tail(layout.log(layout.member(name)), lines).lines)
+        return "\n".join(launcher.tail(layout.log(layout.member(name)), lines).lines)
 
     async def look(self) -> ClusterView:
         """Return the current status of every member."""

@@ -154,7 +154,7 @@ def test_a_folder_with_other_things_in_it_is_not_taken_over(command: Command, on
     (command.root / "thesis.txt").write_text("mine")
     done = command("up", "--ports", one_port)
     assert done.returncode == Exit.USAGE
-    assert "raftkv did not make it" in done.stderr
+    assert "raftkv did not create it" in done.stderr
     assert [path.name for path in command.root.iterdir()] == ["thesis.txt"]
 
 
@@ -193,8 +193,8 @@ def test_a_member_that_dies_at_the_start_shows_its_last_words_and_ends_the_other
     (command.root / "n2" / "data").write_text("no folder")
     done = command("up")
     assert done.returncode == Exit.FAILED
-    assert "raftkv: n2 ended while it started" in done.stderr
-    assert f"the end of {command.root / 'n2' / 'log'}:" in done.stderr
+    assert "raftkv: n2 exited during startup" in done.stderr
+    assert f"last lines of {command.root / 'n2' / 'log'}:" in done.stderr
     assert "n2: stopped: " in done.stderr
     assert set(command.pids().values()) == {None}
 
@@ -287,7 +287,7 @@ def test_a_member_that_does_not_listen_to_sigterm_is_killed_and_that_is_said(
     assert pid is not None
     monkeypatch.setattr("raftkv.lab.cluster.cluster.STOP_SECONDS", 0.0)  # nobody can be so quick
     assert cluster.down() == ["n1"]
-    assert said[-1] == f"n1 (pid {pid}) did not end within 0 s: killed it"
+    assert said[-1] == f"n1 (pid {pid}) did not exit within 0 s: killed it"
     assert wait_until(lambda: cluster.processes()[0].pid is None, SECONDS)
     assert wait_until(lambda: running_members(command) == [], SECONDS)
 

@@ -108,7 +108,7 @@ def test_clean_is_refused_while_members_run(running: Command) -> None:
         (["-n", "5"], "has 3 members, not 5"),
         (["--ports", ports_text(free_ports(6))], "uses the ports"),
         (["--ports", "1,2"], "has 3 members, not 1"),
-        (["--ports", "x,y"], "expected numbers from 1 to 65535"),
+        (["--ports", "x,y"], "expected comma-separated numbers from 1 to 65535"),
         (["--ports", "5,5"], "a port is named twice"),
     ],
 )

@@ -173,7 +173,7 @@ def test_a_member_with_fault_verbs_ends_with_its_disk_and_says_why(
     words = ["serve", "--chaos", "--chaos-token-file", "token", *flags(settings)]
     refused = command(*words)
     assert refused.returncode == Exit.FAILED
-    assert "--chaos-token-file token: a token has 16 to 256 printable characters" in refused.stderr
+    assert "--chaos-token-file token: a token must have 16 to 256 printable characters" in refused.stderr
     token.write_text("0123456789abcdef\n")
     client = SyncClient([settings["listen-client-urls"]])
     with command.started(*words) as serve:
@@ -189,7 +189,7 @@ def test_a_member_with_fault_verbs_ends_with_its_disk_and_says_why(
             client.put(b"k", b"v")
         assert serve.process.wait(SECONDS) == Exit.FAILED
         assert "error   solo: stopped: data/member/wal/" in serve.text()
-        assert "sync failed: Input/output error (a fault that was ordered)" in serve.text()
+        assert "sync failed: Input/output error (injected fault)" in serve.text()
 
 
 def test_a_token_in_the_environment_is_not_misspelt(command: Command, settings: dict[str, str]) -> None:

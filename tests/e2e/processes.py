@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import subprocess
 import sys
 import time
 from collections.abc import Iterable
@@ -11,7 +10,8 @@ from typing import Any
 
 import aiohttp
 
-from raftkv.lab.cluster import free_ports
+from raftkv.lab.cluster import launcher
+from raftkv.lab.cluster.launcher import MemberChild, MemberConfig
 
 ROOT = Path(__file__).parents[2]
 HOST = "127.0.0.1"
@@ -22,12 +22,13 @@ MIB = 1 << 20
 class Member:
     """One member: its folder, its ports, its process."""
 
-    def __init__(self, name: str, folder: Path, client: int, peer: int) -> None:
+    def __init__(self, name: str, folder: Path) -> None:
         self.name = name
         self.folder = folder
-        self.url = f"http://{HOST}:{client}"
-        self.peer_url = f"http://{HOST}:{peer}"
-        self.process: subprocess.Popen[bytes] | None = None
+        self.config = MemberConfig.on_free_ports(name, self.data)
+        self.url = self.config.client_url
+        self.peer_url = self.config.peer_url
+        self.process: MemberChild | None = None
         self.starts = 0
 
     @property
@@ -48,11 +49,10 @@ class Member:
 
     @property
     def runs(self) -> bool:
-        return self.process is not None and self.process.poll() is None
+        return self.process is not None and self.process.is_running
 
     def last_words(self) -> str:
-        lines = self.log.read_text(encoding="utf-8", errors="replace").splitlines()[-15:]
-        return "\n".join([f"{self.name}, the end of its log:", *lines])
+        return launcher.log_excerpt(self.log)
 
     def events(self, name: str) -> int:
         """How often an event was logged."""
@@ -65,11 +65,8 @@ class Processes:
     def __init__(
         self, folder: Path, flags: Iterable[str], segment_bytes: int, tail_entries: int, size: int = 3
     ) -> None:
-        ports = free_ports(2 * size)
         self.folder = folder
-        self.members = [
-            Member(f"n{n + 1}", folder / f"n{n + 1}", ports[2 * n], ports[2 * n + 1]) for n in range(size)
-        ]
+        self.members = [Member(f"n{n + 1}", folder / f"n{n + 1}") for n in range(size)]
         self._flags = [*flags, "--log-format", "json"]
         self._small = (str(segment_bytes), str(tail_entries))
 
@@ -77,27 +74,15 @@ class Processes:
         """Start a member; it is not yet ready."""
         assert not member.runs
         member.folder.mkdir(parents=True, exist_ok=True)
-        with member.log.open("ab") as log:
-            member.process = subprocess.Popen(
-                self.command(member),
-                cwd=self.folder,
-                env=environment(),
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-            )
+        member.process = MemberChild(
+            member.name, self.command(member), member.log, environment(), cwd=self.folder
+        )
         member.starts += 1
 
     def command(self, member: Member) -> list[str]:
         return [
             *(sys.executable, "-m", "tests.e2e.member", *self._small, "serve"),
-            *("--name", member.name),
-            *("--data-dir", str(member.data)),
-            *("--listen-client-urls", member.url),
-            *("--advertise-client-urls", member.url),
-            *("--listen-peer-urls", member.peer_url),
-            *("--initial-advertise-peer-urls", member.peer_url),
-            *("--initial-cluster", ",".join(f"{m.name}={m.peer_url}" for m in self.members)),
+            *member.config.flags(other.config for other in self.members),
             *self._flags,
         ]
 
@@ -121,16 +106,14 @@ class Processes:
         """Kill whatever runs."""
         for member in self.members:
             if member.process is not None:
-                member.process.kill()
-                member.process.wait()
+                member.process.crash()
 
     def remove(self) -> None:
         shutil.rmtree(self.folder, ignore_errors=True)
 
 
 def environment() -> dict[str, str]:
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("RAFTKV_")}
-    return {**kept, "PYTHONPATH": str(ROOT), "PYTHONUNBUFFERED": "1"}
+    return launcher.environment(os.environ) | {"PYTHONPATH": str(ROOT)}
 
 
 def now() -> float:

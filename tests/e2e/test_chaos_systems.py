@@ -13,12 +13,12 @@ import pytest
 from raftkv.client import Client, OutcomeUnknown
 from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.nemesis import targets
+from raftkv.lab.chaos.nemesis.disk_and_clock import FailingDisk, FullDisk, SlowDisk
+from raftkv.lab.chaos.nemesis.maintenance import Compact, Snapshot, Transfer
 from raftkv.lab.chaos.nemesis.members import Learner, Replace
-from raftkv.lab.chaos.nemesis.orders import FailingDisk, FullDisk, SlowDisk
 from raftkv.lab.chaos.nemesis.partitions import Partition, leader_alone
 from raftkv.lab.chaos.nemesis.processes import Kill, Pause, RollingRestart
 from raftkv.lab.chaos.nemesis.torn import TornKill
-from raftkv.lab.chaos.nemesis.upkeep import Compact, Snapshot, Transfer
 from raftkv.lab.chaos.schedule import Schedule
 from raftkv.lab.chaos.system import Effect, Fault
 from raftkv.lab.chaos.systems import make_system
@@ -44,12 +44,12 @@ async def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterat
     await system.stop()
     for node in seen:
         assert not node.runs
-        assert not node.place.data.parent.exists()
+        assert not node.config.data.parent.exists()
         urls = (
-            node.place.client_url,
-            node.place.peer_url,
-            node.place.advertise_client_url,
-            node.place.advertise_peer_url,
+            node.config.client_url,
+            node.config.peer_url,
+            node.config.advertise_client_url,
+            node.config.advertise_peer_url,
         )
         assert all(is_free(int(url.rpartition(":")[2])) for url in urls)
         assert system.logs()[node.name].stat().st_size > 0
@@ -98,7 +98,7 @@ async def test_processes_are_killed_stopped_and_restarted(cluster: Cluster) -> N
     kill = Kill("kill-all", targets.everyone)
     await kill.begin(cluster, Random(1))
     for node in cluster.by_name.values():
-        for url in (node.place.advertise_client_url, node.place.advertise_peer_url):
+        for url in (node.config.advertise_client_url, node.config.advertise_peer_url):
             with pytest.raises(ConnectionRefusedError):
                 await asyncio.open_connection(HOST, int(url.rpartition(":")[2]))
     assert dict(await kill.end()) == {"processes killed": 3}
@@ -132,15 +132,15 @@ async def test_what_operators_do_happens(cluster: Cluster) -> None:
     for number in range(6):
         await put(cluster, f"{number}")
     old = await targets.leader_of(cluster)
-    assert (await happened(cluster, Compact()))["revisions let go"] == 5
+    assert (await happened(cluster, Compact()))["revisions compacted"] == 5
     assert (await happened(cluster, Snapshot()))["stores rewritten"] >= 1
-    assert (await happened(cluster, Transfer()))["leaderships handed over"] >= 1
+    assert (await happened(cluster, Transfer()))["leadership transfers"] >= 1
     await until(cluster, lambda states: len({one.leader for one in states} - {"", old}) == 1)
 
 
 @pytest.mark.parametrize("cluster", ["raftkv"], indirect=True)
 async def test_disks_fail_are_slow_and_full_and_logs_torn(cluster: Cluster) -> None:
-    assert await happened(cluster, TornKill(targets.the_leader)) == {"torn tails found and cut": 1}
+    assert await happened(cluster, TornKill(targets.the_leader)) == {"torn tails truncated": 1}
     await whole(cluster)
     slow = SlowDisk(targets.everyone)
     await slow.begin(cluster, Random(1))
@@ -151,7 +151,7 @@ async def test_disks_fail_are_slow_and_full_and_logs_torn(cluster: Cluster) -> N
     await failing.begin(cluster, Random(1))
     with suppress(OutcomeUnknown):  # the member that was asked may be the one that ends by it
         await put(cluster, "failing")
-    assert dict(await failing.end()) == {"nodes ended by a failed fsync": 1}
+    assert dict(await failing.end()) == {"nodes stopped by a failed fsync": 1}
     await whole(cluster)
 
 

@@ -1,4 +1,4 @@
-"""``raftkv.testing``: clusters for other people's tests, and that nothing of them is left."""
+"""``raftkv.testing``: clusters for users' tests, and their cleanup."""
 
 import asyncio
 import os
@@ -29,13 +29,13 @@ from raftkv.testing import LocalCluster
 
 cluster = LocalCluster(1)
 cluster.open()
-print(cluster._folder, *(process.pid for process in cluster._cluster.processes()), flush=True)
+print(cluster._watchdog.directory, *(process.pid for process in cluster._cluster.processes()), flush=True)
 os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
 @pytest.mark.e2e
-def test_the_fixture_of_the_documentation_works_in_somebody_s_tests(tmp_path: Path) -> None:
+def test_documented_fixture_works_in_an_external_test_suite(tmp_path: Path) -> None:
     example = blocks(ROOT / "docs" / "local-cluster.md")[-1][1]
     assert "raftkv_cluster" in example
     (tmp_path / "test_mine.py").write_text(f"{example}{FAILS}")
@@ -60,12 +60,12 @@ def test_the_fixture_of_the_documentation_works_in_somebody_s_tests(tmp_path: Pa
     )
     assert "2 passed" in done.stdout, done.stdout
     assert "1 failed" in done.stdout
-    assert "- raftkv n1 -" in done.stdout, "a failed test shows what the members wrote"
+    assert "- raftkv n1 -" in done.stdout, "a failed test shows the members' logs"
     assert "n1: started as n1" in done.stdout
 
 
 @pytest.mark.e2e
-def test_members_end_with_the_test_s_process_whatever_ends_it() -> None:
+def test_members_are_stopped_after_the_test_process_is_killed() -> None:
     done = subprocess.run(
         [sys.executable, "-c", LEAVES_A_CLUSTER],
         env={**os.environ, "PYTHONPATH": str(ROOT)},
@@ -75,12 +75,12 @@ def test_members_end_with_the_test_s_process_whatever_ends_it() -> None:
         check=False,
     )
     assert done.returncode == -signal.SIGKILL, done.stderr
-    folder, pid = done.stdout.split()
-    assert wait_until(lambda: not Path(folder).exists() and not Path(f"/proc/{pid}").exists(), SECONDS)
+    directory, pid = done.stdout.split()
+    assert wait_until(lambda: not Path(directory).exists() and not Path(f"/proc/{pid}").exists(), SECONDS)
 
 
 @pytest.mark.e2e
-async def test_a_paused_leader_is_replaced_and_a_cut_one_answers_no_linearizable_read() -> None:
+async def test_paused_leader_is_replaced_and_isolated_one_serves_no_linearizable_read() -> None:
     async with LocalCluster(3) as cluster:
         first = await cluster.leader()
         await cluster.pause(first)
@@ -103,7 +103,7 @@ async def test_a_paused_leader_is_replaced_and_a_cut_one_answers_no_linearizable
 
 
 @pytest.mark.e2e
-async def test_a_cluster_that_nobody_waits_for_any_more_ends_its_members() -> None:
+async def test_cancelled_open_stops_the_members() -> None:
     cluster = LocalCluster(1)
     opening = asyncio.create_task(cluster.__aenter__())
     while cluster._cluster is None:
@@ -112,5 +112,5 @@ async def test_a_cluster_that_nobody_waits_for_any_more_ends_its_members() -> No
     with pytest.raises(asyncio.CancelledError):
         await opening
     assert cluster._cluster is None
-    assert cluster._folder is not None
-    assert not cluster._folder.exists()
+    assert cluster._watchdog is not None
+    assert not cluster._watchdog.directory.exists()

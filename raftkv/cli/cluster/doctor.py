@@ -22,7 +22,7 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import LocalCluster, NoCluster
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.cluster.launch import tail
+from raftkv.lab.cluster.launcher import tail
 from raftkv.lab.cluster.layout import MemberPlace, plan
 from raftkv.lab.cluster.ports import is_free, owner
 

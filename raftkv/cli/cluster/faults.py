@@ -7,7 +7,7 @@ from raftkv.cli.output import say
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import LocalCluster
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.cluster.faults import (
+from raftkv.lab.cluster.fault_client import (
     ClusterFaults,
     Delivery,
     cuts_between,

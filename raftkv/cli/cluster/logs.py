@@ -12,7 +12,7 @@ from typing import NamedTuple
 from raftkv.cli.cluster.cluster import open_cluster
 from raftkv.cli.exits import Exit
 from raftkv.errors import ConfigError
-from raftkv.lab.cluster.launch import tail
+from raftkv.lab.cluster.launcher import tail
 from raftkv.lab.cluster.layout import MemberPlace
 
 POLL_SECONDS = 0.2

@@ -24,7 +24,7 @@ from raftkv.cli.output import duration, size
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import LocalCluster
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.cluster.launch import tail
+from raftkv.lab.cluster.launcher import tail
 
 SECONDS = 1.0
 EVENTS = 8

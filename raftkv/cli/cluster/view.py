@@ -5,8 +5,7 @@ from typing import Any
 
 from raftkv.cli.output import print_table
 from raftkv.lab.cluster import ClusterView, LocalCluster, MemberProcess
-from raftkv.lab.cluster.health import PAUSED
-from raftkv.lab.cluster.sight import ClusterDetails, fetch_details
+from raftkv.lab.cluster.status import PAUSED, ClusterDetails, fetch_details
 
 SECONDS = 2.0
 

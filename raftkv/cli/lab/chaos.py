@@ -20,8 +20,8 @@ from raftkv.lab.chaos.analysis.coverage import MIN_OPS
 from raftkv.lab.chaos.clients.credentials import Security
 from raftkv.lab.chaos.failover import FailoverTimes, measure_failover
 from raftkv.lab.chaos.options import RunOptions, execute
-from raftkv.lab.chaos.report.folder import finding_object, make_run_directory, new_run_directory
-from raftkv.lab.chaos.report.record import Record, RunVerdict
+from raftkv.lab.chaos.record import Record, RunVerdict
+from raftkv.lab.chaos.report.run_dir import finding_object, make_run_directory, new_run_directory
 from raftkv.lab.chaos.runner import Progress
 from raftkv.server.main import loop_factory
 
@@ -166,7 +166,7 @@ def _matrix(arguments: argparse.Namespace) -> int:
     make_run_directory(out)
     results = with_good_end(matrix.run_all(orders, _tell, _tell_cell))
     if arguments.json:
-        print_json([_as_object(one.record, one.order.out) for one in results])
+        print_json([_as_object(one.record, one.options.out) for one in results])
     else:
         print_table(matrix.HEADER, matrix.rows(results))
     (out / "matrix.md").write_text(matrix.as_markdown(results), encoding="utf-8")
@@ -177,7 +177,8 @@ def _matrix(arguments: argparse.Namespace) -> int:
 def _tell_cell(result: matrix.Result) -> None:
     record = result.record
     say(
-        f"{result.order.workload} under {result.order.faults}: {record.verdict.value}, {figures_text(record)}"
+        f"{result.options.workload} under {result.options.faults}: "
+        f"{record.verdict.label}, {figures_text(record)}"
     )
 
 

@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
-from raftkv.lab.chaos.report.record import Record, RunVerdict
+from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.report_data import repeat_command
 from raftkv.lab.chaos.runner import Progress
 from raftkv.lab.checkers.verdict import Validity
@@ -36,14 +36,14 @@ def verdict_lines(record: Record, folder: Path) -> Iterator[str]:
     """Say how a run ended, and why."""
     facts = record.facts
     what = f"{facts['workload']} on {facts['system']} {facts.get('version', '')}".strip()
-    yield f"{record.verdict.value}: {what}, seed {facts['seed']}; {figures_text(record)}"
+    yield f"{record.verdict.label}: {what}, seed {facts['seed']}; {figures_text(record)}"
     if record.error:
         yield f"  it broke off: {record.error}"
     for finding in record.findings:
         if finding.verdict.validity is not Validity.VALID:
             yield from _finding_lines(finding)
     for reason in record.reasons if record.verdict is not RunVerdict.ERROR else ():
-        yield f"  weak: {reason}"
+        yield f"  inconclusive: {reason}"
     yield f"  report: {folder / 'report.html'}"
     if record.verdict is not RunVerdict.PASSED:
         yield f"  run it again: {repeat_command(record)}"

@@ -7,9 +7,9 @@ from typing import Any
 
 from raftkv.lab.chaos.analysis import change_log, convergence
 from raftkv.lab.chaos.analysis.coverage import MIN_OPS, Thresholds
-from raftkv.lab.chaos.report.folder import HISTORY, RUN, RunDirectory, corruption
-from raftkv.lab.chaos.report.record import Record
+from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.report import write_reports
+from raftkv.lab.chaos.report.run_dir import HISTORY, RUN, RunDirectory, corruption
 from raftkv.lab.chaos.runner import INCOMPLETE_CHANGE_LOG, judge
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.formats.reader import read_history
@@ -23,6 +23,9 @@ from raftkv.lab.workloads.port import Finding, Truth
 from raftkv.lab.workloads.register import misplaced
 from raftkv.text import LineReader
 from raftkv.text.values import plain
+
+_INCOMPLETE_IN_0_1_0 = "nobody told all changes, so answers were only held against each other"
+"""``INCOMPLETE_CHANGE_LOG`` as release 0.1.0 wrote it to run.json."""
 
 
 def check_again(path: Path, min_ops: int | None = None) -> Record:
@@ -39,11 +42,12 @@ def check_again(path: Path, min_ops: int | None = None) -> Record:
         recorded = {one["model"]: one for one in directory.run["findings"]}
     except (KeyError, TypeError, ValueError) as error:
         raise HistoryError(str(path / RUN), corruption(error)) from None
+    incomplete = {INCOMPLETE_CHANGE_LOG, _INCOMPLETE_IN_0_1_0}.intersection(record.reasons)
+    record.reasons = [INCOMPLETE_CHANGE_LOG] if incomplete else []
     found = {one.model: one for one in _findings_from_files(directory, record)}
     kept = [_as_recorded(one) for one in recorded.values() if _keep_recorded(one, found)]
     names = {one.model for one in kept}
     record.findings = [*(one for one in found.values() if one.model not in names), *kept]
-    record.reasons = [reason for reason in record.reasons if reason == INCOMPLETE_CHANGE_LOG]
     record.facts["min_ops"] = thresholds.min_ops
     judge(record, thresholds, (path / "logs").glob("*.log"))
     write_reports(path, record)

@@ -5,29 +5,37 @@ import secrets
 import shutil
 import signal
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.clients.admin import AdminClient
 from raftkv.lab.chaos.clients.credentials import INSECURE, Security, current_credentials, enable_auth
-from raftkv.lab.chaos.errors import ChaosError
+from raftkv.lab.chaos.errors import ChaosError, as_chaos_error
 from raftkv.lab.chaos.proxy.network import Network
 from raftkv.lab.chaos.system import Capability, NodeState
-from raftkv.lab.cluster import launch
-from raftkv.lab.cluster.guard import Guard
+from raftkv.lab.cluster.fault_client import FaultClient
+from raftkv.lab.cluster.launcher import LAST_LINES, MemberConfig, Program, tail
 from raftkv.lab.cluster.layout import CERTS, HOST
 from raftkv.lab.cluster.ports import free_ports, holder
 from raftkv.lab.cluster.processes import Process
-from raftkv.lab.cluster.programs import Place, Program, command
-from raftkv.lab.cluster.verbs import FaultClient
+from raftkv.lab.cluster.watchdog import Watchdog
+from raftkv.lab.faults.spec import TOKEN_VARIABLE
 from raftkv.schema.maintenance import StatusResponse
 
 START_SECONDS = 90.0
 EXIT_SECONDS = 20.0
 POLL_SECONDS = 0.1
-LAST_LINES = 15
+
+NODE_FLAGS = (
+    *("--snapshot-count", "1000"),  # few entries, so that a one-minute run takes many snapshots
+    *("--experimental-watch-progress-notify-interval", "100ms"),  # the minimum: watches are short-lived
+    "--strict-reconfig-check=false",  # Raft must cope with changes while nodes are barely back
+)
+
+CAPABILITIES = frozenset(Capability) - {Capability.DISKS, Capability.CLOCKS}
+"""The faults that need no cooperation from the nodes, and so also work with etcd."""
 
 
 @dataclass(slots=True, eq=False)
@@ -40,19 +48,20 @@ class Node:
     reach that cluster.
     """
 
-    place: Place
+    config: MemberConfig
+    log: Path
     process: Process | None = None
     member: int = 0
     stopped: bool = False
     down: bool = True
     existing: bool = False
     joining: bool = False
-    cluster: dict[str, str] = field(default_factory=dict)
+    cluster: tuple[MemberConfig, ...] = ()
 
     @property
     def name(self) -> str:
         """The node's name."""
-        return self.place.name
+        return self.config.name
 
     @property
     def runs(self) -> bool:
@@ -69,6 +78,7 @@ class Cluster:
 
     Logs go to ``logs/NODE.log`` in the run directory, and ``flags`` are appended to each command line.
     ``start`` sets the credentials for ``security`` in the calling task, and tasks created later inherit them.
+    ``fault_endpoint`` runs raftkv with ``--chaos``, for disk and clock faults.
     """
 
     def __init__(
@@ -80,10 +90,12 @@ class Cluster:
         flags: Sequence[str] = (),
         *,
         security: Security = INSECURE,
+        fault_endpoint: bool = False,
     ) -> None:
         self.name = program.name
         self.version = program.version
-        self.capabilities: frozenset[Capability] = program.capabilities
+        self.capabilities = frozenset(Capability) if fault_endpoint else CAPABILITIES
+        self.has_fault_endpoint = fault_endpoint
         self.network = Network(random, self._owner)
         self.by_name: dict[str, Node] = {}
         self.crashes: list[tuple[str, str]] = []
@@ -97,8 +109,9 @@ class Cluster:
         self._flags = flags
         self._security = security
         self._token = f"chaos-{secrets.token_hex(8)}"
+        self._fault_token = secrets.token_hex(16)
         self._api: AdminClient | None = None
-        self._guard: Guard | None = None
+        self._watchdog: Watchdog | None = None
         self._logs: dict[str, Path] = {}
         self._made = 0
 
@@ -111,11 +124,11 @@ class Cluster:
 
     async def start(self) -> None:
         """See ``System``."""
-        assert self._guard is None, "a cluster can be started only once"
+        assert self._watchdog is None, "a cluster can be started only once"
         (self._directory / "logs").mkdir(parents=True, exist_ok=True)
         try:
-            self._guard = await Guard.open()
-            current_credentials.set(self._security.open(self._guard.directory / CERTS))
+            self._watchdog = Watchdog("raftkv-chaos-")
+            current_credentials.set(self._security.create_credentials(self._watchdog.directory / CERTS))
             for _ in range(self._size):
                 self.create_node()
             self._api = AdminClient(self.direct_url(self.nodes[0]))
@@ -131,28 +144,28 @@ class Cluster:
 
     async def stop(self) -> None:
         """See ``System``."""
-        guard, self._guard = self._guard, None
+        watchdog, self._watchdog = self._watchdog, None
         api, self._api = self._api, None
         await self.network.cancel_tasks()
-        if guard is not None:
-            await guard.close()
+        if watchdog is not None:
+            await asyncio.to_thread(watchdog.close)  # noqa: TID251 - the harness is not simulated
         await self.network.close()
         if api is not None:
             await api.close()
 
     def client_url(self, node: str) -> str:
         """See ``System``."""
-        return self.by_name[node].place.advertise_client_url
+        return self.by_name[node].config.advertise_client_url
 
     def direct_url(self, node: str) -> str:
         """See ``System``."""
-        return self.by_name[node].place.client_url
+        return self.by_name[node].config.client_url
 
     async def poll(self) -> Sequence[NodeState]:
         """See ``System``."""
         nodes = list(self.by_name.values())
-        responds = await asyncio.gather(*map(self._status, nodes))
-        return [self._seen(node, status) for node, status in zip(nodes, responds, strict=True)]
+        statuses = await asyncio.gather(*map(self._status, nodes))
+        return [self._seen(node, status) for node, status in zip(nodes, statuses, strict=True)]
 
     def logs(self) -> Mapping[str, Path]:
         """See ``System``. Removed nodes are included."""
@@ -177,40 +190,48 @@ class Cluster:
 
     def create_node(self, *, joining: bool = False) -> Node:
         """Create a node with a new name and its proxies, without starting it."""
-        assert self._guard is not None
+        assert self._watchdog is not None
         self._made += 1
         name = f"n{self._made}"
-        client, peer, told_client, told_peer = free_ports(4)
+        client, peer, client_proxy, peer_proxy = free_ports(4)
         scheme = self._security.scheme
-        place = Place(
+        config = MemberConfig(
             name,
             client_url=f"{scheme}://{HOST}:{client}",
             peer_url=f"{scheme}://{HOST}:{peer}",
-            advertise_client_url=f"{scheme}://{HOST}:{told_client}",
-            advertise_peer_url=f"{scheme}://{HOST}:{told_peer}",
-            data=self._guard.directory / name,
-            log=self._directory / "logs" / f"{name}.log",
+            advertise_client_url=f"{scheme}://{HOST}:{client_proxy}",
+            advertise_peer_url=f"{scheme}://{HOST}:{peer_proxy}",
+            data=self._watchdog.directory / name,
         )
-        self.network.add_clients_proxy(name, told_client, HOST, client)
-        self.network.add_peers_proxy(name, told_peer, HOST, peer)
+        self.network.add_clients_proxy(name, client_proxy, HOST, client)
+        self.network.add_peers_proxy(name, peer_proxy, HOST, peer)
         self.network.node_stopped(name)
-        self._logs[name] = place.log
-        self.by_name[name] = node = Node(place, existing=joining, joining=joining)
+        self._logs[name] = self._directory / "logs" / f"{name}.log"
+        self.by_name[name] = node = Node(config, self._logs[name], existing=joining, joining=joining)
         return node
 
     async def launch(self, name: str) -> None:
         """Start a node's process unless it is running. Does not wait for it to be ready."""
-        assert self._guard is not None
+        assert self._watchdog is not None
         node = self.node(name)
         if node.runs:
             return
         if node.joining or not node.cluster:
-            node.cluster = {other.name: other.place.advertise_peer_url for other in self.by_name.values()}
-        more = (*self._flags, *self._security.flags(self._guard.directory / CERTS))
-        words = command(
-            self._program, node.place, node.cluster, self._token, existing=node.existing, more=more
-        )
-        node.process = await self._guard.start(words, node.place.log, self._program.environment)
+            node.cluster = tuple(other.config for other in self.by_name.values())
+        command = [
+            *self._program.arguments,
+            *(("--chaos",) if self.has_fault_endpoint else ()),
+            *node.config.flags(node.cluster),
+            *("--initial-cluster-state", "existing" if node.existing else "new"),
+            *("--initial-cluster-token", self._token),
+            *NODE_FLAGS,
+            *self._flags,
+            *self._security.flags(self._watchdog.directory / CERTS),
+        ]
+        token = {TOKEN_VARIABLE: self._fault_token} if self.has_fault_endpoint else {}
+        environment = self._program.environment | token
+        with as_chaos_error():
+            node.process = await asyncio.to_thread(self._watchdog.start, command, node.log, environment)  # noqa: TID251
         node.down = node.stopped = False
 
     async def end(self, names: Iterable[str], number: signal.Signals = signal.SIGKILL) -> int:
@@ -252,7 +273,7 @@ class Cluster:
         await self.end([name])
         await self.network.remove(name)
         node = self.by_name.pop(name)
-        shutil.rmtree(node.place.data, ignore_errors=True)
+        shutil.rmtree(node.config.data, ignore_errors=True)
 
     def record_crashes(self) -> list[str]:
         """Record the nodes that have exited unexpectedly since the last call, and return their names."""
@@ -265,7 +286,7 @@ class Cluster:
 
     def last_lines(self, name: str) -> str:
         """Return the last lines of a node's log."""
-        return "\n".join(launch.tail(self._logs[name], LAST_LINES).lines)
+        return "\n".join(tail(self._logs[name], LAST_LINES).lines)
 
     async def responds(self, name: str, seconds: float) -> bool:
         """Wait until a node responds. Return False on timeout or if it has exited."""
@@ -287,14 +308,9 @@ class Cluster:
             await asyncio.sleep(0.01)
         return True
 
-    @property
-    def has_fault_endpoint(self) -> bool:
-        """Whether the nodes serve the fault endpoint."""
-        return bool(self._program.token)
-
     def fault_client(self, name: str) -> FaultClient:
         """Return a client for a node's fault endpoint."""
-        return self.api.fault_client(self.direct_url(name), self._program.token)
+        return self.api.fault_client(self.direct_url(name), self._fault_token)
 
     # ---------------------------------------------------------------- internals
 
@@ -318,7 +334,7 @@ class Cluster:
         if node.stopped or not node.runs:
             return None
         try:
-            status = await self.api.status(node.place.client_url)
+            status = await self.api.status(node.config.client_url)
         except RaftKvError:
             return None
         if status.header is not None:

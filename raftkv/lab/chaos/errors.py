@@ -1,6 +1,10 @@
 """Errors of the harness itself. Misbehaviour of the system under test is a finding, not an error."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from raftkv.errors import RaftKvError
+from raftkv.lab.cluster.errors import LocalError
 
 
 class ChaosError(RaftKvError):
@@ -9,3 +13,12 @@ class ChaosError(RaftKvError):
 
 class NotApplicable(RaftKvError):
     """A fault cannot be injected in the system's current state, but may be later."""
+
+
+@contextmanager
+def as_chaos_error() -> Iterator[None]:
+    """Re-raise an error of the launcher or the watchdog as ``ChaosError``."""
+    try:
+        yield
+    except LocalError as error:
+        raise ChaosError(str(error)) from error

@@ -10,7 +10,7 @@ from time import perf_counter
 from typing import NamedTuple
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.clients.http_port import HttpPort
+from raftkv.lab.chaos.clients.ports import HttpPort
 from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.chaos.systems import make_system

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
 from raftkv.lab.chaos.options import RunOptions, execute
-from raftkv.lab.chaos.report.record import Record, RunVerdict
+from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.runner import Progress
 from raftkv.lab.chaos.systems import make_system
 from raftkv.lab.workloads import NAMES
@@ -84,7 +84,7 @@ def _row(result: Result) -> tuple[str, ...]:
     return (
         result.options.workload,
         result.options.faults,
-        record.verdict.value,
+        record.verdict.label,
         f"{figures['per_second']:.0f}",
         f"{figures['unknown_share']:.1%}",
         str(sum(figures["fired"].values())),

@@ -12,9 +12,9 @@ from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.chaos.analysis.coverage import MIN_OPS
 from raftkv.lab.chaos.clients.credentials import INSECURE, Security
 from raftkv.lab.chaos.cluster import Cluster
-from raftkv.lab.chaos.report.folder import make_run_directory, write_run_directory
-from raftkv.lab.chaos.report.record import Record
+from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.report import write_reports
+from raftkv.lab.chaos.report.run_dir import make_run_directory, write_run_directory
 from raftkv.lab.chaos.runner import Clock, Components, Progress, Run, Settings
 from raftkv.lab.chaos.schedule import Schedule
 from raftkv.lab.chaos.systems import make_system

@@ -25,7 +25,7 @@ from raftkv.lab.chaos.analysis.convergence import converge
 from raftkv.lab.chaos.analysis.coverage import MIN_OPS, RECOVERY_SECONDS, Thresholds, measure, shortcomings
 from raftkv.lab.chaos.clients.workers import Workers, port_factory
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.report.record import Record, RunVerdict, Sample
+from raftkv.lab.chaos.record import Record, RunVerdict, Sample
 from raftkv.lab.chaos.system import FaultRecord, System
 from raftkv.lab.checkers.registry import MODELS
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
@@ -97,12 +97,12 @@ class FaultSource(Protocol):
 
 
 class Settings(NamedTuple):
-    """Settings of a run. ``seconds`` is the length of the workload phase; ``port_factory`` is http or client."""
+    """Settings of a run. ``seconds`` is the length of the workload phase; ``through`` is http or client."""
 
     seconds: float
     seed: int
     clients: int
-    port_factory: str = "http"
+    through: str = "http"
     min_ops: int = MIN_OPS
 
 
@@ -157,8 +157,8 @@ class Run:
         self._parts = parts
         self._settings = settings
         self._watchers: dict[str, NodeWatcher] = {}
-        way = port_factory(settings.through, parts.system, parts.clock, self.seen)
-        self._workers = Workers(parts.system, parts.workload, way, parts.clock)
+        make_port = port_factory(settings.through, parts.system, parts.clock, self.seen)
+        self._workers = Workers(parts.system, parts.workload, make_port, parts.clock)
         record.operations = self._workers.operations
         self._phase = "start"
 
@@ -284,7 +284,7 @@ class Run:
         clock, samples = self._parts.clock, self.record.samples
         while True:
             begun = clock()
-            nodes = await self._parts.system.sample()
+            nodes = await self._parts.system.poll()
             samples.append(Sample(begun, tuple(nodes)))
             await asyncio.sleep(max(0.0, POLL_SECONDS - (clock() - begun)))
 

@@ -15,9 +15,9 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.analysis.coverage import kinds_needed
 from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.errors import ChaosError, NotApplicable
-from raftkv.lab.chaos.external import External
 from raftkv.lab.chaos.nemesis.catalogue import Kind, Lane, kinds_for
 from raftkv.lab.chaos.system import Effect, Fault, FaultRecord
+from raftkv.lab.chaos.systems import External
 
 MAX_FAULT_SECONDS = 6.0
 """Longest duration of a fault in seconds, unless its kind needs longer."""

@@ -30,9 +30,9 @@ if TYPE_CHECKING:
         UnknownMember,
         WrongArguments,
     )
-    from raftkv.lab.cluster.health import ClusterView, MemberView
     from raftkv.lab.cluster.layout import DEFAULT_FOLDER, Layout, MemberPlace, default_root
     from raftkv.lab.cluster.ports import free_ports
+    from raftkv.lab.cluster.status import ClusterView, MemberView
 
 __all__ = [
     "DEFAULT_FOLDER",
@@ -61,8 +61,8 @@ __getattr__ = importing(
     | {
         "LocalCluster": "cluster",
         "MemberProcess": "cluster",
-        "ClusterView": "health",
-        "MemberView": "health",
+        "ClusterView": "status",
+        "MemberView": "status",
         "DEFAULT_FOLDER": "layout",
         "Layout": "layout",
         "MemberPlace": "layout",

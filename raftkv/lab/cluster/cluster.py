@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from raftkv.client import OutcomeUnknown
 from raftkv.errors import NoLeader, RaftKvError
-from raftkv.lab.cluster import launch, processes
+from raftkv.lab.cluster import launcher, processes
 from raftkv.lab.cluster import layout as layouts
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import (
@@ -24,20 +24,19 @@ from raftkv.lab.cluster.errors import (
     WrongArguments,
     command_hint,
 )
-from raftkv.lab.cluster.faults import ClusterFaults
-from raftkv.lab.cluster.health import ClusterView, fetch_cluster_status, fetch_member_status, not_listening
+from raftkv.lab.cluster.fault_client import ClusterFaults
 from raftkv.lab.cluster.layout import Layout, MemberPlace
 from raftkv.lab.cluster.lock import exclusive, is_locked
 from raftkv.lab.cluster.membership import Membership
 from raftkv.lab.cluster.ports import free_ports, is_free, owner
 from raftkv.lab.cluster.processes import Process, wait_until
+from raftkv.lab.cluster.status import ClusterView, fetch_cluster_status, fetch_member_status, not_listening
 
 STOP_SECONDS = 5.0
 START_SECONDS = 30.0
 PARTITIONED_SECONDS = 3.0
 """Seconds a restarted member gets to find a leader during a partition, where it may be in the minority."""
 _STATUS_SECONDS = 2.0
-_LAST_LINES = 15
 _MAX_LOG_BYTES = 16 * 1024 * 1024
 
 Reporter = Callable[[str], None]
@@ -120,8 +119,8 @@ class LocalCluster:
         try:
             layout = layouts.load(root.resolve())
         except NoCluster:
-            folder = layouts.temporary_directory() if temporary else root.resolve()
-            layout = layouts.plan(folder, 3 if size is None else size, ports, flags)
+            directory = layouts.temporary_directory() if temporary else root.resolve()
+            layout = layouts.plan(directory, 3 if size is None else size, ports, flags)
             link = str(root.absolute()) if temporary else ""
             layout = layout._replace(chaos=bool(chaos), temporary=link)
             layout = _with_core(layout, core, core_on)
@@ -255,7 +254,7 @@ class LocalCluster:
             member_id = next(member.member_id for member in view.members if member.name == target.name)
             if not member_id:
                 raise NotHealthy(
-                    f"{target.name} does not respond, so it cannot become leader; see: {command_hint('status')}"
+                    f"{target.name} does not respond, so it cannot lead; see: {command_hint('status')}"
                 )
             body = {"targetID": str(member_id)}
             self.clients.of([self.layout.member(leader.name)]).post_json(
@@ -329,10 +328,10 @@ class LocalCluster:
     def _drop(self, member: MemberPlace) -> None:
         """Drop a member from the layout and delete its directory."""
         members = tuple(other for other in self.layout.members if other != member)
-        folder = self.layout.folder(member)
+        directory = self.layout.folder(member)
         self._save(self.layout._replace(members=members, changed=True))
-        if folder.exists() and not folder.is_symlink():
-            shutil.rmtree(folder)
+        if directory.exists() and not directory.is_symlink():
+            shutil.rmtree(directory)
 
     def _save(self, layout: Layout) -> None:
         layouts.save(layout)
@@ -361,10 +360,10 @@ class LocalCluster:
         with exclusive(root):
             self.check_stopped()
             for member in self.layout.members:
-                folder = self.layout.folder(member)
-                if folder.is_symlink():
+                directory = self.layout.folder(member)
+                if directory.is_symlink():
                     raise NotOurs(
-                        f"{folder} is a symbolic link that raftkv did not create; nothing was removed"
+                        f"{directory} is a symbolic link that raftkv did not create; nothing was removed"
                     )
             for member in self.layout.members:
                 if self.layout.folder(member).exists():
@@ -422,10 +421,10 @@ class LocalCluster:
         )
 
     def _start(self, member: MemberPlace) -> None:
-        folder = self.layout.folder(member)
-        if folder.is_symlink():
-            raise NotOurs(f"{folder} is a symbolic link that raftkv did not create")
-        folder.mkdir(mode=0o700, exist_ok=True)
+        directory = self.layout.folder(member)
+        if directory.is_symlink():
+            raise NotOurs(f"{directory} is a symbolic link that raftkv did not create")
+        directory.mkdir(mode=0o700, exist_ok=True)
         log = self.layout.log(member)
         if log.exists() and log.stat().st_size > _MAX_LOG_BYTES:
             log.replace(log.with_name("log.1"))
@@ -433,7 +432,7 @@ class LocalCluster:
             layouts.make_token(self.layout)
         if self.layout.tls:
             layouts.make_certificates(self.layout)
-        command, environment = launch.command(self.layout, member), launch.environment(os.environ)
+        command, environment = member_command(self.layout, member), launcher.environment(os.environ)
         with processes.uninterrupted():
             # No later command could stop a process that was started but not recorded.
             process = processes.start(command, log, environment)
@@ -448,8 +447,9 @@ class LocalCluster:
                 first, gone = with_data[0].name, member.name
                 raise DataLost(
                     f"the data of {gone} is missing from {layout.data(member)}, and an empty member with "
-                    f"that name might vote twice. Start the others ({command_hint(f'restart {first}')}), remove it "
-                    f"with {command_hint(f'remove {gone}')}, and add a new one with {command_hint('add')}"
+                    f"that name might vote twice. Start the others ({command_hint(f'restart {first}')}), "
+                    f"remove it with {command_hint(f'remove {gone}')}, and add a new one with "
+                    f"{command_hint('add')}"
                 )
 
     def _wait(self, started: Sequence[MemberPlace], missing: Callable[[], str], seconds: float) -> None:
@@ -458,7 +458,8 @@ class LocalCluster:
         def settled() -> bool:
             for member in started:
                 if self._process(member) is None:
-                    raise MemberDied(f"{member.name} exited during startup\n{self._last_lines(member)}")
+                    excerpt = launcher.log_excerpt(self.layout.log(member))
+                    raise MemberDied(f"{member.name} exited during startup\n{excerpt}")
             self._note(text := missing())
             return not text
 
@@ -494,11 +495,6 @@ class LocalCluster:
         problem = f"led by {view.leader}" if view.leader else "without a leader"
         return "\n".join([f"the cluster is {problem} and not healthy after {seconds:g} s", *lines])
 
-    def _last_lines(self, member: MemberPlace) -> str:
-        log = self.layout.log(member)
-        lines = launch.tail(log, _LAST_LINES).lines
-        return "\n".join([f"last lines of {log}:", *(f"  {line}" for line in lines)])
-
     def _stop_members(self, members: Sequence[MemberPlace]) -> None:
         """Send SIGTERM to the members, then SIGKILL to any still running after ``STOP_SECONDS``."""
         running = {member.name: process for member in members if (process := self._process(member))}
@@ -510,6 +506,24 @@ class LocalCluster:
             if process.send(signal.SIGKILL):
                 self._say(f"{name} (pid {process.pid}) did not exit within {STOP_SECONDS:g} s: killed it")
                 process.wait_gone(STOP_SECONDS)
+
+
+def member_command(layout: Layout, member: MemberPlace) -> list[str]:
+    """Return a member's command line."""
+
+    def config(one: MemberPlace) -> launcher.MemberConfig:
+        return launcher.MemberConfig(one.name, one.client_url, one.peer_url, layout.data(one))
+
+    return [
+        *launcher.RAFTKV,
+        *config(member).flags(map(config, layout.members)),
+        *("--initial-cluster-token", layout.token),
+        *(("--initial-cluster-state", "existing") if layout.changed else ()),
+        *(("--chaos", "true", "--chaos-token-file", str(layout.token_file)) if layout.chaos else ()),
+        *(launcher.certificate_flags(layout.certs) if layout.tls else ()),
+        *(("--core", core, "--check-rules", "true") if (core := layout.core_of(member)) else ()),
+        *layout.flags,
+    ]
 
 
 def _why_not_ready(member: MemberPlace, *, quorum: bool) -> str:
@@ -555,7 +569,8 @@ def _check_matches(layout: Layout, size: int | None, ports: Sequence[int], *, te
     if size is not None and size != len(layout.members):
         raise WrongArguments(
             f"the cluster in {layout.root} has {len(layout.members)} members, not {size}; "
-            f"to create another one, choose a directory with --data or remove this one: {command_hint('clean')}"
+            f"to create another one, choose a directory with --data or remove this one: "
+            f"{command_hint('clean')}"
         )
     if temporary and not layout.temporary:
         raise WrongArguments(
@@ -565,7 +580,8 @@ def _check_matches(layout: Layout, size: int | None, ports: Sequence[int], *, te
     if ports and tuple(ports) != found:
         raise WrongArguments(
             f"the cluster in {layout.root} uses the ports {','.join(map(str, found))}; "
-            f"to create another one, choose a directory with --data or remove this one: {command_hint('clean')}"
+            f"to create another one, choose a directory with --data or remove this one: "
+            f"{command_hint('clean')}"
         )
 
 

@@ -21,6 +21,9 @@ from typing import Any, Final, NamedTuple
 from raftkv._moved import renamed
 from raftkv.errors import InvalidRequest
 
+TOKEN_VARIABLE: Final = "RAFTKV_CHAOS_TOKEN"  # noqa: S105 - a variable's name
+"""The environment variable that can hold the fault endpoint's token."""
+
 LOG, SNAPSHOTS = "log", "snapshots"  # as in server.hooks, which is too slow to import here
 DISKS: Final = (LOG, SNAPSHOTS)
 

@@ -1,7 +1,7 @@
-"""Looks at reports in a real browser: ``python -m tests.lab.chaos.browser PAGE.html... [--pictures FOLDER]``.
+"""Checks reports in a browser: ``python -m tests.lab.chaos.browser PAGE.html... [--pictures DIR]``.
 
-In a wide and a narrow window, light and dark: nothing is wider than the window, nothing is asked for beside
-the page, and the browser has nothing to complain about. Needs ``chromium``.
+In a wide and a narrow window, light and dark, the page must fit the window, make no other request, and log no
+console error. Needs ``chromium``.
 """
 
 import sys
@@ -14,7 +14,7 @@ MARKS = "document.querySelectorAll('#picture rect').length"
 
 
 async def look_at(tab: Browser, page: Path, pictures: Path | None) -> None:
-    """Look at one page in each window, and use what it has to be used."""
+    """Open one page in each window, and exercise its controls."""
     for name, window in WINDOWS.items():
         for scheme in ("light", "dark"):
             await tab.open(page, window, scheme)

@@ -1,4 +1,4 @@
-"""Running systems, for what only they can show."""
+"""Fixtures that run real systems."""
 
 from tests.client.conftest import name, urls
 

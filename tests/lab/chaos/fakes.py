@@ -1,4 +1,4 @@
-"""A system whose nodes run in this process, and faults that stop and start them."""
+"""A system whose nodes run in this process, and faults that restart them."""
 
 import asyncio
 import io
@@ -19,25 +19,25 @@ from raftkv.server.main import EventLog, Server
 
 
 class InProcess:
-    """Nodes of raftkv in this loop; nobody is between them and their clients."""
+    """raftkv nodes in this event loop, without proxies."""
 
     name = "in process"
     version = "of this tree"
     capabilities = frozenset({Capability.PROCESSES})
 
-    def __init__(self, folder: Path, nodes: int = 3) -> None:
+    def __init__(self, directory: Path, nodes: int = 3) -> None:
         ports = free_ports(2 * nodes)
         self._urls = {f"n{i + 1}": f"http://127.0.0.1:{ports[i]}" for i in range(nodes)}
         peers = {f"n{i + 1}": f"http://127.0.0.1:{ports[nodes + i]}" for i in range(nodes)}
-        self._configs = {name: self._config(folder, name, peers) for name in peers}
+        self._configs = {name: self._config(directory, name, peers) for name in peers}
         self._running: dict[str, tuple[Server, asyncio.Task[None], io.StringIO]] = {}
-        self.folder = folder
-        self.asked_for = dict(self._urls)
+        self.directory = directory
+        self.client_urls = dict(self._urls)
 
-    def _config(self, folder: Path, name: str, peers: dict[str, str]) -> Config:
+    def _config(self, directory: Path, name: str, peers: dict[str, str]) -> Config:
         flags = {
             "name": name,
-            "data_dir": str(folder / name),
+            "data_dir": str(directory / name),
             "listen_client_urls": self._urls[name],
             "advertise_client_urls": self._urls[name],
             "listen_peer_urls": peers[name],
@@ -73,15 +73,15 @@ class InProcess:
             await self.stop_node(name)
 
     def client_url(self, node: str) -> str:
-        return self.asked_for[node]
+        return self.client_urls[node]
 
     def direct_url(self, node: str) -> str:
         return self._urls[node]
 
     async def poll(self) -> Sequence[NodeState]:
-        return await asyncio.gather(*map(self._look_at, self._configs))
+        return await asyncio.gather(*map(self._poll_node, self._configs))
 
-    async def _look_at(self, name: str) -> NodeState:
+    async def _poll_node(self, name: str) -> NodeState:
         http = Http(Endpoints([self._urls[name]]), 0.5)
         await http.open()
         try:
@@ -104,8 +104,8 @@ class Kind(NamedTuple):
     group: str
 
 
-class Quiet:
-    """No faults at all."""
+class NoFaults:
+    """A fault source that injects nothing."""
 
     kinds: Sequence[Kind] = ()
     active: Sequence[str] = ()
@@ -117,8 +117,8 @@ class Quiet:
         return
 
 
-class Stops(Quiet):
-    """One node after the other is stopped, and started again."""
+class Restarts(NoFaults):
+    """A fault source that restarts one node after another."""
 
     kinds = (Kind("stop", "restart"),)
 
@@ -138,5 +138,5 @@ class Stops(Quiet):
                 self.records.append(record)
 
 
-def unheard(state: Progress) -> None:
-    """Take how far a run is, and tell nobody."""
+def ignore_progress(state: Progress) -> None:
+    """Ignore a progress update."""

@@ -1,9 +1,9 @@
-"""Made-up runs, to be drawn, written and read."""
+"""Synthetic run records for the tests of reports and run directories."""
 
 import base64
 from typing import Any
 
-from raftkv.lab.chaos.report.record import ClientOperation, FinalState, Record, RunVerdict, Sample
+from raftkv.lab.chaos.record import ClientOperation, FinalState, Record, RunVerdict, Sample
 from raftkv.lab.chaos.system import Effect, FaultRecord, NodeState
 from raftkv.lab.checkers.formats.history_jsonl import write_history
 from raftkv.lab.checkers.history import Operation, Outcome
@@ -15,7 +15,7 @@ EVIL = "</script><script>alert(1)</script> <!-- \u2028 \x00 \ud800 & ' \" @@DATA
 
 
 def operations() -> list[Operation]:
-    """A register that is written and read, one after the other."""
+    """Sequential writes and reads of one register."""
     found = []
     for number in range(40):
         request = ("write", "r1", str(number)) if number % 2 == 0 else ("read", "r1")
@@ -26,7 +26,7 @@ def operations() -> list[Operation]:
 
 
 def changes() -> list[dict[str, Any]]:
-    """What these operations changed, from revision 2 on, as two nodes tell it."""
+    """The change log of those operations from revision 2 on, as reported by two nodes."""
     values = [base64.b64encode(one.input[2].encode()).decode() for one in operations()[:40:2]]
     return [
         {"revision": at, "changes": [["cjE=", value, 2, at - 1, 0]], "nodes": ["n1", "n2"]}
@@ -39,11 +39,11 @@ def leading(number: int) -> NodeState:
 
 
 def a_record(text: str = "fine") -> Record:
-    """A run of four seconds with everything in it; ``text`` stands wherever a system may put words."""
+    """A complete four-second run. ``text`` fills every field whose text comes from the system."""
     history = operations()
     done = [
-        ClientOperation(*one[1:3], one.process, f"n{one.process % 3 + 1}", "register", f"{one.input[0]} {text}",
-             one.outcome.value, text, text)
+        ClientOperation(*one[1:3], one.process, f"n{one.process % 3 + 1}", "register",
+                        f"{one.input[0]} {text}", one.outcome.value, text, text)
         for one in history
     ]  # fmt: skip
     samples = [Sample(number / 10, (leading(number), NodeState(text, number < 10))) for number in range(40)]
@@ -67,7 +67,7 @@ def a_record(text: str = "fine") -> Record:
 
 
 def a_failed_record(text: str = "wrong") -> Record:
-    """The same with a wrong read, and with a cycle."""
+    """The same run with an invalid read and a transaction cycle."""
     record = a_record(text)
     one, other = operations()[10], operations()[11]
     anomaly = Anomaly("G-single", f"T1 {text}\nT2 {text}", (one, other))

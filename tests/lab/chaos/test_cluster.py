@@ -8,15 +8,15 @@ from urllib.parse import urlsplit
 import pytest
 
 from raftkv.lab.chaos.cluster import Cluster
-from raftkv.lab.cluster.programs import raftkv_program
+from raftkv.lab.cluster.launcher import raftkv_program
 
 
-async def test_clients_get_in_as_soon_as_it_is_started(
+async def test_clients_can_connect_as_soon_as_the_cluster_has_started(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Also where a node has a leader before its proxy has found that it listens."""
+    """This holds even if a node has a leader before its proxy has noticed that it listens."""
     monkeypatch.setattr("raftkv.lab.chaos.proxy.proxy.PROBE_SECONDS", 3.0)
-    cluster = Cluster(raftkv_program(orders=False), 1, tmp_path, Random(1))
+    cluster = Cluster(raftkv_program(), 1, tmp_path, Random(1))
     await cluster.start()
     try:
         url = urlsplit(cluster.client_url("n1"))

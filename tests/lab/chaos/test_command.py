@@ -1,4 +1,4 @@
-"""``raftkv chaos`` as it is called: real processes, real faults, and the folder that is left."""
+"""``raftkv chaos`` from the command line: real processes, real faults, and the run directory."""
 
 import json
 import os
@@ -14,18 +14,18 @@ from typing import Any
 import pytest
 
 from raftkv.cli.main import main
-from raftkv.lab.cluster import free_ports, programs
+from raftkv.lab.cluster import free_ports, launcher
 
 GROUPS = "kill,partition"
 RUNS = [
     ("raftkv", "kv", GROUPS, "mvcc-kv"),
-    # without compactions and kills: etcd 3.5.1 loses events and entries then (docs/chaos-results.md)
+    # No compactions or kills: etcd 3.5.1 loses events and entries under them (docs/chaos-results.md).
     ("etcd", "register", "partition,pause", "cas-register"),
 ]
 
 
-def chaos(*words: str) -> "subprocess.CompletedProcess[str]":
-    command = [sys.executable, "-m", "raftkv", "chaos", *words]
+def chaos(*arguments: str) -> "subprocess.CompletedProcess[str]":
+    command = [sys.executable, "-m", "raftkv", "chaos", *arguments]
     return subprocess.run(command, capture_output=True, text=True, timeout=280, check=False)
 
 
@@ -44,10 +44,10 @@ def test_a_short_run_finds_nothing_and_can_be_checked_again(
         *("run", "--system", system, "--workload", workload, "--faults", faults),
         *("--time", "8s", "--seed", "7", "--out", str(out), "--junit", str(tmp_path / "junit.xml"), "--json"),
     )
-    said = json.loads(done.stdout)
-    # how much happens in eight seconds is the machine's affair; a violation or an error never is
-    assert said["verdict"] in ("passed", "weak"), done.stdout + done.stderr
-    assert done.returncode == {"passed": 0, "weak": 7}[said["verdict"]]
+    output = json.loads(done.stdout)
+    # Coverage in eight seconds depends on the machine, but a violation or an error never does.
+    assert output["verdict"] in ("passed", "weak"), done.stdout + done.stderr
+    assert done.returncode == {"passed": 0, "weak": 7}[output["verdict"]]
     found = run_json(out)
     assert [one["verdict"] for one in found["findings"]] == ["valid"] * len(found["findings"])
     assert found["system"] == system
@@ -66,7 +66,7 @@ def test_a_short_run_finds_nothing_and_can_be_checked_again(
 @pytest.mark.parametrize(
     ("phase", "number"), [("start", signal.SIGTERM), ("run", signal.SIGINT), ("heal", signal.SIGTERM)]
 )
-def test_a_run_that_is_ended_tidies_up_and_leaves_its_folder(
+def test_interrupted_run_stops_its_processes_and_writes_its_directory(
     phase: str, number: signal.Signals, tmp_path: Path
 ) -> None:
     out = tmp_path / "run"
@@ -88,13 +88,13 @@ def test_a_run_that_is_ended_tidies_up_and_leaves_its_folder(
     assert bool((out / "operations.jsonl").read_text()) == (phase != "start")
     assert (out / "report.html").exists()
     deadline = time.monotonic() + 30
-    while any(is_there(pid) for pid in children) and time.monotonic() < deadline:
+    while any(is_alive(pid) for pid in children) and time.monotonic() < deadline:
         time.sleep(0.05)  # another process reaps them
-    assert not [pid for pid in children if is_there(pid)]
+    assert not [pid for pid in children if is_alive(pid)]
 
 
 def children_of(pid: int) -> list[int]:
-    """Pids of all processes below one."""
+    """Return the pids of all descendants of a process."""
     parents = {}
     for folder in Path("/proc").iterdir():
         if folder.name.isdecimal():
@@ -107,7 +107,7 @@ def children_of(pid: int) -> list[int]:
     return [*found, *(below for child in found for below in children_of(child))]
 
 
-def is_there(pid: int) -> bool:
+def is_alive(pid: int) -> bool:
     try:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
     except OSError:
@@ -115,24 +115,33 @@ def is_there(pid: int) -> bool:
     return state != "Z"
 
 
-def test_somebody_elses_cluster_is_tested_where_it_runs(
+def test_external_cluster_is_tested_at_its_endpoints(
     urls: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     out = tmp_path / "run"
     endpoints = ["--system", "external", "--endpoints", ",".join(urls)]
     choices = ["--workload", "register", "--faults", "client-links", "--time", "3s", "--clients", "6"]
     code = main(["chaos", "run", *endpoints, *choices, "--out", str(out), "--json"])
-    said = json.loads(capsys.readouterr().out)
-    assert said["verdict"] in ("passed", "weak")
-    assert code == {"passed": 0, "weak": 7}[said["verdict"]]
-    assert said["figures"]["acknowledged"] > 0
+    output = json.loads(capsys.readouterr().out)
+    assert output["verdict"] in ("passed", "weak")
+    assert code == {"passed": 0, "weak": 7}[output["verdict"]]
+    assert output["figures"]["acknowledged"] > 0
     assert run_json(out)["nodes"] == len(urls)
 
 
 def test_the_printed_command_repeats_the_run_every_time(urls, tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    words = ["chaos", "run", "--system", "external", "--endpoints", ",".join(urls), "--workload", "register"]
-    words += [
+    arguments = [
+        "chaos",
+        "run",
+        "--system",
+        "external",
+        "--endpoints",
+        ",".join(urls),
+        "--workload",
+        "register",
+    ]
+    arguments += [
         "--faults",
         "none",
         "--time",
@@ -145,16 +154,16 @@ def test_the_printed_command_repeats_the_run_every_time(urls, tmp_path, capsys, 
         "first",
     ]
     for _ in range(3):
-        assert main(words) == 7
+        assert main(arguments) == 7
         [printed] = re.findall("run it again: (.*)", capsys.readouterr().out)
-        _, *words = shlex.split(printed)
+        _, *arguments = shlex.split(printed)
     runs = [run_json(tmp_path / name) for name in ("first", "chaos-run-1", "chaos-run-2")]
     assert {(run["time"], run["clients"], run["min_ops"]) for run in runs} == {(0.3, 2, 1_000_000)}
 
 
 @pytest.mark.e2e
 @pytest.mark.parametrize("pause", [[], ["--pause"]])
-def test_the_time_without_a_leader_is_measured(pause: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_failover_time_is_measured(pause: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["chaos", "failover", "--runs", "1", "--systems", "raftkv", "--json", *pause]) == 0
     [measured] = json.loads(capsys.readouterr().out)
     assert measured["system"] == "raftkv"
@@ -162,65 +171,65 @@ def test_the_time_without_a_leader_is_measured(pause: list[str], capsys: pytest.
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("arguments", "output"),
     [
-        (["--workload", "nothing"], "there is no workload"),
-        (["--faults", "rain"], "there are no faults"),
+        (["--workload", "nothing"], "workload 'nothing'"),
+        (["--faults", "rain"], "unknown fault group"),
         (["--endpoints", "http://127.0.0.1:1"], "go together"),
         (["--system", "external"], "go together"),
         (["--system", "external", "--endpoints", "nonsense"], "endpoint 'nonsense'"),
-        (["--system", "etcd", "--faults", "kill,torn"], "etcd can't have faults of the group torn"),
+        (["--system", "etcd", "--faults", "kill,torn"], "etcd does not support the fault group torn"),
         (["--time", "soon"], "--time"),
         (["--time", "0"], "--time"),
         (["--junit", "/nowhere/junit.xml"], "no such folder"),
     ],
 )
-def test_what_can_t_be_run_is_refused_before_anything_starts(
-    words: list[str], said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+def test_invalid_options_are_refused_before_anything_starts(
+    arguments: list[str], output: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert main(["chaos", "run", "--out", str(tmp_path / "run"), *words]) == 2
+    assert main(["chaos", "run", "--out", str(tmp_path / "run"), *arguments]) == 2
     error = capsys.readouterr().err
-    assert said in error
+    assert output in error
     assert error.count("\n") == 1
     assert list(tmp_path.iterdir()) == []
 
 
-def test_many_runs_with_a_wrong_word_among_them_do_not_begin(
+def test_matrix_with_an_unknown_fault_group_starts_no_run(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(["chaos", "matrix", "--out", str(tmp_path / "runs"), "--faults", "kill,rain"]) == 2
-    assert "there are no faults 'rain'" in capsys.readouterr().err
+    assert "unknown fault group 'rain'" in capsys.readouterr().err
     assert list(tmp_path.iterdir()) == []
 
 
 @pytest.mark.parametrize(
-    ("name", "said"),
+    ("name", "output"),
     [
-        ("", "choose a new folder"),
+        ("", "the directory is not empty"),
         ("mine", "File exists"),
         ("mine/run", "Not a directory"),
         ("mine/a/b", "Not a directory"),
     ],
 )
 @pytest.mark.parametrize("action", ["run", "matrix"])
-def test_what_can_t_be_a_new_folder_is_refused(
-    action: str, name: str, said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+def test_unusable_output_directory_is_refused(
+    action: str, name: str, output: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "mine").touch()
     assert main(["chaos", action, "--out", str(tmp_path / name)]) == 2
-    assert said in capsys.readouterr().err
+    assert output in capsys.readouterr().err
     assert [path.name for path in tmp_path.iterdir()] == ["mine"]
 
 
-def test_where_nothing_can_be_written_nothing_is_started(
+def test_unwritable_output_directory_is_refused(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(os, "access", lambda path, mode: False)  # whoever is root may write anywhere
+    monkeypatch.setattr(os, "access", lambda path, mode: False)  # root can write anywhere
     assert main(["chaos", "run", "--out", str(tmp_path)]) == 2
-    assert capsys.readouterr().err == f"raftkv: --out {tmp_path}: nothing can be written there\n"
+    assert capsys.readouterr().err == f"raftkv: --out {tmp_path}: the directory is not writable\n"
 
 
-ENDS = """#!/bin/sh
+FAILING_ETCD = """#!/bin/sh
 [ "$1" = --version ] && echo "etcd Version: 3.9.9" && exit
 echo "no room on this ship"
 exit 3
@@ -232,37 +241,37 @@ def test_a_system_that_does_not_start_is_an_error_and_leaves_its_log(
 ) -> None:
     binary, out = tmp_path / "bin" / "etcd", tmp_path / "run"
     binary.parent.mkdir()
-    binary.write_text(ENDS)
+    binary.write_text(FAILING_ETCD)
     binary.chmod(0o755)
     monkeypatch.setenv("PATH", str(binary.parent), prepend=os.pathsep)
     before = set(children_of(os.getpid()))
     assert main(["chaos", "run", "--system", "etcd", "--time", "2s", "--out", str(out)]) == 1
-    said = capsys.readouterr().out.splitlines()
-    assert said[0] == "error: mixed on etcd, seed 0; nothing was done"
-    ended = re.fullmatch(r"  it broke off: (n[123]) ended while it started", said[1])
-    assert ended is not None, said[1]
-    assert not any("weak" in line for line in said)
+    output = capsys.readouterr().out.splitlines()
+    assert output[0] == "error: mixed on etcd, seed 0; nothing was done"
+    ended = re.fullmatch(r"  it broke off: (n[123]) exited during startup", output[1])
+    assert ended is not None, output[1]
+    assert not any("inconclusive" in line for line in output)
     assert "no room on this ship" in (out / "logs" / f"{ended[1]}.log").read_text()
     assert run_json(out)["verdict"] == "error"
     assert set(children_of(os.getpid())) == before
 
 
-def test_a_system_that_is_not_there_is_named(
+def test_missing_etcd_is_reported_with_how_to_install_it(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(programs, "find_spec", lambda name: None)
+    monkeypatch.setattr(launcher, "find_spec", lambda name: None)
     assert main(["chaos", "run", "--system", "etcd", "--out", str(tmp_path / "run")]) == 1
     assert capsys.readouterr().err.startswith("raftkv: there is no etcd on PATH; install one, or ")
     assert list(tmp_path.iterdir()) == []
 
 
-def test_endpoints_at_which_nobody_answers_are_an_error(
+def test_endpoints_that_do_not_respond_are_an_error(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     out = tmp_path / "run"
     urls = [f"http://127.0.0.1:{port}" for port in free_ports(2)]
     where = ["--system", "external", "--endpoints", ",".join(urls)]
     assert main(["chaos", "run", *where, "--out", str(out)]) == 1
-    assert f"it broke off: none of {', '.join(urls)} answers" in capsys.readouterr().out
+    assert f"it broke off: none of {', '.join(urls)} responds" in capsys.readouterr().out
     assert run_json(out)["verdict"] == "error"

@@ -1,4 +1,4 @@
-"""Many runs: which ones, and what is said of all together."""
+"""The matrix of runs: its combinations, its table and its overall verdict."""
 
 from pathlib import Path
 
@@ -8,13 +8,13 @@ from raftkv.errors import ConfigError
 from raftkv.lab.chaos.analysis.coverage import Thresholds
 from raftkv.lab.chaos.matrix import HEADER, Result, as_markdown, cells, rows, worst
 from raftkv.lab.chaos.options import RunOptions
-from raftkv.lab.chaos.report.record import RunVerdict
+from raftkv.lab.chaos.record import RunVerdict
 from raftkv.lab.chaos.runner import judge, violation
 from raftkv.lab.workloads import NAMES
 from tests.lab.chaos.records import a_record
 
 
-def test_all_workloads_but_the_unfenced_lock_under_each_group_and_all() -> None:
+def test_default_matrix_has_all_groups_and_all_workloads_but_unfenced() -> None:
     found = cells("all", "each", "raftkv")
     workloads = {cell.workload for cell in found}
     assert workloads == set(NAMES) - {"unfenced"}
@@ -23,7 +23,7 @@ def test_all_workloads_but_the_unfenced_lock_under_each_group_and_all() -> None:
     assert len(found) == len(workloads) * len(groups)
 
 
-def test_a_system_gets_the_groups_that_it_can_have() -> None:
+def test_system_gets_only_the_groups_that_it_supports() -> None:
     assert "disk" not in {cell.faults for cell in cells("kv", "each", "etcd")}
     assert {cell.faults for cell in cells("kv", "each", "external")} == {"client-links", "all"}
 
@@ -34,26 +34,26 @@ def test_workloads_and_groups_can_be_named() -> None:
     ]  # fmt: skip
     with pytest.raises(ConfigError, match="nothing"):
         cells("nothing", "kill", "raftkv")
-    with pytest.raises(ConfigError, match="etcd can't have faults of the group disk"):
+    with pytest.raises(ConfigError, match="etcd does not support the fault group disk"):
         cells("kv", "kill,disk", "etcd")
 
 
-def test_the_worst_verdict_is_that_of_all() -> None:
-    passed, weak, error, failed = (RunVerdict(name) for name in ("passed", "weak", "error", "failed"))
-    assert worst([passed, weak, passed]) is weak
-    assert worst([weak, error]) is error
+def test_overall_verdict_is_the_worst_one() -> None:
+    passed, inconclusive, error, failed = (RunVerdict(name) for name in ("passed", "weak", "error", "failed"))
+    assert worst([passed, inconclusive, passed]) is inconclusive
+    assert worst([inconclusive, error]) is error
     assert worst([error, failed, passed]) is failed
     assert worst([passed]) is passed
-    assert worst([]) is weak
+    assert worst([]) is inconclusive
 
 
 def test_each_run_has_a_row() -> None:
     record = a_record()
     record.findings.append(violation("crashes", "crash", "n1 ended | by itself\nlast words"))
     judge(record, Thresholds((), 4.0))
-    order = RunOptions("raftkv", 3, "register", "kill", 4.0, 7, Path("run"))
-    [row] = rows([Result(order, record)])
+    options = RunOptions("raftkv", 3, "register", "kill", 4.0, 7, Path("run"))
+    [row] = rows([Result(options, record)])
     assert row[:3] == ("register", "kill", "failed")
     assert row[-1] == "crashes"
-    table = as_markdown([Result(order, record)])
+    table = as_markdown([Result(options, record)])
     assert all(line.count("|") == len(HEADER) + 1 for line in table.splitlines())

@@ -1,4 +1,4 @@
-"""A run from its begin to its verdict, with nodes in this process."""
+"""Whole runs, from start to verdict, with in-process nodes."""
 
 import asyncio
 import json
@@ -14,15 +14,15 @@ from raftkv.lab.chaos import runner
 from raftkv.lab.chaos.analysis.change_log import NodeWatcher
 from raftkv.lab.chaos.clients.workers import OPERATION_SECONDS
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.report.folder import RunDirectory, write_run_directory
-from raftkv.lab.chaos.report.record import Record, RunVerdict
+from raftkv.lab.chaos.record import Record, RunVerdict
+from raftkv.lab.chaos.report.run_dir import RunDirectory, write_run_directory
 from raftkv.lab.chaos.runner import Clock, Components, Run, Settings
 from raftkv.lab.checkers.registry import MODELS, examine_file
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.workloads import make
 from raftkv.server.config import Config
 from tests.client.fake import Member, answers
-from tests.lab.chaos.fakes import InProcess, Quiet, Stops, unheard
+from tests.lab.chaos.fakes import InProcess, NoFaults, Restarts, ignore_progress
 
 SETTINGS = Settings(seconds=1.0, seed=7, clients=6)
 
@@ -30,19 +30,19 @@ SETTINGS = Settings(seconds=1.0, seed=7, clients=6)
 def a_run(
     system: InProcess,
     workload: str = "kv",
-    faults: Callable[[InProcess, Clock], Any] = lambda system, clock: Quiet(),
+    faults: Callable[[InProcess, Clock], Any] = lambda system, clock: NoFaults(),
     settings: Settings = SETTINGS,
 ) -> Run:
     clock = Clock()
     made = make(workload, clients=settings.clients, random=Random(settings.seed))
-    parts = Components(system, made, faults(system, clock), clock, unheard)
+    parts = Components(system, made, faults(system, clock), clock, ignore_progress)
     facts = {"system": "raftkv", "nodes": 3, "workload": workload, "seed": settings.seed}
     return Run(parts, settings, Record(facts))
 
 
 @pytest.mark.parametrize("workload", ["kv", "register"])
 @pytest.mark.parametrize("through", ["http", "client"])
-async def test_a_sound_system_has_no_finding_and_its_histories_say_so_again(
+async def test_correct_system_has_no_violation_and_valid_history_files(
     workload: str, through: str, tmp_path: Path
 ) -> None:
     run = a_run(InProcess(tmp_path), workload, settings=SETTINGS._replace(through=through))
@@ -61,8 +61,8 @@ async def test_a_sound_system_has_no_finding_and_its_histories_say_so_again(
         assert examine_file(file, model).verdict.validity is Validity.VALID
 
 
-async def test_a_node_that_comes_and_goes_is_survived(tmp_path: Path) -> None:
-    run = a_run(InProcess(tmp_path), faults=Stops, settings=SETTINGS._replace(seconds=2.0))
+async def test_restarting_nodes_causes_no_violation(tmp_path: Path) -> None:
+    run = a_run(InProcess(tmp_path), faults=Restarts, settings=SETTINGS._replace(seconds=2.0))
     await run.run()
     assert run.record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE), run.record.findings
     assert run.record.figures["fired"]["stop"] >= 1
@@ -71,7 +71,7 @@ async def test_a_node_that_comes_and_goes_is_survived(tmp_path: Path) -> None:
     assert run.record.samples
 
 
-async def test_a_run_that_is_interrupted_ends_its_system_and_keeps_what_it_has(tmp_path: Path) -> None:
+async def test_interrupted_run_stops_its_system_and_keeps_its_record(tmp_path: Path) -> None:
     system = InProcess(tmp_path)
     run = a_run(system, settings=SETTINGS._replace(seconds=600.0))
     task = asyncio.create_task(run.run())
@@ -85,7 +85,7 @@ async def test_a_run_that_is_interrupted_ends_its_system_and_keeps_what_it_has(t
     assert not [node for node in await system.poll() if node.up]
     write_run_directory(tmp_path / "run", run.record)
     found = json.loads((tmp_path / "run" / "run.json").read_text())
-    assert (found["verdict"], found["error"]) == ("error", "it was interrupted")
+    assert (found["verdict"], found["error"]) == ("error", "interrupted")
     assert RunDirectory(tmp_path / "run").record().operations == run.record.operations
 
 
@@ -101,7 +101,7 @@ async def test_a_system_that_does_not_start_is_an_error(tmp_path: Path) -> None:
     assert run.record.error == "n1 ended at once"
 
 
-async def test_what_breaks_beside_the_clients_breaks_the_run(tmp_path: Path) -> None:
+async def test_failing_background_task_aborts_the_run(tmp_path: Path) -> None:
     class Blind(InProcess):
         samples = 0
 
@@ -117,49 +117,49 @@ async def test_what_breaks_beside_the_clients_breaks_the_run(tmp_path: Path) -> 
     assert run.record.verdict is RunVerdict.ERROR
 
 
-async def test_some_clients_wait_until_a_node_itself_says_that_the_time_is_over(tmp_path: Path) -> None:
+async def test_some_clients_wait_longer_than_the_server_request_timeout(tmp_path: Path) -> None:
     run = a_run(InProcess(tmp_path), "register", settings=SETTINGS._replace(seconds=0.3))
-    way, patience = run._workers.way, list[float]()
+    make_port, timeouts = run._workers.make_port, list[float]()
 
     def noting(node: str, seconds: float) -> Any:
-        patience.append(seconds)
-        return way(node, seconds)
+        timeouts.append(seconds)
+        return make_port(node, seconds)
 
-    run._workers.way = noting
+    run._workers.make_port = noting
     await run.run()
-    assert max(patience) > Config().request_timeout > min(patience)
-    assert max(patience) < OPERATION_SECONDS
+    assert max(timeouts) > Config().request_timeout > min(timeouts)
+    assert max(timeouts) < OPERATION_SECONDS
 
 
-async def test_clients_that_get_garbage_have_found_something(tmp_path: Path) -> None:
+async def test_malformed_responses_fail_the_run(tmp_path: Path) -> None:
     system = InProcess(tmp_path)
     run = a_run(system)
     async with Member(answers('{"header": 7}')).serving() as member:
-        system.asked_for["n3"] = member.url
+        system.client_urls["n3"] = member.url
         await run.run()
     assert run.record.verdict is RunVerdict.FAILED
     [found] = [one for one in run.record.findings if one.model == "answers"]
     assert found.verdict.validity is Validity.INVALID
 
 
-async def test_a_node_that_does_not_tell_its_witness_all_is_found(
+async def test_node_that_withholds_watch_events_fails_the_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def says_nothing(self: NodeWatcher, url: Callable[[], str]) -> None:
+    async def withholds(self: NodeWatcher, url: Callable[[], str]) -> None:
         await (asyncio.Event().wait() if self.name == "n2" else watch(self, url))
 
     watch = NodeWatcher.watch
-    monkeypatch.setattr(NodeWatcher, "watch", says_nothing)
+    monkeypatch.setattr(NodeWatcher, "watch", withholds)
     monkeypatch.setattr(runner, "WATCHER_SECONDS", 0.5)
     run = a_run(InProcess(tmp_path))
     await run.run()
     assert run.record.verdict is RunVerdict.FAILED
     [found] = [one for one in run.record.findings if one.verdict.validity is not Validity.VALID]
     assert found.model == "watching"
-    assert "a watch at n2 was told all up to 1" in found.verdict.reason
+    assert "the watch on n2 has only reached revision 1" in found.verdict.reason
 
 
-async def test_a_witness_that_breaks_breaks_the_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failing_watcher_aborts_the_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def breaks(self: NodeWatcher, response: Any) -> None:
         raise ValueError("no ears")
 
@@ -171,7 +171,7 @@ async def test_a_witness_that_breaks_breaks_the_run(tmp_path: Path, monkeypatch:
 
 
 @pytest.mark.parametrize("part", ["client", "check"])
-async def test_what_breaks_in_the_harness_itself_is_an_error_and_says_what(
+async def test_harness_bug_is_reported_as_an_error(
     part: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def breaks(*_: Any) -> Any:
@@ -185,7 +185,7 @@ async def test_what_breaks_in_the_harness_itself_is_an_error_and_says_what(
     assert "no hands" in run.record.error
 
 
-def test_the_clock_never_tells_the_same_time_twice() -> None:
+def test_clock_is_strictly_increasing() -> None:
     clock = Clock()
     before = [clock() for _ in range(1000)]
     assert before[-1] < 0

@@ -1,4 +1,4 @@
-"""Which faults come when: in virtual time, with faults that do nothing."""
+"""The fault schedule, in virtual time and with stub faults."""
 
 import asyncio
 from collections.abc import Iterator, Sequence
@@ -25,15 +25,15 @@ from raftkv.lab.sim.loop import SimLoop
 from raftkv.server.config import Config
 
 
-class Nothing:
-    """A system that has every ability, and no nodes."""
+class NoNodes:
+    """A system with every capability and no nodes."""
 
     name = "nothing"
     capabilities = frozenset(Capability)
 
 
-class Told:
-    """A fault that takes some time to begin and to end. ``proves`` may change from one to the next."""
+class Stub:
+    """A stub fault that takes time to begin and to end. ``times`` counts the attempts of each kind."""
 
     def __init__(self, kind: Kind, times: dict[str, int]) -> None:
         self.kind, self.group, self.needs = kind.name, kind.group, kind.needs
@@ -49,8 +49,8 @@ class Told:
         return [Effect("nothing", 1)]
 
 
-class Shy(Told):
-    """Not possible at the first two attempts."""
+class LateApplicable(Stub):
+    """Not applicable on the first two attempts."""
 
     async def begin(self, system: Any, random: Random) -> tuple[tuple[str, ...], str]:
         begun = await super().begin(system, random)
@@ -59,15 +59,15 @@ class Shy(Told):
         return begun
 
 
-class Vain(Told):
-    """Proves nothing the first time."""
+class LateEffective(Stub):
+    """Has no effect the first time."""
 
     async def end(self) -> Sequence[Effect]:
         return await super().end() if self.times[self.kind] > 1 else [Effect("processes killed", 0)]
 
 
-class Crowded(Told):
-    """Takes a node, or all of them, and is not possible while another one has what it needs."""
+class Claiming(Stub):
+    """Claims one node or all, and is not applicable while another fault has the nodes it needs."""
 
     async def begin(self, system: Any, random: Random) -> tuple[tuple[str, ...], str]:
         wanted = 3 if self.kind in ALL_NODES else 1
@@ -87,8 +87,8 @@ class Crowded(Told):
         return await super().end()
 
 
-class Narrow(Told):
-    """Not possible while another one is there."""
+class Exclusive(Stub):
+    """Not applicable while another fault is active."""
 
     async def begin(self, system: Any, random: Random) -> tuple[tuple[str, ...], str]:
         if self.times.get("there", 0):
@@ -102,13 +102,13 @@ class Narrow(Told):
 
 
 REFUSED: list[str] = []
-"""Who waits for all nodes, once for each attempt."""
+"""The kinds that are waiting for all nodes, once for each attempt."""
 
 ALL_NODES = {kind.name for kind in KINDS if kind.needs_all}
 
 
-class Failing(Told):
-    """Can't be ended."""
+class Failing(Stub):
+    """Fails when it is ended."""
 
     async def end(self) -> Sequence[Effect]:
         raise RequestTimedOut("no answer")
@@ -123,8 +123,8 @@ def loop() -> Iterator[SimLoop]:
     loop.close()
 
 
-def schedule(loop: SimLoop, seed: int, kinds: Sequence[Kind] = KINDS, fault: type[Told] = Told) -> Schedule:
-    made = Schedule(Nothing(), "all", seed, clock=loop.time, safe_revision=lambda: 0)  # type: ignore[arg-type]
+def schedule(loop: SimLoop, seed: int, kinds: Sequence[Kind] = KINDS, fault: type[Stub] = Stub) -> Schedule:
+    made = Schedule(NoNodes(), "all", seed, clock=loop.time, safe_revision=lambda: 0)  # type: ignore[arg-type]
     times: dict[str, int] = {}
     made.kinds = [kind._replace(make=lambda kind=kind: fault(kind, times)) for kind in kinds]  # type: ignore[misc]
     return made
@@ -139,9 +139,7 @@ def run(loop: SimLoop, made: Schedule, seconds: float) -> list[FaultRecord]:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_in_a_minute_every_kind_comes_and_most_of_the_time_something_is_wrong(
-    loop: SimLoop, seed: int
-) -> None:
+def test_one_minute_covers_every_kind_and_most_of_the_time(loop: SimLoop, seed: int) -> None:
     made = schedule(loop, seed)
     records = run(loop, made, 60)
     assert made.missed == []
@@ -162,7 +160,7 @@ def test_faults_of_one_lane_do_not_overlap_and_outages_are_short(loop: SimLoop) 
     )
 
 
-def test_a_node_hears_nothing_until_requests_time_out_where_there_is_time(loop: SimLoop) -> None:
+def test_deaf_partition_outlasts_the_request_timeout_if_time_allows(loop: SimLoop) -> None:
     partitions = [kind for kind in KINDS if kind.group == "partition"]
     lasted = [
         max(one.ended - one.begun for one in records if one.kind == "partition-deaf")
@@ -172,14 +170,14 @@ def test_a_node_hears_nothing_until_requests_time_out_where_there_is_time(loop: 
 
 
 @pytest.mark.parametrize("group", ["partition", "pause"])
-def test_in_a_short_run_too_a_leader_is_alone_until_another_one_is_elected(loop: SimLoop, group: str) -> None:
+def test_leader_fault_outlasts_an_election_even_in_a_short_run(loop: SimLoop, group: str) -> None:
     records = run(loop, schedule(loop, 3, [kind for kind in KINDS if kind.group == group]), 20)
     lasted = {one.kind: one.ended - one.begun for one in reversed(records)}
     assert lasted[f"{group}-leader"] >= ELECTION_SECONDS
     assert set(lasted) == {kind.name for kind in KINDS if kind.group == group}
 
 
-def test_the_seed_says_what_comes(loop: SimLoop) -> None:
+def test_schedule_is_determined_by_the_seed(loop: SimLoop) -> None:
     def plan(seed: int) -> list[tuple[str, tuple[str, ...], float]]:
         start = loop.time()
         return [
@@ -191,32 +189,32 @@ def test_the_seed_says_what_comes(loop: SimLoop) -> None:
 
 
 @pytest.mark.parametrize("group", GROUPS)
-def test_a_group_alone_fills_its_time(loop: SimLoop, group: str) -> None:
+def test_single_group_fills_the_run(loop: SimLoop, group: str) -> None:
     kinds = [kind for kind in KINDS if kind.group == group]
     records = run(loop, schedule(loop, 3, kinds), 60)
     assert {one.kind for one in records} == {kind.name for kind in kinds}
     assert sum(one.ended - one.begun for one in records) >= 0.6 * 60
 
 
-def test_what_is_not_possible_now_comes_later(loop: SimLoop) -> None:
-    made = schedule(loop, 1, KINDS[:4], Shy)
+def test_inapplicable_fault_is_retried_later(loop: SimLoop) -> None:
+    made = schedule(loop, 1, KINDS[:4], LateApplicable)
     run(loop, made, 60)
     assert made.missed == []
 
 
-def test_what_needs_all_nodes_gets_them(loop: SimLoop) -> None:
+def test_fault_that_needs_all_nodes_does_not_starve(loop: SimLoop) -> None:
     kinds = [kind for kind in KINDS if kind.impairs and kind.lane is not Lane.NETWORK]
-    made = schedule(loop, 1, kinds, Crowded)
+    made = schedule(loop, 1, kinds, Claiming)
     REFUSED.clear()
     run(loop, made, 60)
     assert made.missed == []
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_none_comes_twice_while_one_of_another_lane_has_not_come(loop: SimLoop, seed: int) -> None:
-    """Two partitions never came in a minute, as kills and pauses came for a second time."""
+def test_no_kind_repeats_while_another_lane_has_kinds_left(loop: SimLoop, seed: int) -> None:
+    """Regression: repeated kills and pauses kept two partition kinds from running within a minute."""
     kinds = [kind for kind in KINDS if kind.impairs]
-    records = run(loop, schedule(loop, seed, kinds, Narrow), 60)
+    records = run(loop, schedule(loop, seed, kinds, Exclusive), 60)
     lanes = {kind.name: kind.lane for kind in kinds}
     come: list[str] = []
     for record in sorted(records, key=lambda one: one.begun):
@@ -225,21 +223,21 @@ def test_none_comes_twice_while_one_of_another_lane_has_not_come(loop: SimLoop, 
         come.append(record.kind)
 
 
-def test_what_proved_nothing_comes_again(loop: SimLoop) -> None:
-    made = schedule(loop, 1, KINDS[:4], Vain)
+def test_fault_without_effect_is_repeated(loop: SimLoop) -> None:
+    made = schedule(loop, 1, KINDS[:4], LateEffective)
     records = run(loop, made, 30)
     assert made.missed == []
     assert {one.kind for one in records if not one.effects} == {kind.name for kind in KINDS[:4]}
 
 
-def test_a_fault_that_fails_is_in_the_record_and_proves_nothing(loop: SimLoop) -> None:
+def test_failing_fault_is_recorded_without_effect(loop: SimLoop) -> None:
     made = schedule(loop, 1, KINDS[:2], Failing)
     assert {one.error for one in run(loop, made, 10)} == {"no answer"}
     assert made.missed == [kind.name for kind in KINDS[:2]]
 
 
-class Slow(Told):
-    """A fault on a machine where nodes take long to come back."""
+class Slow(Stub):
+    """A fault on a machine where nodes are slow to restart."""
 
     async def end(self):
         await asyncio.sleep(4)
@@ -256,24 +254,24 @@ def test_kinds_that_did_not_fit_in_the_time_follow_in_overtime(seed, loop):
     assert not set(late) & {one.kind for one in records if one.begun <= 60}
 
 
-def test_no_faults_are_no_faults(loop: SimLoop) -> None:
-    made = Schedule(Nothing(), "none", 1, clock=loop.time, safe_revision=lambda: 0)  # type: ignore[arg-type]
+def test_faults_none_injects_nothing(loop: SimLoop) -> None:
+    made = Schedule(NoNodes(), "none", 1, clock=loop.time, safe_revision=lambda: 0)  # type: ignore[arg-type]
     assert run(loop, made, 10) == []
 
 
-def test_groups_are_chosen_by_name_and_by_what_a_system_can() -> None:
-    system: Any = Nothing()
+def test_groups_are_chosen_by_name_and_capability() -> None:
+    system: Any = NoNodes()
     assert {kind.group for kind in kinds_for("kill, pause", system)} == {"kill", "pause"}
     assert kinds_for("all", system) == KINDS
     system.capabilities = frozenset({Capability.CLIENT_LINKS})
     assert {kind.group for kind in kinds_for("all", system)} == {"client-links"}
-    with pytest.raises(ConfigError, match="nothing can't have faults of the group kill"):
+    with pytest.raises(ConfigError, match="nothing does not support the fault group kill"):
         kinds_for("kill", system)
-    with pytest.raises(ConfigError, match="choose of: all, none, kill, pause, partition"):
+    with pytest.raises(ConfigError, match="choose from: all, none, kill, pause, partition"):
         kinds_for("killing", system)
 
 
-def test_every_kind_makes_a_fault_of_its_own_name() -> None:
+def test_every_kind_creates_a_fault_with_matching_attributes() -> None:
     for kind in KINDS:
         fault = kind.make()
         assert (fault.kind, fault.group, fault.needs) == (kind.name, kind.group, kind.needs)

@@ -1,4 +1,4 @@
-"""Nothing that tests start outlives the process that runs them."""
+"""No process that a test starts outlives the test runner."""
 
 import json
 import subprocess
@@ -15,9 +15,9 @@ SECONDS = 60
 
 
 @pytest.mark.e2e
-@pytest.mark.skipif(not sys.platform.startswith("linux"), reason="the guardian looks into /proc")
-def test_members_are_gone_after_the_process_that_ran_the_tests_was_killed(tmp_path: Path) -> None:
-    """One was started as by ``raftkv up``, detached, and one as a child."""
+@pytest.mark.skipif(not sys.platform.startswith("linux"), reason="the guardian reads /proc")
+def test_members_are_killed_after_the_test_runner_is_killed(tmp_path: Path) -> None:
+    """One member is detached, as by ``raftkv up``, and the other is a child process."""
     command = [sys.executable, "-m", "tests.lab.cluster.worker", str(tmp_path)]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=environment()) as worker:

@@ -1,19 +1,17 @@
-"""The cluster's folder, its marker, and what a member is started with."""
+"""The cluster's directory, its marker file, and the members that it describes."""
 
 import json
-import threading
 from pathlib import Path
 
 import pytest
 
 from raftkv.cli.admin.flags import FLAGS
 from raftkv.lab.cluster import layout as layouts
-from raftkv.lab.cluster import lock as locks
-from raftkv.lab.cluster.errors import LocalError, NoCluster, NotOurs, UnknownMember, WrongArguments
-from raftkv.lab.cluster.health import ClusterView, MemberView
-from raftkv.lab.cluster.launch import command, environment, tail
-from raftkv.lab.cluster.layout import Layout, default_root, parse_ports, plan
+from raftkv.lab.cluster.cluster import member_command
+from raftkv.lab.cluster.errors import NoCluster, NotOurs, UnknownMember, WrongArguments
+from raftkv.lab.cluster.layout import Layout, MemberPlace, default_root, next_member, parse_ports, plan
 from raftkv.server.config import Config
+from raftkv.tls.trust import Tls
 
 
 @pytest.fixture
@@ -24,13 +22,13 @@ def layout(tmp_path: Path) -> Layout:
     return layout
 
 
-def test_what_was_laid_out_is_found_again(layout: Layout) -> None:
+def test_layout_round_trip(layout: Layout) -> None:
     assert layouts.load(layout.root) == layout
     assert [path.name for path in layout.root.iterdir()] == [layouts.MARKER]
     assert layout.root.stat().st_mode & 0o777 == 0o700
 
 
-def test_the_usual_ports_are_etcd_s(tmp_path: Path) -> None:
+def test_default_ports_are_those_of_etcd(tmp_path: Path) -> None:
     urls = [(m.name, m.client_url, m.peer_url) for m in plan(tmp_path / "c", 3).members]
     assert urls == [
         ("n1", "http://127.0.0.1:2379", "http://127.0.0.1:2380"),
@@ -49,21 +47,21 @@ def test_an_impossible_cluster_is_refused(tmp_path: Path, size: int, ports: tupl
         plan(tmp_path / "c", size, ports)
 
 
-def test_ports_are_read_with_spaces_and_refused_otherwise() -> None:
+def test_ports_may_have_spaces_and_invalid_ones_are_refused() -> None:
     assert parse_ports("1, 2,65535") == (1, 2, 65535)
     for text in ("", "1,", "0", "65536", "-1", "1;2", "a", "²", "1,1"):
         with pytest.raises(WrongArguments):
             parse_ports(text)
 
 
-def test_a_folder_that_is_not_there_holds_no_cluster(tmp_path: Path) -> None:
+def test_path_without_a_marker_has_no_cluster(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     for root in (tmp_path, tmp_path / "absent", tmp_path / "file"):
         with pytest.raises(NoCluster):
             layouts.load(root)
 
 
-def test_an_empty_folder_is_taken_and_not_removed_later_and_a_file_is_not_taken(tmp_path: Path) -> None:
+def test_empty_directory_is_accepted_and_a_file_is_refused(tmp_path: Path) -> None:
     (tmp_path / "empty").mkdir()
     found = plan(tmp_path / "empty", 1)
     layouts.make_directory(found)
@@ -74,7 +72,7 @@ def test_an_empty_folder_is_taken_and_not_removed_later_and_a_file_is_not_taken(
 
 
 @pytest.mark.parametrize("name", ["", "n", "x1", "../n1", "n1/../..", "n²", "N1"])
-def test_a_member_s_name_can_not_lead_out_of_the_folder(layout: Layout, name: str) -> None:
+def test_member_name_cannot_escape_the_directory(layout: Layout, name: str) -> None:
     marker = layout.root / layouts.MARKER
     content = json.loads(marker.read_text())
     content["members"][0]["name"] = name
@@ -83,21 +81,21 @@ def test_a_member_s_name_can_not_lead_out_of_the_folder(layout: Layout, name: st
         layouts.load(layout.root)
 
 
-def test_an_unknown_member_is_told_the_known_ones(layout: Layout) -> None:
+def test_unknown_member_error_lists_the_members(layout: Layout) -> None:
     assert layout.member("n2").client_port == 3
     with pytest.raises(UnknownMember, match="'n9' in this cluster; its members are n1, n2, n3"):
         layout.member("n9")
 
 
-def test_the_folder_comes_from_the_variable_or_is_in_the_current_one(tmp_path: Path) -> None:
+def test_default_directory_comes_from_the_environment_or_the_cwd(tmp_path: Path) -> None:
     assert default_root({}, tmp_path) == tmp_path / ".raftkv"
     assert default_root({"RAFTKV_DATA": ""}, tmp_path) == tmp_path / ".raftkv"
     assert default_root({"RAFTKV_DATA": "x"}, tmp_path) == tmp_path / "x"
     assert default_root({"RAFTKV_DATA": "/x"}, tmp_path) == Path("/x")
 
 
-def test_a_member_is_called_with_flags_that_its_configuration_takes(layout: Layout) -> None:
-    words = command(layout, layout.members[1])
+def test_member_command_line_is_a_valid_configuration(layout: Layout) -> None:
+    words = member_command(layout, layout.members[1])
     serve = words.index("serve")
     given = dict(zip(words[serve + 1 :: 2], words[serve + 2 :: 2], strict=True))
     assert set(given) <= {f"--{flag.name}" for flag in FLAGS}
@@ -109,80 +107,63 @@ def test_a_member_is_called_with_flags_that_its_configuration_takes(layout: Layo
     assert (config.initial_cluster_token, config.log_level) == (layout.token, "debug")
 
 
-def test_a_member_inherits_no_setting_meant_for_one_member() -> None:
-    made = environment({"RAFTKV_NAME": "x", "HOME": "/h", "PYTHONPATH": "/p"})
-    assert "RAFTKV_NAME" not in made
-    assert made["HOME"] == "/h"
-    assert made["PYTHONPATH"].endswith(":/p")
+def test_a_new_member_gets_the_lowest_free_name_and_the_usual_ports(tmp_path: Path) -> None:
+    usual = plan(tmp_path / "c", 3)
+    assert next_member(usual) == MemberPlace("n4", 42379, 42380)
+    without_n2 = usual._replace(members=(usual.members[0], usual.members[2]))
+    assert next_member(without_n2) == usual.members[1]
+    assert next_member(usual, (7, 8)) == MemberPlace("n4", 7, 8)
+    assert next_member(plan(tmp_path / "c", 1, (5, 6))) == MemberPlace("n2", 0, 0)
+    assert next_member(plan(tmp_path / "c", 5)) == MemberPlace("n6", 0, 0)
+    with pytest.raises(WrongArguments):
+        next_member(usual, (7,))
 
 
-@pytest.mark.parametrize("count", [0, 1, 2, 3000, 5000])
-def test_the_last_lines_are_the_last_lines(tmp_path: Path, count: int) -> None:
-    """The file is longer than one of the blocks in which it is read from its end."""
-    log = tmp_path / "log"
-    lines = [f"line {number} {'x' * (number % 50)}" for number in range(4000)]
-    text = "\n".join(lines) + "\n"
-    log.write_text(text)
-    last = tail(log, count)
-    assert last.lines == (lines[-count:] if count else [])
-    assert last.end == len(text)
+def test_member_options_are_stored_and_reach_the_command_line(tmp_path: Path) -> None:
+    kind = plan(tmp_path / "c", 1)._replace(chaos=True, core="my.py:Mine", changed=True, temporary="/link")
+    layouts.make_directory(kind)
+    layouts.save(kind)
+    assert layouts.load(kind.root) == kind
+    words = " ".join(member_command(kind, kind.members[0]))
+    assert "--core my.py:Mine" in words
+    assert "--initial-cluster-state existing" in words
+    assert f"--chaos true --chaos-token-file {kind.root}" in words
 
 
-def test_a_log_that_is_not_there_has_no_lines(tmp_path: Path) -> None:
-    assert tail(tmp_path / "log", 5) == ([], 0)
+def test_a_core_runs_on_the_members_that_are_named(tmp_path: Path) -> None:
+    layout = plan(tmp_path / "c", 3)._replace(core="my.py:Mine", core_on=("n2",))
+    layouts.make_directory(layout)
+    layouts.save(layout)
+    assert layouts.load(layout.root) == layout
+    own = ["--core" in member_command(layout, member) for member in (*layout.members, next_member(layout))]
+    assert own == [False, True, False, False]
 
 
-def test_the_lock_is_held_by_one_at_a_time_and_freed_at_the_end(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(locks, "_TIMEOUT_SECONDS", 0.05)
-    with (
-        locks.exclusive(tmp_path),
-        pytest.raises(LocalError, match="another raftkv command"),
-        locks.exclusive(tmp_path),
-    ):
-        raise AssertionError("held twice")
-    with locks.exclusive(tmp_path):
-        pass
+def test_tls_is_stored_and_applies_to_new_members(tmp_path: Path) -> None:
+    layout = plan(tmp_path / "c", 1).with_tls()
+    layouts.make_directory(layout)
+    layouts.save(layout)
+    assert layouts.load(layout.root) == layout
+    new = next_member(layout)
+    assert (new.client_url, new.tls) == ("https://127.0.0.1:22379", Tls(f"{layout.root}/certs/ca.pem"))
+    words = member_command(layout, layout.members[0])
+    assert words[words.index("--listen-peer-urls") + 1] == "https://127.0.0.1:2380"
+    assert f"{layout.root}/certs/peer-ca.pem" in words
+    layouts.make_certificates(layout)
+    given = {word for word in words if word.startswith(str(layout.certs))}
+    assert {Path(word).exists() for word in given} == {True}
 
 
-def test_a_lock_file_that_was_removed_meanwhile_is_not_the_lock(tmp_path: Path) -> None:
-    """Else one that waited for a removed file and one that made a new file would both hold it."""
-    entered = threading.Event()
-
-    def wait_for_it() -> None:
-        with locks.exclusive(tmp_path):
-            entered.set()
-
-    with locks.exclusive(tmp_path):
-        waiter = threading.Thread(target=wait_for_it)
-        waiter.start()
-        (tmp_path / layouts.LOCK).unlink()
-        with_new_file = entered.wait(20)
-    waiter.join()
-    assert with_new_file
+def test_token_file_is_private_and_created_once(tmp_path: Path) -> None:
+    layout = plan(tmp_path / "c", 1)
+    layouts.make_directory(layout)
+    layouts.make_token(layout)
+    first = layout.token_file.read_text()
+    layouts.make_token(layout)
+    assert layout.token_file.read_text() == first
+    assert layout.token_file.stat().st_mode & 0o777 == 0o600
 
 
-def view(name: str, identity: int, leader: int, **others: int) -> MemberView:
-    return MemberView(name, "", identity, leader, 2, 9, 9, "")._replace(**others)
-
-
-def test_a_cluster_is_healthy_when_all_follow_one_leader() -> None:
-    good = ClusterView((view("n1", 1, 2), view("n2", 2, 2)))
-    assert (good.leader, good.healthy) == ("n2", True)
-    ill = view("n1", 1, 2)._replace(reason="disk")
-    assert not ClusterView((ill, view("n2", 2, 2))).healthy
-    assert not ClusterView((view("n1", 1, 0), view("n2", 2, 2))).healthy
-    assert not ClusterView((view("n1", 1, 2), view("n2", 2, 0))).healthy, "nobody says to be the leader"
-
-
-def test_of_two_that_say_to_lead_the_one_of_the_newer_term_is_shown() -> None:
-    both = ClusterView((view("n1", 1, 1, term=3), view("n2", 2, 2, term=2)))
-    assert (both.leader, both.healthy) == ("n1", False)
-
-
-def test_lag_is_counted_from_the_furthest_commit_anyone_knows() -> None:
-    cluster = ClusterView(
-        (view("n1", 1, 1, commit=9), view("n2", 2, 1, commit=7, applied=5), view("n3", 0, 0))
-    )
-    assert [cluster.lag(member) for member in cluster.members] == [0, 4, None]
+def test_member_is_found_by_its_number(tmp_path: Path) -> None:
+    layout = plan(tmp_path / "c", 3)
+    assert layout.member("2") == layout.member("n2") == layout.members[1]

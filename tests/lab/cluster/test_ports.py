@@ -1,4 +1,4 @@
-"""Ports: free or not, and who has them."""
+"""Finding free ports and the owners of used ones."""
 
 import os
 import socket
@@ -20,7 +20,7 @@ input()
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "0.0.0.0"])
-def test_a_port_is_free_when_nobody_listens_and_else_its_owner_is_named(host: str) -> None:
+def test_listening_port_is_not_free_and_its_owner_is_named(host: str) -> None:
     with socket.socket() as listener:
         listener.bind((host, 0))
         listener.listen()
@@ -30,8 +30,8 @@ def test_a_port_is_free_when_nobody_listens_and_else_its_owner_is_named(host: st
     assert ports.is_free(port)
 
 
-def test_connections_that_linger_after_a_restart_do_not_count() -> None:
-    """The server closed first, so its side waits for a minute in the system's tables."""
+def test_connection_in_time_wait_does_not_block_a_port() -> None:
+    """The server closed first, so its side stays in TIME_WAIT for a minute."""
     with socket.socket() as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         listener.bind(("127.0.0.1", 0))
@@ -45,7 +45,7 @@ def test_connections_that_linger_after_a_restart_do_not_count() -> None:
     assert ports.owner(port) == "a connection that is closing; try again in a minute"
 
 
-def test_a_client_s_own_port_has_that_client_as_owner() -> None:
+def test_client_owns_its_local_port() -> None:
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
         listener.listen()
@@ -56,20 +56,20 @@ def test_a_client_s_own_port_has_that_client_as_owner() -> None:
                 assert ports.owner(port).startswith(f"pid {os.getpid()} (")
 
 
-def test_the_owner_of_a_port_that_nobody_has_is_not_made_up() -> None:
-    assert ports.owner(ports.free_ports(1)[0]) == "a process that this user can't see"
+def test_unused_port_has_no_visible_owner() -> None:
+    assert ports.owner(ports.free_ports(1)[0]) == "a process that this user cannot see"
 
 
-def test_tests_that_run_side_by_side_get_different_ports(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As by pytest-xdist: a member's port is free while it is down, and must not go to somebody else's."""
+def test_xdist_workers_get_disjoint_ports(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The port of a stopped member is free, but must not go to a member of another worker."""
     monkeypatch.setenv("PYTEST_XDIST_WORKER_COUNT", "3")
-    for number in range(5):  # a worker that crashed is replaced by one with a further number
+    for number in range(5):  # a crashed worker's replacement has a higher number
         monkeypatch.setenv("PYTEST_XDIST_WORKER", f"gw{number}")
         assert {port % 3 for port in ports.free_ports(20)} == {(10_000 + number) % 3}
 
 
-def test_two_runs_of_tests_get_different_ports_as_long_as_both_live(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nobody listens on any of them yet."""
+def test_concurrent_processes_get_disjoint_ports(monkeypatch: pytest.MonkeyPatch) -> None:
+    """This holds although neither listens on them yet."""
     lowest = min(ports.free_ports(10))
     monkeypatch.delenv("PYTEST_XDIST_WORKER_COUNT", raising=False)
     monkeypatch.setattr(ports, "_MIN_PORT", lowest)
@@ -85,14 +85,14 @@ def test_two_runs_of_tests_get_different_ports_as_long_as_both_live(monkeypatch:
     assert all(ports._reserve(port) for port in theirs), "they are free again"
 
 
-def test_a_process_keeps_the_last_ports_that_it_was_given(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_the_latest_ports_stay_reserved(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ports, "_MAX_RESERVED", len(ports._reserved) + 2)
     before = len(ports._reserved)
     ports.free_ports(5)
     assert len(ports._reserved) == before + 2
 
 
-def test_a_long_command_line_is_cut(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_long_command_line_is_truncated(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ports, "command_line", lambda pid: "x" * 500)
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
@@ -102,7 +102,7 @@ def test_a_long_command_line_is_cut(monkeypatch: pytest.MonkeyPatch) -> None:
     assert len(text) < 150
 
 
-def test_free_ports_are_different_free_and_below_those_of_outgoing_connections() -> None:
+def test_free_ports_are_distinct_free_and_below_the_ephemeral_range() -> None:
     found = ports.free_ports(20)
     assert len(set(found)) == 20
     assert all(10_000 <= port < 32_768 for port in found)

@@ -1,4 +1,4 @@
-"""A process is told from every other one, also from a later one with its pid."""
+"""Identifying a process, even against a later one with the same pid."""
 
 import json
 import os
@@ -17,7 +17,7 @@ SECONDS = 20
 
 @pytest.fixture
 def process(tmp_path: Path) -> "processes.Process":
-    """A process that says "up" and waits; ended by every test that uses it."""
+    """A process that prints "up" and sleeps. Each test that uses it kills it."""
     return processes.start(WAITING, tmp_path / "log", {})
 
 
@@ -25,7 +25,7 @@ def wait_for_log(log: Path, text: str) -> None:
     assert wait_until(lambda: text in log.read_text(), SECONDS)
 
 
-def test_output_goes_to_the_log_which_is_kept_and_private(tmp_path: Path) -> None:
+def test_output_is_appended_to_a_private_log(tmp_path: Path) -> None:
     log = tmp_path / "log"
     for text in ("first", "second"):
         code = f"import sys; print('{text}'); print('{text} error', file=sys.stderr)"
@@ -35,7 +35,7 @@ def test_output_goes_to_the_log_which_is_kept_and_private(tmp_path: Path) -> Non
     assert log.stat().st_mode & 0o777 == 0o600
 
 
-def test_it_has_its_own_session_and_inherits_no_open_file(tmp_path: Path) -> None:
+def test_process_has_its_own_session_and_inherits_no_open_file(tmp_path: Path) -> None:
     """A lock or a pipe of the calling script must not stay open for as long as a member lives."""
     log = tmp_path / "log"
     with (tmp_path / "lock").open("w") as lock:
@@ -51,7 +51,7 @@ def test_it_has_its_own_session_and_inherits_no_open_file(tmp_path: Path) -> Non
     assert set(files.split("|")) == {os.devnull, str(log)}
 
 
-def test_a_process_is_alive_until_it_has_ended(process: Process, tmp_path: Path) -> None:
+def test_process_is_alive_until_it_exits(process: Process, tmp_path: Path) -> None:
     wait_for_log(tmp_path / "log", "up")
     assert process.is_alive()
     assert not process.wait_gone(0.05)
@@ -82,7 +82,7 @@ def test_the_same_pid_with_another_start_or_command_is_another_process(
     assert process.wait_gone(SECONDS)
 
 
-def test_without_handles_for_processes_it_still_signals_only_the_right_one(
+def test_without_pidfd_only_the_right_process_is_signalled(
     process: Process, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def no_handle(pid: int) -> int:
@@ -95,7 +95,7 @@ def test_without_handles_for_processes_it_still_signals_only_the_right_one(
     assert process.wait_gone(SECONDS)
 
 
-def test_what_was_saved_is_loaded(tmp_path: Path) -> None:
+def test_process_file_round_trip(tmp_path: Path) -> None:
     process = Process(4711, "boot:17", ("/bin/python", "-m", "raftkv"))
     processes.save(process, tmp_path / "process.json")
     assert processes.load(tmp_path / "process.json") == process
@@ -115,8 +115,8 @@ def test_what_was_saved_is_loaded(tmp_path: Path) -> None:
         None,
     ],
 )
-def test_a_record_that_makes_no_sense_names_no_process(tmp_path: Path, fields: object) -> None:
-    """A pid of 1, 0 or below would reach the system's first process or whole groups."""
+def test_invalid_process_file_is_ignored(tmp_path: Path, fields: object) -> None:
+    """A pid of 1, 0 or less would signal init or whole process groups."""
     path = tmp_path / "process.json"
     assert processes.load(path) is None
     path.write_text(json.dumps(fields))
@@ -125,7 +125,7 @@ def test_a_record_that_makes_no_sense_names_no_process(tmp_path: Path, fields: o
     assert processes.load(path) is None
 
 
-def test_a_command_line_is_readable_and_absent_for_a_pid_that_is_gone(tmp_path: Path) -> None:
+def test_command_line_is_readable_until_the_process_exits(tmp_path: Path) -> None:
     process = processes.start([sys.executable, "-c", "pass"], tmp_path / "log", {})
     assert process.wait_gone(SECONDS)
     assert processes.command_line(process.pid) is None
@@ -134,7 +134,7 @@ def test_a_command_line_is_readable_and_absent_for_a_pid_that_is_gone(tmp_path: 
     assert "python" in own or "pytest" in own
 
 
-def test_waiting_ends_with_the_condition_or_with_the_time() -> None:
+def test_wait_until_returns_on_success_or_timeout() -> None:
     answers = iter([False, False, True])
     assert wait_until(lambda: next(answers), 60, 0.001)
     assert not wait_until(lambda: False, 0.01, 0.001)

@@ -1,8 +1,8 @@
-"""Stands for a process that runs tests: starts members under a guardian, and waits to be killed.
+"""Stands in for a test runner: starts members under a guardian, and waits to be killed.
 
-    python -m tests.lab.cluster.worker FOLDER
+    python -m tests.lab.cluster.worker DIRECTORY
 
-It says which they are as a line of JSON: pid and start of each.
+It prints each member's pid and start time as one line of JSON.
 """
 
 import json
@@ -15,7 +15,7 @@ from tests.guardian import watching
 
 
 def main(folder: Path) -> None:
-    """Start both, and wait."""
+    """Start both members and wait."""
     with watching():
         cluster = LocalCluster.open_or_create(folder / "cluster", 1, free_ports(2))
         cluster.up()

@@ -11,7 +11,7 @@ Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
 @pytest.fixture
 def run() -> Iterator[Run]:
-    """Runs a coroutine in virtual time: waiting takes none, and what it took is exact."""
+    """Run a coroutine in virtual time, where waits are instant and durations exact."""
     loop = SimLoop()
     asyncio.set_event_loop(loop)
     yield loop.run_until_complete

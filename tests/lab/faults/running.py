@@ -1,4 +1,4 @@
-"""Members with fault verbs, put together as ``raftkv serve`` does it, in one event loop."""
+"""Members with fault injection, built as by ``raftkv serve`` but running in one event loop."""
 
 import asyncio
 import io
@@ -10,8 +10,8 @@ from typing import Any
 
 import aiohttp
 
+from raftkv.lab.cluster.fault_client import FaultClient
 from raftkv.lab.cluster.ports import free_ports
-from raftkv.lab.cluster.verbs import FaultClient
 from raftkv.lab.faults.spec import FaultSpec, LinkFault
 from raftkv.lab.member import build
 from raftkv.raft import Role
@@ -20,7 +20,7 @@ from raftkv.server.main import EventLog, Server
 
 TOKEN = "0123456789abcdef-of-the-tests"
 SECONDS = 60.0
-"""Longest wait for anything here."""
+"""Timeout in seconds for every wait in these tests."""
 
 
 def token_file(folder: Path, text: str = f"{TOKEN}\n", mode: int = 0o600) -> Path:
@@ -31,7 +31,7 @@ def token_file(folder: Path, text: str = f"{TOKEN}\n", mode: int = 0o600) -> Pat
 
 
 def configs(folder: Path, size: int = 1, **changes: str) -> list[Config]:
-    """Return the settings of a cluster's members n1, n2, ... with fault verbs."""
+    """Return the configurations of members n1, n2, ... with fault injection enabled."""
     ports = free_ports(2 * size)
     clients = [f"http://127.0.0.1:{port}" for port in ports[:size]]
     peers = [f"http://127.0.0.1:{port}" for port in ports[size:]]
@@ -59,13 +59,13 @@ def configs(folder: Path, size: int = 1, **changes: str) -> list[Config]:
 
 
 class Member:
-    """One that runs, how it is asked, and what it logged."""
+    """A running member, with its fault client and its log."""
 
     def __init__(self, server: Server, lines: io.StringIO, session: aiohttp.ClientSession) -> None:
         self.server = server
         self.name = server.config.name
         self.url = server.config.listen_client_urls[0]
-        self.verbs = FaultClient(session, self.url, TOKEN)
+        self.faults = FaultClient(session, self.url, TOKEN)
         self.task = asyncio.create_task(server.run())
         self._lines = lines
         self._session = session
@@ -75,13 +75,13 @@ class Member:
         return self._lines.getvalue()
 
     async def put(self, size: int = 1) -> tuple[int, Any]:
-        """Put a value; return the status and the answer."""
+        """Put a value, and return the status and the response body."""
         body = {"key": "a2V5", "value": "AAAA" * size}
         async with self._session.post(f"{self.url}/v3/kv/put", json=body) as reply:
             return reply.status, json.loads(await reply.read())
 
     async def ask(self, path: str, body: dict[str, int]) -> Any:
-        """Ask something that is granted; return the answer."""
+        """Send a request that must succeed, and return the response body."""
         async with self._session.post(f"{self.url}{path}", json=body) as reply:
             assert reply.status == 200, await reply.text()
             return json.loads(await reply.read())
@@ -95,7 +95,7 @@ class Member:
 
 
 async def until(condition: Callable[[], Awaitable[bool] | bool]) -> None:
-    """Wait for what has to come."""
+    """Wait until the condition holds."""
     async with asyncio.timeout(SECONDS):
         while True:
             met = condition()
@@ -106,7 +106,7 @@ async def until(condition: Callable[[], Awaitable[bool] | bool]) -> None:
 
 @asynccontextmanager
 async def running(settings: list[Config]) -> AsyncIterator[list[Member]]:
-    """Run members; all serve clients, and one leads."""
+    """Run members until they serve clients and have a leader, and stop them after the block."""
     async with AsyncExitStack() as stack:
         session = await stack.enter_async_context(aiohttp.ClientSession())
         members = []
@@ -120,14 +120,14 @@ async def running(settings: list[Config]) -> AsyncIterator[list[Member]]:
 
 
 def leader_of(members: list[Member]) -> Member | None:
-    """Return who leads in the highest term, if anybody does."""
+    """Return the leader with the highest term, or None."""
     leaders = [one for one in members if one.server.node.status().role is Role.LEADER]
     return max(leaders, key=lambda one: one.server.node.status().term, default=None)
 
 
-async def tell_links(members: list[Member], links: list[LinkFault]) -> None:
-    """Tell both ends of each link."""
+async def set_links(members: list[Member], links: list[LinkFault]) -> None:
+    """Set link faults at both ends of each link."""
     for member in members:
         own = tuple(link for link in links if member.name in (link.source, link.target))
         if own:
-            await member.verbs.order(FaultSpec(links=own))
+            await member.faults.order(FaultSpec(links=own))

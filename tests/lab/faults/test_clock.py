@@ -18,7 +18,7 @@ class Clocks:
         self.elapsed += seconds
 
 
-def test_without_a_fault_it_is_right() -> None:
+def test_clock_without_a_fault_is_correct() -> None:
     clocks = Clocks()
     clocks.let_pass(7)
     assert clocks.faulty.time() == 1e9 + 7
@@ -26,7 +26,7 @@ def test_without_a_fault_it_is_right() -> None:
     assert clocks.faulty.effects == ClockEffects()
 
 
-def test_it_jumps_at_once_and_drifts_on() -> None:
+def test_clock_jumps_immediately_and_then_drifts() -> None:
     clocks = Clocks()
     clocks.let_pass(10)
     clocks.faulty.set(ClockFault(jump_ms=-5000, drift_ppm=200_000))
@@ -35,7 +35,7 @@ def test_it_jumps_at_once_and_drifts_on() -> None:
     assert clocks.faulty.time() == 1e9 + 20 - 5 + 2
     assert clocks.faulty.offset_ms == pytest.approx(-3000)
     assert clocks.faulty.effects == ClockEffects(reads=2, largest_offset_ms=5000)
-    clocks.faulty.set(ClockFault(drift_ppm=-1_000_000))  # it stands still
+    clocks.faulty.set(ClockFault(drift_ppm=-1_000_000))  # the clock is frozen
     at = clocks.faulty.time()
     clocks.let_pass(3600)
     assert clocks.faulty.time() == at

@@ -15,8 +15,8 @@ def now() -> float:
     return asyncio.get_running_loop().time()
 
 
-def test_without_a_fault_it_is_the_disk_behind_it(run: Run) -> None:
-    async def story() -> None:
+def test_disk_without_a_fault_is_transparent(run: Run) -> None:
+    async def scenario() -> None:
         disk = FaultyDisk(SimDisk())
         await disk.make_directories("d")
         lock = await disk.lock("d/lock")
@@ -38,11 +38,11 @@ def test_without_a_fault_it_is_the_disk_behind_it(run: Run) -> None:
         await disk.close()
         assert (now(), disk.effects) == (0.0, DiskEffects())
 
-    run(story())
+    run(scenario())
 
 
-def test_a_slow_sync_takes_longer_and_holds_up_what_comes_behind_it(run: Run) -> None:
-    async def story() -> None:
+def test_slow_sync_delays_the_calls_behind_it(run: Run) -> None:
+    async def scenario() -> None:
         disk = FaultyDisk(SimDisk())
         await disk.make_directories("d")
         one, two = await disk.create("d/1"), await disk.create("d/2")
@@ -63,11 +63,11 @@ def test_a_slow_sync_takes_longer_and_holds_up_what_comes_behind_it(run: Run) ->
         assert disk.effects == DiskEffects(fsyncs_delayed=3, delayed_ms=pytest.approx(750))
         assert (one.syncs, two.syncs) == (1, 1)
 
-    run(story())
+    run(scenario())
 
 
-def test_a_slow_sync_is_over_when_the_fault_is(run: Run) -> None:
-    async def story() -> None:
+def test_slow_sync_completes_when_the_fault_is_cleared(run: Run) -> None:
+    async def scenario() -> None:
         disk = FaultyDisk(SimDisk())
         file = await disk.create("a")
         disk.set(DiskFault(slow_fsync_ms=60_000))
@@ -80,11 +80,11 @@ def test_a_slow_sync_is_over_when_the_fault_is(run: Run) -> None:
         assert now() == 1
         assert disk.effects == DiskEffects(fsyncs_delayed=1, delayed_ms=1000)
 
-    run(story())
+    run(scenario())
 
 
-def test_a_call_that_is_given_up_while_a_sync_is_slow_lets_the_next_one_through(run: Run) -> None:
-    async def story() -> None:
+def test_cancelled_slow_sync_does_not_block_the_next_call(run: Run) -> None:
+    async def scenario() -> None:
         disk = FaultyDisk(SimDisk())
         file = await disk.create("a")
         disk.set(DiskFault(slow_fsync_ms=1000))
@@ -96,11 +96,11 @@ def test_a_call_that_is_given_up_while_a_sync_is_slow_lets_the_next_one_through(
         assert await file.read(0, 1) == b"x"
         assert disk.effects.delayed_ms == 500
 
-    run(story())
+    run(scenario())
 
 
-def test_as_many_syncs_fail_as_were_ordered_and_each_file_stays_failed(run: Run) -> None:
-    async def story() -> None:
+def test_requested_number_of_syncs_fails_and_each_file_stays_failed(run: Run) -> None:
+    async def scenario() -> None:
         behind = SimDisk()
         disk = FaultyDisk(behind)
         await disk.make_directories("d")
@@ -129,15 +129,15 @@ def test_as_many_syncs_fail_as_were_ordered_and_each_file_stays_failed(run: Run)
         assert (one.syncs, two.syncs, three.syncs) == (0, 0, 1)
         assert disk.effects == DiskEffects(fsyncs_failed=3)
         assert disk.fault == DiskFault()
-        # what the failed sync was for may be there, and may be lost: both have to be possible
+        # After a failed sync, the data may survive or be lost, and both must be possible.
         assert bytes(behind.content("d/1")) == b"lost"
         assert bytes(behind.power_loss(Outcome.NOTHING).content("d/1")) == b""
 
-    run(story())
+    run(scenario())
 
 
-def test_a_full_disk_refuses_what_makes_a_file_longer_and_nothing_else(run: Run) -> None:
-    async def story() -> None:
+def test_full_disk_refuses_only_calls_that_extend_a_file(run: Run) -> None:
+    async def scenario() -> None:
         disk = FaultyDisk(SimDisk())
         file = await disk.create("a")
         await file.preallocate(100)
@@ -157,4 +157,4 @@ def test_a_full_disk_refuses_what_makes_a_file_longer_and_nothing_else(run: Run)
         await file.write(95, bytes(10), sync=True)
         assert (await file.size(), disk.effects) == (105, DiskEffects(refused=3))
 
-    run(story())
+    run(scenario())

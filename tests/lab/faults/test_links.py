@@ -1,4 +1,4 @@
-"""Faulty links and the transport made of them, in virtual time."""
+"""Faulty links and the faulty transport, in virtual time."""
 
 import asyncio
 from collections.abc import Coroutine, Mapping, Sequence
@@ -30,7 +30,7 @@ def beat(number: int, source: int = 1, target: int = 2) -> Heartbeat:
 
 
 class Link(FaultyLink):
-    """A link that tells what came out of it, and when."""
+    """A link that records what it delivered, and when."""
 
     def __init__(self, **fault: Any) -> None:
         self.came: list[tuple[int, float]] = []
@@ -52,18 +52,18 @@ class Link(FaultyLink):
         return [number for number, _ in self.came]
 
 
-def test_a_link_without_a_fault_passes_on_at_once(run: Run) -> None:
-    async def story() -> None:
+def test_link_without_a_fault_delivers_immediately(run: Run) -> None:
+    async def scenario() -> None:
         link = Link()
         link.carry_all(1, 2)
         assert link.came == [(1, 0), (2, 0)]
         assert link.effects == LinkEffects()
 
-    run(story())
+    run(scenario())
 
 
-def test_a_cut_link_loses_everything_also_what_is_under_way(run: Run) -> None:
-    async def story() -> None:
+def test_cut_link_drops_everything_including_messages_in_flight(run: Run) -> None:
+    async def scenario() -> None:
         link = Link(delay_ms=1000)
         link.carry_all(1, 2)
         await asyncio.sleep(0.5)
@@ -75,11 +75,11 @@ def test_a_cut_link_loses_everything_also_what_is_under_way(run: Run) -> None:
         assert link.came == [(4, 5.5)]
         assert (link.effects.dropped, link.held) == (3, 0)
 
-    run(story())
+    run(scenario())
 
 
 def test_a_slow_link_delays_and_keeps_the_order(run: Run) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         link = Link(delay_ms=100, jitter_ms=100)
         for number in range(200):
             link.carry(beat(number))
@@ -94,16 +94,16 @@ def test_a_slow_link_delays_and_keeps_the_order(run: Run) -> None:
         assert link.effects == LinkEffects(delayed=200)
         assert link.held == 0
 
-    run(story())
+    run(scenario())
 
 
-def test_what_waits_on_a_slow_link_arrives_when_it_is_healed(run: Run) -> None:
-    async def story() -> None:
+def test_delayed_messages_arrive_when_the_delay_is_removed(run: Run) -> None:
+    async def scenario() -> None:
         link = Link(delay_ms=60_000)
         link.carry_all(1, 2)
         await asyncio.sleep(1)
         link.change(delay_ms=10)
-        link.carry_all(3)  # not before those that are under way
+        link.carry_all(3)  # it must not overtake the messages in flight
         assert link.held == 3
         link.change(drop=0.5)
         assert link.came == [(1, 1), (2, 1), (3, 1)]
@@ -111,11 +111,11 @@ def test_what_waits_on_a_slow_link_arrives_when_it_is_healed(run: Run) -> None:
         await asyncio.sleep(100)
         assert len(link.came) == 3
 
-    run(story())
+    run(scenario())
 
 
-def test_what_waits_on_a_link_that_gets_faster_waits_no_longer_than_what_comes_then(run: Run) -> None:
-    async def story() -> None:
+def test_shorter_delay_also_applies_to_waiting_messages(run: Run) -> None:
+    async def scenario() -> None:
         link = Link(delay_ms=60_000)
         link.carry_all(1, 2)
         await asyncio.sleep(1)
@@ -124,15 +124,15 @@ def test_what_waits_on_a_link_that_gets_faster_waits_no_longer_than_what_comes_t
         await asyncio.sleep(0.5)
         assert link.came == [(1, 1.1), (2, 1.1), (3, 1.1)]
         link.carry_all(4)
-        link.change(delay_ms=60_000)  # what is nearly there stays so
+        link.change(delay_ms=60_000)  # a longer delay does not affect waiting messages
         await asyncio.sleep(0.5)
         assert link.came[3:] == [(4, 1.6)]
 
-    run(story())
+    run(scenario())
 
 
-def test_messages_are_lost_and_doubled_by_chance(run: Run) -> None:
-    async def story() -> None:
+def test_messages_are_dropped_and_duplicated_at_random(run: Run) -> None:
+    async def scenario() -> None:
         link = Link(drop=0.3, duplicate=0.2)
         link.carry_all(*range(1000))
         effects = link.effects
@@ -147,15 +147,15 @@ def test_messages_are_lost_and_doubled_by_chance(run: Run) -> None:
         await asyncio.sleep(1)
         assert link.rounds[-2:] == [2, 2]
 
-    run(story())
+    run(scenario())
 
 
-def test_what_waits_is_bounded(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_delayed_messages_are_bounded(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(links, "MAX_HELD_MESSAGES", 3)
     monkeypatch.setattr(links, "MAX_HELD_BYTES", 3 * links.ENTRY_OVERHEAD_BYTES + 100)
     came: list[Message] = []
 
-    async def story() -> None:
+    async def scenario() -> None:
         link = FaultyLink(LinkFault("1", "2", delay_ms=10), Random(1), came.append)
         for number in range(5):
             link.carry(beat(number))
@@ -173,14 +173,14 @@ def test_what_waits_is_bounded(run: Run, monkeypatch: pytest.MonkeyPatch) -> Non
         link.drop_held()
         assert len(came) == 5
 
-    run(story())
+    run(scenario())
 
 
 # ---------------------------------------------------------------- the transport
 
 
-class Behind:
-    """The transport behind a faulty one, of member 1: it answers at once."""
+class InnerTransport:
+    """The wrapped transport of member 1. It responds immediately."""
 
     def __init__(self) -> None:
         self.sent: list[Message] = []
@@ -216,7 +216,7 @@ class Behind:
 
 
 class Node:
-    """What receives."""
+    """A receiver that records what it gets."""
 
     def __init__(self) -> None:
         self.received: list[Message] = []
@@ -243,8 +243,8 @@ class Node:
 
 class Stage:
     def __init__(self) -> None:
-        self.behind, self.node = Behind(), Node()
-        self.transport = FaultyTransport(self.behind, 1, Random(1))
+        self.inner, self.node = InnerTransport(), Node()
+        self.transport = FaultyTransport(self.inner, 1, Random(1))
         self.transport.start(self.node)
 
     def fault(self, source: int, target: int, **fault: Any) -> LinkEffects:
@@ -253,105 +253,105 @@ class Stage:
 
 
 def test_without_faults_everything_passes(run: Run) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         stage = Stage()
         stage.transport.set_peers({2: ["http://two"]})
         stage.transport.send([beat(1), beat(2)])
-        stage.behind.receiver.receive(beat(3, 2, 1))
-        stage.behind.receiver.peer_event(2, PeerEvent.CONNECTED)
-        assert (stage.behind.sent, stage.node.received) == ([beat(1), beat(2)], [beat(3, 2, 1)])
-        assert (stage.behind.peers, stage.node.events) == ({2: ["http://two"]}, [(2, PeerEvent.CONNECTED)])
-        assert await stage.behind.receiver.serve_snapshot(1, 1, 0) == CHUNK
-        assert await stage.behind.receiver.serve_rpc(b"ab") == b"ba"
+        stage.inner.receiver.receive(beat(3, 2, 1))
+        stage.inner.receiver.peer_event(2, PeerEvent.CONNECTED)
+        assert (stage.inner.sent, stage.node.received) == ([beat(1), beat(2)], [beat(3, 2, 1)])
+        assert (stage.inner.peers, stage.node.events) == ({2: ["http://two"]}, [(2, PeerEvent.CONNECTED)])
+        assert await stage.inner.receiver.serve_snapshot(1, 1, 0) == CHUNK
+        assert await stage.inner.receiver.serve_rpc(b"ab") == b"ba"
         assert await stage.transport.call(2, b"q", 1.0) == b"answer to q"
         assert await stage.transport.fetch_snapshot(2, 1, 1, 0) == CHUNK
         assert stage.transport.connection(2) == Connection(1.0, 1)
         await stage.transport.close()
-        assert stage.behind.is_closed
+        assert stage.inner.is_closed
 
-    run(story())
+    run(scenario())
 
 
-def test_a_cut_has_a_direction_and_concerns_one_peer(run: Run) -> None:
-    async def story() -> None:
+def test_cut_affects_one_direction_and_one_peer(run: Run) -> None:
+    async def scenario() -> None:
         stage = Stage()
         leaving = stage.fault(1, 2, cut=True)
         arriving = stage.fault(3, 1, cut=True)
         connections = [stage.transport.connection(peer) for peer in (2, 3, 4)]
-        assert connections == [None, Connection(1.0, 1), Connection(1.0, 1)], "it is the way there"
+        assert connections == [None, Connection(1.0, 1), Connection(1.0, 1)], "only the outgoing link matters"
         stage.transport.send([beat(1, 1, 2), beat(2, 1, 3)])
-        stage.behind.receiver.receive(beat(3, 2, 1))
-        stage.behind.receiver.receive(beat(4, 3, 1))
-        assert (stage.behind.sent, stage.node.received) == ([beat(2, 1, 3)], [beat(3, 2, 1)])
+        stage.inner.receiver.receive(beat(3, 2, 1))
+        stage.inner.receiver.receive(beat(4, 3, 1))
+        assert (stage.inner.sent, stage.node.received) == ([beat(2, 1, 3)], [beat(3, 2, 1)])
         assert (leaving.dropped, arriving.dropped) == (1, 1)
         stage.fault(1, 2)
         stage.transport.send([beat(5, 1, 2)])
-        assert stage.behind.sent[-1] == beat(5, 1, 2)
+        assert stage.inner.sent[-1] == beat(5, 1, 2)
 
-    run(story())
+    run(scenario())
 
 
-def test_a_request_over_a_cut_link_is_not_heard_and_one_over_a_cut_way_back_is(run: Run) -> None:
-    async def story() -> None:
+def test_request_is_delivered_if_only_the_return_link_is_cut(run: Run) -> None:
+    async def scenario() -> None:
         stage = Stage()
 
         async def fails(request: Coroutine[Any, Any, Any], seconds: float) -> None:
             begin = now()
-            with pytest.raises(PeerUnavailable, match="member 2 does not answer"):
+            with pytest.raises(PeerUnavailable, match="member 2 does not respond"):
                 await request
             assert now() - begin == pytest.approx(seconds)
 
         there = stage.fault(1, 2, cut=True)
         await fails(stage.transport.call(2, b"q", 3.0), 3)
         await fails(stage.transport.fetch_snapshot(2, 1, 1, 0), 5)
-        assert (stage.behind.asked, there.requests_failed) == ([], 2)
+        assert (stage.inner.asked, there.requests_failed) == ([], 2)
         assert await stage.transport.call(3, b"q", 3.0) == b"answer to q"
         stage.fault(1, 2)
         back = stage.fault(2, 1, cut=True)
         await fails(stage.transport.call(2, b"heard", 3.0), 3)
-        assert stage.behind.asked[-1] == (2, b"heard")
+        assert stage.inner.asked[-1] == (2, b"heard")
         assert (there.requests_failed, back.requests_failed) == (2, 1)
 
-    run(story())
+    run(scenario())
 
 
-def test_a_request_goes_on_when_the_link_is_whole_again_and_is_delayed_both_ways(run: Run) -> None:
-    async def story() -> None:
+def test_request_resumes_after_a_cut_and_is_delayed_both_ways(run: Run) -> None:
+    async def scenario() -> None:
         stage = Stage()
         stage.fault(1, 2, cut=True)
         asking = asyncio.create_task(stage.transport.call(2, b"q", 9.0))
         await asyncio.sleep(2)
         assert not asking.done()
-        there = stage.fault(1, 2, delay_ms=1000, drop=1)  # a stream sends again what is lost
+        there = stage.fault(1, 2, delay_ms=1000, drop=1)  # TCP retransmits lost data
         back = stage.fault(2, 1, delay_ms=500)
         assert await asking == b"answer to q"
         assert now() == pytest.approx(3.5)
         assert (there.delayed, back.delayed) == (1, 1)
 
-    run(story())
+    run(scenario())
 
 
-def test_a_question_that_waited_for_its_link_has_only_the_rest_of_its_time(run: Run) -> None:
-    async def story() -> None:
+def test_time_waiting_for_a_link_counts_against_the_timeout(run: Run) -> None:
+    async def scenario() -> None:
         stage = Stage()
         stage.fault(1, 2, cut=True)
         asking = asyncio.create_task(stage.transport.call(2, b"q", 3.0))
         await asyncio.sleep(2)
         stage.fault(1, 2)
         assert await asking == b"answer to q"
-        assert stage.behind.seconds == pytest.approx(1)
+        assert stage.inner.seconds == pytest.approx(1)
 
-    run(story())
+    run(scenario())
 
 
-def test_nothing_arrives_after_the_end(run: Run) -> None:
-    async def story() -> None:
+def test_nothing_is_delivered_after_close(run: Run) -> None:
+    async def scenario() -> None:
         stage = Stage()
         effects = stage.fault(2, 1, delay_ms=1000)
-        stage.behind.receiver.receive(beat(1, 2, 1))
+        stage.inner.receiver.receive(beat(1, 2, 1))
         await stage.transport.close()
-        stage.behind.receiver.receive(beat(2, 2, 1))
+        stage.inner.receiver.receive(beat(2, 2, 1))
         await asyncio.sleep(5)
         assert (stage.node.received, effects.dropped) == ([], 1)
 
-    run(story())
+    run(scenario())

@@ -12,8 +12,7 @@ import jwt
 from aiohttp import web
 
 from raftkv.lab.faults.control import FaultController
-from raftkv.lab.faults.page import FaultEndpoint
-from raftkv.lab.faults.token import Token
+from raftkv.lab.faults.endpoint import FaultEndpoint, Token
 from raftkv.schema.auth import (
     AuthEnableRequest,
     AuthRoleAddRequest,

@@ -9,7 +9,7 @@ from raftkv.classroom.answer import Answer
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import Claim
 from raftkv.lab.chaos.options import RunOptions, execute
-from raftkv.lab.chaos.report.record import Record, RunVerdict
+from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.runner import Progress
 from raftkv.lab.checkers.verdict import Validity
 

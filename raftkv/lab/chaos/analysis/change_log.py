@@ -13,7 +13,7 @@ from itertools import pairwise
 from typing import Any, NamedTuple, cast
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.clients.http_port import HttpPort
+from raftkv.lab.chaos.clients.ports import HttpPort
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.outcomes import WrongAnswer
 from raftkv.lab.workloads.port import Change, Finding, Truth
@@ -131,9 +131,9 @@ def skipped(watchers: Iterable[NodeWatcher]) -> list[str]:
     ]
 
 
-def agreement(observed: Sequence[ObservedRevision], anomalies: Iterable[str] = ()) -> Finding:
+def agreement(observed: Sequence[ObservedRevision], problems: Iterable[str] = ()) -> Finding:
     """Check that all nodes report the same changes for each revision. ``problems`` are other watch errors."""
-    anomalies = [Anomaly("order", text) for text in anomalies][:1]
+    anomalies = [Anomaly("order", text) for text in problems][:1]
     for before, after in pairwise(observed):
         if before.revision == after.revision:
             text = f"revision {before.revision}: {_describe(before)}, and {_describe(after)}"

@@ -10,7 +10,7 @@ from raftkv.client.http import Http
 from raftkv.client.outcome import Refused, WrongAnswer
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.clients.credentials import connections
-from raftkv.lab.chaos.report.record import FinalState
+from raftkv.lab.chaos.record import FinalState
 from raftkv.lab.chaos.system import System
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding

@@ -23,7 +23,7 @@ from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from raftkv.lab.chaos.report.record import ClientOperation, Sample
+from raftkv.lab.chaos.record import ClientOperation, Sample
 from raftkv.lab.chaos.system import FaultRecord
 
 MIN_OPS = 10
@@ -194,7 +194,8 @@ def shortcomings(statistics: Statistics, thresholds: Thresholds) -> list[str]:
     reasons = []
     if statistics.acknowledged < thresholds.min_ops:
         reasons.append(
-            f"{statistics.acknowledged} acknowledged operations; at least {thresholds.min_ops} needed (--min-ops)"
+            f"{statistics.acknowledged} acknowledged operations; "
+            f"at least {thresholds.min_ops} needed (--min-ops)"
         )
     if statistics.unknown_share >= MAX_UNKNOWN_SHARE:
         reasons.append(

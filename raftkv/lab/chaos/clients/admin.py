@@ -7,7 +7,7 @@ import aiohttp
 
 from raftkv.client.endpoint import Endpoint
 from raftkv.lab.chaos.clients.credentials import connections, current_credentials
-from raftkv.lab.cluster.verbs import FaultClient
+from raftkv.lab.cluster.fault_client import FaultClient
 from raftkv.schema.cluster import (
     Member,
     MemberAddRequest,

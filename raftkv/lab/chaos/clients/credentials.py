@@ -13,7 +13,7 @@ from typing import NamedTuple
 from raftkv.client import Client
 from raftkv.client.endpoint import Endpoints
 from raftkv.client.http import Http
-from raftkv.lab.cluster.launch import certificate_flags
+from raftkv.lab.cluster.launcher import certificate_flags
 from raftkv.schema.auth import (
     AuthEnableRequest,
     AuthEnableResponse,
@@ -54,7 +54,7 @@ class Security(NamedTuple):
         """The scheme of the system's URLs."""
         return "https" if self.tls else "http"
 
-    def open(self, directory: Path) -> "Credentials":
+    def create_credentials(self, directory: Path) -> "Credentials":
         """Generate the certificates, in ``directory``, and the password that these options need."""
         tls = None
         if self.tls:

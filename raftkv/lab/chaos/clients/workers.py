@@ -6,11 +6,9 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from random import Random
 from typing import Protocol
 
-from raftkv.lab.chaos.clients.client_port import ClientPort
-from raftkv.lab.chaos.clients.http_port import CALL_SECONDS, HttpPort
-from raftkv.lab.chaos.clients.wire import SeenRevision
+from raftkv.lab.chaos.clients.ports import CALL_SECONDS, ClientPort, HttpPort, SeenRevision
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.report.record import ClientOperation
+from raftkv.lab.chaos.record import ClientOperation
 from raftkv.lab.chaos.system import System
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict

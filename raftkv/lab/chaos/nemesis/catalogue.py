@@ -6,7 +6,7 @@ from random import Random
 from typing import NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.lab.chaos.nemesis import links, members, orders, partitions, targets, upkeep
+from raftkv.lab.chaos.nemesis import disk_and_clock, links, maintenance, members, partitions, targets
 from raftkv.lab.chaos.nemesis.processes import Kill, Pause, RollingRestart
 from raftkv.lab.chaos.nemesis.torn import TornKill
 from raftkv.lab.chaos.proxy.link import Impairment
@@ -138,13 +138,13 @@ KINDS: tuple[Kind, ...] = (
     Kind("kill-torn", "torn", Capability.DISKS, Lane.OTHER, lambda: TornKill(targets.one)),
     Kind("member-replace", "members", Capability.MEMBERS, Lane.LIFECYCLE, members.Replace),
     Kind("member-learner", "members", Capability.MEMBERS, Lane.LIFECYCLE, members.Learner),
-    Kind("disk-eio", "disk", Capability.DISKS, Lane.OTHER, lambda: orders.FailingDisk(targets.one)),
-    _harmless("disk-slow", "disk", Capability.DISKS, lambda: orders.SlowDisk(targets.some)),
-    _harmless("disk-full", "disk", Capability.DISKS, lambda: orders.FullDisk(targets.one)),
-    _harmless("clock-wrong", "clock", Capability.CLOCKS, lambda: orders.WrongClock(targets.some)),
-    _harmless("transfer-leader", "transfer", Capability.TRANSFER, upkeep.Transfer),
-    _harmless("snapshot-forced", "snapshot", Capability.SNAPSHOTS, upkeep.Snapshot),
-    _harmless("compact", "compact", Capability.PROCESSES, upkeep.Compact),
+    Kind("disk-eio", "disk", Capability.DISKS, Lane.OTHER, lambda: disk_and_clock.FailingDisk(targets.one)),
+    _harmless("disk-slow", "disk", Capability.DISKS, lambda: disk_and_clock.SlowDisk(targets.some)),
+    _harmless("disk-full", "disk", Capability.DISKS, lambda: disk_and_clock.FullDisk(targets.one)),
+    _harmless("clock-wrong", "clock", Capability.CLOCKS, lambda: disk_and_clock.WrongClock(targets.some)),
+    _harmless("transfer-leader", "transfer", Capability.TRANSFER, maintenance.Transfer),
+    _harmless("snapshot-forced", "snapshot", Capability.SNAPSHOTS, maintenance.Snapshot),
+    _harmless("compact", "compact", Capability.PROCESSES, maintenance.Compact),
 )
 
 GROUPS = tuple(dict.fromkeys(kind.group for kind in KINDS))

@@ -78,12 +78,12 @@ class _Change(ABC):
         node = cluster.create_node(joining=True)
         claim(cluster, [node.name])
         self._claimed.append(node.name)
-        told = node.place.advertise_peer_url
+        peer_url = node.config.advertise_peer_url
 
         async def added() -> bool:
             url = await self._url(without=node)
-            found = [member for member in await cluster.api.members(url) if told in member.peerURLs]
-            node.member = found[0].ID if found else await cluster.api.add(url, told, learner=learner)
+            found = [member for member in await cluster.api.members(url) if peer_url in member.peerURLs]
+            node.member = found[0].ID if found else await cluster.api.add(url, peer_url, learner=learner)
             return True
 
         await self._until(added, f"{node.name} is added")

@@ -9,8 +9,7 @@ from raftkv.lab import partitions
 from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.nemesis.targets import leader_of
-from raftkv.lab.chaos.nemesis.tasks import cancel_and_wait
-from raftkv.lab.chaos.proxy.network import Hold, Network, Way, since
+from raftkv.lab.chaos.proxy.network import Hold, Network, Way, cancel_and_wait, since
 from raftkv.lab.chaos.system import Capability, Effect
 
 

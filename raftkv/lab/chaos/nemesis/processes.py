@@ -7,8 +7,7 @@ from random import Random
 
 from raftkv.lab.chaos.cluster import Cluster
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.nemesis.nodes import NodeFault
-from raftkv.lab.chaos.nemesis.targets import Choose, claim, release
+from raftkv.lab.chaos.nemesis.targets import Choose, NodeFault, claim, release
 from raftkv.lab.chaos.system import Capability, Effect
 
 RESTART_SECONDS = 10.0

@@ -10,8 +10,8 @@ from pathlib import Path
 from random import Random
 
 from raftkv.lab.chaos.errors import ChaosError
-from raftkv.lab.chaos.nemesis.nodes import NodeFault
 from raftkv.lab.chaos.nemesis.processes import restart
+from raftkv.lab.chaos.nemesis.targets import NodeFault
 from raftkv.lab.chaos.system import Capability, Effect
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.inspection import Inspection, inspect
@@ -33,7 +33,7 @@ class TornKill(NodeFault):
     async def _inject(self, random: Random) -> str:
         self._cut_before = self._times_cut()
         await self._cluster.end(self._names)
-        torn = [await tear(self._cluster.node(name).place.data, random) for name in self._names]
+        torn = [await tear(self._cluster.node(name).config.data, random) for name in self._names]
         return f"kill -9, {' and '.join(map(str, torn))} bytes of an unfinished batch"
 
     async def _recover(self) -> Sequence[Effect]:

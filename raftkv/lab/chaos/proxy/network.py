@@ -208,3 +208,11 @@ def since(hold: Hold) -> Counters:
     return Counters(
         **{one.name: getattr(now, one.name) - getattr(hold.before, one.name) for one in fields(now)}
     )
+
+
+async def cancel_and_wait(task: asyncio.Task[None]) -> None:
+    """Cancel a task and wait for it. Raises its exception, a bug in the harness, if it had already failed."""
+    task.cancel()
+    await asyncio.wait({task})
+    if not task.cancelled():
+        task.result()

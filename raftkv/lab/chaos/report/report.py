@@ -4,10 +4,10 @@ import json
 from pathlib import Path
 from xml.etree.ElementTree import Element, SubElement, tostring
 
-from raftkv.lab.chaos.report.folder import fault_object, finding_object
+from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.page import render
-from raftkv.lab.chaos.report.record import Record
 from raftkv.lab.chaos.report.report_data import document, summary
+from raftkv.lab.chaos.report.run_dir import fault_object, finding_object
 from raftkv.lab.checkers.verdict import Validity
 
 PAGE, SUMMARY, JUNIT = "report.html", "report.json", "junit.xml"

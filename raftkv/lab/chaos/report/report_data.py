@@ -5,8 +5,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.page import FORMAT
-from raftkv.lab.chaos.report.record import ClientOperation, Record, RunVerdict, Sample
 from raftkv.lab.chaos.system import FaultRecord, NodeState
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict

@@ -1,0 +1,90 @@
+"""The in-memory record of a run: client operations, node states and faults."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Any, NamedTuple
+
+from raftkv.lab.chaos.system import FaultRecord, NodeState
+from raftkv.lab.workloads.port import Finding
+
+FORMAT = "raftkv-chaos/1"
+
+
+class RunVerdict(StrEnum):
+    """The verdict of a run.
+
+    ``INCONCLUSIVE`` means that no violation was found, but the run's coverage was too low to pass. Files and
+    JSON output spell it "weak".
+    """
+
+    PASSED = "passed"
+    FAILED = "failed"
+    INCONCLUSIVE = "weak"
+    ERROR = "error"
+
+    @property
+    def label(self) -> str:
+        """The verdict as it is shown to people."""
+        return self.name.lower()
+
+
+class ClientOperation(NamedTuple):
+    """One client operation, for the report. ``returned`` is None if no response arrived.
+
+    ``words`` is the operation as text, and ``outcome`` is ok, fail or unknown. ``error`` and ``answer`` are
+    the error message and the result as text.
+    """
+
+    call: float
+    returned: float | None
+    process: int
+    node: str
+    workload: str
+    words: str
+    outcome: str
+    error: str = ""
+    answer: str = ""
+
+
+class Sample(NamedTuple):
+    """The state of all nodes at one time, in seconds on the run's clock."""
+
+    time: float
+    nodes: tuple[NodeState, ...]
+
+
+class FinalState(NamedTuple):
+    """A node's final data.
+
+    ``hash`` covers keys and history (-1 if unavailable), ``contents`` only the keys.
+    """
+
+    name: str
+    revision: int
+    hash: int
+    compact_revision: int
+    contents: str
+
+
+@dataclass
+class Record:
+    """Everything recorded about a run. ``facts`` are its system, version, workload, seed and other options.
+
+    ``changes`` holds the lines of changes.jsonl (see ``analysis.change_log``). ``histories`` holds, by model,
+    the lines that ``raftkv history check`` reads. ``findings`` has one entry for each check, including those
+    that passed. ``reasons`` explain an inconclusive run, and ``error`` an aborted one.
+    """
+
+    facts: dict[str, Any]
+    operations: list[ClientOperation] = field(default_factory=list)
+    samples: list[Sample] = field(default_factory=list)
+    faults: list[FaultRecord] = field(default_factory=list)
+    changes: list[dict[str, Any]] = field(default_factory=list)
+    ends: list[FinalState] = field(default_factory=list)
+    histories: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    findings: list[Finding] = field(default_factory=list)
+    figures: dict[str, Any] = field(default_factory=dict)
+    reasons: list[str] = field(default_factory=list)
+    verdict: RunVerdict = RunVerdict.ERROR
+    error: str = ""

@@ -1,0 +1,252 @@
+"""A run's folder: what is in it, written and read.
+
+::
+
+    run.json               verdict, findings, figures, faults and what the run was
+    history-MODEL.jsonl    one a model: raftkv history check --model MODEL; with the begin and end of faults
+    nodes.jsonl            one line a look at all nodes
+    changes.jsonl          what was changed at each revision, and which nodes tell it so
+    operations.jsonl       one line an operation
+    logs/NODE.log          what the nodes wrote
+    report.html, report.json, junit.xml
+"""
+
+import json
+import os
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import count
+from operator import itemgetter
+from pathlib import Path
+from typing import Any, TypeVar
+
+from raftkv.errors import ConfigError
+from raftkv.lab.chaos.record import FORMAT, ClientOperation, FinalState, Record, RunVerdict, Sample
+from raftkv.lab.chaos.system import Effect, FaultRecord, NodeState
+from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
+from raftkv.lab.checkers.history import HistoryError, Operation
+from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.workloads.port import Finding
+from raftkv.text import LineReader, TextError, decode
+from raftkv.text.values import plain
+
+RUN = "run.json"
+HISTORY = "history-"
+INVALID_JSON = "invalid JSON: the file is truncated or corrupt"
+
+T = TypeVar("T")
+
+
+def make_run_directory(directory: Path) -> None:
+    """Create a run directory, or accept an empty one. Raises ``ConfigError`` if it is unusable."""
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+        is_empty = not any(directory.iterdir())
+    except OSError as error:
+        raise ConfigError(f"--out {directory}: {error.strerror}") from error
+    if not is_empty:
+        raise ConfigError(f"--out {directory}: the directory is not empty; choose a new one")
+    if not os.access(directory, os.W_OK | os.X_OK):
+        raise ConfigError(f"--out {directory}: the directory is not writable")
+
+
+def new_run_directory() -> Path:
+    """Return the first of chaos-run-1, chaos-run-2 ... that does not exist in the current directory."""
+    paths = (Path(f"chaos-run-{number}") for number in count(1))
+    return next(path for path in paths if not os.path.lexists(path))
+
+
+def write_run_directory(directory: Path, record: Record) -> None:
+    """Write all of a run's files except the reports, and the logs, which the nodes write."""
+    directory.mkdir(parents=True, exist_ok=True)
+    for model, lines in record.histories.items():
+        _write(directory / f"{HISTORY}{model}.jsonl", with_faults(lines, record.faults))
+    _write(directory / "nodes.jsonl", map(_sample_line, record.samples))
+    _write(directory / "changes.jsonl", map(json.dumps, record.changes))
+    _write(directory / "operations.jsonl", (json.dumps(one._asdict()) for one in record.operations))
+    write_run(directory, record)
+
+
+def write_run(directory: Path, record: Record) -> None:
+    """Write run.json, which holds the run's options and results."""
+    found = {"format": FORMAT, "verdict": record.verdict.value, **record.facts}
+    found |= {
+        "error": record.error,
+        "reasons": record.reasons,
+        "figures": record.figures,
+        "findings": [finding_object(one) for one in record.findings],
+        "ends": [end._asdict() for end in record.ends],
+        "faults_done": [fault_object(one) for one in record.faults],
+    }
+    (directory / RUN).write_text(json.dumps(found, indent=1) + "\n", encoding="utf-8")
+
+
+def with_faults(lines: Iterable[str], faults: Iterable[FaultRecord]) -> Iterator[str]:
+    """Yield a history with nemesis lines for the start and stop of each fault, as in Jepsen.
+
+    They are merged in by time, or appended if the history's lines have no times.
+    """
+    moments = [(one.begun, "start", one) for one in faults] + [(one.ended, "stop", one) for one in faults]
+    waiting = deque(sorted(moments, key=itemgetter(0)))
+    for line in lines:
+        time = json.loads(line).get("time") if waiting else None
+        while waiting and time is not None and waiting[0][0] <= time:
+            yield _fault_line(*waiting.popleft())
+        yield line
+    yield from (_fault_line(*one) for one in waiting)
+
+
+def _fault_line(time: float, what: str, fault: FaultRecord) -> str:
+    told = {
+        "time": time,
+        "process": NEMESIS,
+        "type": "info",
+        "f": what,
+        "value": [fault.kind, *fault.targets],
+    }
+    return json.dumps(told, separators=(",", ":"))
+
+
+def _write(path: Path, lines: Iterable[str]) -> None:
+    with path.open("w", encoding="utf-8") as file:
+        file.writelines(f"{line}\n" for line in lines)
+
+
+def _sample_line(sample: Sample) -> str:
+    nodes = [node._asdict() for node in sample.nodes]
+    return json.dumps({"time": round(sample.time, 3), "nodes": nodes})
+
+
+def fault_object(fault: FaultRecord) -> dict[str, Any]:
+    """Return a fault as a JSON object."""
+    return {**fault._asdict(), "effects": [effect._asdict() for effect in fault.effects]}
+
+
+def finding_object(finding: Finding) -> dict[str, Any]:
+    """Return a finding as a JSON object. The operations that were linearized are only counted."""
+    verdict = finding.verdict
+    anomalies = [
+        {
+            "name": one.name,
+            "text": one.text,
+            "operations": [operation_object(each) for each in one.operations],
+        }
+        for one in verdict.anomalies
+    ]
+    return {
+        "model": finding.model,
+        "verdict": verdict.validity.value,
+        "operations": finding.operations,
+        "steps": verdict.steps,
+        "reason": verdict.reason,
+        "placed": len(verdict.placed),
+        "refused": [operation_object(one) for one in verdict.refused],
+        "anomalies": anomalies,
+    }
+
+
+def operation_object(operation: Operation) -> dict[str, Any]:
+    """Return a history operation as a JSON object. Values that JSON cannot represent become strings."""
+    return {
+        "process": operation.process,
+        "call": _finite(operation.call),
+        "returned": _finite(operation.returned),
+        "input": json.loads(json.dumps(operation.input, default=plain)),
+        "output": json.loads(json.dumps(operation.output, default=plain)),
+        "outcome": operation.outcome.value,
+    }
+
+
+def _finite(moment: float | None) -> float | None:
+    """Return None for an infinite time, such as the end of an indeterminate operation. JSON has none."""
+    return None if moment is None or moment in (float("inf"), float("-inf")) else moment
+
+
+# ---------------------------------------------------------------- reading
+
+
+class RunDirectory:
+    """Reader for a recorded run. Raises ``HistoryError`` if the path is not one, and ``OSError``."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.run = self._read_run()
+
+    def _read_run(self) -> dict[str, Any]:
+        place = self.path / RUN
+        try:
+            run = json.loads(decode(place.read_bytes()))
+        except (FileNotFoundError, NotADirectoryError) as error:
+            raise HistoryError(str(place), f"not a chaos run directory: {error.strerror}") from None
+        except TextError as error:
+            raise HistoryError(f"{place}:{error.line}", error.reason) from None
+        except json.JSONDecodeError as error:
+            raise HistoryError(f"{place}:{error.lineno}", INVALID_JSON) from None
+        if not isinstance(run, dict) or run.get("format") != FORMAT:
+            raise HistoryError(str(place), f'not a chaos run directory: no "format": "{FORMAT}"')
+        return run
+
+    def histories(self) -> dict[str, Path]:
+        """Return the history files by model."""
+        files = sorted(self.path.glob(f"{HISTORY}*.jsonl"))
+        return {file.name.removeprefix(HISTORY).removesuffix(".jsonl"): file for file in files}
+
+    def record(self) -> Record:
+        """Return the recorded run, without its findings and histories."""
+        facts = dict(self.run)
+        for name in ("format", "verdict", "error", "reasons", "figures", "findings", "ends", "faults_done"):
+            facts.pop(name, None)
+        try:
+            return Record(
+                facts,
+                operations=self.read_lines("operations.jsonl", lambda line: ClientOperation(**line)),
+                samples=self.read_lines("nodes.jsonl", _sample),
+                faults=[_fault(one) for one in self.run["faults_done"]],
+                changes=self.read_lines("changes.jsonl", dict),
+                ends=[FinalState(**one) for one in self.run["ends"]],
+                figures=self.run["figures"],
+                reasons=list(self.run["reasons"]),
+                verdict=RunVerdict(self.run["verdict"]),
+                error=self.run["error"],
+            )
+        except (KeyError, TypeError, ValueError) as error:
+            raise HistoryError(str(self.path / RUN), corruption(error)) from None
+
+    def read_lines(self, name: str, parse: Callable[[Any], T]) -> list[T]:
+        """Return the records of one of the JSON lines files. Raises ``HistoryError`` with the line."""
+        path = self.path / name
+        if not path.exists():
+            raise HistoryError(str(path), "the file is missing")
+        with path.open("rb") as file:
+            lines = LineReader(file)
+            try:
+                return [parse(json.loads(line)) for line in lines if line.strip()]
+            except TextError as error:
+                raise HistoryError(f"{path}:{error.line}", error.reason) from None
+            except (KeyError, TypeError, ValueError) as error:
+                raise HistoryError(f"{path}:{lines.number}", corruption(error)) from None
+
+
+def corruption(error: Exception) -> str:
+    """Return the cause of an error that came from reading a record of a run."""
+    if isinstance(error, json.JSONDecodeError):
+        return INVALID_JSON
+    if isinstance(error, KeyError):
+        return f'the field "{error.args[0]}" is missing'
+    return "a field is missing, unknown or of the wrong type"
+
+
+def _sample(line: Mapping[str, Any]) -> Sample:
+    return Sample(line["time"], tuple(NodeState(**node) for node in line["nodes"]))
+
+
+def _fault(found: Mapping[str, Any]) -> FaultRecord:
+    effects = tuple(Effect(**one) for one in found["effects"])
+    return FaultRecord(**{**found, "targets": tuple(found["targets"]), "effects": effects})
+
+
+def worst(findings: Iterable[Mapping[str, Any]]) -> Validity:
+    """Return the worst verdict among findings in the form of ``finding_object``."""
+    verdicts = {Validity(one["verdict"]) for one in findings}
+    order = (Validity.INVALID, Validity.UNKNOWN, Validity.VALID)
+    return next((validity for validity in order if validity in verdicts), Validity.VALID)

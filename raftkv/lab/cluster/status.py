@@ -1,0 +1,244 @@
+"""Cluster status as the members report it: leader, health, lag, connectivity and data size."""
+
+import socket
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, NamedTuple
+
+from raftkv.client import Refused, SyncClient
+from raftkv.errors import RaftKvError
+from raftkv.lab.cluster.clients import Clients
+from raftkv.lab.cluster.errors import LocalError
+from raftkv.lab.cluster.fault_client import ClusterFaults, describe_faults
+from raftkv.lab.cluster.layout import HOST, Layout, MemberPlace
+
+STATUS_PATH = "/raftkv/v1/status"
+
+PAUSED = "paused"
+"""The reason reported for a member that is paused with SIGSTOP."""
+
+
+NO_USER = "etcdserver: user name is empty"
+"""etcd's error text for an unauthenticated request."""
+
+
+class MemberView(NamedTuple):
+    """A member's own status. ``leader`` is a member id, or 0 if unknown. ``reason`` is "" if healthy."""
+
+    name: str
+    client_url: str
+    member_id: int
+    leader: int
+    term: int
+    commit: int
+    applied: int
+    reason: str
+
+    @property
+    def healthy(self) -> bool:
+        """Whether the member serves reads and writes."""
+        return not self.reason
+
+    @property
+    def role(self) -> str:
+        """The member's role: "leader", "follower", or "-" if it knows no leader."""
+        if not self.leader:
+            return "-"
+        return "leader" if self.leader == self.member_id else "follower"
+
+
+class ClusterView(NamedTuple):
+    """The status of every member, in layout order."""
+
+    members: tuple[MemberView, ...]
+
+    @property
+    def leader(self) -> str:
+        """Name of the leader with the highest term, or "" if there is no leader."""
+        leaders = [member for member in self.members if member.role == "leader"]
+        return max(leaders, key=lambda member: member.term).name if leaders else ""
+
+    @property
+    def missing(self) -> str:
+        """Why the cluster is not healthy, or "" if it is."""
+        if self.healthy:
+            return ""
+        ill = [f"{member.name}: {member.reason}" for member in self.members if member.reason]
+        return ", ".join(ill) or "the members do not agree on a leader yet"
+
+    @property
+    def healthy(self) -> bool:
+        """Whether all members are healthy and follow the same leader."""
+        followed = {member.leader for member in self.members}
+        return bool(self.leader) and len(followed) == 1 and all(member.healthy for member in self.members)
+
+    def lag(self, member: MemberView) -> int | None:
+        """Return how many entries the member's applied index trails the highest known commit index."""
+        if not member.member_id:
+            return None
+        return max(other.commit for other in self.members) - member.applied
+
+
+def fetch_cluster_status(
+    members: Sequence[MemberPlace], timeout: float, paused: Collection[str] = ()
+) -> ClusterView:
+    """Fetch the status of all members concurrently, so that a hung one does not hide the others.
+
+    A hung member costs ``timeout`` seconds. Members named in ``paused`` are not contacted.
+    """
+
+    def fetch(member: MemberPlace) -> MemberView:
+        return _no_status(member, PAUSED) if member.name in paused else fetch_member_status(member, timeout)
+
+    with ThreadPoolExecutor(max_workers=len(members)) as pool:
+        return ClusterView(tuple(pool.map(fetch, members)))
+
+
+def not_listening(members: Iterable[MemberPlace]) -> str:
+    """Name the members that do not accept client connections yet, or return "" if all do.
+
+    This is cheaper than a status request, which leaves the CPU to the members that are starting.
+    """
+    names = []
+    for member in members:
+        with socket.socket() as probe:
+            if probe.connect_ex((HOST, member.client_port)) != 0:
+                names.append(member.name)
+    return f"not listening yet: {', '.join(names)}" if names else ""
+
+
+def fetch_member_status(member: MemberPlace, timeout: float) -> MemberView:
+    """Fetch one member's status and health, without logging in, because a login needs a leader."""
+    client = SyncClient([member.client_url], timeout, tls=member.tls)
+    try:
+        status = _status(client)
+        view = _view(member, status, "")
+    except RaftKvError as error:
+        return _no_status(member, _reason(error, member))
+    except (TypeError, ValueError, KeyError, AttributeError) as error:
+        return _no_status(member, f"malformed status: {error}")
+    errors = status.get("errors") or []
+    if errors:
+        return view._replace(reason=", ".join(str(text).strip() for text in errors))
+    try:
+        healthy, reason = client.health()
+    except RaftKvError as error:
+        return view._replace(reason=_reason(error, member))
+    return view if healthy else view._replace(reason=reason or "not healthy")
+
+
+def _status(client: SyncClient) -> dict[str, Any]:
+    """Return a member's status. If authentication is enabled, rebuild it from the public ``/debug/vars``."""
+    try:
+        return client.status()
+    except Refused as refusal:
+        if str(refusal) != NO_USER:
+            raise
+    raft = client.get_json("/debug/vars")["raft.status"]
+    return {
+        "header": {"member_id": int(raft["id"], 16)},
+        "leader": int(raft["lead"], 16),
+        "raftTerm": raft["term"],
+        "raftIndex": raft["commit"],
+        "raftAppliedIndex": raft["applied"],
+    }
+
+
+def _no_status(member: MemberPlace, reason: str) -> MemberView:
+    """Return the status of a member that did not respond."""
+    return MemberView(member.name, member.client_url, 0, 0, 0, 0, 0, reason)
+
+
+def _view(member: MemberPlace, status: dict[str, Any], reason: str) -> MemberView:
+    return MemberView(
+        name=member.name,
+        client_url=member.client_url,
+        member_id=int(status.get("header", {}).get("member_id", 0)),
+        leader=int(status.get("leader", 0)),
+        term=int(status.get("raftTerm", 0)),
+        commit=int(status.get("raftIndex", 0)),
+        applied=int(status.get("raftAppliedIndex", 0)),
+        reason=reason,
+    )
+
+
+def _reason(error: RaftKvError, member: MemberPlace) -> str:
+    return str(error).removeprefix(f"{member.client_url}: ")
+
+
+# ---------------------------------------------------------------- details that only raftkv reports
+
+
+class MemberDetails(NamedTuple):
+    """A member's connectivity and data size.
+
+    ``sees`` names the members whose messages reach it, or is None if it did not respond. ``size`` is in
+    bytes.
+    """
+
+    sees: tuple[str, ...] | None = None
+    last_index: int = 0
+    snapshot_index: int = 0
+    revision: int = 0
+    keys: int = 0
+    size: int = 0
+
+
+class ClusterDetails(NamedTuple):
+    """The details of all members by name, and a description of each active fault."""
+
+    members: Mapping[str, MemberDetails]
+    faults: tuple[str, ...]
+
+
+def fetch_details(
+    layout: Layout, unreachable: Sequence[str], timeout: float, clients: Clients
+) -> ClusterDetails:
+    """Fetch the details of all members except the ``unreachable`` ones. With authentication, this needs root.
+
+    A sees B if B responds and reports that its stream to A is up, so no member's claim about another member
+    is trusted.
+    """
+    reachable = [member for member in layout.members if member.name not in unreachable]
+    with ThreadPoolExecutor(max(1, len(reachable))) as pool:
+        found = pool.map(_fetch_raftkv_status, [clients.of([member], timeout) for member in reachable])
+        statuses = {
+            member.name: status for member, status in zip(reachable, found, strict=True) if status is not None
+        }
+    members = {member.name: _member_details(statuses.get(member.name), statuses) for member in layout.members}
+    return ClusterDetails(members, tuple(describe_faults(_faults(layout, unreachable))))
+
+
+def _faults(layout: Layout, unreachable: Sequence[str]) -> dict[str, dict[str, Any] | None]:
+    if not layout.chaos:
+        return {}
+    try:
+        return ClusterFaults(layout, unreachable).look()
+    except (LocalError, OSError):  # the token file is missing, so faults can be neither set nor read
+        return {}
+
+
+def _fetch_raftkv_status(client: SyncClient) -> dict[str, Any] | None:
+    try:
+        status = client.get_json(STATUS_PATH)
+    except RaftKvError:
+        return None
+    return status if "connected" in status else None
+
+
+def _member_details(
+    status: Mapping[str, Any] | None, statuses: Mapping[str, Mapping[str, Any]]
+) -> MemberDetails:
+    """Extract a member's details from its status, and find the members that report a stream to it."""
+    if status is None:
+        return MemberDetails()
+    sees = [name for name, other in statuses.items() if status["member_id"] in other["connected"]]
+    store = status["store"]
+    return MemberDetails(
+        tuple(sees),
+        status["last_index"],
+        status["snapshot_index"],
+        store["revision"],
+        store["keys"],
+        store["bytes"],
+    )

@@ -1,0 +1,150 @@
+"""The watchdog: a process that cleans up after a chaos run or a test, however its owner exits.
+
+    python -m raftkv.lab.cluster.watchdog DIRECTORY
+
+Its stdin is a pipe from the owner. When the pipe closes or delivers an empty line, the watchdog kills every
+process that it has started, including paused ones, stops the local cluster in ``DIRECTORY/cluster`` if there
+is one, and deletes the directory. It has its own session and ignores SIGINT, SIGTERM and SIGHUP, so signals
+from the owner's terminal do not reach it.
+
+Any other line is a JSON request to start a process::
+
+    {"command": [...], "log": FILE, "environment": {...}}
+
+The response is ``{"pid", "started", "command"}`` or ``{"error": ...}``. Because the watchdog starts these
+processes itself, there is no moment at which one runs without its knowledge.
+"""
+
+import json
+import os
+import secrets
+import selectors
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from raftkv.lab.cluster import launcher, processes
+from raftkv.lab.cluster.errors import LocalError
+from raftkv.lab.cluster.processes import Process
+
+CLUSTER = "cluster"
+"""The subdirectory in which the watchdog looks for a local cluster to stop."""
+
+RESPONSE_SECONDS = 60.0
+"""Seconds to wait for the watchdog to start a process. After that, ``start`` raises ``LocalError``."""
+
+EXIT_SECONDS = 10.0
+"""Seconds to wait for a killed process to exit. After that, the cleanup continues without it."""
+
+
+class Watchdog:
+    """Starts a watchdog process, and creates the temporary ``directory`` that it will delete.
+
+    The directory's name begins with ``prefix``. The methods block, and may be called from any thread.
+    """
+
+    def __init__(self, prefix: str) -> None:
+        self.directory = Path(tempfile.gettempdir(), prefix + secrets.token_hex(8))
+        self._lock = threading.Lock()
+        self._started: list[Process] = []
+        self._process = subprocess.Popen(  # noqa: S603 - this Python and this module
+            [sys.executable, "-m", __name__, str(self.directory)],
+            bufsize=0,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            env=launcher.environment(os.environ),
+            start_new_session=True,
+        )
+        try:
+            self.directory.mkdir(mode=0o700)  # only now, so that it never exists unwatched
+        except OSError:
+            with self._process:
+                self._process.kill()
+            raise
+
+    @property
+    def pid(self) -> int:
+        """The watchdog's process id."""
+        return self._process.pid
+
+    def start(self, command: Sequence[str], log: Path, environment: Mapping[str, str]) -> Process:
+        """Start a detached process with its output appended to ``log``. Raises ``LocalError``."""
+        with self._lock:
+            response = self._call({"command": [*command], "log": str(log), "environment": {**environment}})
+            if "error" in response:
+                raise LocalError(f"{command[0]}: {response['error']}")
+            self._started.append(Process(response["pid"], response["started"], tuple(response["command"])))
+            return self._started[-1]
+
+    def close(self) -> None:
+        """Stop all processes and delete the directory. Safe to call repeatedly."""
+        with self._lock:
+            if self._process.returncode is None:
+                self._process.communicate(b"\n")  # EOF is not enough: a forked child may hold the pipe open
+            _clean_up(self._started, self.directory)  # nothing is left, unless the watchdog was killed
+
+    def _call(self, request: Mapping[str, Any]) -> Any:
+        stdin, stdout = self._process.stdin, self._process.stdout
+        assert stdin is not None
+        assert stdout is not None
+        line = b""
+        if not stdin.closed:
+            with suppress(BrokenPipeError), selectors.DefaultSelector() as selector:
+                stdin.write(json.dumps(request).encode() + b"\n")
+                selector.register(stdout, selectors.EVENT_READ)
+                if not selector.select(RESPONSE_SECONDS):
+                    raise LocalError(f"the watchdog (pid {self.pid}) does not respond")
+                line = stdout.readline()
+        if not line:
+            raise LocalError(f"the watchdog (pid {self.pid}) has exited")
+        return json.loads(line)
+
+
+def main(directory: Path) -> None:
+    """Serve requests until the owner is done or gone, then clean up."""
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.SIG_IGN)
+    started: list[Process] = []
+    try:
+        with suppress(BrokenPipeError):  # the owner exited before it read a response
+            while line := sys.stdin.readline().strip():
+                sys.stdout.write(json.dumps(_start(json.loads(line), started)) + "\n")
+                sys.stdout.flush()
+    finally:
+        _clean_up(started, directory)
+    os._exit(0)  # a normal exit would flush stdout, whose reader may be gone
+
+
+def _start(request: dict[str, Any], started: list[Process]) -> dict[str, Any]:
+    for process in started:
+        processes.reap(process.pid)
+    try:
+        process = processes.start(request["command"], Path(request["log"]), request["environment"])
+    except OSError as error:
+        return {"error": str(error)}
+    started.append(process._replace(command=()))  # an etcd on PATH may be a script that execs the binary
+    return started[-1]._asdict()
+
+
+def _clean_up(started: Sequence[Process], directory: Path) -> None:
+    for process in started:
+        process.send(signal.SIGKILL)
+    for process in started:
+        process.wait_gone(EXIT_SECONDS)
+    if (directory / CLUSTER).exists():
+        from raftkv.lab.cluster.cluster import LocalCluster  # slow to import, and chaos runs do not need it
+
+        with suppress(LocalError):  # the owner may not have finished creating it
+            LocalCluster.open(directory / CLUSTER).down()
+    shutil.rmtree(directory, ignore_errors=True)
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))

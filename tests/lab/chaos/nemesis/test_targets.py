@@ -1,0 +1,67 @@
+"""A node fault releases its nodes however it ends."""
+
+from collections.abc import Sequence
+from random import Random
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from raftkv.lab.chaos.errors import ChaosError, NotApplicable
+from raftkv.lab.chaos.nemesis.targets import NodeFault
+from raftkv.lab.chaos.system import Effect
+
+
+class StubFault(NodeFault):
+    """A fault that fails in the named phases: "begin" or "end"."""
+
+    def __init__(self, *fails: str) -> None:
+        super().__init__(first)
+        self.fails = fails
+        self.recovered = 0
+
+    async def _inject(self, random: Random) -> str:
+        if "begin" in self.fails:
+            raise ChaosError("half-way")
+        return "struck"
+
+    async def _recover(self) -> Sequence[Effect]:
+        self.recovered += 1
+        if "end" in self.fails:
+            raise ChaosError("it did not come back")
+        return [Effect("nodes struck", 1)]
+
+
+async def first(cluster: Any, random: Random) -> list[str]:
+    return ["n1"]
+
+
+def a_cluster() -> Any:
+    return SimpleNamespace(claims=set(), by_name={"n1": None, "n2": None})
+
+
+async def test_claimed_node_is_unavailable_until_the_fault_ends() -> None:
+    cluster, fault = a_cluster(), StubFault()
+    assert await fault.begin(cluster, Random(1)) == (("n1",), "struck")
+    with pytest.raises(NotApplicable):
+        await StubFault().begin(cluster, Random(1))
+    assert cluster.claims == {"n1"}
+    assert await fault.end() == [Effect("nodes struck", 1)]
+    assert cluster.claims == set()
+
+
+@pytest.mark.parametrize("fails", [("begin",), ("begin", "end")])
+async def test_failed_injection_is_undone_and_releases_its_nodes(fails: tuple[str, ...]) -> None:
+    cluster, fault = a_cluster(), StubFault(*fails)
+    with pytest.raises(ChaosError):
+        await fault.begin(cluster, Random(1))
+    assert fault.recovered == 1
+    assert cluster.claims == set()
+
+
+async def test_failed_recovery_releases_its_nodes() -> None:
+    cluster, fault = a_cluster(), StubFault("end")
+    await fault.begin(cluster, Random(1))
+    with pytest.raises(ChaosError, match="come back"):
+        await fault.end()
+    assert cluster.claims == set()
