@@ -34,7 +34,10 @@ def advice_for(error: Exception) -> str:
         case "Unreachable" if "certificate" in str(error) or "TLS" in str(error):
             return ""  # somebody is there
         case "Unreachable":
-            return f"start a cluster with {command_hint('up')}, or name one with --endpoints or $RAFTKV_ENDPOINTS"
+            return (
+                f"start a cluster with {command_hint('up')}, "
+                "or name one with --endpoints or $RAFTKV_ENDPOINTS"
+            )
         case "NoAnswer":
             return f"the member may be busy or stopped: {commands['status']}; --command-timeout waits longer"
         case "OutcomeUnknown":

@@ -180,7 +180,10 @@ def _alarms(cluster: LocalCluster, picture: Picture) -> Iterator[Finding]:
     except RaftKvError:
         return  # without a leader nobody knows, and that was said
     for member, alarm in alarms:
-        advice = f"make room ({command_hint('compaction')}, {command_hint('defrag')}), then: {command_hint('alarm disarm')}"
+        advice = (
+            f"make room ({command_hint('compaction')}, {command_hint('defrag')}), "
+            f"then: {command_hint('alarm disarm')}"
+        )
         yield Finding(f"the alarm {alarm} of {names.get(member, f'{member:x}')} forbids writes", advice)
 
 

@@ -116,8 +116,8 @@ def _names(cluster: LocalCluster) -> list[str]:
 def _done(arguments: argparse.Namespace, told: Delivery, text: str, **fields: object) -> int:
     if told.unreachable:
         say(
-            f"{', '.join(told.unreachable)} did not answer: its own faults are as they were, or gone with its "
-            f"process; a cut holds all the same, since both ends of a link make it"
+            f"{', '.join(told.unreachable)} did not answer: its own faults are as they were, or gone with "
+            f"its process; a cut holds all the same, since both ends of a link make it"
         )
     return answer(arguments, text, **fields, unreachable=list(told.unreachable))
 

@@ -83,7 +83,7 @@ def _remove(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
 def _take_snapshot(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     """Let a member take a snapshot: that is what its defragmentation ends with."""
     member = cluster.layout.member(arguments.name)
-    client = cluster.clients.of([member], patience=PATIENCE_SECONDS)
+    client = cluster.clients.of([member], response_timeout=PATIENCE_SECONDS)
     client.post_json("/v3/maintenance/defragment", {})
     taken = client.get_json("/raftkv/v1/snapshots")["snapshots"][-1]
     text = (

@@ -136,7 +136,7 @@ class Schedule:
             if len(leaders) == 1 and "" not in leaders and all(state.role for state in states):
                 return
             if self._clock() > end:
-                ill = "; ".join(f"{state.name}: {state.role or 'no answer'}" for state in states)
+                ill = "; ".join(f"{state.name}: {state.role or 'no response'}" for state in states)
                 raise ChaosError(f"the cluster has not recovered {HEAL_SECONDS:g} s after the faults: {ill}")
             await asyncio.sleep(RETRY_SECONDS)
 

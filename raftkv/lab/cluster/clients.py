@@ -20,13 +20,13 @@ class Clients:
         self._clients: dict[tuple[str, ...], SyncClient] = {}
 
     def of(
-        self, members: Sequence[MemberPlace], timeout: float = 10.0, patience: float | None = None
+        self, members: Sequence[MemberPlace], timeout: float = 10.0, response_timeout: float | None = None
     ) -> SyncClient:
         """Return the client for these members. The timeouts, in seconds, are fixed by the first call."""
         urls = tuple(member.client_url for member in members)
         client = self._clients.get(urls)
         if client is None:
             client = self._clients[urls] = SyncClient(
-                urls, timeout, patience, login=self._login(), tls=members[0].tls
+                urls, timeout, response_timeout, login=self._login(), tls=members[0].tls
             )
         return client

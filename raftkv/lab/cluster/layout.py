@@ -290,7 +290,7 @@ def load(root: Path) -> Layout:
             str(content["token"]),
             flags,
             bool(content["made_folder"]),
-            # Earlier versions did not write these keys; the defaults match their behaviour.
+            # These keys are optional, so that an older marker file still loads.
             chaos=bool(content.get("chaos", False)),
             core=str(content.get("core", "")),
             core_on=tuple(str(name) for name in content.get("core_on", ())),

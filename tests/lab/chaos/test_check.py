@@ -155,10 +155,10 @@ def a_record_operation() -> Any:
 
 def test_incomplete_change_log_stays_a_reason(tmp_path: Path) -> None:
     record = a_record()
-    record.reasons = [INCOMPLETE_CHANGE_LOG, "something that is measured again"]
+    record.reasons = [INCOMPLETE_CHANGE_LOG, "a reason that is recomputed"]
     reasons = check_again(written(tmp_path, record)).reasons
     assert INCOMPLETE_CHANGE_LOG in reasons
-    assert "something that is measured again" not in reasons
+    assert "a reason that is recomputed" not in reasons
 
 
 def test_incomplete_change_log_of_the_first_release_stays_a_reason(tmp_path):

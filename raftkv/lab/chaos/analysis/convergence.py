@@ -52,8 +52,8 @@ async def converge(system: System, seconds: float) -> tuple[list[FinalState], Fi
 async def _fetch_states(http: Http, system: System) -> tuple[list[FinalState], str]:
     """Return the nodes' states, and the reason why they cannot be compared yet, or ""."""
     where = {name: Endpoint.parse(system.direct_url(name)) for name in system.nodes}
-    answers = await asyncio.gather(*(_state(http, node) for node in where.values()))
-    states = dict(zip(where, answers, strict=True))
+    results = await asyncio.gather(*(_state(http, node) for node in where.values()))
+    states = dict(zip(where, results, strict=True))
     revisions = {name: state for name, state in states.items() if isinstance(state, int)}
     if len(revisions) < len(states):
         return [], _listed({name: state for name, state in states.items() if name not in revisions})

@@ -71,7 +71,7 @@ def port_factory(name: str, system: System, clock: Callable[[], float], seen: Se
 class Workers:
     """All clients of a run.
 
-    ``operations`` records what they did, ``malformed`` the responses that did not match their requests, and
+    ``operations`` records what they did, ``anomalies`` the responses that did not match their requests, and
     ``unserved`` the final operations that never succeeded.
     """
 

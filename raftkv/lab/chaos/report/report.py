@@ -1,4 +1,4 @@
-"""What is made of a run for others: report.json, junit.xml and the page."""
+"""Writes the reports of a run: report.html, report.json and junit.xml."""
 
 import json
 from pathlib import Path
@@ -16,7 +16,7 @@ _RESULTS = {Validity.VALID: "", Validity.INVALID: "failure", Validity.UNKNOWN: "
 
 
 def write_reports(directory: Path, record: Record) -> None:
-    """Write report.html, report.json and junit.xml."""
+    """Write all three reports into a run directory."""
     (directory / PAGE).write_text(render(document(record, directory)), encoding="ascii")
     found = {
         **summary(record),

@@ -1,13 +1,13 @@
-"""A run's folder: what is in it, written and read.
+"""Writes and reads the directory of a run.
 
 ::
 
-    run.json               verdict, findings, figures, faults and what the run was
-    history-MODEL.jsonl    one a model: raftkv history check --model MODEL; with the begin and end of faults
-    nodes.jsonl            one line a look at all nodes
-    changes.jsonl          what was changed at each revision, and which nodes tell it so
-    operations.jsonl       one line an operation
-    logs/NODE.log          what the nodes wrote
+    run.json               the run's options, verdict, findings, statistics and faults
+    history-MODEL.jsonl    input for raftkv history check --model MODEL, with nemesis lines for the faults
+    nodes.jsonl            one line per sample of all nodes' states
+    changes.jsonl          the changes of each revision, and the nodes that reported them
+    operations.jsonl       one line per client operation
+    logs/NODE.log          each node's stdout and stderr
     report.html, report.json, junit.xml
 """
 
@@ -97,14 +97,14 @@ def with_faults(lines: Iterable[str], faults: Iterable[FaultRecord]) -> Iterator
 
 
 def _fault_line(time: float, what: str, fault: FaultRecord) -> str:
-    told = {
+    event = {
         "time": time,
         "process": NEMESIS,
         "type": "info",
         "f": what,
         "value": [fault.kind, *fault.targets],
     }
-    return json.dumps(told, separators=(",", ":"))
+    return json.dumps(event, separators=(",", ":"))
 
 
 def _write(path: Path, lines: Iterable[str]) -> None:
