@@ -1,1 +1,5 @@
-"""The ``raftkv`` command: thin, and it imports what a verb needs only when that verb runs."""
+"""The ``raftkv`` command.
+
+The subpackages ``kv``, ``admin``, ``cluster``, ``lab`` and ``course`` each have a ``parser`` module and the
+handlers that it names. A handler's module is imported only when its subcommand runs, so start-up is fast.
+"""

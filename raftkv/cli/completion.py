@@ -1,4 +1,4 @@
-"""``raftkv completion``: scripts that let bash, zsh and fish complete the command, made from the parser."""
+"""``raftkv completion``: completion scripts for bash, zsh and fish, generated from the parser."""
 
 from collections.abc import Iterator
 from shlex import quote
@@ -58,7 +58,7 @@ end"""
 
 
 def script(shell: str, parser: Parser) -> str:
-    """Return the script for ``bash``, ``zsh`` or ``fish``."""
+    """Return the completion script for ``bash``, ``zsh`` or ``fish``."""
     verbs = list(walk(parser))
     paths = [quote(_place(verb)) for verb in verbs if verb.path]
     if shell == "fish":
@@ -74,7 +74,7 @@ def _place(verb: Verb) -> str:
 
 
 def _choices(shell: str, verbs: list[Verb]) -> Iterator[str]:
-    """Yield what can follow an option that takes a value; without choices files are offered."""
+    """Yield a ``case`` branch for each option that takes a value. Without choices the shell offers files."""
     for verb in verbs:
         for option in verb.options:
             if option.nargs is None:
@@ -96,7 +96,7 @@ def _zsh_places(verbs: list[Verb]) -> Iterator[str]:
 
 
 def _texts(verb: Verb) -> dict[str, str]:
-    """Return what is said of the verbs and options that can follow."""
+    """Return the help text of each subcommand and option that can follow."""
     texts = {name: inner.description or "" for name, inner in verb.parser.verbs().items()}
     return texts | {name: str(option.help or "") for option in verb.options for name in option.option_strings}
 

@@ -1,4 +1,4 @@
-"""Which members a verb talks to, and how long it waits: flags, the environment, the local cluster."""
+"""Client connection settings, taken from flags, environment variables and the local cluster."""
 
 import argparse
 import math
@@ -20,15 +20,15 @@ if TYPE_CHECKING:
     from raftkv.lab.cluster.layout import MemberPlace
 
 PATIENCE_SECONDS = 300.0
-"""How long an answer of a maintenance call may take: some of them work through all data."""
+"""Default timeout of maintenance calls, some of which process the whole store."""
 
 COMMAND_SECONDS = 5.0
 DIAL_SECONDS = 2.0
-"""etcdctl's defaults."""
+"""etcdctl's default timeouts."""
 
 
 def settle(arguments: argparse.Namespace) -> None:
-    """Fill in what the environment says of how answers look. Raises ConfigError."""
+    """Resolve the output options from their flags and environment variables. Raises ConfigError."""
     form = arguments.write_out or os.environ.get("RAFTKV_WRITE_OUT", "")
     if form not in ("", *FORMS):
         raise ConfigError(f"RAFTKV_WRITE_OUT={form}: use {', '.join(FORMS)}")
@@ -44,12 +44,12 @@ def connect(
     slow: bool = False,
     seconds: float = math.inf,
 ) -> "SyncClient":
-    """Return a client of these members, by default of those that are given.
+    """Return a client for ``urls``, or by default for the configured endpoints.
 
-    ``slow``: the call works through all data, so without --command-timeout it gets minutes. ``seconds``
-    bounds a call whatever is given. Raises ConfigError for what is no address or no time.
+    ``slow`` marks a call that processes the whole store: its default timeout is minutes instead of seconds.
+    ``seconds`` caps both timeouts, whatever the flags say. Raises ConfigError for an invalid URL or duration.
     """
-    from raftkv.client import SyncClient  # not every verb calls a member
+    from raftkv.client import SyncClient  # imported late: some subcommands never contact a member
 
     wanted = _seconds(arguments, "command_timeout") or (PATIENCE_SECONDS if slow else COMMAND_SECONDS)
     try:
@@ -67,7 +67,7 @@ def connect(
 
 
 def trust_of(arguments: argparse.Namespace) -> Tls | None:
-    """Return what is shown and trusted at https: as it is given, or what the local cluster needs."""
+    """Return the TLS settings from the flags and environment, or else those of the local cluster."""
     found = _given_trust(arguments)
     if found is not None or _given(arguments):
         return found
@@ -86,9 +86,9 @@ def _given_trust(arguments: argparse.Namespace) -> Tls | None:
 
 
 def login_of(arguments: argparse.Namespace) -> tuple[str, str] | None:
-    """Return name and password as they are given, or asked for, None without a name.
+    """Return the user name and password, or None if no user is given.
 
-    Raises ConfigError where nobody is there to be asked.
+    Prompts for a missing password. Raises ConfigError if the prompt gets no input.
     """
     name, colon, password = (arguments.user or os.environ.get("RAFTKV_USER", "")).partition(":")
     if not name:
@@ -98,14 +98,14 @@ def login_of(arguments: argparse.Namespace) -> tuple[str, str] | None:
         from getpass import getpass
 
         try:
-            given = getpass(f"password of {name}: ")
+            given = getpass(f"password for {name}: ")
         except EOFError as error:
             raise ConfigError(f"no password for {name}: set RAFTKV_PASSWORD, or give --password") from error
     return name, given
 
 
 def endpoints(arguments: argparse.Namespace) -> list[str]:
-    """Return the client URLs that are given, commas between them allowed, or the local cluster's."""
+    """Return the given client URLs, or else the local cluster's, or else the default URL."""
     if given := _given(arguments):
         return given
     if members := _local_members(arguments.data):
@@ -122,7 +122,10 @@ def _given(arguments: argparse.Namespace) -> list[str]:
 
 
 def _local_members(data: str | None) -> "Sequence[MemberPlace]":
-    """Return the members of the local cluster, none without one. Raises NoCluster if it was named."""
+    """Return the local cluster's members, if any.
+
+    Raises NoCluster if ``data`` is given and has no cluster.
+    """
     from raftkv.lab.cluster.errors import NoCluster
     from raftkv.lab.cluster.layout import default_root, load
 
@@ -135,7 +138,7 @@ def _local_members(data: str | None) -> "Sequence[MemberPlace]":
 
 
 def _seconds(arguments: argparse.Namespace, name: str) -> float:
-    """Return the seconds that a flag or its variable says, 0 for neither. Raises ConfigError."""
+    """Return a timeout in seconds from its flag or variable, or 0 if neither is set. Raises ConfigError."""
     flag, variable = f"--{name.replace('_', '-')}", f"RAFTKV_{name.upper()}"
     if given := getattr(arguments, name):
         return parse_duration(given, flag)
@@ -143,8 +146,8 @@ def _seconds(arguments: argparse.Namespace, name: str) -> float:
 
 
 def parse_duration(text: str, name: str) -> float:
-    """Return the seconds in 5s, 1m30s, 500ms or 5. Raises ConfigError, which calls it ``name``."""
-    if re.fullmatch(r"[\d.hmsu]+[hs][\d.]+", text):  # here a bare number is seconds after any unit: 1h30
+    """Parse a timeout such as 5s, 1m30s, 500ms or 5 into seconds. A ConfigError names the option ``name``."""
+    if re.fullmatch(r"[\d.hmsu]+[hs][\d.]+", text):  # a trailing bare number is seconds: 1h30
         text += "s"
     return parse_seconds(text, name, example="5s")
 

@@ -1,11 +1,11 @@
-"""Exit codes of every verb, and which error ends with which."""
+"""Exit codes, and the mapping from exceptions to them."""
 
 import re
 from enum import IntEnum
 
 
 class Exit(IntEnum):
-    """What the caller of a command can rely on."""
+    """Exit codes of all subcommands. Scripts can rely on these values."""
 
     OK = 0
     FAILED = 1
@@ -40,14 +40,13 @@ _BY_NAME = {
 
 
 _NOT_NOW = r"no leader|timed out|leader changed|deadline exceeded|server stopped"
-"""Refusals of a member that could not reach the others, or not in time."""
+"""Pattern for the errors of a member that could not reach a quorum in time."""
 
 
 def exit_for(error: Exception) -> Exit:
     """Return the exit code for an error.
 
-    The classes are told by name, because importing all of them would cost every verb the import of
-    all packages.
+    Exception classes are matched by name, because importing them all would slow down every subcommand.
     """
     if type(error).__name__ == "Refused" and re.search(_NOT_NOW, str(error)):
         return Exit.NO_LEADER

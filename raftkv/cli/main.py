@@ -11,15 +11,15 @@ from raftkv.cli.running import run_words
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run one verb and return its exit code."""
+    """Run one subcommand and return its exit code."""
     words = list(sys.argv[1:] if argv is None else argv)
-    # Whoever ends a command in the middle of its work wants it to tidy up, as Ctrl-C does.
+    # Treat SIGTERM like Ctrl-C, so that an interrupted subcommand cleans up.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     return run_words(build_parser(words[0] if words else "", as_json=_asks_for_json(words)), words)
 
 
 def _asks_for_json(words: Sequence[str]) -> bool:
-    """Tell it without a parser, which may be what finds something wrong."""
+    """Return whether JSON output is requested. This runs before parsing, so usage errors can be JSON too."""
     if "--" in words:
         words = words[: words.index("--")]
     pairs = pairwise(words)

@@ -1,4 +1,4 @@
-"""How answers look: tables for people, JSON for programs."""
+"""Terminal output, and the ``--write-out`` formats: ``simple``, ``json``, ``table`` and ``fields``."""
 
 import json
 import os
@@ -7,12 +7,12 @@ from collections.abc import Sequence
 
 
 def say(text: str) -> None:
-    """Tell progress, on stderr so that stdout stays clean."""
+    """Print a progress message or warning on stderr, which keeps stdout clean for results."""
     print(text, file=sys.stderr, flush=True)
 
 
 def tell(text: str) -> None:
-    """Print a verdict, whose exit code has to stand also when the reader (`| head`) has enough."""
+    """Print a verdict. A closed pipe (``| head``) is ignored, so that the exit code still reports it."""
     try:
         print(text, flush=True)
     except BrokenPipeError:
@@ -20,7 +20,7 @@ def tell(text: str) -> None:
 
 
 def silence() -> None:
-    """Let nothing more go to a reader that is gone: Python would complain at exit when it flushes stdout."""
+    """Redirect stdout to /dev/null after a broken pipe, or Python would report an error at exit."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
@@ -42,7 +42,7 @@ def _cell(value: object) -> str:
 
 
 def duration(seconds: float | None) -> str:
-    """Write a duration shortly: 8s, 4m12s, 2h05m, 3d04h."""
+    """Format a duration compactly: 8s, 4m12s, 2h05m, 3d04h."""
     if seconds is None:
         return "-"
     whole = int(seconds)
@@ -53,7 +53,7 @@ def duration(seconds: float | None) -> str:
 
 
 def size(count: int) -> str:
-    """Write a number of bytes shortly, in powers of 1000: 512 B, 2.1 kB, 20 kB, 1.5 GB."""
+    """Format a byte count in powers of 1000: 512 B, 2.1 kB, 20 kB, 1.5 GB."""
     value, units = float(count), ["B", "kB", "MB", "GB", "TB"]
     while value >= 1000 and len(units) > 1:
         value /= 1000

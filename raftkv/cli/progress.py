@@ -1,4 +1,4 @@
-"""A line on a terminal that says how far something is; nothing where there is no terminal."""
+"""Progress indicators that overwrite one terminal line. They print nothing to a file or pipe."""
 
 import time
 from types import TracebackType
@@ -9,7 +9,7 @@ INTERVAL = 0.1
 
 
 class Progress:
-    """A bar over ``whole`` steps, or over ``seconds`` where the number of steps is open."""
+    """Progress bar over ``whole`` steps, or over ``seconds`` if the number of steps is not known."""
 
     def __init__(self, stream: TextIO, whole: int | None, seconds: float | None) -> None:
         self._stream = stream
@@ -21,7 +21,7 @@ class Progress:
         self._on = stream.isatty()
 
     def show(self, done: int, note: str) -> None:
-        """Say that ``done`` steps are done."""
+        """Redraw the bar with ``done`` steps completed, at most ten times a second."""
         elapsed = time.perf_counter() - self._begun
         if not self._on or elapsed - self._shown_at < INTERVAL:
             return
@@ -34,7 +34,7 @@ class Progress:
         self._write(f"\r\x1b[K[{bar}] {done}{total}, {rate:.1f}/s, {note}")
 
     def clear(self) -> None:
-        """Make room for other output."""
+        """Erase the bar so that other output can be printed."""
         if self._shown:
             self._write("\r\x1b[K")
             self._shown = False

@@ -1,4 +1,4 @@
-"""Runs one command line and makes an exit code of what comes of it."""
+"""Runs one command line, and turns an error into a message, advice and an exit code."""
 
 import argparse
 import sys
@@ -11,7 +11,7 @@ from raftkv.errors import RaftKvError
 
 
 def run_words(parser: argparse.ArgumentParser, words: Sequence[str]) -> int:
-    """Run one verb and return its exit code. Raises SystemExit for words that make no sense."""
+    """Parse and run a command line; return its exit code. Raises SystemExit for help and usage errors."""
     arguments = parser.parse_args(words)
     code: int = Exit.OK
     try:
@@ -20,7 +20,7 @@ def run_words(parser: argparse.ArgumentParser, words: Sequence[str]) -> int:
         sys.stdout.flush()
         return code
     except BrokenPipeError:
-        silence()  # the reader (`| head`) has enough
+        silence()  # the reader (`| head`) closed the pipe
         return code
     except KeyboardInterrupt:
         print("interrupted", file=sys.stderr)

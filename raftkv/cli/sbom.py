@@ -1,8 +1,7 @@
-"""``raftkv sbom``: raftkv and all that it runs on, in which versions and under which licences.
+"""``raftkv sbom``: a software bill of materials with the versions and licences of raftkv's dependencies.
 
-The form is CycloneDX 1.6 (https://cyclonedx.org/docs/1.6/json/). What it says is what packages say of
-themselves, read where they are installed; nothing is asked for over a network, and the same packages make the
-same text.
+The format is CycloneDX 1.6 (https://cyclonedx.org/docs/1.6/json/). The data comes from the metadata of the
+installed packages. There is no network access, and the same packages always give the same output.
 """
 
 import argparse
@@ -16,7 +15,7 @@ from raftkv.errors import ConfigError
 
 ROOT = "raftkv"
 TOOLS = frozenset({"docs", "test"})
-"""Extras of raftkv that nothing runs on."""
+"""Development extras, which are not runtime dependencies."""
 
 _NAME = re.compile(r"([A-Za-z0-9._-]+)\s*(?:\[([^]]*)\])?")
 _EXTRA = re.compile(r"""extra == ["']([^"']+)""")
@@ -24,11 +23,13 @@ _LICENCE = "License :: "
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print it. Raises ConfigError."""
+    """Print the bill of materials. Raises ConfigError if raftkv is not installed."""
     try:
         found, needs = _installed()
     except PackageNotFoundError as error:
-        raise ConfigError("raftkv is not installed here, only its source: pip install it") from error
+        raise ConfigError(
+            "raftkv is not installed, so it has no package metadata; run pip install first"
+        ) from error
     components = [_component(one) for name, one in sorted(found.items()) if name != ROOT]
     print_json(
         {
@@ -50,10 +51,10 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _installed() -> tuple[dict[str, Distribution], dict[str, set[str]]]:
-    """Return raftkv and what it runs on here, directly or not, by name, and what each needs.
+    """Return raftkv and its installed transitive dependencies by name, and each one's direct dependencies.
 
-    What comes with extras only is among it where it is installed: raftkv uses it then. Raises
-    PackageNotFoundError where raftkv is not.
+    Dependencies of extras are included if they are installed, because raftkv then uses them. Raises
+    PackageNotFoundError if raftkv itself is not installed.
     """
     found, needs = dict[str, Distribution](), dict[str, set[str]]()
     extras = frozenset(distribution(ROOT).metadata.get_all("Provides-Extra") or ()) - TOOLS
@@ -74,7 +75,7 @@ def _installed() -> tuple[dict[str, Distribution], dict[str, set[str]]]:
 
 
 def _needed(package: Distribution, extras: frozenset[str]) -> list[tuple[str, frozenset[str]]]:
-    """Return the names of what a package needs with these extras, each with the extras needed of it."""
+    """Return a package's requirements under ``extras``, each as a name and its required extras."""
     needed = []
     for text in package.requires or ():
         extra = _EXTRA.search(text)
@@ -105,7 +106,7 @@ def _component(package: Distribution) -> dict[str, Any]:
 
 
 def _licences(package: Distribution) -> list[dict[str, Any]]:
-    """Return what a package says of its licence: an SPDX expression, else what older metadata has."""
+    """Return a package's licences: its SPDX expression, or else its classifiers or License field."""
     metadata = package.metadata
     if "License-Expression" in metadata:
         return [{"expression": metadata["License-Expression"]}]

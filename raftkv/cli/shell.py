@@ -1,4 +1,4 @@
-"""``raftkv shell``: verbs one by one, with completion of words and keys, and a history."""
+"""``raftkv shell``: an interactive prompt for subcommands, with tab completion and a command history."""
 
 import argparse
 import os
@@ -21,16 +21,16 @@ from raftkv.errors import RaftKvError
 
 PROMPT = "raftkv> "
 LINES = 1000
-"""Kept in the history."""
+"""Lines kept in the history file; older ones are dropped."""
 
 KEYS = 50
-"""Offered at once."""
+"""At most this many keys are offered as completions."""
 
 _WITH_KEYS = frozenset({"get", "put", "del", "watch", "history"})
 
 
 def run(arguments: argparse.Namespace, parser: Parser) -> int:
-    """Run the verbs of stdin, line by line; return the exit code of the last one."""
+    """Run each line of stdin as a subcommand, and return the last one's exit code."""
     with command_input():
         return _run_lines(arguments, parser)
 
@@ -52,13 +52,13 @@ def _run_lines(arguments: argparse.Namespace, parser: Parser) -> int:
             break
         try:
             code = run_words(parser, ["--help"] if words == ["help"] else [*general, *words])
-        except SystemExit as ended:  # a help, or words that make no sense
+        except SystemExit as ended:  # help or a usage error
             code = ended.code if isinstance(ended.code, int) else Exit.USAGE
     return int(code)
 
 
 def _general(arguments: argparse.Namespace) -> list[str]:
-    """Return the options given to the shell, for each of its verbs."""
+    """Return the shell's own client options, to be passed on to each subcommand."""
     words = [word for url in arguments.endpoint or () for word in ("--endpoints", url)]
     for name in ("command_timeout", "dial_timeout", "user", "password", "data", "write_out"):
         if value := getattr(arguments, name):
@@ -67,10 +67,10 @@ def _general(arguments: argparse.Namespace) -> list[str]:
 
 
 def _typed(arguments: argparse.Namespace, parser: Parser) -> Iterator[str]:
-    """Yield what is typed, until Ctrl-D."""
+    """Yield the lines typed at the prompt, until Ctrl-D."""
     try:
         import readline
-    except ImportError:  # an optional module of Python: no completion and no history
+    except ImportError:  # Python was built without readline: no completion or history
         with suppress(EOFError):
             while True:
                 yield input(PROMPT)
@@ -85,7 +85,7 @@ def _typed(arguments: argparse.Namespace, parser: Parser) -> Iterator[str]:
     if file.exists():
         readline.read_history_file(file)
     readline.set_history_length(LINES)
-    print("verbs as behind `raftkv`; Tab completes, help lists them, Ctrl-D ends")
+    print("Type subcommands without `raftkv`. Tab completes, `help` lists them, Ctrl-D exits.")
     try:
         while True:
             try:
@@ -97,11 +97,11 @@ def _typed(arguments: argparse.Namespace, parser: Parser) -> Iterator[str]:
     finally:
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         readline.write_history_file(file)
-        file.chmod(0o600)  # it has values in it
+        file.chmod(0o600)  # the history can contain stored values
 
 
 class Completer:
-    """Completes verbs, options and their choices, and the keys of the cluster."""
+    """Tab completion for subcommands, options, their choices and the cluster's keys."""
 
     def __init__(self, arguments: argparse.Namespace, parser: Parser) -> None:
         self._arguments = arguments
@@ -109,7 +109,7 @@ class Completer:
         self._found: list[str] = []
 
     def complete(self, text: str, state: int) -> str | None:
-        """Return the next thing that ``text`` may become: called by readline with 0, 1, 2 ..."""
+        """Return completion number ``state`` of ``text``, or None after the last. readline calls this."""
         import readline
 
         if state == 0:
@@ -117,7 +117,7 @@ class Completer:
         return self._found[state] if state < len(self._found) else None
 
     def offers(self, before: str, text: str) -> list[str]:
-        """Return what a word that begins with ``text`` may be, behind the words ``before``."""
+        """Return the completions of ``text``, given the part of the line ``before`` it."""
         words = before.split()
         verb = verb_at(self._parser, words)
         found = candidates(verb, words[-1] if words else "")
@@ -133,5 +133,5 @@ class Completer:
         try:
             answer = connect(self._arguments).read("/v3/kv/range", {**wanted, "serializable": True})
         except RaftKvError:
-            return []  # there is nothing to offer then; the verb itself will say what is wrong
+            return []  # offer nothing; the subcommand will report the error
         return [shlex.quote(os.fsdecode(unpacked(raw["key"]))) for raw in answer.get("kvs", [])]

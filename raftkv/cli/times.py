@@ -12,16 +12,16 @@ MAX_SECONDS = 1e9
 def parse_seconds(
     text: str, option: str = "--time", *, none_too: bool = False, example: str = "60s"
 ) -> float:
-    """Return the seconds in a duration; a bare number is seconds. ``none_too`` allows 0."""
+    """Parse a duration into seconds; a bare number is seconds. ``none_too`` allows 0. Raises ConfigError."""
     seconds = parse_duration(text)
     if seconds is None or seconds >= MAX_SECONDS or not (seconds or none_too):
-        raise ConfigError(f"{option} {text}: use a time as {example}, 2min or 1m30s")
+        raise ConfigError(f"{option} {text}: use a duration such as {example}, 2min or 1m30s")
     return seconds
 
 
 def whole_seconds(text: str) -> int:
-    """Return a TTL in seconds; an argument type for argparse."""
+    """Parse a TTL into whole seconds. This is an argument type for argparse."""
     seconds = int(text) if text.isdecimal() else whole_duration(text)
     if not seconds:
-        raise argparse.ArgumentTypeError(f"{text}: use whole seconds above 0, as 60, 60s, 2min or 1m30s")
+        raise argparse.ArgumentTypeError(f"{text}: use whole seconds above 0, such as 60, 60s, 2min or 1m30s")
     return seconds

@@ -1,4 +1,4 @@
-"""The verbs as a tree, read from the parser: for completion and for the reference."""
+"""The tree of subcommands, read from the parser, for completion and the manual."""
 
 import argparse
 from collections.abc import Iterator, Sequence
@@ -8,14 +8,14 @@ from raftkv.cli.words import CLIENT_OPTIONS, Parser
 
 
 class Verb(NamedTuple):
-    """A verb; ``path``: its words, ``()`` for the whole command."""
+    """A subcommand and its parser. ``path`` holds its names, and is ``()`` for ``raftkv`` itself."""
 
     path: tuple[str, ...]
     parser: Parser
 
     @property
     def text(self) -> str:
-        """What it does, as a sentence."""
+        """The subcommand's description."""
         return self.parser.description or ""
 
     @property
@@ -25,24 +25,24 @@ class Verb(NamedTuple):
 
     @property
     def others(self) -> list[argparse.Action]:
-        """Return the words that are no options."""
+        """Return the positional arguments."""
         return [argument for argument in self.parser.arguments() if not argument.option_strings]
 
     @property
     def is_client(self) -> bool:
-        """Whether it takes the options that all verbs of a client take."""
+        """Whether the subcommand takes the client options."""
         return {option.dest for option in self.options} >= CLIENT_OPTIONS
 
 
 def walk(parser: Parser, path: tuple[str, ...] = ()) -> Iterator[Verb]:
-    """Yield the command and all its verbs, in the order of the help."""
+    """Yield the command and all subcommands below it, depth first."""
     yield Verb(path, parser)
     for name, inner in parser.verbs().items():
         yield from walk(inner, (*path, name))
 
 
 def verb_at(parser: Parser, words: Sequence[str]) -> Verb:
-    """Return the verb that the words of a line have come to."""
+    """Return the innermost subcommand that a partial command line names."""
     path: tuple[str, ...] = ()
     for word in words:
         if inner := parser.verbs().get(word):
@@ -51,7 +51,7 @@ def verb_at(parser: Parser, words: Sequence[str]) -> Verb:
 
 
 def candidates(verb: Verb, previous: str) -> list[str]:
-    """Return what can follow the word ``previous`` of a verb: an option's choices, or verbs and options."""
+    """Return the completions after the word ``previous``: an option's choices, or subcommands and options."""
     for option in verb.options:
         if previous in option.option_strings and option.nargs is None:
             return [str(choice) for choice in option.choices or ()]

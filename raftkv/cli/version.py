@@ -8,11 +8,11 @@ from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json
 
 API_VERSION = "3.5.1"
-"""The etcd version whose API is spoken."""
+"""The etcd version whose API raftkv implements."""
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print raftkv's version, the version of the API, and the Python that runs it."""
+    """Print the versions of raftkv, the etcd API and Python."""
     if arguments.json:
         print_json({"raftkv": __version__, "api": API_VERSION, "python": platform.python_version()})
     else:

@@ -1,5 +1,3 @@
-"""What a verb is waiting for, on one line of a terminal that is written over and wiped in the end."""
-
 import shutil
 import sys
 import time
@@ -8,7 +6,7 @@ INTERVAL = 0.1
 
 
 class Waiting:
-    """Call it with what is missing, again and again, and with "" when nothing is."""
+    """Status line on stderr that shows what a subcommand is waiting for. Calling it with "" erases it."""
 
     def __init__(self) -> None:
         self._on = sys.stderr.isatty()
@@ -16,7 +14,7 @@ class Waiting:
         self._shown_at = 0.0
 
     def __call__(self, text: str) -> None:
-        """Show a text, at most ten times a second."""
+        """Show ``text``, at most ten times a second."""
         now = time.monotonic()
         if not self._on or (text and now - self._shown_at < INTERVAL):
             return

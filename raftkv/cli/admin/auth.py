@@ -1,4 +1,4 @@
-"""``raftkv auth``, ``user`` and ``role``: who gets in, and who may do what."""
+"""``raftkv auth``, ``user`` and ``role``: authentication and role-based access control."""
 
 import argparse
 import os
@@ -16,14 +16,14 @@ from raftkv.client.keys import EVERYTHING, prefix_of
 from raftkv.errors import ConfigError
 
 ROOT = "root"
-"""The user without whom auth can't be enabled, and the role that it needs for that."""
+"""Name of the user, and of its role, that must exist before authentication can be enabled."""
 
 OPEN = "<open ended>"
-"""etcdctl's word for a range that has no end."""
+"""etcdctl's text for the end of an unbounded range."""
 
 
 def enable(arguments: argparse.Namespace) -> int:
-    """Ask for passwords from now on; as with etcdctl the user root gets its role where it has not."""
+    """Enable authentication. Like etcdctl, first grant the root role to the root user if necessary."""
     client = connect(arguments)
     try:
         client.write("/v3/auth/enable", {})
@@ -39,12 +39,12 @@ def enable(arguments: argparse.Namespace) -> int:
 
 
 def disable(arguments: argparse.Namespace) -> int:
-    """Let everybody do everything again."""
+    """Disable authentication."""
     return _change("disable", {}, "Authentication Disabled", {"enabled": False}, arguments)
 
 
 def status(arguments: argparse.Namespace) -> int:
-    """Print whether auth is on, and the revision of users and roles."""
+    """Print whether authentication is enabled, and the auth revision."""
     answer = connect(arguments).read("/v3/auth/status", {})
     enabled, revision = bool(answer.get("enabled", False)), int(answer.get("authRevision", 0))
     lines = [f"Authentication Status: {str(enabled).lower()}", f"AuthRevision: {revision}"]
@@ -64,39 +64,39 @@ def _change(
 
 
 def add_user(arguments: argparse.Namespace) -> int:
-    """Add a user, with the password that is given, typed or read, or without one."""
+    """Add a user. The password comes from NAME:PASSWORD, a prompt or stdin, unless --no-password is given."""
     name, password = arguments.name, ""
     if not arguments.no_password:
         name, colon, password = name.partition(":")
         if not name:
-            raise ConfigError("a user needs a name")
+            raise ConfigError("the user name is empty; give NAME or NAME:PASSWORD")
         password = password if colon else _new_password(name, arguments)
     body = {"name": name, "password": password, "options": {"no_password": arguments.no_password}}
     return _change("user/add", body, f"User {name} created", {"user": name, "created": True}, arguments)
 
 
 def change_password(arguments: argparse.Namespace) -> int:
-    """Give a user another password; who came in with the old one has to come in again."""
+    """Change a user's password. Clients that logged in with the old one must authenticate again."""
     name = arguments.name
     body = {"name": name, "password": _new_password(name, arguments)}
     return _change("user/changepw", body, "Password updated", {"user": name, "updated": True}, arguments)
 
 
 def _new_password(name: str, arguments: argparse.Namespace) -> str:
-    """Have it typed twice, or read a line where stdin is no terminal. Raises ConfigError for none."""
+    """Prompt for a password twice, or read one line from stdin. Raises ConfigError if it is empty."""
     if arguments.interactive == "true" and sys.stdin.isatty():
         from getpass import getpass
 
         try:
-            password, again = getpass(f"new password of {name}: "), getpass("the same again: ")
+            password, again = getpass(f"new password for {name}: "), getpass("repeat the password: ")
         except EOFError:
             password = again = ""
         if password != again:
-            raise ConfigError("these were two different passwords")
+            raise ConfigError("the passwords do not match")
     else:
         password = sys.stdin.readline().rstrip("\r\n")
     if not password:
-        raise ConfigError(f"{name} needs a password: type it, or write it to the command's stdin")
+        raise ConfigError(f"{name} needs a password: type it at the prompt, or pipe it to stdin")
     return password
 
 
@@ -108,7 +108,7 @@ def delete_user(arguments: argparse.Namespace) -> int:
 
 
 def get_user(arguments: argparse.Namespace) -> int:
-    """Print a user's roles, and with --detail what these may do."""
+    """Print a user's roles, and with --detail their permissions."""
     client, name = connect(arguments), arguments.name
     roles = [str(role) for role in client.read("/v3/auth/user/get", {"name": name}).get("roles", [])]
     if not arguments.detail:
@@ -128,14 +128,14 @@ def list_users(arguments: argparse.Namespace) -> int:
 
 
 def grant_role(arguments: argparse.Namespace) -> int:
-    """Give a user a role."""
+    """Grant a role to a user."""
     name, role = arguments.name, arguments.role
     line, facts = f"Role {role} is granted to user {name}", {"user": name, "role": role, "granted": True}
     return _change("user/grant", {"user": name, "role": role}, line, facts, arguments)
 
 
 def revoke_role(arguments: argparse.Namespace) -> int:
-    """Take a role from a user."""
+    """Revoke a role from a user."""
     name, role = arguments.name, arguments.role
     line, facts = f"Role {role} is revoked from user {name}", {"user": name, "role": role, "granted": False}
     return _change("user/revoke", {"name": name, "role": role}, line, facts, arguments)
@@ -145,21 +145,21 @@ def revoke_role(arguments: argparse.Namespace) -> int:
 
 
 def add_role(arguments: argparse.Namespace) -> int:
-    """Add a role, which may do nothing yet."""
+    """Add a role without permissions."""
     role = arguments.role
     facts = {"role": role, "created": True}
     return _change("role/add", {"name": role}, f"Role {role} created", facts, arguments)
 
 
 def delete_role(arguments: argparse.Namespace) -> int:
-    """Delete a role; users lose it."""
+    """Delete a role, which also revokes it from all users."""
     role = arguments.role
     facts = {"role": role, "deleted": True}
     return _change("role/delete", {"role": role}, f"Role {role} deleted", facts, arguments)
 
 
 def get_role(arguments: argparse.Namespace) -> int:
-    """Print what a role may do."""
+    """Print a role's permissions."""
     role = arguments.role
     granted = connect(arguments).read("/v3/auth/role/get", {"role": role}).get("perm", [])
     _show_permissions([], {role: granted}, arguments)
@@ -174,7 +174,7 @@ def list_roles(arguments: argparse.Namespace) -> int:
 
 
 def grant_permission(arguments: argparse.Namespace) -> int:
-    """Let a role read or write a key or a range of keys."""
+    """Grant a role read or write permission on a key or range."""
     role, keys = arguments.role, range_fields(arguments)
     body = {"name": role, "perm": {"permType": arguments.permission.upper(), **keys}}
     facts = {"role": role, "permission": arguments.permission, **_keys_json(keys)}
@@ -182,7 +182,7 @@ def grant_permission(arguments: argparse.Namespace) -> int:
 
 
 def revoke_permission(arguments: argparse.Namespace) -> int:
-    """Take a key or a range of keys from a role."""
+    """Revoke a role's permission on a key or range."""
     role, keys = arguments.role, range_fields(arguments)
     what = f"{'range' if 'range_end' in keys else 'key'} {_keys_text(keys)}"
     line, facts = f"Permission of {what} is revoked from role {role}", {"role": role, **_keys_json(keys)}
@@ -192,7 +192,7 @@ def revoke_permission(arguments: argparse.Namespace) -> int:
 def _show_permissions(
     lines: list[str], granted: dict[str, list[dict[str, Any]]], arguments: argparse.Namespace
 ) -> None:
-    """Print etcdctl's paragraph for each role; other forms have a row for each permission."""
+    """Print etcdctl's paragraph for each role. The other output formats have one row per permission."""
     for role, permissions in granted.items():
         lines += [*([""] if lines else []), *_paragraph(role, permissions)]
     facts = [
@@ -213,12 +213,12 @@ def _paragraph(role: str, permissions: list[dict[str, Any]]) -> Iterator[str]:
 
 
 def _kind(permission: dict[str, Any]) -> str:
-    """Return READ, WRITE or READWRITE; JSON leaves the first one out, for it is 0."""
+    """Return READ, WRITE or READWRITE. The JSON mapping omits READ because its enum value is 0."""
     return str(permission.get("permType", "READ"))
 
 
 def _range_of(fields: dict[str, Any]) -> tuple[bytes, bytes]:
-    """Return key and end of a range; an empty end: this key alone."""
+    """Return the key and the range end, which is empty for a single key."""
     return unpacked(fields.get("key", "")), unpacked(fields.get("range_end", ""))
 
 
@@ -235,7 +235,7 @@ def _prefix_text(fields: dict[str, Any]) -> str:
 
 
 def _keys_json(fields: dict[str, Any]) -> dict[str, Any]:
-    """Return the range as the API has it, but as text; ``range_end`` is "" for one key."""
+    """Return a range for JSON output, as text. ``range_end`` is "" for a single key."""
     key, end = _range_of(fields)
     return {"key": text_of(key), "range_end": text_of(end)}
 

@@ -1,4 +1,4 @@
-"""``raftkv check perf`` and ``datascale``: whether a cluster is up to a load, as etcdctl asks it."""
+"""``raftkv check perf`` and ``datascale``: etcdctl's load tests."""
 
 import argparse
 import statistics
@@ -21,7 +21,7 @@ RESIDENT = "process_resident_memory_bytes"
 
 
 class Model(NamedTuple):
-    """A workload of etcdctl's: writes a second, clients, and the keys of ``datascale``."""
+    """One of etcdctl's load sizes: writes per second, clients, and the number of keys for ``datascale``."""
 
     rate: int
     clients: int
@@ -38,11 +38,11 @@ WORDS = {True: "PASS", False: "FAIL"}
 SHARE = 0.9
 SLOWEST = 0.5
 DEVIATION = 0.1
-"""What passes: the part of the rate, and at most so many seconds."""
+"""etcdctl's pass criteria for ``perf``: the fraction of the target rate to exceed, and two latency limits."""
 
 
 def perf(arguments: argparse.Namespace) -> int:
-    """Write at a steady rate, and tell whether the cluster keeps up."""
+    """Write at a fixed rate and report whether the cluster keeps up."""
     model, seconds = MODELS[arguments.load], parse_seconds(arguments.time)
     load = Load(
         _urls(arguments), arguments.prefix, 256, 1024, model.clients, rate=model.rate, seconds=seconds
@@ -78,10 +78,10 @@ def perf(arguments: argparse.Namespace) -> int:
 
 
 def data_scale(arguments: argparse.Namespace) -> int:
-    """Write many keys, and tell how much more memory the first member then uses."""
+    """Write many keys and report how much the first endpoint's memory use grew."""
     model, urls = MODELS[arguments.load], _urls(arguments)
     keys = arguments.keys or model.keys
-    say(f"writing {keys} keys, 1024 bytes each with its value, from {model.clients} clients")
+    say(f"writing {keys} key-value pairs of 1024 bytes from {model.clients} clients")
     with _Room(arguments), Progress(sys.stderr, None, None) as bar:
         before = _memory(connect(arguments, [urls[0]]))
         load = Load(urls, arguments.prefix, 512, 512, min(model.clients, keys), keys=keys)
@@ -104,15 +104,15 @@ def _urls(arguments: argparse.Namespace) -> tuple[str, ...]:
 
 
 def _memory(client: SyncClient) -> int:
-    """Return the bytes of memory that the client's first member uses."""
+    """Return the resident memory, in bytes, of the client's first endpoint."""
     for line in client.get_text("/metrics").splitlines():
         if line.startswith(f"{RESIDENT} "):
             return int(float(line.split()[1]))
-    raise RaftKvError(f"the member's /metrics do not have {RESIDENT}")
+    raise RaftKvError(f"the member does not report {RESIDENT} at /metrics")
 
 
 class _Room:
-    """A prefix that is empty before a check and after it."""
+    """Context manager for a check's key prefix: it must be empty on entry, and is emptied on exit."""
 
     def __init__(self, arguments: argparse.Namespace) -> None:
         self._arguments = arguments
@@ -124,11 +124,11 @@ class _Room:
         prefix = self._arguments.prefix
         if not prefix:
             raise ConfigError(
-                "--prefix: all keys that begin with it are deleted afterwards, so it can't be empty"
+                "--prefix must not be empty: all keys with the prefix are deleted after the check"
             )
         if self._client.read("/v3/kv/range", {**self._range, "limit": 1}).get("kvs"):
             raise ConfigError(
-                f"there are keys with the prefix {prefix}: raftkv del --prefix {prefix} removes them"
+                f"keys with the prefix {prefix} exist; delete them with: raftkv del --prefix {prefix}"
             )
 
     def __exit__(self, *_: object) -> None:

@@ -1,4 +1,4 @@
-"""``raftkv endpoint health``, ``status`` and ``hashkv``: each member is asked on its own."""
+"""``raftkv endpoint health``, ``status`` and ``hashkv``, which query each endpoint separately."""
 
 import argparse
 import time
@@ -16,13 +16,13 @@ from raftkv.errors import RaftKvError
 Answer = dict[str, Any]
 
 PERMISSION_DENIED = 7
-"""Who may not read a key is told so by a member that is well."""
+"""gRPC status code. A member that denies the health check's read is still healthy."""
 
 
 def urls_of(arguments: argparse.Namespace) -> list[str]:
-    """Return the members to be asked: those that are given, or with --cluster all that these know.
+    """Return the URLs to query: the given endpoints, or with --cluster those of all members.
 
-    One member's list will do: when there is no leader is just when this is asked.
+    The member list is a serializable read, because these subcommands are needed most when there is no leader.
     """
     if not arguments.cluster:
         return endpoints(arguments)
@@ -31,7 +31,7 @@ def urls_of(arguments: argparse.Namespace) -> list[str]:
 
 
 def health(arguments: argparse.Namespace) -> int:
-    """Tell which members can serve: a linearizable read has to come through, and no alarm be raised."""
+    """Report each endpoint's health. A healthy one serves a linearizable read and has no active alarm."""
 
     def ask(url: str) -> Answer:
         client, begun = connect(arguments, [url]), time.perf_counter()
@@ -57,7 +57,7 @@ def health(arguments: argparse.Namespace) -> int:
 
 
 def status(arguments: argparse.Namespace) -> int:
-    """Print what each member says of itself; a member that fails does not keep the others from it."""
+    """Print each endpoint's status, continuing past those that fail."""
     urls = urls_of(arguments)
     found, code = _ask_each(
         urls, lambda url: {"endpoint": url, **_status(connect(arguments, [url]).status())}
@@ -102,7 +102,7 @@ def _plain(name: str, value: Any) -> str:
 
 
 def hash_kv(arguments: argparse.Namespace) -> int:
-    """Print each member's checksum of keys and history; one that fails does not keep the others from it."""
+    """Print each endpoint's hash of its keys and their history, continuing past those that fail."""
 
     def ask(url: str) -> Answer:
         client = connect(arguments, [url], slow=True)
@@ -120,7 +120,7 @@ def hash_kv(arguments: argparse.Namespace) -> int:
 
 
 def _ask_each(urls: Sequence[str], ask: Callable[[str], Answer]) -> tuple[list[Answer], int]:
-    """Return the answers there are, and the exit code of what kept others from answering."""
+    """Query each URL and print the errors. Return the successful responses and the worst exit code."""
 
     def try_(url: str) -> Answer | RaftKvError:
         try:
@@ -136,7 +136,7 @@ def _ask_each(urls: Sequence[str], ask: Callable[[str], Answer]) -> tuple[list[A
 
 
 def _ask_all(urls: Sequence[str], ask: Callable[[str], Any]) -> list[Any]:
-    """Ask all at once: one that is silent holds up no other."""
+    """Query all URLs concurrently, so that an unresponsive one does not delay the others."""
     if len(urls) == 1:
         return [ask(urls[0])]
     from concurrent.futures import ThreadPoolExecutor

@@ -1,4 +1,4 @@
-"""Entries of the log in short, for people."""
+"""One-line descriptions of log entries, for ``raftkv wal dump``."""
 
 from enum import IntEnum
 
@@ -18,20 +18,20 @@ from raftkv.server.state.commands import (
 )
 
 LONGEST = 60
-"""Characters of a key that are shown."""
+"""Longer keys are shortened to this many characters."""
 
 
 def describe_entry(entry: Entry) -> tuple[str, str]:
-    """Return an entry's kind and what it says."""
+    """Return an entry's kind and a description of its content."""
     match entry.kind:
         case EntryKind.COMMAND:
             return "command", _describe_command(entry.data)
         case EntryKind.CONFIGURATION:
             return "configuration", _describe_configuration(entry.data)
         case EntryKind.NOOP:
-            return "no-op", "a leader begins its term"
+            return "no-op", "first entry of a leader's term"
         case _:
-            return str(entry.kind), "of a kind not known here"
+            return str(entry.kind), "unknown entry kind"
 
 
 def _describe_configuration(data: bytes) -> str:
@@ -56,7 +56,7 @@ def _describe_command(data: bytes) -> str:
             return f"delete {_key(request.key)}{until}"
         case TxnRequest():
             sizes = len(request.compare), len(request.success), len(request.failure)
-            return "txn of {} compares, {} and {} operations".format(*sizes)
+            return "txn with {} compares, {} success and {} failure operations".format(*sizes)
         case CompactionRequest():
             return f"compact to revision {request.revision}"
         case AlarmRequest():
@@ -75,19 +75,21 @@ def _describe_lease_command(request: object) -> str:
         case LeaseRevokeRequest():
             return f"revoke lease {_lease(request.ID)}"
         case ExpireLease():
-            return f"lease {_lease(request.id)} is over by the clock of term {request.term}"
+            return f"expire lease {_lease(request.id)}, proposed in term {request.term}"
         case CheckpointLeases():
-            return f"what {len(request.checkpoints)} leases have left by the clock of term {request.term}"
+            return (
+                f"checkpoint the TTLs of {len(request.checkpoints)} leases, proposed in term {request.term}"
+            )
         case RecordStorage():
-            return f"member {request.member:x} has storage {request.storage_id:x}"
+            return f"member {request.member:x} has storage ID {request.storage_id:x}"
         case RaiseLevel():
-            return f"all members are of level {request.level}, says the leader of term {request.term}"
+            return f"raise the cluster level to {request.level}, proposed in term {request.term}"
         case _:
             return type(request).__name__
 
 
 def _lease(number: int) -> str:
-    """Return a lease's id as etcdctl writes it."""
+    """Format a lease ID as etcdctl does."""
     return f"{number & 0xFFFFFFFFFFFFFFFF:016x}"
 
 

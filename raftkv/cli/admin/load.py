@@ -1,4 +1,4 @@
-"""Writes keys as fast as it is told, from many connections in a few processes: for ``raftkv check``."""
+"""Load generator for ``raftkv check``: puts keys over many connections from a few processes."""
 
 import http.client
 import json
@@ -17,13 +17,16 @@ from raftkv.client import Endpoint
 from raftkv.tls.trust import Tls
 
 CLIENTS_A_PROCESS = 250
-"""Python runs one thread at a time, so more clients are spread over more processes."""
+"""Clients are threads, which share the GIL, so more than this many are spread over several processes."""
 
 ANSWER_SECONDS = 30.0
 
 
 class Load(NamedTuple):
-    """What is written: ``keys`` in all, or for ``seconds``; ``rate``: writes a second, 0 = what comes."""
+    """Parameters of a load: write ``keys`` keys, or write for ``seconds``.
+
+    ``rate`` is in writes per second; 0 means unlimited.
+    """
 
     urls: tuple[str, ...]
     prefix: str
@@ -37,16 +40,16 @@ class Load(NamedTuple):
 
 
 class Writes(NamedTuple):
-    """How long each write took, in seconds, and how often which error came."""
+    """The result of a load: each write's latency in seconds, and a count for each error message."""
 
     took: list[float]
     errors: dict[str, int]
 
 
 def drive(load: Load, progress: Callable[[float], object]) -> tuple[Writes, float]:
-    """Carry out a load; return what came of it and the seconds that it took.
+    """Run a load, and return its result and the elapsed seconds.
 
-    ``progress`` is called several times a second, with the seconds gone by.
+    ``progress`` is called several times a second with the seconds elapsed so far.
     """
     workers = min(-(-load.clients // CLIENTS_A_PROCESS), max(1, os.cpu_count() or 1))
     shares = [_share(load, number, workers) for number in range(workers)]
@@ -54,7 +57,7 @@ def drive(load: Load, progress: Callable[[float], object]) -> tuple[Writes, floa
     stop = context.Event()
     with ProcessPoolExecutor(workers, context, _prepare, (stop,)) as pool:
         try:
-            list(pool.map(_nothing, range(workers)))  # what it takes to start them is not part of the load
+            list(pool.map(_nothing, range(workers)))  # start the workers before timing begins
             begun = time.perf_counter()
             running: set[Future[Writes]] = {pool.submit(_write_all, *share) for share in enumerate(shares)}
             parts: list[Writes] = []
@@ -64,7 +67,7 @@ def drive(load: Load, progress: Callable[[float], object]) -> tuple[Writes, floa
                 progress(time.perf_counter() - begun)
             elapsed = time.perf_counter() - begun
         finally:
-            stop.set()  # who is interrupted does not wait for the end of the load
+            stop.set()  # after an interrupt, do not wait for the load to finish
     errors: dict[str, int] = {}
     for part in parts:
         for text, count in part.errors.items():
@@ -73,11 +76,11 @@ def drive(load: Load, progress: Callable[[float], object]) -> tuple[Writes, floa
 
 
 _over = threading.Event()
-"""In a process of the load: it is to end early."""
+"""Set in a worker process when the load must stop early."""
 
 
 def _prepare(stop: Event) -> None:
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C goes to all, and the parent decides
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the whole group gets Ctrl-C; the parent handles it
     threading.Thread(target=_wait_for, args=(stop,), daemon=True).start()
 
 
@@ -91,7 +94,7 @@ def _nothing(number: int) -> int:
 
 
 def _share(load: Load, number: int, workers: int) -> Load:
-    """Return the part of one process."""
+    """Return one worker's share of the load."""
 
     def part(whole: int) -> int:
         return whole // workers + (number < whole % workers)
@@ -128,7 +131,7 @@ def _write_all(worker: int, load: Load) -> Writes:
 
 
 class _Connection:
-    """One client's connection, which is kept."""
+    """One client's persistent HTTP connection."""
 
     def __init__(self, load: Load, client: int) -> None:
         endpoint = Endpoint.parse(load.urls[client % len(load.urls)], "http" if load.tls is None else "https")
@@ -146,7 +149,7 @@ class _Connection:
         self._value = packed(bytes(load.value_bytes))
 
     def put(self, key: str) -> str:
-        """Write one key; return what went wrong, or nothing."""
+        """Put one key. Return the error message, or "" on success."""
         body = json.dumps({"key": packed(key.encode()), "value": self._value})
         try:
             self._connection.request("POST", "/v3/kv/put", body)

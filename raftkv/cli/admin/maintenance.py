@@ -13,13 +13,13 @@ from raftkv.errors import NoLeader, RaftKvError
 
 
 def alarm_list(arguments: argparse.Namespace) -> int:
-    """Print the alarms that are raised."""
+    """Print the active alarms."""
     _show_alarms(connect(arguments).alarms(), arguments)
     return Exit.OK
 
 
 def alarm_disarm(arguments: argparse.Namespace) -> int:
-    """Clear every alarm, and print which these were."""
+    """Disarm all alarms and print them."""
     client = connect(arguments)
     alarms = client.alarms()
     for member, alarm in alarms:
@@ -35,7 +35,7 @@ def _show_alarms(alarms: list[tuple[int, str]], arguments: argparse.Namespace) -
 
 
 def defrag(arguments: argparse.Namespace) -> int:
-    """Defragment each member in turn; one that fails does not keep the others from it."""
+    """Defragment each endpoint in turn, continuing past those that fail."""
     code, done = Exit.OK, []
     for url in urls_of(arguments):
         try:
@@ -51,7 +51,7 @@ def defrag(arguments: argparse.Namespace) -> int:
 
 
 def compaction(arguments: argparse.Namespace) -> int:
-    """Let history before a revision go."""
+    """Discard the history before a revision."""
     client = connect(arguments, slow=arguments.physical)
     client.compact(arguments.revision, physical=arguments.physical)
     line = f"compacted revision {arguments.revision}"
@@ -60,7 +60,7 @@ def compaction(arguments: argparse.Namespace) -> int:
 
 
 def move_leader(arguments: argparse.Namespace) -> int:
-    """Hand leadership to another member, whose name or hexadecimal id is given."""
+    """Transfer leadership to the member with the given name or hexadecimal ID."""
     leader, client = _leader(arguments)
     target = member_id(client, arguments.member)
     client.post_json("/v3/maintenance/transfer-leadership", {"targetID": str(target)})
@@ -70,9 +70,9 @@ def move_leader(arguments: argparse.Namespace) -> int:
 
 
 def _leader(arguments: argparse.Namespace) -> tuple[int, SyncClient]:
-    """Return the leader's id, and a client of it.
+    """Return the leader's ID and a client connected to it. Raises NoLeader if no endpoint knows a leader.
 
-    Who was asked need not lead: followers tell who does. Raises NoLeader when nobody can say.
+    If all endpoints are followers, the leader's URL is taken from their member list.
     """
     urls, followers = endpoints(arguments), []
     for url in urls:
@@ -90,6 +90,6 @@ def _leader(arguments: argparse.Namespace) -> tuple[int, SyncClient]:
         members = {int(member["ID"]): member for member in client.members(serializable=True)}
         if found := members.get(leader, {}).get("clientURLs"):
             names = [str(members.get(one, {}).get("name") or f"{one:x}") for one in (asked, leader)]
-            say("raftkv: {} is a follower, the leader is {}: asked there".format(*names))
+            say("raftkv: {} is a follower; sending the request to the leader, {}".format(*names))
             return leader, connect(arguments, found)
     raise NoLeader(f"no leader among {', '.join(urls)}")

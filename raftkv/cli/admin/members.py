@@ -1,4 +1,4 @@
-"""``raftkv member list``, ``add``, ``remove``, ``update`` and ``promote``: what they print is etcdctl's."""
+"""``raftkv member list``, ``add``, ``remove``, ``update`` and ``promote``, with etcdctl's output."""
 
 import argparse
 from collections.abc import Sequence
@@ -12,7 +12,7 @@ from raftkv.errors import ConfigError
 
 
 def list_members(arguments: argparse.Namespace) -> int:
-    """Print the members, one a line."""
+    """Print the members, one per line."""
     raw = connect(arguments).members(serializable=arguments.serializable)
     members = [_fields(member) for member in raw]
     lines = []
@@ -27,7 +27,7 @@ def list_members(arguments: argparse.Namespace) -> int:
 
 
 def add(arguments: argparse.Namespace) -> int:
-    """Add a member, and print what it is to be started with."""
+    """Add a member, and print the environment variables to start it with."""
     client = connect(arguments)
     urls = _urls(arguments)
     answer = client.change_members("add", {"peerURLs": urls, "isLearner": arguments.learner})
@@ -42,7 +42,7 @@ def add(arguments: argparse.Namespace) -> int:
 def _variables(
     name: str, added: int, urls: Sequence[str], members: Sequence[dict[str, Any]]
 ) -> dict[str, str]:
-    """Return the environment in which ``raftkv serve`` joins; one not started yet is called by its id."""
+    """Return the variables with which ``raftkv serve`` joins. Other unstarted members are named by ID."""
     cluster = []
     for member in members:
         number = int(member["ID"])
@@ -57,17 +57,17 @@ def _variables(
 
 
 def remove(arguments: argparse.Namespace) -> int:
-    """Remove a member for good."""
+    """Remove a member permanently."""
     return _change(arguments, "remove", "removed from cluster")
 
 
 def promote(arguments: argparse.Namespace) -> int:
-    """Let a learner vote."""
+    """Promote a learner to a voter."""
     return _change(arguments, "promote", "promoted in cluster")
 
 
 def update(arguments: argparse.Namespace) -> int:
-    """Give a member other peer URLs."""
+    """Change a member's peer URLs."""
     return _change(arguments, "update", "updated in cluster", {"peerURLs": _urls(arguments)})
 
 
@@ -80,7 +80,7 @@ def _change(arguments: argparse.Namespace, verb: str, words: str, more: dict[str
 
 
 def member_id(client: SyncClient, text: str) -> int:
-    """Return the id of the member that has this name or, in hexadecimal, this id. Raises ConfigError."""
+    """Return the ID of the member given by name or hexadecimal ID. Raises ConfigError."""
     members = client.members(serializable=True)
     named = [int(member["ID"]) for member in members if member.get("name") == text]
     if named:
@@ -93,7 +93,7 @@ def member_id(client: SyncClient, text: str) -> int:
 
 
 def _fields(member: dict[str, Any]) -> dict[str, Any]:
-    """Return a member of an answer as it is shown; ids are in hexadecimal, as these verbs take them."""
+    """Return a member's fields for output. The ID is hexadecimal, as the subcommands accept it."""
     return {
         "id": f"{int(member['ID']):x}",
         "name": str(member.get("name", "")),

@@ -1,4 +1,4 @@
-"""``raftkv serve``: one member in the foreground."""
+"""``raftkv serve``: run one member in the foreground."""
 
 import argparse
 import io
@@ -13,9 +13,9 @@ from raftkv.server.runtime.gc import gc_suspended
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run a member until it is told to stop; returns its exit code."""
+    """Run a member until it stops, and return its exit code."""
     if not __debug__:
-        raise ConfigError("python -O removes the checks that guard the data; run without -O")
+        raise ConfigError("python -O disables the assertions that protect the data; run without -O")
     with nonblocking_stderr():
         # Python sets sys.stdout to None if it was closed at startup, and the caller flushes it.
         sys.stdout = sys.stdout or io.StringIO()
@@ -24,16 +24,14 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _serve(arguments: argparse.Namespace) -> int:
     for name in unknown_variables(os.environ):
-        say(f"raftkv: warning: the environment variable {name} is not known and not used")
+        say(f"raftkv: warning: ignoring unknown environment variable {name}")
     given = settings(arguments, os.environ)
-    # aiohttp reads the certificates of all authorities when it is imported, in a tenth of the time that a
-    # member takes to start. Where they are needed they are read by who needs them.
+    # Importing aiohttp loads the system's CA certificates, which is a tenth of a member's start-up time. Hide
+    # them during the import; code that needs them loads them itself.
     found = os.environ.get("SSL_CERT_FILE")
     os.environ["SSL_CERT_FILE"] = os.devnull
 
-    with (
-        gc_suspended()
-    ):  # modules are no garbage, and looking for some takes an eighth of the time to load them
+    with gc_suspended():  # modules are not garbage, and GC takes an eighth of their import time
         from raftkv.server import main
 
     if found is None:

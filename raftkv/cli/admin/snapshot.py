@@ -19,7 +19,7 @@ from raftkv.server.datadir.layout import DataDir
 from raftkv.server.storage.snapshot_format import Block
 
 MAX_REVISION = (1 << 62) - 1
-"""A restored store begins no later: so writes never reach the largest number that its formats hold."""
+"""Limit for ``--bump-revision``, low enough that later writes never overflow the stored 64-bit revision."""
 
 RESTORE_FLAGS = (
     "name",
@@ -31,10 +31,10 @@ RESTORE_FLAGS = (
 
 
 def save(arguments: argparse.Namespace) -> int:
-    """Write a backup of one member to a new file: there as a whole and verified, or not at all."""
+    """Save a member's backup to a new file. The file appears only once it is complete and verified."""
     target = Path(arguments.file)
     if target.exists():
-        raise ConfigError(f"{target}: there is a file already; give another name")
+        raise ConfigError(f"{target} already exists; choose another name")
     write_backup = _backup_source(arguments)
     folder = target.absolute().parent
     with tempfile.NamedTemporaryFile(dir=folder, prefix=f"{target.name}.", suffix=".part") as draft:
@@ -45,7 +45,7 @@ def save(arguments: argparse.Namespace) -> int:
         try:
             _publish(Path(draft.name), target)
         except FileExistsError:
-            raise ConfigError(f"{target}: there is a file already; give another name") from None
+            raise ConfigError(f"{target} already exists; choose another name") from None
     _sync_folder(folder)
     show(Facts([f"Snapshot saved at {target}"], {"file": str(target), **_as_json(backup)}), arguments)
     return Exit.OK
@@ -68,7 +68,7 @@ def _backup_source(arguments: argparse.Namespace) -> Callable[[Callable[[bytes],
 
 
 def status(arguments: argparse.Namespace) -> int:
-    """Verify a backup file and say what it holds."""
+    """Verify a backup file and print its hash, revision, key count and size."""
     backup = read_backup(Path(arguments.file), _ignore)
     meta = backup.meta
     row = (f"{backup.checksum:x}", str(meta.revision), str(meta.keys), size(backup.size))
@@ -80,21 +80,21 @@ def status(arguments: argparse.Namespace) -> int:
 
 
 def restore_member(arguments: argparse.Namespace) -> int:
-    """Make the data folder of one member of a new cluster from a backup file."""
+    """Create the data directory for one member of a new cluster from a backup file."""
     _check_bump(arguments)
     given = {name: value for name in RESTORE_FLAGS if (value := getattr(arguments, name)) is not None}
     config = Config.from_flags(given)
     config.check_initial_cluster()
     DataDir(config.data_folder).check_vacant()
-    gc.disable()  # nothing that is loaded is garbage, and this process ends when it is written
+    gc.disable()  # nothing that is loaded becomes garbage, and the process exits after the restore
     machine, backup = open_backup(Path(arguments.file), skip_hash_check=arguments.skip_hash_check)
     bump = arguments.bump_revision
     if bump and machine.store.revision + bump > MAX_REVISION:
-        raise ConfigError(f"--bump-revision {bump}: a store begins at {MAX_REVISION} at most")
+        raise ConfigError(f"--bump-revision {bump}: the resulting revision must not exceed {MAX_REVISION}")
     asyncio.run(restore(machine, config, backup.digest, bump))
     raised = machine.alarms.raised()
     if raised:
-        say("raftkv: warning: the backup holds alarms, which still forbid writes: see raftkv alarm list")
+        say("raftkv: warning: the backup has active alarms, which still block writes; see raftkv alarm list")
     revision, keys = machine.store.revision, machine.store.live_keys
     line = f"restored {keys} keys at revision {revision} to {config.data_folder}"
     show(Facts([line], {"data_dir": config.data_folder, "revision": revision, "keys": keys}), arguments)
@@ -102,11 +102,11 @@ def restore_member(arguments: argparse.Namespace) -> int:
 
 
 def _check_bump(arguments: argparse.Namespace) -> None:
-    """As etcdutl: the one flag needs the other."""
+    """Validate --bump-revision and --mark-compacted. As in etcdutl, each requires the other."""
     if arguments.bump_revision < 0:
-        raise ConfigError(f"--bump-revision {arguments.bump_revision}: it can't be below 0")
+        raise ConfigError(f"--bump-revision {arguments.bump_revision}: must not be negative")
     if arguments.mark_compacted != (arguments.bump_revision > 0):
-        raise ConfigError("--bump-revision and --mark-compacted are given together or not at all")
+        raise ConfigError("--bump-revision and --mark-compacted must be given together")
 
 
 def _as_json(backup: Backup) -> dict[str, int]:
@@ -121,7 +121,7 @@ def _as_json(backup: Backup) -> dict[str, int]:
 
 
 def _ignore(block: Block) -> None:
-    """Take a block of which only its checksums matter."""
+    """Discard a block. The backup is read only to verify its checksums."""
 
 
 def _publish(draft: Path, target: Path) -> None:

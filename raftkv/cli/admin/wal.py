@@ -1,4 +1,4 @@
-"""``raftkv wal dump`` and ``raftkv wal verify``: a member's log, read only."""
+"""``raftkv wal dump`` and ``raftkv wal verify``: inspect a member's write-ahead log without changing it."""
 
 import argparse
 import asyncio
@@ -20,7 +20,7 @@ from raftkv.server.storage.wal import LOCK_NAME
 
 
 def run(verb: str, arguments: argparse.Namespace) -> int:
-    """Run one of the verbs of this module."""
+    """Run ``wal dump`` or ``wal verify``. The exit code is 1 if the WAL or a snapshot is corrupt."""
     folder = find_log(Path(arguments.folder))
     pid = lock_holder(str(folder / LOCK_NAME))
     found = asyncio.run(_inspect(folder, records=verb == "dump", written=pid is not None))
@@ -38,11 +38,11 @@ def run(verb: str, arguments: argparse.Namespace) -> int:
 
 
 def find_log(folder: Path) -> Path:
-    """Return the folder of the log in or below a data folder. Raises ConfigError."""
+    """Return the WAL directory at or below a data directory. Raises ConfigError."""
     for candidate in (folder / "member" / "wal", folder / "wal", folder):
         if candidate.is_dir() and any(parse_segment_name(path.name) for path in candidate.iterdir()):
             return candidate
-    raise ConfigError(f"{folder}: there is no log: give a member's data folder, or its member/wal")
+    raise ConfigError(f"{folder}: no WAL found; give a member's data directory, or its member/wal")
 
 
 async def _inspect(folder: Path, *, records: bool, written: bool) -> Inspection:
@@ -54,7 +54,7 @@ async def _inspect(folder: Path, *, records: bool, written: bool) -> Inspection:
 
 
 def _keep_last(found: Inspection, limit: int) -> None:
-    """Leave out all but the last ``limit`` records, and the batches that are empty then."""
+    """Keep only the last ``limit`` records and the batches that contain them."""
     kept: list[BatchFound] = []
     for batch in reversed(found.batches):
         if limit <= 0:
@@ -132,14 +132,14 @@ def _record(record: Record) -> dict[str, Any]:
             place = {"index": record.index, "term": record.term}
             return {"type": "entry", **place, "kind": kind, "bytes": size, "text": text}
         case Truncate():
-            return {"type": "truncate", "text": f"the log is cut from {record.from_index} on"}
+            return {"type": "truncate", "text": f"remove the entries from index {record.from_index} on"}
         case Boot():
             return {"type": "boot", "text": f"start {record.number}"}
         case Snapshots():
-            text = "the log begins anew after the snapshot" if record.reset else "snapshots that count"
+            text = "the log restarts after this snapshot" if record.reset else "registered snapshots"
             return {"type": "snapshots", "text": text, "snapshots": [_snapshot(ref) for ref in record.refs]}
         case Checkpoint():
-            text = f"start {record.boot}, log to {record.last_index}"
+            text = f"boot {record.boot}, last index {record.last_index}"
             return {"type": "checkpoint", "text": text, "snapshots": [_snapshot(r) for r in record.refs]}
 
 
@@ -150,11 +150,11 @@ def _snapshot(ref: SnapshotRef) -> dict[str, Any]:
 
 
 def _lines(report: dict[str, Any]) -> Iterator[str]:
-    """Yield a report as text: the batches, if there are some, then what holds for the whole."""
+    """Format a report as text: the batches, if it has any, then a summary."""
     member, pid = report["member"], report["in_use_by"]
     yield f"log of {member['name']} ({member['id']}) in cluster {member['cluster']}: {report['folder']}"
     if pid is not None:
-        yield f"process {pid} has this log open; this is a look at it in passing"
+        yield f"process {pid} has this log open, so it may change while it is read"
     shown = None
     for batch in report.get("batches", ()):
         if batch["segment"] != shown:
@@ -170,18 +170,18 @@ def _whole_lines(report: dict[str, Any]) -> Iterator[str]:
     entries, segments = report["entries"], report["segments"]
     used = sum(segment["used"] for segment in segments)
     yield f"{len(segments)} segments, {used} bytes; entries {entries['first']} to {entries['last']}"
-    yield "term {term}, vote {vote}, commit {commit}; {starts} starts".format(**report)
+    yield "term {term}, vote {vote}, commit {commit}; {starts} boots".format(**report)
     for snapshot in report["snapshots"]:
         yield f"{_snapshot_line(snapshot)}: {_damage_line(snapshot['damage']) or 'sound'}"
     if (torn := report["torn"]) is not None:
-        yield "{segment}: an unfinished save of {bytes} bytes at offset {offset}".format(**torn)
-        yield "  it was never acknowledged; the next start cuts it"
-    sound = "sound" if report["sound"] else "the log is sound, a snapshot is not"
+        yield "{segment}: torn write of {bytes} bytes at offset {offset}".format(**torn)
+        yield "  it was never acknowledged, and the next start truncates it"
+    sound = "sound" if report["sound"] else "the log is intact, but a snapshot is corrupt"
     yield _damage_line(report["damage"]) or sound
 
 
 def _damage_line(damage: dict[str, Any] | None) -> str:
-    return "" if damage is None else "{path}: damaged at offset {offset}: {reason}. {advice}".format(**damage)
+    return "" if damage is None else "{path}: corrupt at offset {offset}: {reason}. {advice}".format(**damage)
 
 
 def _record_line(record: dict[str, Any]) -> str:

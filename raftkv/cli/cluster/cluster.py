@@ -1,4 +1,4 @@
-"""The verbs for the local cluster as a whole, and for its processes."""
+"""Subcommands that start, stop and inspect the local cluster and its processes."""
 
 import argparse
 import json
@@ -30,7 +30,7 @@ WATCH_SECONDS = 1.0
 
 
 def run(name: str, arguments: argparse.Namespace) -> int:
-    """Run one of the verbs of this module."""
+    """Run the subcommand ``name`` and return its exit code."""
     if name == "up":
         return _up(root_of(arguments), arguments)
     actions = {
@@ -48,22 +48,25 @@ def run(name: str, arguments: argparse.Namespace) -> int:
 
 
 def root_of(arguments: argparse.Namespace) -> Path:
-    """Return the cluster's folder: ``--data``, else the usual one."""
+    """Return the cluster directory: ``--data``, or the default."""
     return Path(arguments.data) if arguments.data else default_root(os.environ, Path.cwd())
 
 
 def open_cluster(arguments: argparse.Namespace) -> LocalCluster:
-    """Return the cluster that a verb is about; it tells its progress on stderr. Raises NoCluster."""
+    """Open the local cluster, with progress messages on stderr. Raises NoCluster."""
     return LocalCluster.open(root_of(arguments), say, Waiting(), clients_of(arguments))
 
 
 def clients_of(arguments: argparse.Namespace) -> Clients:
-    """Return clients for the user that is given, if one is."""
+    """Return a factory of clients that authenticate as ``--user``, if that is given."""
     return Clients(partial(login_of, arguments))
 
 
 def answer(arguments: argparse.Namespace, text: str, **fields: object) -> int:
-    """Tell what a verb did: in a sentence, or with ``--json`` as an object of these fields."""
+    """Print a subcommand's result: ``text``, or with ``--json`` an object of ``fields``.
+
+    Return ``Exit.OK``.
+    """
     if arguments.json:
         print_json(fields)
     else:
@@ -80,7 +83,9 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
     size = arguments.size if arguments.size is not None or not ports else len(ports) // 2
     core = None if arguments.core is None else _core(arguments.core)
     if arguments.core_on and not core:
-        raise ConfigError("--core-on says who runs the core of --core FILE:CLASS: name that too")
+        raise ConfigError(
+            "--core-on selects the members that run a custom core, so it needs --core FILE:CLASS"
+        )
     cluster = LocalCluster.open_or_create(
         root,
         size,
@@ -102,7 +107,7 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         say("the cluster is already running; nothing was changed")
     picture.print()
     if cluster.layout.temporary:
-        print(f"its data is temporary, and gone with: {command_hint('down')}")
+        print(f"the data is temporary and is deleted by: {command_hint('down')}")
     print()
     url = cluster.layout.members[0].client_url
     tls = cluster.layout.members[0].tls
@@ -112,7 +117,7 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
 
 
 def _page_of(cluster: LocalCluster) -> str:
-    """Return the address of the live page, with the token for faults behind the #: that is sent to nobody."""
+    """Return the live page's URL. The fault-injection token is in the fragment, which browsers never send."""
     address = f"{cluster.layout.members[0].client_url}/"
     if not cluster.layout.chaos:
         return address
@@ -120,7 +125,10 @@ def _page_of(cluster: LocalCluster) -> str:
 
 
 def _core(text: str) -> str:
-    """Return the name of a core that members find wherever they run. Raises ConfigError if it is none."""
+    """Return a ``--core`` value with an absolute file path.
+
+    Raises ConfigError if the core cannot be loaded.
+    """
     from raftkv.lab.core_loader import core_named
 
     place, colon, name = text.rpartition(":")
@@ -160,9 +168,11 @@ def _ps(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
 
 def _status(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     while arguments.watch:
-        again = LocalCluster.open(cluster.layout.root, clients=cluster.clients)  # members come and go
+        again = LocalCluster.open(
+            cluster.layout.root, clients=cluster.clients
+        )  # the membership may have changed
         _show_again(again, as_json=arguments.json)
-        time.sleep(WATCH_SECONDS)  # members are asked: nothing tells of a change of the whole
+        time.sleep(WATCH_SECONDS)  # poll: there is no notification for a change of cluster status
     picture = Picture(cluster, with_sight=True)
     if arguments.json:
         print_json(picture.as_json())
@@ -171,12 +181,16 @@ def _status(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     view = picture.view
     if view.healthy:
         return Exit.OK
-    say("the cluster has no leader" if not view.leader else f"led by {view.leader}, but not all are healthy")
+    say(
+        "the cluster has no leader"
+        if not view.leader
+        else f"{view.leader} is the leader, but some members are unhealthy"
+    )
     return Exit.UNREACHABLE if view.leader else Exit.NO_LEADER
 
 
 def _show_again(cluster: LocalCluster, *, as_json: bool) -> None:
-    """Show the status: as a line of JSON, or in a terminal over the one before."""
+    """Print one update of ``status --watch``: a line of JSON, or a table that replaces the previous one."""
     picture = Picture(cluster, with_sight=True)
     if as_json:
         print(json.dumps(picture.as_json(), ensure_ascii=False))
@@ -192,11 +206,11 @@ def _clean(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     cluster.check_stopped()
     question = f"remove all data of the cluster in {root}? [y/N] "
     if not arguments.yes and (arguments.json or not _confirmed(question)):
-        say(f"nothing was removed; to remove it without a question: {command_hint('clean --yes')}")
+        say(f"nothing was removed; to skip the confirmation, run: {command_hint('clean --yes')}")
         return Exit.USAGE
     left = cluster.clean()
     for path in left:
-        say(f"left {path}: raftkv did not make it")
+        say(f"left {path} in place: raftkv did not create it")
     return answer(arguments, f"removed the cluster in {root}", removed=str(root), left=list(map(str, left)))
 
 
@@ -239,13 +253,13 @@ def _restart(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
 def _why_alone(cluster: LocalCluster) -> str:
     running = sum(member.pid is not None and not member.paused for member in cluster.processes())
     if running > len(cluster.layout.members) // 2:
-        return f"links are cut; end that with: {command_hint('heal')}"
-    return "too few members run"
+        return f"the network is partitioned; undo with: {command_hint('heal')}"
+    return "too few members are running"
 
 
 def _pause(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     pid, name = cluster.pause(arguments.name), cluster.layout.member(arguments.name).name
-    text = f"{name} (pid {pid}) stands still; let it go on with: {command_hint(f'resume {name}')}"
+    text = f"paused {name} (pid {pid}); resume it with: {command_hint(f'resume {name}')}"
     return answer(arguments, text if pid else f"{name} was not running", member=name, pid=pid)
 
 

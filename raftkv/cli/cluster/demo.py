@@ -1,6 +1,6 @@
-"""``raftkv demo``: what Raft does when things go wrong, on a real cluster of its own.
+"""``raftkv demo``: a narrated tour of Raft under failures, on a temporary cluster of real processes.
 
-Each line that says that something is so was looked at: when it is not, the demo fails.
+Every statement that the demo prints is checked first. If one is false, the demo fails.
 """
 
 import argparse
@@ -17,20 +17,20 @@ from raftkv.lab.cluster import ClusterView
 from raftkv.testing import LocalCluster
 
 HEARTBEAT_MS, ELECTION_MS = 100, 1000
-"""Those of a server, so that it takes as long as it would."""
+"""The server's defaults, so that failover takes as long as it does in a real cluster."""
 
 PATIENCE_SECONDS = 20.0
-"""How long a thing may take that has to happen; the time-out of a refused read is seven."""
+"""Limit on each wait, after which the demo fails. It must exceed the server's 7 s timeout for a read."""
 
 WATCHED = 6
 
 
 class DemoFailed(RaftKvError):
-    """Something that was said is not so."""
+    """A statement of the demo was false, or an expected event did not happen in time."""
 
 
 class Stage:
-    """Tells what happens, and holds what is said against what is; collects it for ``--json``."""
+    """Prints the demo's steps, checks its statements, and records both for ``--json``."""
 
     def __init__(self, *, quiet: bool, wait: bool) -> None:
         self.steps: list[dict[str, Any]] = []
@@ -40,20 +40,20 @@ class Stage:
 
     @property
     def seconds(self) -> float:
-        """How long it has taken so far."""
+        """Seconds since the demo started."""
         return time.monotonic() - self._begun
 
     def step(self, name: str, idea: str) -> None:
-        """Begin a part; ``idea`` explains it."""
+        """Start a step; ``idea`` explains it to the reader."""
         if self._wait:
             input("\n[Enter] ")
         self.steps.append({"step": name, "idea": idea, "checked": []})
         self._print(f"\n{len(self.steps)}. {name}: {idea}")
 
     def holds(self, statement: str, truth: bool) -> None:  # noqa: FBT001 - reads as an assert
-        """State what is so. Raises DemoFailed if it is not."""
+        """Print and record a statement. Raises DemoFailed if ``truth`` is false."""
         if not truth:
-            raise DemoFailed(f"this should be so, and is not: {statement}")
+            raise DemoFailed(f"demo check failed: {statement}")
         self.steps[-1]["checked"].append(statement)
         self._print(f"   ok  {statement}")
 
@@ -63,26 +63,28 @@ class Stage:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Play all steps; exit code 1 if something is not as it should be."""
+    """Run the demo. Raises DemoFailed (exit code 1) if a check fails."""
     stage = Stage(quiet=arguments.json, wait=arguments.wait and not arguments.json)
     asyncio.run(play(stage))
     if arguments.json:
         print_json({"steps": stage.steps, "seconds": round(stage.seconds, 1)})
     else:
         count = sum(len(step["checked"]) for step in stage.steps)
-        print(f"\nall {count} statements held, in {stage.seconds:.0f} s; the cluster and its data are gone")
+        print(f"\nall {count} checks passed in {stage.seconds:.0f} s; the temporary cluster was removed")
     return Exit.OK
 
 
 async def play(stage: Stage) -> None:
-    """Play the steps one after the other on a cluster of three."""
-    stage.step("Start", "three members elect a leader, and a write counts once two of them have it on disk.")
+    """Run the steps in order on a three-member cluster."""
+    stage.step("Start", "three members elect a leader; a write commits once two of them have it on disk.")
     async with LocalCluster(3, heartbeat=HEARTBEAT_MS, election=ELECTION_MS) as cluster:
         leader = await cluster.leader()
         async with cluster.client() as client:
             await client.put("colour", "green")
         values = [await _read(cluster, name) for name in cluster.names]
-        stage.holds(f"{leader} leads, and all three members answer colour=green", values == ["green"] * 3)
+        stage.holds(
+            f"{leader} is the leader, and all three members return colour=green", values == ["green"] * 3
+        )
         for part in (_election, _recovery, _partition, _watch):
             await part(stage, cluster)
 
@@ -90,57 +92,57 @@ async def play(stage: Stage) -> None:
 async def _election(stage: Stage, cluster: LocalCluster) -> None:
     old = await cluster.leader()
     term = _term(await cluster.look())
-    stage.step("Election", f"kill -9 the leader, {old}: the others lose touch with it and elect another one.")
+    stage.step("Election", f"kill -9 the leader, {old}: the others time out and elect a new leader.")
     begin = time.monotonic()
     await cluster.kill(old)
     new = await cluster.leader()
     seconds = time.monotonic() - begin
     later = _term(await cluster.look())
-    stage.holds(f"{new} leads in term {later}, {seconds:.1f} s after the kill", new != old and later > term)
+    stage.holds(
+        f"{new} is the leader in term {later}, {seconds:.1f} s after the kill", new != old and later > term
+    )
     others = _without(cluster, old)
     async with cluster.client(*others) as client:
         await client.put("colour", "blue")
     values = [await _read(cluster, name) for name in others]
-    stage.holds("two of three are enough to write: both have colour=blue", values == ["blue"] * 2)
+    stage.holds("two of three members are a quorum: both have colour=blue", values == ["blue"] * 2)
 
 
 async def _recovery(stage: Stage, cluster: LocalCluster) -> None:
     view = await cluster.look()
     gone = next(member.name for member in view.members if not member.member_id)
-    stage.step(
-        "Crash recovery", f"start {gone} again: it reads its log, and gets what it missed from the leader."
-    )
+    stage.step("Crash recovery", f"restart {gone}: it replays its log, then catches up from the leader.")
     await cluster.restart(gone)
     await _until(lambda: _has(cluster, gone, "blue"))
     found = await _read(cluster, gone, serializable=True)
-    stage.holds(f"{gone} itself has colour={found}, which was written while it was dead", found == "blue")
+    stage.holds(f"{gone} has colour={found} locally, which was written while it was down", found == "blue")
     await cluster.wait_healthy()
 
 
 async def _partition(stage: Stage, cluster: LocalCluster) -> None:
     old = await cluster.leader()
     others = _without(cluster, old)
-    stage.step("Partition", f"cut the leader, {old}, off from {' and '.join(others)}; it still runs.")
+    stage.step("Partition", f"isolate the leader, {old}, from {' and '.join(others)}; it keeps running.")
     await cluster.partition(old)
     new = await _led_by_another(cluster, old)
     async with cluster.client(*others) as client:
         await client.put("colour", "red")
-    stage.holds(f"the majority elected {new}, and wrote colour=red", new != old)
-    stage.step("Refused stale read", f"ask {old}, which can't know of that, for the colour.")
+    stage.holds(f"the majority elected {new} and wrote colour=red", new != old)
+    stage.step("Refused stale read", f"read colour from {old}, which has not seen that write.")
     refusal = await _refusal(cluster, old)
-    stage.holds(f"it does not answer with the old value: {refusal}", bool(refusal))
+    stage.holds(f"a linearizable read fails instead of returning the old value: {refusal}", bool(refusal))
     stale = await _read(cluster, old, serializable=True)
-    stage.holds(f"asked for whatever it has (serializable), it says {stale}", stale == "blue")
+    stage.holds(f"a serializable read returns its stale local value, {stale}", stale == "blue")
     await cluster.heal()
     await _until(lambda: _has(cluster, old, "red"))
-    stage.holds(f"healed: {old} follows again and has colour=red", await cluster.leader() != old)
+    stage.holds(f"after healing, {old} is a follower with colour=red", await cluster.leader() != old)
     await cluster.wait_healthy()
 
 
 async def _watch(stage: Stage, cluster: LocalCluster) -> None:
     leader = await cluster.leader()
     watched, *others = _without(cluster, leader)
-    stage.step("Watch resume", f"watch count/ through {watched}, and kill {watched} halfway.")
+    stage.step("Watch resume", f"watch count/ on {watched}, and kill {watched} halfway through.")
     seen: list[str] = []
     async with (
         cluster.client(watched, leader, *others) as reader,
@@ -157,11 +159,12 @@ async def _watch(stage: Stage, cluster: LocalCluster) -> None:
             seen.append((await anext(watch)).value.decode())
     wanted = [str(number) for number in range(1, WATCHED + 1)]
     stage.holds(
-        f"it went on at another member, each change once and in order: {' '.join(seen)}", seen == wanted
+        f"the watch resumed on another member, with each event once and in order: {' '.join(seen)}",
+        seen == wanted,
     )
 
 
-# ---------------------------------------------------------------- looks
+# ---------------------------------------------------------------- helpers
 
 
 def _without(cluster: LocalCluster, name: str) -> list[str]:
@@ -173,19 +176,19 @@ def _term(view: ClusterView) -> int:
 
 
 async def _read(cluster: LocalCluster, name: str, *, serializable: bool = False) -> str:
-    """Return the colour as one member tells it."""
+    """Read the key ``colour`` from one member."""
     async with cluster.client(name) as client:
         pair = await client.get("colour", serializable=serializable)
     return pair.value.decode() if pair else ""
 
 
 async def _has(cluster: LocalCluster, name: str, value: str) -> bool:
-    """Tell whether a member has this colour, without asking others."""
+    """Return whether a member's local value of ``colour`` is ``value``."""
     return await _read(cluster, name, serializable=True) == value
 
 
 async def _led_by_another(cluster: LocalCluster, old: str) -> str:
-    """Return who leads once that is not ``old`` any more."""
+    """Wait until a member other than ``old`` is the leader, and return its name."""
     found: list[str] = []
 
     async def is_led() -> bool:
@@ -197,7 +200,7 @@ async def _led_by_another(cluster: LocalCluster, old: str) -> str:
 
 
 async def _refusal(cluster: LocalCluster, name: str) -> str:
-    """Ask a member for the colour, linearizable; return how it refuses, "" if it answers."""
+    """Send a member a linearizable read. Return its error message, or "" if the read succeeds."""
 
     def ask() -> str:
         try:
@@ -210,10 +213,10 @@ async def _refusal(cluster: LocalCluster, name: str) -> str:
 
 
 async def _until(condition: Callable[[], Awaitable[bool]]) -> None:
-    """Wait for what has to come. Raises DemoFailed."""
+    """Poll until ``condition`` is true. Raises DemoFailed on timeout."""
     try:
         async with asyncio.timeout(PATIENCE_SECONDS):
-            while not await condition():  # noqa: ASYNC110 - other processes, which tell nobody
+            while not await condition():  # noqa: ASYNC110 - the state is in other processes
                 await asyncio.sleep(0.05)
     except TimeoutError:
-        raise DemoFailed(f"what should happen next did not, in {PATIENCE_SECONDS:g} s") from None
+        raise DemoFailed(f"timed out after {PATIENCE_SECONDS:g} s waiting for the cluster") from None

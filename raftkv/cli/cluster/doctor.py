@@ -1,4 +1,4 @@
-"""``raftkv doctor``: what is wrong with the local cluster and this machine, and what to do about it."""
+"""``raftkv doctor``: diagnose problems with the local cluster and this machine, and suggest fixes."""
 
 import argparse
 import os
@@ -27,10 +27,10 @@ from raftkv.lab.cluster.layout import MemberPlace, plan
 from raftkv.lab.cluster.ports import is_free, owner
 
 LEAST_ROOM = 1_000_000_000
-"""Bytes: a member's log alone reserves two segments of 64 MiB."""
+"""Less free disk space than this is a problem. A member's WAL alone preallocates two 64 MiB segments."""
 
 SLOW_FSYNC_SECONDS = 0.05
-"""Half a heartbeat interval."""
+"""A slower fsync is a problem. This is half the default heartbeat interval."""
 
 FSYNCS = 5
 FAR_BEHIND = 1000
@@ -38,14 +38,14 @@ LOG_LINES = 200
 
 
 class Finding(NamedTuple):
-    """One thing that was looked at; ``advice`` "" = it is well."""
+    """The result of one check. ``advice`` is empty if the check passed."""
 
     text: str
     advice: str = ""
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Look at everything; the exit code is 0 when all is well."""
+    """Run all checks. The exit code is 0 if none found a problem."""
     root = root_of(arguments)
     found = list(examine(root, clients_of(arguments)))
     ill = [finding for finding in found if finding.advice]
@@ -56,12 +56,12 @@ def run(arguments: argparse.Namespace) -> int:
         print(f"{'BAD ' if advice else 'ok  '} {text}")
         if advice:
             print(f"     {advice}")
-    print(f"\n{len(ill)} of {len(found)} need you" if ill else "\nall is well")
+    print(f"\n{len(ill)} of {len(found)} checks found a problem" if ill else "\nno problems found")
     return Exit.FAILED if ill else Exit.OK
 
 
 def examine(root: Path, clients: Clients) -> Iterator[Finding]:
-    """Look at this machine, and at the cluster in ``root`` if there is one."""
+    """Check this machine, and the cluster in ``root`` if there is one."""
     yield from _surroundings(root)
     try:
         cluster = LocalCluster.open(root, clients=clients)
@@ -83,23 +83,23 @@ def examine(root: Path, clients: Clients) -> Iterator[Finding]:
 def _surroundings(root: Path) -> Iterator[Finding]:
     yield Finding(f"raftkv {__version__}, Python {platform.python_version()}, {platform.system()}")
     for name in unknown_variables(os.environ):
-        yield Finding(f"{name} is set and means nothing", f"look at the spelling, or: unset {name}")
+        yield Finding(f"{name} is set, but raftkv does not use it", f"check the spelling, or: unset {name}")
     folder = next(path for path in (root, *root.absolute().parents) if path.is_dir())
     free = shutil.disk_usage(folder).free
     room = f"{size(free)} free on the disk of {folder}"
-    yield Finding(room, "" if free >= LEAST_ROOM else "make room: without it members refuse writes")
+    yield Finding(room, "" if free >= LEAST_ROOM else "free some space; members refuse writes on a full disk")
     try:
         seconds = _fsync_seconds(folder)
     except OSError as error:
-        yield Finding(f"{folder} can't be written to: {error.strerror}", "choose another folder with --data")
+        yield Finding(f"cannot write to {folder}: {error.strerror}", "choose another directory with --data")
         return
     slow = seconds > SLOW_FSYNC_SECONDS
-    advice = "every write waits for that; choose a quicker disk with --data" if slow else ""
+    advice = "every write waits for an fsync; choose a faster disk with --data" if slow else ""
     yield Finding(f"an fsync there takes {seconds * 1000:.1f} ms", advice)
 
 
 def _fsync_seconds(folder: Path) -> float:
-    """Return the median time of a few small writes that are made durable."""
+    """Return the median time of a 4 KiB write followed by an fsync."""
     taken = []
     with tempfile.TemporaryFile(dir=folder) as file:
         for _ in range(FSYNCS):
@@ -112,13 +112,13 @@ def _fsync_seconds(folder: Path) -> float:
 
 
 def _ports(members: Sequence[MemberPlace]) -> Iterator[Finding]:
-    """Look whether members that do not run could."""
+    """Report the ports of these stopped members that other processes are using."""
     for member in members:
         for port in (member.client_port, member.peer_port):
             if not is_free(port):
                 yield Finding(
                     f"port {port}, which {member.name} needs, is used by {owner(port)}",
-                    "end the owner, or choose other ports with up --ports",
+                    "stop that process, or choose other ports with up --ports",
                 )
 
 
@@ -129,12 +129,12 @@ def _processes(cluster: LocalCluster, picture: Picture) -> Iterator[Finding]:
     for member, process in zip(cluster.layout.members, picture.processes, strict=True):
         if not process.pid:
             yield Finding(
-                f"{member.name} does not run", f"start it with: {command_hint(f'restart {member.name}')}"
+                f"{member.name} is not running", f"start it with: {command_hint(f'restart {member.name}')}"
             )
             yield from _ports((member,))
         elif process.paused:
             yield Finding(
-                f"{member.name} is paused", f"let it go on with: {command_hint(f'resume {member.name}')}"
+                f"{member.name} is paused", f"resume it with: {command_hint(f'resume {member.name}')}"
             )
         else:
             yield Finding(f"{member.name} runs (pid {process.pid})")
@@ -142,14 +142,14 @@ def _processes(cluster: LocalCluster, picture: Picture) -> Iterator[Finding]:
 
 def _agreement(picture: Picture) -> Iterator[Finding]:
     view, sight = picture.view, picture.sight
-    assert sight is not None, "the picture was taken with sight"
+    assert sight is not None, "connectivity was requested"
     if view.leader:
         yield Finding(f"{view.leader} leads")
     else:
-        yield Finding("nobody leads", "more than half of the members have to run and to reach each other")
+        yield Finding("nobody leads", "a majority of the members must be running and connected")
     if sight.faults:
         yield Finding(
-            f"faults that were ordered: {'; '.join(sight.faults)}", f"end them with: {command_hint('heal')}"
+            f"injected faults: {'; '.join(sight.faults)}", f"clear them with: {command_hint('heal')}"
         )
     answering = [member for member in view.members if member.member_id]
     for member in answering:
@@ -159,14 +159,15 @@ def _agreement(picture: Picture) -> Iterator[Finding]:
         ]
         if sees is not None and missing:
             yield Finding(
-                f"{member.name} does not hear {', '.join(missing)}", "see the members' logs, or faults"
+                f"{member.name} receives no messages from {', '.join(missing)}",
+                "check the members' logs and any injected faults",
             )
         if member.reason:
             yield Finding(f"{member.name}: {member.reason}", f"see: {command_hint(f'logs {member.name}')}")
         if (view.lag(member) or 0) > FAR_BEHIND:
             yield Finding(
                 f"{member.name} is {view.lag(member)} entries behind",
-                "wait; if it does not shrink, see its log",
+                "wait for it to catch up; if the lag does not shrink, check its log",
             )
 
 
@@ -175,20 +176,20 @@ def _alarms(cluster: LocalCluster, picture: Picture) -> Iterator[Finding]:
     try:
         alarms = cluster.clients.of(cluster.layout.members, 2.0).alarms()
     except Refused as error:
-        yield Finding(f"alarms are told to users only ({error}); name one with --user")
+        yield Finding(f"listing alarms needs authentication ({error}); give --user")
         return
     except RaftKvError:
-        return  # without a leader nobody knows, and that was said
+        return  # alarms cannot be read without a leader, which is already reported
     for member, alarm in alarms:
         advice = (
             f"make room ({command_hint('compaction')}, {command_hint('defrag')}), "
             f"then: {command_hint('alarm disarm')}"
         )
-        yield Finding(f"the alarm {alarm} of {names.get(member, f'{member:x}')} forbids writes", advice)
+        yield Finding(f"alarm {alarm} on {names.get(member, f'{member:x}')} blocks writes", advice)
 
 
 def _logs(cluster: LocalCluster) -> Iterator[Finding]:
-    """Name the last error of each member since its last start."""
+    """Report the last error that each member has logged since it last started."""
     for member in cluster.layout.members:
         last = ""
         for line in lines_of(member.name, tail(cluster.layout.log(member), LOG_LINES).lines):

@@ -1,4 +1,4 @@
-"""The verbs for faults between and in the members: partition, slow, drop, heal, clock, disk."""
+"""Fault injection for the local cluster: ``partition``, ``slow``, ``drop``, ``heal``, ``clock``, ``disk``."""
 
 import argparse
 
@@ -19,11 +19,11 @@ from raftkv.lab.faults.spec import DiskFault
 from raftkv.text.durations import parse_duration
 
 SLOW_MS = 200.0
-"""How much longer an fsync takes where nothing else is wished."""
+"""Delay added to each fsync when ``disk NAME slow`` is given no time."""
 
 
 def run(name: str, arguments: argparse.Namespace) -> int:
-    """Run one of the verbs of this module."""
+    """Run the subcommand ``name`` and return its exit code."""
     actions = {
         "partition": _partition,
         "slow": _slow,
@@ -37,22 +37,24 @@ def run(name: str, arguments: argparse.Namespace) -> int:
 
 
 def milliseconds(text: str, option: str) -> float:
-    """Return ``200ms``, ``1s``, ``-3s`` or ``0`` as milliseconds; a number alone is seconds."""
+    """Parse ``200ms``, ``1s``, ``-3s`` or ``0`` into milliseconds. A bare number is seconds."""
     seconds = parse_duration(text, signed=True)
     if seconds is None:
-        raise ConfigError(f"{option} {text}: use a time as 200ms, 3s or 10m, or 0 to end it")
+        raise ConfigError(
+            f"{option} {text}: use a duration such as 200ms, 3s or 10m, or 0 to clear the fault"
+        )
     return round(seconds * 1000, 6)
 
 
 def share_of(text: str) -> float:
-    """Return ``10%`` or ``0.1`` as a number from 0 to 1. Raises ConfigError."""
+    """Parse ``10%`` or ``0.1`` into a fraction from 0 to 1. Raises ConfigError."""
     percent = text.endswith("%")
     try:
         share = float(text.removesuffix("%")) / (100 if percent else 1)
     except ValueError:
         share = -1.0
     if not 0 <= share <= 1:
-        raise ConfigError(f"{text}: use a share as 10% or 0.1, or 0 to end it")
+        raise ConfigError(f"{text}: use a fraction such as 10% or 0.1, or 0 to clear the fault")
     return share
 
 
@@ -66,10 +68,10 @@ def _partition(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse
     between = " | ".join(", ".join(side) for side in sides)
     named = {name for side in sides for name in side}
     rest = [name for name in names if name not in named]
-    text = f"cut: {between}" + (" (only what the first side sends)" if arguments.oneway else "")
-    text += f"; {', '.join(rest)} still {'reach' if len(rest) > 1 else 'reaches'} all" if rest else ""
+    text = f"cut: {between}" + (" (only messages from the first group)" if arguments.oneway else "")
+    text += f"; {', '.join(rest)} can still reach all members" if rest else ""
     return _done(
-        arguments, told, f"{text}; end it with: {command_hint('heal')}", sides=sides, oneway=arguments.oneway
+        arguments, told, f"{text}; undo with: {command_hint('heal')}", sides=sides, oneway=arguments.oneway
     )
 
 
@@ -77,8 +79,8 @@ def _slow(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Name
     links = parse_links(arguments.link, _names(cluster), oneway=arguments.oneway)
     delay = milliseconds(arguments.time, "slow")
     told = faults.slow(links, delay)
-    text = f"messages arrive {delay:g} ms late; {_end_of('slow', arguments)}"
-    text = f"{_ways(links)}: {text if delay else 'messages arrive at once'}"
+    text = f"messages are delayed by {delay:g} ms; {_end_of('slow', arguments)}"
+    text = f"{_ways(links)}: {text if delay else 'messages are not delayed'}"
     return _done(arguments, told, text, links=sorted(links), delay_ms=delay)
 
 
@@ -86,8 +88,8 @@ def _drop(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Name
     links = parse_links(arguments.link, _names(cluster), oneway=arguments.oneway)
     share = share_of(arguments.share)
     told = faults.drop(links, share)
-    text = f"{share * 100:g}% of the messages are lost; {_end_of('drop', arguments)}"
-    text = f"{_ways(links)}: {text if share else 'no messages are lost'}"
+    text = f"{share * 100:g}% of messages are dropped; {_end_of('drop', arguments)}"
+    text = f"{_ways(links)}: {text if share else 'no messages are dropped'}"
     return _done(arguments, told, text, links=sorted(links), drop=share)
 
 
@@ -96,7 +98,7 @@ def _ways(links: set[tuple[str, str]]) -> str:
 
 
 def _end_of(name: str, arguments: argparse.Namespace) -> str:
-    return f"end it with: {command_hint(f'{name} {arguments.link} 0')}"
+    return f"undo with: {command_hint(f'{name} {arguments.link} 0')}"
 
 
 def _heal(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
@@ -105,7 +107,7 @@ def _heal(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Name
     text = f"healed: {'; '.join(before)}" if before else "there were no faults"
     paused = [process.name for process in cluster.processes() if process.paused]
     if paused:
-        say(f"{', '.join(paused)} still paused; let it go on with: {command_hint(f'resume {paused[0]}')}")
+        say(f"still paused: {', '.join(paused)}; resume with: {command_hint(f'resume {paused[0]}')}")
     return _done(arguments, told, text, healed=before)
 
 
@@ -116,8 +118,8 @@ def _names(cluster: LocalCluster) -> list[str]:
 def _done(arguments: argparse.Namespace, told: Delivery, text: str, **fields: object) -> int:
     if told.unreachable:
         say(
-            f"{', '.join(told.unreachable)} did not answer: its own faults are as they were, or gone with "
-            f"its process; a cut holds all the same, since both ends of a link make it"
+            f"{', '.join(told.unreachable)} did not answer: its faults are unchanged, or ended with "
+            "its process; a partition still takes effect, because both ends of a link enforce it"
         )
     return answer(arguments, text, **fields, unreachable=list(told.unreachable))
 
@@ -129,12 +131,12 @@ def _clock(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Nam
     name = cluster.layout.member(arguments.name).name
     offset = milliseconds(arguments.offset, "clock")
     faults.clock(cluster.layout.member(name), offset)
-    text = f"{name}'s wall clock is right again"
+    text = f"{name}'s wall clock is correct again"
     if offset:
         text = (
             f"{name}'s wall clock is {abs(offset) / 1000:g} s {'ahead' if offset > 0 else 'behind'}, as its "
-            f"log shows; elections, leases and time-outs go by a clock that nobody sets; "
-            f"end it with: {command_hint(f'clock {name} 0')}"
+            "log shows; elections, leases and timeouts use the monotonic clock and are unaffected; "
+            f"undo with: {command_hint(f'clock {name} 0')}"
         )
     return answer(arguments, text, member=name, offset_ms=offset)
 
@@ -142,21 +144,21 @@ def _clock(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Nam
 def _disk(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
     name, state = cluster.layout.member(arguments.name).name, arguments.state
     if arguments.time and state != "slow":
-        raise ConfigError(f"disk {name} {state} {arguments.time}: only slow takes a time")
+        raise ConfigError(f"disk {name} {state} {arguments.time}: only slow takes a duration")
     slow = milliseconds(arguments.time, "disk slow") if arguments.time else SLOW_MS
     fault, text = {
         "full": (
             DiskFault(full=True),
-            f"{name}'s disk is full: once the room that its log has reserved is used up, it takes no more",
+            f"{name}'s disk is full: it refuses writes once its preallocated WAL space is used up",
         ),
         "slow": (DiskFault(slow_fsync_ms=slow), f"each fsync of {name} takes {slow:g} ms longer"),
         "error": (
             DiskFault(fail_fsyncs=1),
-            f"the next fsync of {name}'s log fails, and then {name} ends: nobody knows what is on its disk",
+            f"the next fsync of {name}'s WAL will fail, and {name} will exit: its disk state is then unknown",
         ),
-        "ok": (DiskFault(), f"{name}'s disk is well again"),
+        "ok": (DiskFault(), f"{name}'s disk works normally again"),
     }[state]
     faults.disk(cluster.layout.member(name), fault)
     if state != "ok":
-        text += f"; end it with: {command_hint(f'restart {name}' if state == 'error' else f'disk {name} ok')}"
+        text += f"; undo with: {command_hint(f'restart {name}' if state == 'error' else f'disk {name} ok')}"
     return answer(arguments, text, member=name, disk=state)

@@ -1,4 +1,4 @@
-"""``raftkv logs``: what members wrote, of one or of all in the order of time, and as it comes."""
+"""``raftkv logs``: print or follow one member's log file, or all of them merged by time."""
 
 import argparse
 import json
@@ -21,7 +21,10 @@ _LINE = re.compile(r"(?P<time>\d{4}-\S+Z) (?P<level>\w+) +(?P<member>\S+): (?P<t
 
 
 class Line(NamedTuple):
-    """A line of a member's log. ``at``: its time, of one without (a traceback's) that of the line before."""
+    """A log line.
+
+    ``at`` is its timestamp; a line without one, as in a traceback, inherits the previous one.
+    """
 
     at: str
     member: str
@@ -29,20 +32,20 @@ class Line(NamedTuple):
 
 
 class Chosen(NamedTuple):
-    """Which lines are wanted, and how they are printed."""
+    """The ``--grep`` filter and the output format for log lines."""
 
     pattern: re.Pattern[str] | None
     as_json: bool
 
     def show(self, line: Line) -> None:
-        """Print a line if it is wanted."""
+        """Print a line if it matches the filter."""
         if self.pattern is not None and not self.pattern.search(line.text):
             return
         print(json.dumps(_fields(line), ensure_ascii=False) if self.as_json else line.text)
 
 
 class Reader:
-    """Reads what is new in a member's log, which may begin anew when it has grown large."""
+    """Reader for new lines in a member's log file. It starts from the beginning after the file is rotated."""
 
     def __init__(self, member: MemberPlace, path: Path, offset: int) -> None:
         self._member = member.name
@@ -70,14 +73,14 @@ class Reader:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print the last lines, and with ``-f`` those that follow."""
+    """Print the last lines, and with ``-f`` keep printing new ones."""
     layout = open_cluster(arguments).layout
     members = [layout.member(arguments.name)] if arguments.name else list(layout.members)
     chosen = Chosen(_pattern(arguments.grep), arguments.json)
     found: list[Line] = []
     readers = []
     for member in members:
-        # What is searched is the whole log: the last match may be far up.
+        # With --grep, read the whole file: the last match may be far from the end.
         last = tail(layout.log(member), sys.maxsize if chosen.pattern else max(0, arguments.lines))
         found += lines_of(member.name, last.lines)
         readers.append(Reader(member, layout.log(member), last.end))
@@ -90,17 +93,17 @@ def run(arguments: argparse.Namespace) -> int:
         for line in by_time([line for reader in readers for line in reader.read()]):
             chosen.show(line)
         sys.stdout.flush()
-        time.sleep(POLL_SECONDS)  # a file tells nobody that it has grown; `tail -f` asks as well
+        time.sleep(POLL_SECONDS)  # poll, because there is no portable notification that a file grew
     return Exit.OK
 
 
 def by_time(lines: list[Line]) -> list[Line]:
-    """Return lines of several logs in the order of time; those of one as they are, whatever its clock."""
+    """Sort the lines of several members by time. A single log keeps its order, even if its clock jumped."""
     return sorted(lines, key=lambda line: line.at) if len({line.member for line in lines}) > 1 else lines
 
 
 def lines_of(member: str, texts: Sequence[str]) -> Iterator[Line]:
-    """Yield lines of one log, in their order."""
+    """Parse consecutive lines of one member's log."""
     at = ""
     for text in texts:
         line = parse(member, text, at)
@@ -109,7 +112,7 @@ def lines_of(member: str, texts: Sequence[str]) -> Iterator[Line]:
 
 
 def parse(member: str, text: str, before: str) -> Line:
-    """Return a line; ``before``: the time of the one before it."""
+    """Parse one line. ``before`` is the previous line's timestamp."""
     match = _LINE.fullmatch(text)
     return Line(match["time"] if match else before, member, text)
 
@@ -122,8 +125,8 @@ def _fields(line: Line) -> dict[str, str | None]:
 
 
 def _pattern(text: str | None) -> re.Pattern[str] | None:
-    """Return what to look for. Raises ConfigError."""
+    """Compile the ``--grep`` pattern. Raises ConfigError."""
     try:
         return None if text is None else re.compile(text)
     except re.error as error:
-        raise ConfigError(f"--grep {text}: this is no regular expression: {error}") from error
+        raise ConfigError(f"--grep {text}: invalid regular expression: {error}") from error

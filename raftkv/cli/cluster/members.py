@@ -1,4 +1,4 @@
-"""Verbs about who belongs to the local cluster and who leads it, and ``snapshot take``."""
+"""``raftkv leader``, ``add``, ``remove`` and ``snapshot take``, for the local cluster."""
 
 import argparse
 
@@ -16,7 +16,7 @@ TAKE_OVER_SECONDS = 5.0
 
 
 def run(name: str, arguments: argparse.Namespace) -> int:
-    """Run one of the verbs of this module."""
+    """Run the subcommand ``name`` and return its exit code."""
     actions = {"leader": _leader, "add": _add, "remove": _remove, "take_snapshot": _take_snapshot}
     return actions[name](open_cluster(arguments), arguments)
 
@@ -27,19 +27,19 @@ def _leader(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
         before = cluster.transfer(target)
         wait_until(lambda: cluster.look().leader == target, TAKE_OVER_SECONDS)
         if before != target:
-            say(f"{before} handed over")
+            say(f"{before} transferred its leadership")
     view = cluster.look()
     if not view.leader:
-        raise NoLeader(f"nobody leads: {view.missing}; look at: {command_hint('status')}")
+        raise NoLeader(f"no leader: {view.missing}; see: {command_hint('status')}")
     leader = next(member for member in view.members if member.name == view.leader)
     followers = [
         member.name for member in view.members if member.leader == leader.member_id != member.member_id
     ]
     others = [member.name for member in view.members if member.name not in (leader.name, *followers)]
-    text = f"{leader.name} leads in term {leader.term}, followed by {', '.join(followers) or 'nobody'}"
-    text += f"; not by {', '.join(others)}" if others else ""
-    if not leader.healthy:  # one that is cut off may not know yet that it was deposed
-        text = f"{leader.name} says to lead in term {leader.term}, and does not serve: {leader.reason}"
+    text = f"{leader.name} leads in term {leader.term}; followers: {', '.join(followers) or 'none'}"
+    text += f"; not following it: {', '.join(others)}" if others else ""
+    if not leader.healthy:  # an isolated leader may not know yet that it was deposed
+        text = f"{leader.name} claims to lead in term {leader.term}, but is unhealthy: {leader.reason}"
     answer(
         arguments,
         text,
@@ -56,8 +56,8 @@ def _add(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     member = cluster.add(parse_ports(arguments.ports) if arguments.ports else ())
     names = [other.name for other in cluster.layout.members]
     text = (
-        f"{member.name} runs and votes, clients at {member.client_url}; the members are {', '.join(names)}; "
-        f"take it out with: {command_hint(f'remove {member.name}')}"
+        f"added {member.name} as a voter at {member.client_url}; the members are {', '.join(names)}; "
+        f"remove it with: {command_hint(f'remove {member.name}')}"
     )
     return answer(
         arguments,
@@ -74,21 +74,21 @@ def _remove(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     cluster.remove(name)
     names = [other.name for other in cluster.layout.members]
     text = (
-        f"removed {name} for good, and its folder; the members are {', '.join(names)}; "
-        f"a new one comes with: {command_hint('add')}"
+        f"removed {name} and deleted its directory; the members are {', '.join(names)}; "
+        f"add a new one with: {command_hint('add')}"
     )
     return answer(arguments, text, member=name, members=names)
 
 
 def _take_snapshot(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
-    """Let a member take a snapshot: that is what its defragmentation ends with."""
+    """Make a member take a snapshot, by requesting a defragmentation, which ends with one."""
     member = cluster.layout.member(arguments.name)
     client = cluster.clients.of([member], response_timeout=PATIENCE_SECONDS)
     client.post_json("/v3/maintenance/defragment", {})
     taken = client.get_json("/raftkv/v1/snapshots")["snapshots"][-1]
     text = (
         f"{member.name} took a snapshot at index {taken['index']}, term {taken['term']}, "
-        f"{size(taken['bytes'])}; its next start begins from there"
+        f"{size(taken['bytes'])}; it will restart from this snapshot"
     )
     return answer(
         arguments, text, member=member.name, index=taken["index"], term=taken["term"], bytes=taken["bytes"]

@@ -1,4 +1,4 @@
-"""``raftkv top``: the local cluster at work, drawn anew each second."""
+"""``raftkv top``: a full-screen view of the local cluster, refreshed every second."""
 
 import argparse
 import os
@@ -28,32 +28,30 @@ from raftkv.lab.cluster.launcher import tail
 
 SECONDS = 1.0
 EVENTS = 8
-"""Last lines of all members' logs that are shown."""
+"""Number of recent log lines shown, over all members."""
 
 HEADER = ("NAME", "ROLE", "TERM", "COMMIT", "APPLIED", "LAG", "KEYS", "SIZE", "SEES", "UP", "HEALTH")
 
 
 class Moment(NamedTuple):
-    """What rates are counted from: the revision at a time on the clock of ``time.monotonic``."""
+    """The store's revision at a ``time.monotonic`` instant. Two samples give the write rate."""
 
     at: float
     revision: int
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Draw until q or Ctrl-C."""
+    """Refresh the view until q or Ctrl-C is pressed."""
     console = Console()
     if not console.is_terminal:
-        raise ConfigError(
-            f"top draws on a terminal, and there is none; use: {command_hint('status --watch')}"
-        )
+        raise ConfigError(f"top needs a terminal; without one, use: {command_hint('status --watch')}")
     root = root_of(arguments)
     clients = clients_of(arguments)
     last: Moment | None = None
     with _keys() as has_keys, Live(console=console, screen=True, auto_refresh=False) as live:
         while True:
             begin = time.monotonic()
-            cluster = LocalCluster.open(root, clients=clients)  # members come and go
+            cluster = LocalCluster.open(root, clients=clients)  # the membership may have changed
             picture = Picture(cluster, with_sight=True)
             now = _moment(picture)
             live.update(draw(picture, _rate(last, now), _events(cluster)), refresh=True)
@@ -63,12 +61,12 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def draw(picture: Picture, writes: float | None, events: Sequence[Line]) -> RenderableType:
-    """Return one frame; ``writes``: revisions a second, None before there are two looks."""
+    """Render one frame. ``writes`` is in revisions per second, and is None for the first frame."""
     view, sight = picture.view, picture.sight
-    assert sight is not None, "the picture was taken with sight"
+    assert sight is not None, "connectivity was requested"
     title = Text.assemble(
         ("raftkv  ", "bold"),
-        f"led by {view.leader}" if view.leader else ("nobody leads", "bold red"),
+        f"leader: {view.leader}" if view.leader else ("nobody leads", "bold red"),
         f"  revision {max(member.revision for member in sight.members.values())}",
         f"  writes {writes:.0f}/s" if writes is not None else "",
         ("  q: end", "dim"),
@@ -79,7 +77,7 @@ def draw(picture: Picture, writes: float | None, events: Sequence[Line]) -> Rend
 
 
 def _table(picture: Picture) -> Table:
-    assert picture.sight is not None, "the picture was taken with sight"
+    assert picture.sight is not None, "connectivity was requested"
     table = Table(*HEADER, box=None, pad_edge=False, header_style="dim")
     for member, process in zip(picture.view.members, picture.processes, strict=True):
         seen = picture.sight.members[member.name]
@@ -97,7 +95,7 @@ def _table(picture: Picture) -> Table:
             health(member.reason, process),
         ]
         style = "red" if member.reason else "bold" if member.name == picture.view.leader else ""
-        table.add_row(*map(Text, cells), style=style)  # a reason may look like markup
+        table.add_row(*map(Text, cells), style=style)  # Text, so that rich does not parse a reason as markup
     return table
 
 
@@ -107,7 +105,7 @@ def _style(text: str) -> str:
 
 
 def _events(cluster: LocalCluster) -> list[Line]:
-    """Return the newest lines of all logs, in the order of time."""
+    """Return the most recent log lines of all members, in time order."""
     lines = [
         line
         for member in cluster.layout.members
@@ -117,7 +115,7 @@ def _events(cluster: LocalCluster) -> list[Line]:
 
 
 def _moment(picture: Picture) -> Moment:
-    assert picture.sight is not None, "the picture was taken with sight"
+    assert picture.sight is not None, "connectivity was requested"
     return Moment(time.monotonic(), max(member.revision for member in picture.sight.members.values()))
 
 
@@ -129,7 +127,7 @@ def _rate(last: Moment | None, now: Moment) -> float | None:
 
 @contextmanager
 def _keys() -> Iterator[bool]:
-    """Take single keys from the terminal, unseen; yields whether there are any to take."""
+    """Read single key presses without echo inside the block. Yield whether stdin is a terminal."""
     if not sys.stdin.isatty():
         yield False
         return
@@ -141,10 +139,10 @@ def _keys() -> Iterator[bool]:
         termios.tcsetattr(sys.stdin, termios.TCSADRAIN, before)
 
 
-def _is_over(has_keys: bool, seconds: float) -> bool:  # noqa: FBT001 - one of two ways to wait
-    """Wait; tell whether q was pressed."""
+def _is_over(has_keys: bool, seconds: float) -> bool:  # noqa: FBT001 - selects how to wait
+    """Wait up to ``seconds``, and return whether q was pressed."""
     if not has_keys:
-        time.sleep(max(0.0, seconds))  # the next frame is due then
+        time.sleep(max(0.0, seconds))  # until the next frame
         return False
     ready, _, _ = select.select([sys.stdin], [], [], max(0.0, seconds))
     typed = os.read(sys.stdin.fileno(), 64) if ready else b" "

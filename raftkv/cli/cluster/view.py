@@ -1,4 +1,4 @@
-"""A cluster as a table and as JSON: what its members say, what their processes are, who sees whom."""
+"""Status of the local cluster as a table and as JSON: Raft state, processes and connectivity."""
 
 from pathlib import Path
 from typing import Any
@@ -11,9 +11,9 @@ SECONDS = 2.0
 
 
 class Picture:
-    """One look at all members; ``with_sight`` also at who sees whom and at faults.
+    """The result of polling all members once, optionally including connectivity and injected faults.
 
-    ``cores``: who runs a core that is not raftkv's own.
+    ``cores`` lists the members that run a custom consensus core.
     """
 
     def __init__(self, cluster: LocalCluster, *, with_sight: bool) -> None:
@@ -27,7 +27,7 @@ class Picture:
         )
 
     def print(self) -> None:
-        """Print a table, and the faults in force."""
+        """Print the member table, then any custom core and active faults."""
         header = ["NAME", "ROLE", "TERM", "COMMIT", "APPLIED", "LAG", "HEALTH"]
         header += ["SEES"] if self.sight is not None else []
         rows = []
@@ -47,10 +47,11 @@ class Picture:
             print(f"faults: {'; '.join(self.sight.faults)}")
 
     def as_json(self) -> dict[str, Any]:
-        """Return all of it."""
+        """Return the status for JSON output."""
         members = []
         for member, process in zip(self.view.members, self.processes, strict=True):
-            # Ids are unsigned 64-bit numbers, which JSON readers round: as in etcd's API, they are text.
+            # IDs are unsigned 64-bit integers, which many JSON parsers round, so they are strings, as in
+            # etcd's API.
             told = {
                 **process_json(process),
                 "member_id": str(member.member_id),
@@ -71,7 +72,7 @@ class Picture:
 
 
 def health(reason: str, process: MemberProcess) -> str:
-    """Return how a member is, in a word or a short reason."""
+    """Return the text of the HEALTH column: "healthy", or a short reason."""
     if not reason:
         return "healthy"
     if not process.pid:
@@ -80,7 +81,7 @@ def health(reason: str, process: MemberProcess) -> str:
 
 
 def process_json(process: MemberProcess) -> dict[str, Any]:
-    """Return what is known of a member's process."""
+    """Return a member's process information for JSON output."""
     return {
         "name": process.name,
         "pid": process.pid,

@@ -1,4 +1,4 @@
-"""``raftkv grade``: points for a class."""
+"""``raftkv grade``: grade a class's submissions."""
 
 import argparse
 import sys
@@ -25,7 +25,7 @@ from raftkv.errors import ConfigError
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Grade all, and print the result in the form that was asked for."""
+    """Grade all submissions and print the result in the ``--out`` format."""
     source, roster = Path(arguments.folder), Path(arguments.roster) if arguments.roster else None
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(encoding="utf-8")  # the formats are UTF-8, whatever the locale
@@ -39,7 +39,7 @@ def run(arguments: argparse.Namespace) -> int:
     warnings = _warn([*unmatched, *(line for one in students for line in file_warnings(one, exercises))])
     if not exercises:
         names = " ".join(f"{lessons()[number].name}.py" for number in can_be_graded())
-        raise ConfigError(f"nobody handed in a file that can be graded, as {names}")
+        raise ConfigError(f"no submission has a file that can be graded; expected one of: {names}")
     gradebook, undecided = None, [one.id for one in students if any(is_undecided(one, n) for n in exercises)]
     if arguments.out in SYSTEMS:
         maximum = sum(points_of(lessons()[number]) for number in exercises)
@@ -67,17 +67,17 @@ def _warn(warnings: Iterable[str]) -> list[str]:
 
 
 def _write_all(folder: Path, texts: Mapping[str, str]) -> None:
-    """Write the result in all forms."""
+    """Write the result in every format into a directory."""
     try:
         folder.mkdir(parents=True, exist_ok=True)
         for name, text in texts.items():
             (folder / FILES.get(name, f"{name}.csv")).write_text(text, encoding="utf-8")
     except OSError as error:
-        raise ConfigError(f"nothing can be written into {folder}: {error.strerror}") from None
+        raise ConfigError(f"cannot write to {folder}: {error.strerror}") from None
 
 
 def _exercises(wanted: list[int], students: list[Student]) -> list[int]:
-    """Return the exercises to grade: those that were named, or that anybody handed in."""
+    """Return the exercises to grade: those given with --exercise, or else all that have a submission."""
     possible = can_be_graded()
     if wanted:
         if strange := sorted(set(wanted) - set(possible)):

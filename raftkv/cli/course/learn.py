@@ -1,4 +1,4 @@
-"""``raftkv learn``: exercises, in files of the current folder."""
+"""``raftkv learn``: the course's exercises, solved in files in the current directory."""
 
 import argparse
 import os
@@ -23,11 +23,11 @@ from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
 
 LOOK_SECONDS = 0.1
-"""How often ``--watch`` looks whether the file was saved."""
+"""Interval at which ``--watch`` checks whether the file has changed."""
 
 
 def run(action: str, arguments: argparse.Namespace) -> int:
-    """Run one of the actions and return its exit code."""
+    """Run the ``learn`` subcommand ``action`` and return its exit code."""
     desk = Workspace(Path())
     if action == "list":
         return _list(desk)
@@ -47,10 +47,10 @@ def run(action: str, arguments: argparse.Namespace) -> int:
 
 
 def _take_twist(desk: Workspace, lesson: Lesson, twist: str) -> None:
-    """Note the twist that a student was given; an answer that passed without it may not pass with it."""
+    """Record the student's twist and clear the pass, because the answer may fail with the new twist."""
     if twist and twist not in lesson.exercise.twists:
         known = " ".join(lesson.exercise.twists) or "none"
-        raise ConfigError(f"there is no twist {twist} of exercise {lesson.number}; it has: {known}")
+        raise ConfigError(f"there is no twist {twist} of exercise {lesson.number}; available: {known}")
     desk.note(lesson, twist=twist, passed=False)
 
 
@@ -101,27 +101,27 @@ def _check(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> in
 
 
 def _after(lesson: Lesson, file: Path) -> Iterator[str]:
-    """Yield what to say of a right answer, and what can be done with it."""
+    """Yield the message for a correct answer, with suggestions for what to try next."""
     yield f"RIGHT  exercise {lesson.number}, {lesson.exercise.title}"
-    yield f"compare it with ours: {command_hint(f'learn solution {lesson.number}')}"
+    yield f"compare with the reference solution: {command_hint(f'learn solution {lesson.number}')}"
     if any(isinstance(check, CoreRules) for check in checks_of(lesson).values()):
         core = f"--core {file}:MyRaft"
-        if not lesson.twist:  # the simulator expects a leader wherever Raft itself has one
-            yield f"the same file in a simulated world: {command_hint(f'sim run --seeds 0..3 {core}')}"
-        yield f"and in real processes: {command_hint(f'up {core}')}"
+        if not lesson.twist:  # the simulator expects a leader whenever standard Raft would elect one
+            yield f"run it in the simulator: {command_hint(f'sim run --seeds 0..3 {core}')}"
+        yield f"run it in a real cluster: {command_hint(f'up {core}')}"
     if lesson.number + 1 in lessons():
-        yield f"go on: {command_hint(f'learn start {lesson.number + 1}')}"
+        yield f"next exercise: {command_hint(f'learn start {lesson.number + 1}')}"
 
 
 def _wrong(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> Card:
     card = verdict(desk.begun(lesson), lesson, Effort(arguments.seed))
     if card is None:
-        raise ConfigError("your answer is right: there is nothing to show")
+        raise ConfigError("your answer is correct, so there is no failure to show")
     return card
 
 
 def _show(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
-    import webbrowser  # what no other action needs is loaded here: it takes a while
+    import webbrowser  # slow imports that only this subcommand needs
 
     from raftkv.classroom.drawing import drawings
     from raftkv.classroom.page import page
@@ -148,8 +148,8 @@ def _step(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int
     print(head)
     for part in parts:
         try:
-            input("-- Enter: the next step")
-        except EOFError:  # Ctrl-D, or nobody is there to press Enter
+            input("-- press Enter for the next step")
+        except EOFError:  # Ctrl-D, or the end of piped input
             print()
             break
         print(part)
@@ -168,7 +168,7 @@ def _pdb(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
 
 
 def _watch(file: Path, arguments: argparse.Namespace) -> int:
-    """Check in a process of its own at each save: a module that was loaded once is not loaded anew."""
+    """Check the file after each save, in a new process so that no module stays cached."""
     again = [
         sys.executable,
         "-m",
@@ -182,11 +182,11 @@ def _watch(file: Path, arguments: argparse.Namespace) -> int:
     while True:
         saved = (
             file.stat().st_mtime_ns if file.exists() else seen
-        )  # an editor may put a new file in its place
+        )  # an editor may briefly remove the file while saving
         if saved != seen:
             seen = saved
             subprocess.run(again + ["--long"] * arguments.long, check=False)
-            print(f"-- waiting for {file} to be saved; Ctrl-C ends", flush=True)
+            print(f"-- waiting for {file} to be saved; Ctrl-C to quit", flush=True)
         time.sleep(LOOK_SECONDS)
 
 
@@ -199,13 +199,13 @@ def _hint(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int
 
 
 def _reset(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
-    print(f"{desk.file(lesson)} is as it was in the beginning; your answer is in {desk.reset(lesson)}")
+    print(f"{desk.file(lesson)} was reset to the stub; your answer is in {desk.reset(lesson)}")
     return Exit.OK
 
 
 def _solution(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     if not arguments.give_up and not desk.noted(lesson, "passed"):
-        raise ConfigError("first pass, or say --give-up")
+        raise ConfigError("pass the exercise first, or use --give-up")
     desk.note(lesson, solution=True)
     print(lesson.answer, end="")
     return Exit.OK
@@ -217,7 +217,7 @@ def _why(name: str) -> int:
     if found := claims_in(section, claims.values()):
         return _rules_in(section, found)
     if name not in claims:
-        raise ConfigError(f"there is no rule {name}; a card names it in its first line")
+        raise ConfigError(f"there is no rule {name}; use the name in the first line of a failure report")
     print(f"{cite(claims[name].section)}: {claims[name].text}")
     for lesson in lessons().values():
         if reason := lesson.why(name):
@@ -226,7 +226,7 @@ def _why(name: str) -> int:
 
 
 def _rules_in(section: str, claims: list[Claim]) -> int:
-    """Print the rules of a section."""
+    """Print the rules that belong to a section of the paper or the thesis."""
     if section in THESIS_SECTIONS:
         print(f"Section {section} of the paper is §{THESIS_SECTIONS[section]} of the thesis.\n")
     for claim in claims:

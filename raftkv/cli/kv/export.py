@@ -1,4 +1,4 @@
-"""``raftkv export`` and ``raftkv import``: keys and values as JSON lines, to be read, edited and loaded."""
+"""``raftkv export`` and ``raftkv import``: keys and values as editable JSON lines."""
 
 import argparse
 import json
@@ -23,14 +23,14 @@ from raftkv.errors import ConfigError, RaftKvError
 from raftkv.text import LineReader
 
 MAX_BATCH_BYTES = 512 * 1024
-"""Keys and values of one txn; members take requests of 1.5 MiB, in base64 a third longer than these."""
+"""A batch is split before its values exceed this size. Base64 adds a third; members accept 1.5 MiB."""
 
 MAX_NAMED_KEYS = 5
 """Differing keys that an import names; the rest are only counted."""
 
 
 def export_keys(arguments: argparse.Namespace) -> int:
-    """Print keys and values as of one revision: a line about the whole first, then one for each key."""
+    """Print the keys and values at one revision: a header line, then one line per key."""
     prefix = os.fsencode(arguments.prefix)
     found = pages(connect(arguments, slow=True), prefix_of(prefix), arguments.rev)
     first = next(found)
@@ -77,7 +77,7 @@ def import_keys(arguments: argparse.Namespace) -> int:
 
     with ExitStack() as files:
         lines = LineReader(_open(arguments.file, files))
-        most = max(1, arguments.max_txn_ops - 1)  # members count a txn within a txn for one more
+        most = max(1, arguments.max_txn_ops - 1)  # a nested txn counts as one more operation
         try:
             for batch in _batches(wanted(lines), most):
                 _write(client, batch, totals, name, overwrite=arguments.overwrite)
@@ -124,7 +124,7 @@ def _summary(totals: _Totals, *, overwrite: bool) -> list[str]:
 
 
 def _batches(items: Iterator[Item], most: int) -> Iterator[list[Item]]:
-    """Yield as many keys as one txn takes; before a bad line, those that were good.
+    """Group records into batches that fit one txn. The records before an invalid line are still yielded.
 
     A repeated key starts a new batch, so it is compared with the store however far apart its lines are.
     """

@@ -14,11 +14,11 @@ _EXAMPLE = 'each line must be like {"key": "a", "value": "b"}'
 
 
 class BadLine(RaftKvError):
-    """A line of an exported file can't be read, or lines are missing."""
+    """An export file has an invalid line or is truncated."""
 
 
 class Item(NamedTuple):
-    """One key of the file, with the number of its line."""
+    """One key-value record of an export file, with its line number."""
 
     line: int
     key: bytes
@@ -31,10 +31,10 @@ class _InvalidRecord(Exception):
 
 
 def read_items(lines: LineReader, name: str) -> Iterator[Item]:
-    """Yield the keys of the file ``name``. Raises BadLine, and ConfigError for another format.
+    """Yield the records of the export file ``name``. Raises BadLine, or ConfigError for another format.
 
-    A header promises at least its number of keys before the next header or the end. Fewer mean that the
-    export was truncated; more mean that lines were added.
+    A header states the minimum number of keys before the next header or the end of the file. Fewer keys mean
+    that the export was truncated; more mean that lines were added.
     """
     promised, count, header_line, empty = 0, 0, 0, True
     try:

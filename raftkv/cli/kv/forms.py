@@ -11,30 +11,30 @@ from raftkv.cli.output import print_json, print_table
 
 
 class Table(NamedTuple):
-    """Rows under a header."""
+    """A header and rows, for ``-w table``."""
 
     header: Sequence[str]
     rows: Sequence[Sequence[object]]
 
 
 class Answer(Protocol):
-    """An answer that can be printed in each form."""
+    """A result that can be printed in each ``--write-out`` format."""
 
     def simple(self) -> Iterable[bytes]:
-        """Return lines for people, without their ends."""
+        """Return the lines of the ``simple`` format, without line endings."""
 
     def fields(self) -> Iterable[Field]:
-        """Return names and values, of which each gets a line."""
+        """Return the name-value pairs of the ``fields`` format, one per line."""
 
     def as_json(self) -> object:
-        """Return what JSON can hold."""
+        """Return the value for the ``json`` format."""
 
     def table(self) -> Table:
-        """Return rows."""
+        """Return the header and rows of the ``table`` format."""
 
 
 def show(answer: Answer, arguments: argparse.Namespace) -> None:
-    """Print an answer as the arguments, or the environment, say."""
+    """Print a result in the format that ``--write-out`` selects."""
     match arguments.write_out:
         case "json":
             print_json(answer.as_json())
@@ -47,7 +47,7 @@ def show(answer: Answer, arguments: argparse.Namespace) -> None:
 
 
 def show_next(answer: Answer, arguments: argparse.Namespace) -> None:
-    """Print one of many answers that come in time: in JSON each is a line."""
+    """Print and flush one result of a stream. In JSON format each result is one line."""
     if arguments.write_out == "json":
         print(json.dumps(answer.as_json(), ensure_ascii=False))
     else:
@@ -67,9 +67,9 @@ def _plain(value: object) -> str:
 
 
 class Facts:
-    """An answer that is one flat object, or a list of them, and the sentences that say it.
+    """A result made of one flat object or a list of them, plus the lines of its ``simple`` format.
 
-    ``cells``: what a table shows in place of some values, by their names.
+    ``cells`` maps a field name to a function that formats that field in a table.
     """
 
     def __init__(
@@ -87,7 +87,7 @@ class Facts:
         return [line.encode("utf-8", "surrogateescape") for line in self._lines]
 
     def fields(self) -> Iterable[Field]:
-        """See ``Answer``; there is an empty line behind each object of a list."""
+        """See ``Answer``. An empty line follows each object of a list."""
         for row in self._rows():
             yield from ((_camel(name), _joined(value)) for name, value in row.items())
             if isinstance(self._facts, list):

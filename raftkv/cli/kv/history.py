@@ -1,4 +1,4 @@
-"""``raftkv history KEY`` and ``raftkv diff``: what was, as far as it is not compacted."""
+"""``raftkv history KEY`` and ``raftkv diff``: read past revisions that have not been compacted."""
 
 import argparse
 import os
@@ -20,7 +20,7 @@ from raftkv.client.sync_watch import watch
 
 
 class History:
-    """What became of one key, the oldest change first."""
+    """Printer for the changes to one key, oldest first."""
 
     def __init__(self, key: bytes, changes: list[Change]) -> None:
         self._key = key
@@ -57,7 +57,7 @@ def history(arguments: argparse.Namespace) -> int:
     oldest = _oldest(client, here)
     changes = _changes(client, here, oldest)
     if oldest > 1:
-        say(f"raftkv: what was before revision {oldest} is compacted")
+        say(f"raftkv: the history before revision {oldest} has been compacted")
     last = changes[-arguments.limit :] if arguments.limit else changes
     show(History(os.fsencode(arguments.key), last), arguments)
     if not changes:
@@ -66,7 +66,7 @@ def history(arguments: argparse.Namespace) -> int:
 
 
 def _oldest(client: SyncClient, here: dict[str, Any]) -> int:
-    """Return the oldest revision that is left: a watch that wants an older one is told."""
+    """Return the oldest available revision, which the server reports when it cancels a watch as compacted."""
     try:
         client.read("/v3/kv/range", {**here, "revision": 1})
     except Compacted:
@@ -79,10 +79,10 @@ def _oldest(client: SyncClient, here: dict[str, Any]) -> int:
 
 
 def _changes(client: SyncClient, here: dict[str, Any], oldest: int) -> list[Change]:
-    """Return the changes of a key: what it was at ``oldest``, and all since.
+    """Return a key's state at revision ``oldest``, followed by all later changes.
 
-    A watch does not say when it has come to the present, so it ends with the last change that there has to
-    be: the key's own, or, as a key that was deleted tells no revision, the last one of any key.
+    A watch does not signal that it has caught up, so this stops at a change that is known to exist. That is
+    the key's own last change, or for a deleted key, which has no revision, the last change to any key.
     """
     now = client.read("/v3/kv/range", here)
     last, request = revision_of(now), {"key": packed(b"\0"), "range_end": packed(EVERYTHING)}
@@ -101,14 +101,14 @@ def _changes(client: SyncClient, here: dict[str, Any], oldest: int) -> list[Chan
 
 
 class Difference(NamedTuple):
-    """A key that is not the same at two revisions; None where it is not there."""
+    """A key's state at two revisions. A side is None if the key did not exist then."""
 
     before: Pair | None
     after: Pair | None
 
     @property
     def key(self) -> bytes:
-        """The key, which one of them has."""
+        """The key, taken from whichever side exists."""
         return (self.before or self.after or _NOTHING).key
 
 
@@ -116,14 +116,14 @@ _NOTHING = Pair(b"", b"", 0, 0, 0, 0)
 
 
 class Differences:
-    """What is different between two revisions."""
+    """Printer for the keys that differ between two revisions."""
 
     def __init__(self, revisions: tuple[int, int], found: list[Difference]) -> None:
         self._revisions = revisions
         self._found = found
 
     def simple(self) -> Iterable[bytes]:
-        """See ``Answer``: lines as of ``diff -u``."""
+        """See ``Answer``. The lines resemble those of ``diff -u``."""
         if self._found:
             yield from (
                 f"{sign} revision {n}".encode()
@@ -163,7 +163,7 @@ class Differences:
 
 
 def diff(arguments: argparse.Namespace) -> int:
-    """Print which keys have other values at one revision than at another one."""
+    """Print the keys whose values differ between two revisions."""
     client, bounds = connect(arguments), prefix_of(os.fsencode(arguments.prefix))
     now = arguments.until or revision_of(client.read("/v3/kv/range", {"key": packed(b"\0")}))
     sides = pairs_in(client, bounds, arguments.since), pairs_in(client, bounds, now)
@@ -177,7 +177,7 @@ def _is_changed(one: Difference) -> bool:
 
 
 def _merged(before: Iterator[Pair], after: Iterator[Pair]) -> Iterator[Difference]:
-    """Walk over both in the order of keys."""
+    """Merge two streams that are sorted by key, pairing equal keys."""
     left, right = next(before, None), next(after, None)
     while left is not None or right is not None:
         if right is None or (left is not None and left.key < right.key):

@@ -1,4 +1,4 @@
-"""``raftkv lock`` and ``raftkv elect``: held until the command that is run ends, or until Ctrl-C."""
+"""``raftkv lock`` and ``raftkv elect``: hold a lock or leadership until a command exits or Ctrl-C."""
 
 import argparse
 import os
@@ -22,22 +22,22 @@ from raftkv.client.sync_watch import lasting
 from raftkv.errors import ConfigError, RaftKvError
 
 ELECTION_TTL = 60
-"""Seconds after which others may lead when this command is not heard of any more, as in etcdctl."""
+"""TTL of a candidate's lease, as in etcdctl. Another candidate can lead this long after this one dies."""
 
 
 class Lost(RaftKvError):
-    """The lease ended while something was held: others may have it now."""
+    """The lease ended while the lock or leadership was held, so another client may now hold it."""
 
 
 def lock(arguments: argparse.Namespace) -> int:
-    """Take a lock; run a command under it, or hold it until Ctrl-C."""
+    """Acquire a lock, then run a command under it or hold it until Ctrl-C."""
     client, ended = connect(arguments), threading.Event()
     running: list[subprocess.Popen[bytes]] = []
 
     def lost() -> None:
         ended.set()
         for process in running:
-            _terminate(process)  # what it does is not protected any more
+            _terminate(process)  # the lock no longer protects it
 
     def use(session: Session, answer: dict[str, Any]) -> int:
         if not arguments.program:
@@ -48,7 +48,7 @@ def lock(arguments: argparse.Namespace) -> int:
         }
         if session.is_lost:
             raise Lost(f"the lock {arguments.name} was lost before {arguments.program[0]} was started")
-        # In a terminal the program has to stay in the group that reads from it, and gets its Ctrl-C.
+        # On a terminal the command must stay in the foreground process group to read input and get Ctrl-C.
         group = None if sys.stdin.isatty() else 0
         with subprocess.Popen(arguments.program, env={**os.environ, **told}, process_group=group) as process:
             running.append(process)
@@ -56,12 +56,12 @@ def lock(arguments: argparse.Namespace) -> int:
                 _terminate(process)
             try:
                 code = process.wait()
-            except KeyboardInterrupt:  # it must not go on without the lock
+            except KeyboardInterrupt:  # the command must not outlive the lock
                 _terminate(process)
                 process.wait()
                 raise
         if session.is_lost:
-            raise Lost(f"the lock {arguments.name} was lost, so {arguments.program[0]} was told to end")
+            raise Lost(f"the lock {arguments.name} was lost, so {arguments.program[0]} was terminated")
         return code if code >= 0 else 128 - code
 
     def ask(lease: int) -> dict[str, Any]:
@@ -71,7 +71,7 @@ def lock(arguments: argparse.Namespace) -> int:
 
 
 def _terminate(process: "subprocess.Popen[bytes]") -> None:
-    """Tell a program to end, and those that it has started where it leads a group of its own."""
+    """Send SIGTERM to a process, or to its whole process group if it is the group leader."""
     with suppress(ProcessLookupError):
         if os.getpgid(process.pid) == process.pid:
             os.killpg(process.pid, signal.SIGTERM)
@@ -80,9 +80,9 @@ def _terminate(process: "subprocess.Popen[bytes]") -> None:
 
 
 def elect(arguments: argparse.Namespace) -> int:
-    """Stand for election and lead until Ctrl-C; or print who leads, and who comes after."""
+    """Campaign and stay leader until Ctrl-C, or with --listen print each successive leader."""
     if arguments.listen == (arguments.proposal is not None):
-        raise ConfigError("elect NAME PROPOSAL stands for election; elect --listen NAME tells who leads")
+        raise ConfigError("use elect NAME PROPOSAL to campaign, or elect --listen NAME to observe")
     client, ended = connect(arguments), threading.Event()
     name = packed(os.fsencode(arguments.name))
     if arguments.listen:
@@ -99,7 +99,7 @@ def elect(arguments: argparse.Namespace) -> int:
 
 
 def _hold(client: SyncClient, key: str, lost: threading.Event, arguments: argparse.Namespace) -> int:
-    """Print the key that stands for what is held, and wait for Ctrl-C, which is the way to give it up."""
+    """Print the key that represents ownership, then wait for Ctrl-C. Raises Lost if the lease ends first."""
     answer = client.read("/v3/kv/range", {"key": key})
     try:
         show_next(Pairs(answer, arguments), arguments)
@@ -110,9 +110,9 @@ def _hold(client: SyncClient, key: str, lost: threading.Event, arguments: argpar
 
 
 def _observe(client: SyncClient, name: str, arguments: argparse.Namespace) -> int:
-    """Print the leader, and each one that follows. The stream is silent while nobody leads.
+    """Print the current leader and each later one.
 
-    So another call tells whether somebody is there at all.
+    The stream is silent while there is no leader, so a read first confirms that the cluster is reachable.
     """
     client.read("/v3/kv/range", {"key": name})
 

@@ -1,4 +1,4 @@
-"""The answers to gets, puts, deletions and txns, in each form."""
+"""Printers for the responses to ``get``, ``put``, ``del`` and ``txn``."""
 
 import argparse
 from collections.abc import Iterable
@@ -9,7 +9,7 @@ from raftkv.cli.kv.pairs import HEADER, Field, Pair, header_fields, header_json,
 
 
 class Pairs:
-    """The answer to a range, or to anything else that is a list of pairs."""
+    """Printer for a range response, or any other list of key-value pairs."""
 
     def __init__(self, answer: dict[str, Any], arguments: argparse.Namespace) -> None:
         self.pairs = [Pair.read(raw) for raw in answer.get("kvs", [])]
@@ -37,7 +37,7 @@ class Pairs:
         return [*header_fields(self._answer), *pairs, ("More", self._more), ("Count", self._count)]
 
     def as_json(self) -> dict[str, object]:
-        """See ``Answer``. What was not asked for is not there."""
+        """See ``Answer``. Omits what --keys-only and --count-only exclude."""
         kvs = [pair.as_json() for pair in self.pairs]
         for pair in kvs if self._keys_only else ():
             del pair["value"]
@@ -54,7 +54,7 @@ class Pairs:
 
 
 class Written:
-    """The answer to a put."""
+    """Printer for a put response."""
 
     def __init__(self, answer: dict[str, Any], arguments: argparse.Namespace) -> None:
         self._answer = answer
@@ -81,7 +81,7 @@ class Written:
 
 
 class Deleted:
-    """The answer to a deletion."""
+    """Printer for a delete-range response."""
 
     def __init__(self, answer: dict[str, Any], arguments: argparse.Namespace) -> None:
         self.count = int(answer.get("deleted", 0))
@@ -112,7 +112,7 @@ class Deleted:
 
 
 class Committed:
-    """The answer to a txn: one of each operation, in order."""
+    """Printer for a txn response, which holds one response per operation."""
 
     def __init__(self, answer: dict[str, Any], arguments: argparse.Namespace) -> None:
         self.succeeded = bool(answer.get("succeeded", False))

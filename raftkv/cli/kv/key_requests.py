@@ -11,13 +11,13 @@ from raftkv.client.keys import prefix_of, range_of
 from raftkv.errors import ConfigError
 
 LEVELS = {"l": False, "linearizable": False, "s": True, "serializable": True, "stale": True}
-"""The words for --consistency, and whether a read is then serializable: one member's, maybe stale."""
+"""Maps each --consistency value to whether the read is serializable (local, possibly stale)."""
 
 TARGETS = {"CREATE": "CREATE", "KEY": "KEY", "MODIFY": "MOD", "VALUE": "VALUE", "VERSION": "VERSION"}
 
 
 def range_body(arguments: argparse.Namespace) -> dict[str, Any]:
-    """Return the RangeRequest of ``get``. Raises ConfigError for flags that exclude each other."""
+    """Return the RangeRequest for ``get``. Raises ConfigError for conflicting flags."""
     if arguments.keys_only and arguments.count_only:
         raise ConfigError("--keys-only and --count-only: choose one")
     return {
@@ -33,9 +33,9 @@ def range_body(arguments: argparse.Namespace) -> dict[str, Any]:
 
 
 def put_body(arguments: argparse.Namespace) -> dict[str, Any]:
-    """Return the PutRequest of ``put``; a value that is not there is read from stdin. Raises ConfigError."""
+    """Return the PutRequest for ``put``, reading a missing value from stdin. Raises ConfigError."""
     if arguments.ignore_value and arguments.value is not None:
-        raise ConfigError("--ignore-value keeps the value that the key has: leave VALUE out")
+        raise ConfigError("--ignore-value keeps the current value: leave VALUE out")
     value = b"" if arguments.ignore_value else _value(arguments.value)
     return {
         "key": packed(os.fsencode(arguments.key)),
@@ -48,32 +48,32 @@ def put_body(arguments: argparse.Namespace) -> dict[str, Any]:
 
 
 def delete_body(arguments: argparse.Namespace) -> dict[str, Any]:
-    """Return the DeleteRangeRequest of ``del``. Raises ConfigError for flags that exclude each other."""
+    """Return the DeleteRangeRequest for ``del``. Raises ConfigError for conflicting flags."""
     return {**range_fields(arguments), "prev_kv": arguments.prev_kv}
 
 
 def lease_id(text: str) -> int:
-    """Read a lease's id, which is written in hexadecimal. Raises ConfigError."""
+    """Parse a hexadecimal lease ID. Raises ConfigError."""
     try:
         number = int(text, 16)
     except ValueError:
         number = -1
     if not 0 <= number < 1 << 63:
-        raise ConfigError(f"{text} is no lease's id: these are in hexadecimal, as `lease grant` prints them")
+        raise ConfigError(f"{text} is not a lease ID; give it in hexadecimal, as `lease grant` prints it")
     return number
 
 
 def is_one_key(arguments: argparse.Namespace) -> bool:
-    """Tell whether one key is meant, and not a range."""
+    """Return whether the arguments name a single key rather than a range."""
     return not (arguments.prefix or arguments.from_key or arguments.range_end is not None)
 
 
 def range_fields(arguments: argparse.Namespace) -> dict[str, str]:
-    """Return ``key`` and, where a range is meant, ``range_end``. Raises ConfigError."""
+    """Return a request's ``key`` field, and ``range_end`` for a range. Raises ConfigError."""
     if arguments.prefix and arguments.from_key:
         raise ConfigError("--prefix and --from-key: choose one")
     if arguments.range_end is not None and (arguments.prefix or arguments.from_key):
-        raise ConfigError("RANGE_END is for neither --prefix nor --from-key: leave it out")
+        raise ConfigError("RANGE_END cannot be combined with --prefix or --from-key: leave it out")
     key = os.fsencode(arguments.key)
     if is_one_key(arguments):
         return {"key": packed(key)}
@@ -89,8 +89,8 @@ def range_fields(arguments: argparse.Namespace) -> dict[str, str]:
 def _value(text: str | None) -> bytes:
     if text is not None:
         return os.fsencode(text)
-    if sys.stdin is None:  # it is closed
+    if sys.stdin is None:  # stdin was closed at start-up
         raise ConfigError("a put needs a value: stdin is closed")
     if sys.stdin.isatty():
-        say("the value is read from here; end it with Ctrl-D")
+        say("reading the value from stdin; finish with Ctrl-D")
     return sys.stdin.buffer.read()

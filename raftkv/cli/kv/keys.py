@@ -1,4 +1,4 @@
-"""``raftkv get``, ``put`` and ``del``."""
+"""``raftkv get``, ``put`` and ``del``, and the request builders that ``txn`` shares with them."""
 
 import argparse
 import os
@@ -17,7 +17,7 @@ from raftkv.lab.cluster.errors import command_hint
 
 
 def get(arguments: argparse.Namespace) -> int:
-    """Print one key, or the keys of a range, with their values. One key that is not there is an error."""
+    """Print a key or a range with the values. A missing single key exits with ``NOT_FOUND``."""
     body = range_body(arguments)
     answer = Pairs(connect(arguments).read("/v3/kv/range", body), arguments)
     show(answer, arguments)
@@ -60,7 +60,7 @@ def _old_value_hint(client: SyncClient, key: str, revision: int) -> str:
 
 
 def delete(arguments: argparse.Namespace) -> int:
-    """Delete one key or a range. That nothing was there to be deleted is no error, as in etcdctl."""
+    """Delete a key or a range. As in etcdctl, deleting nothing is not an error."""
     body = delete_body(arguments)
     answer = Deleted(connect(arguments).write("/v3/kv/deleterange", body), arguments)
     show(answer, arguments)

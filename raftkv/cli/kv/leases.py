@@ -1,4 +1,4 @@
-"""``raftkv lease grant``, ``revoke``, ``timetolive``, ``keep-alive`` and ``list``; ids are in hexadecimal."""
+"""``raftkv lease``: grant, revoke, inspect and renew leases. Lease IDs are hexadecimal."""
 
 import argparse
 import time
@@ -12,11 +12,11 @@ from raftkv.cli.kv.pairs import lease_text, text_of, unpacked
 from raftkv.cli.output import say
 
 RENEWALS = 3
-"""How often a lease is renewed in the time that it lasts, as etcdctl does."""
+"""Number of renewals per TTL, as in etcdctl."""
 
 
 def grant(arguments: argparse.Namespace) -> int:
-    """Make a lease; a member picks its id."""
+    """Grant a lease. The server chooses its ID."""
     answer = connect(arguments).write("/v3/lease/grant", {"TTL": arguments.ttl})
     number, ttl = lease_text(int(answer["ID"])), int(answer["TTL"])
     show(Facts([f"lease {number} granted with TTL({ttl}s)"], {"id": number, "ttl": ttl}), arguments)
@@ -24,7 +24,7 @@ def grant(arguments: argparse.Namespace) -> int:
 
 
 def revoke(arguments: argparse.Namespace) -> int:
-    """End a lease; its keys are deleted."""
+    """Revoke a lease, which deletes its keys."""
     number = lease_id(arguments.lease)
     connect(arguments).write("/v3/lease/revoke", {"ID": number})
     text = lease_text(number)
@@ -33,7 +33,7 @@ def revoke(arguments: argparse.Namespace) -> int:
 
 
 def time_to_live(arguments: argparse.Namespace) -> int:
-    """Print how long a lease has left, and with --keys what hangs on it."""
+    """Print a lease's remaining TTL, and with --keys its attached keys."""
     number = lease_id(arguments.lease)
     answer = connect(arguments).read("/v3/lease/timetolive", {"ID": number, "keys": arguments.keys})
     left, granted, text = int(answer.get("TTL", 0)), int(answer.get("grantedTTL", 0)), lease_text(number)
@@ -51,11 +51,11 @@ def time_to_live(arguments: argparse.Namespace) -> int:
 
 
 def keep_alive(arguments: argparse.Namespace) -> int:
-    """Renew a lease again and again, until it is over or the command is interrupted."""
+    """Renew a lease periodically until it ends or the command is interrupted."""
     number = lease_id(arguments.lease)
     text, client = lease_text(number), connect(arguments)
     while True:
-        # a stream of one message; to renew a lease twice is as good as once
+        # Each renewal is a one-message stream. Renewing is idempotent, so a retry is safe.
         answer = next(client.stream("/v3/lease/keepalive", {"ID": number}), {})
         ttl = int(answer.get("TTL", 0))
         if not ttl:
@@ -64,11 +64,11 @@ def keep_alive(arguments: argparse.Namespace) -> int:
         show_next(Facts([f"lease {text} keepalived with TTL({ttl})"], {"id": text, "ttl": ttl}), arguments)
         if arguments.once:
             return Exit.OK
-        time.sleep(ttl / RENEWALS)  # what is waited for is time itself
+        time.sleep(ttl / RENEWALS)  # the renewal interval
 
 
 def list_leases(arguments: argparse.Namespace) -> int:
-    """Print the ids of all leases."""
+    """Print the IDs of all leases."""
     answer = connect(arguments).read("/v3/lease/leases", {})
     numbers = [lease_text(int(lease["ID"])) for lease in answer.get("leases", [])]
     lines = [f"found {len(numbers)} leases", *numbers]

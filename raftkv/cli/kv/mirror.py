@@ -1,4 +1,4 @@
-"""``raftkv make-mirror``: one cluster's keys in another one, and every change after them."""
+"""``raftkv make-mirror``: copy keys to another cluster, then replicate every change."""
 
 import argparse
 import os
@@ -18,16 +18,17 @@ from raftkv.client.sync_watch import watch
 from raftkv.errors import ConfigError
 
 REPORT_SECONDS = 30.0
-"""How often the number of keys written is printed, as etcdctl does."""
+"""Interval at which the number of mirrored keys is printed, as in etcdctl."""
 
 MOST_BYTES = 512 * 1024
-"""Base64 of keys and values in one txn: members take requests of 1.5 MiB."""
+"""A txn is split before its base64 values exceed this size. Members accept requests of up to 1.5 MiB."""
 
 
 class Mirror:
-    """Writes at the destination.
+    """Writer for the destination cluster.
 
-    A write in doubt ends the command: sent again, it might take effect for a second time after later ones.
+    A write with an unknown outcome ends the command. If it were retried, the first attempt could still take
+    effect after later writes.
     """
 
     def __init__(self, destination: SyncClient, most: int, prefixes: tuple[bytes, bytes]) -> None:
@@ -37,7 +38,7 @@ class Mirror:
         self._prefixes = prefixes
 
     def put(self, key: str, value: str) -> dict[str, Any]:
-        """Return the operation that mirrors a pair of the source, both in base64."""
+        """Return the operation that mirrors a put. The key and value are base64."""
         return {"request_put": {"key": self._moved(key), "value": value}}
 
     def delete(self, key: str) -> dict[str, Any]:
@@ -45,7 +46,7 @@ class Mirror:
         return {"request_delete_range": {"key": self._moved(key)}}
 
     def apply(self, operations: list[dict[str, Any]]) -> None:
-        """Carry out operations, as many in one txn as it takes."""
+        """Commit operations in order, in as few txns as the limits allow."""
         part: list[dict[str, Any]] = []
         size = 0
         for operation in operations:
@@ -66,7 +67,7 @@ class Mirror:
             except (Refused, Unreachable) as error:
                 if not self.total or not is_passing(error):
                     raise
-                time.sleep(backoff(failures))  # until the destination can be written to again
+                time.sleep(backoff(failures))  # wait for the destination to accept writes again
                 failures += 1
             else:
                 self.total += len(operations)
@@ -78,7 +79,7 @@ class Mirror:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Copy keys to another cluster, then what changes, until the command is interrupted."""
+    """Copy the keys to another cluster, then mirror changes until interrupted."""
     if arguments.no_dest_prefix and arguments.dest_prefix:
         raise ConfigError("--dest-prefix and --no-dest-prefix: choose one")
     prefix = os.fsencode(arguments.prefix)
@@ -97,12 +98,12 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _report(mirror: Mirror) -> None:
     while True:
-        time.sleep(REPORT_SECONDS)  # the interval of a report
+        time.sleep(REPORT_SECONDS)
         print(mirror.total, flush=True)
 
 
 def _follow(source: SyncClient, mirror: Mirror, prefix: bytes, revision: int) -> None:
-    """Mirror each revision as a whole, for as long as the source keeps its history."""
+    """Watch the source from ``revision`` and mirror it revision by revision. Fails if it was compacted."""
     start, end = prefix_of(prefix)
     request = {"key": packed(start), "range_end": packed(end), "start_revision": revision}
     for reply in watch(source, request, time.sleep):

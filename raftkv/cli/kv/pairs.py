@@ -1,4 +1,4 @@
-"""Keys with their values, and headers, as they come from members and as they are shown."""
+"""Encodings of keys, values and response headers: the API's base64, JSON output and Go-style quoting."""
 
 import base64
 from typing import Any, NamedTuple
@@ -6,11 +6,11 @@ from typing import Any, NamedTuple
 from raftkv.cli.kv.quotes import Quoted
 
 Field = tuple[str, object]
-"""A name of etcdctl's ``-w fields`` and what stands behind it."""
+"""A name and its value in etcdctl's ``-w fields`` format."""
 
 
 class Pair(NamedTuple):
-    """A key with its value; ``lease``: the id of its lease, 0 = none."""
+    """A key-value pair with its metadata. ``lease`` is the lease ID, or 0 for none."""
 
     key: bytes
     value: bytes
@@ -21,7 +21,7 @@ class Pair(NamedTuple):
 
     @classmethod
     def read(cls, raw: dict[str, Any]) -> "Pair":
-        """Read etcd's KeyValue in JSON."""
+        """Parse etcd's KeyValue message from its JSON form."""
         return cls(
             unpacked(raw.get("key", "")),
             unpacked(raw.get("value", "")),
@@ -32,7 +32,7 @@ class Pair(NamedTuple):
         )
 
     def as_json(self) -> dict[str, object]:
-        """Return it for JSON: keys and values as text, the lease's id as the verbs take it."""
+        """Return the pair for JSON output, with the key and value as text and the lease ID in hexadecimal."""
         return {
             "key": text_of(self.key),
             "value": text_of(self.value),
@@ -43,7 +43,7 @@ class Pair(NamedTuple):
         }
 
     def simple(self, *, hexadecimal: bool = False, value_only: bool = False) -> list[bytes]:
-        """Return etcdctl's two lines, or only that of the value."""
+        """Return etcdctl's key line and value line, or only the value line."""
         lines = [self.value] if value_only else [self.key, self.value]
         return [_as_hex(line) for line in lines] if hexadecimal else lines
 
@@ -59,7 +59,7 @@ class Pair(NamedTuple):
         ]
 
     def row(self) -> tuple[object, ...]:
-        """Return a row of a table whose header is ``HEADER``."""
+        """Return a table row for the columns in ``HEADER``."""
         lease = lease_text(self.lease) if self.lease else None
         return (*map(shown, self[:2]), self.mod_revision, self.version, lease)
 
@@ -68,14 +68,14 @@ HEADER = ("KEY", "VALUE", "REVISION", "VERSION", "LEASE")
 
 
 def header_json(answer: dict[str, Any]) -> dict[str, object]:
-    """Return the header of an answer for JSON; ids are in hexadecimal, as ``member list`` prints them."""
+    """Return a response header for JSON output. IDs are hexadecimal, as in ``member list``."""
     header = answer.get("header", {})
     ids = {name: f"{int(header[name]):x}" for name in ("cluster_id", "member_id") if name in header}
     return {**ids, **{name: int(header[name]) for name in ("revision", "raft_term") if name in header}}
 
 
 def header_fields(answer: dict[str, Any]) -> list[Field]:
-    """Return etcdctl's fields of the header."""
+    """Return a response header as etcdctl's fields."""
     names = ("ClusterID", "MemberID", "Revision", "RaftTerm")
     header = answer.get("header", {})
     values = (header.get(name, 0) for name in ("cluster_id", "member_id", "revision", "raft_term"))
@@ -83,22 +83,22 @@ def header_fields(answer: dict[str, Any]) -> list[Field]:
 
 
 def revision_of(answer: dict[str, Any]) -> int:
-    """Return the revision in the header of an answer."""
+    """Return the revision in a response's header."""
     return int(answer.get("header", {}).get("revision", 0))
 
 
 def packed(data: bytes) -> str:
-    """Write bytes as the API takes them."""
+    """Encode bytes as base64 for a request."""
     return base64.b64encode(data).decode("ascii")
 
 
 def unpacked(text: str) -> bytes:
-    """Read bytes of the API."""
+    """Decode a base64 field of a response."""
     return base64.b64decode(text)
 
 
 def text_of(data: bytes) -> str | dict[str, str]:
-    """Return bytes for JSON: as text, or marked as ``{"base64": ...}`` when they are no UTF-8."""
+    """Convert bytes for JSON output: a string, or ``{"base64": ...}`` if they are not valid UTF-8."""
     try:
         return data.decode("utf-8")
     except UnicodeDecodeError:
@@ -106,23 +106,23 @@ def text_of(data: bytes) -> str | dict[str, str]:
 
 
 def bytes_of(text: object) -> bytes:
-    """Read what ``text_of`` made. Raises ValueError for anything else."""
+    """Invert ``text_of``. Raises ValueError for any other input."""
     match text:
         case str():
             return text.encode("utf-8")
         case {"base64": str(code), **rest} if not rest:
             return base64.b64decode(code, validate=True)
         case _:
-            raise ValueError('expected a text or {"base64": "..."}')
+            raise ValueError('expected a string or {"base64": "..."}')
 
 
 def shown(data: bytes) -> str:
-    """Return bytes as one line of text, for tables."""
+    """Format bytes as one line of text, with escapes for newlines and invalid UTF-8."""
     return data.decode("utf-8", "backslashreplace").replace("\n", "\\n")
 
 
 def lease_text(number: int) -> str:
-    """Return a lease's id as etcdctl writes and takes it."""
+    """Format a lease ID as etcdctl does."""
     return f"{number & 0xFFFFFFFFFFFFFFFF:016x}"
 
 

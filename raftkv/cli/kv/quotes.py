@@ -1,5 +1,3 @@
-"""Bytes in double quotes, as Go writes and reads them: etcdctl's ``fields`` and the lines of its ``txn``."""
-
 import os
 import re
 import sys
@@ -10,13 +8,13 @@ _LETTERS = {b"a": 7, b"b": 8, b"f": 12, b"n": 10, b"r": 13, b"t": 9, b"v": 11, b
 _ESCAPES = {number: f"\\{letter.decode()}" for letter, number in _LETTERS.items() if letter != b"'"}
 _ESCAPED = rb"(?s)\\(?:x([0-9a-fA-F]{2})|([0-7]{3})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.?))"
 QUOTED = r'"(?:[^"\\]|\\.)*"'
-"""A pattern for one word in double quotes."""
+"""Pattern for a double-quoted string."""
 
 _WORD = rf"{QUOTED}|'[^']*'|[^'\"\s]\S*"
 
 
 class Quoted:
-    """Bytes that are written in quotes."""
+    """Bytes that ``str`` formats as a double-quoted Go string, as in etcdctl's ``fields`` format."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -29,7 +27,7 @@ def _escaped(letter: str) -> str:
     number = ord(letter)
     if number in _ESCAPES:
         return _ESCAPES[number]
-    if 0xDC80 <= number <= 0xDCFF:  # a byte that is no UTF-8
+    if 0xDC80 <= number <= 0xDCFF:  # a byte that is not valid UTF-8
         return f"\\x{number - 0xDC00:02x}"
     if letter.isprintable():
         return letter
@@ -39,7 +37,7 @@ def _escaped(letter: str) -> str:
 
 
 def unquoted(word: str) -> str:
-    """Return a word without its quotes, if it has any, and what its escapes stand for. Raises ConfigError."""
+    """Remove a word's quotes, if any, and expand Go's escapes in double quotes. Raises ConfigError."""
     if word[:1] == "'":
         return word[1:-1]
     if word[:1] != '"':
@@ -55,9 +53,9 @@ def _meant(escape: re.Match[bytes]) -> bytes:
         return chr(int(code, 16)).encode("utf-8", "replace")
     if escape[5] in _LETTERS:
         return bytes([_LETTERS[escape[5]]])
-    raise ConfigError(f"{os.fsdecode(escape[0])} is no escape in double quotes; a backslash is \\\\")
+    raise ConfigError(f"{os.fsdecode(escape[0])} is not a valid escape; write a backslash as \\\\")
 
 
 def words_of(line: str) -> list[str]:
-    """Cut a line into words at its blanks, but for those in quotes. Raises ConfigError."""
+    """Split a line at whitespace outside quotes, and unquote each word. Raises ConfigError."""
     return [unquoted(word) for word in re.findall(_WORD, line)]

@@ -1,4 +1,4 @@
-"""Ranges of any size, read page by page as of one revision."""
+"""Paginated reads of large ranges at a fixed revision."""
 
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -7,11 +7,14 @@ from raftkv.cli.kv.pairs import Pair, packed, revision_of
 from raftkv.client import SyncClient, WrongAnswer
 
 PAGE = 1000
-"""Keys of a page; fewer where their values are so large that an answer would be too long."""
+"""Keys per page. The limit shrinks if large values make a response too long."""
 
 
 class Page(NamedTuple):
-    """Some keys in their order, as of ``revision``; ``total``: those in the whole range from here on."""
+    """One page of sorted keys at ``revision``.
+
+    ``total`` counts the keys from this page to the range's end.
+    """
 
     revision: int
     total: int
@@ -19,13 +22,13 @@ class Page(NamedTuple):
 
 
 def pages(client: SyncClient, bounds: tuple[bytes, bytes], revision: int = 0) -> Iterator[Page]:
-    """Yield the keys in ``bounds`` as of a revision, 0 = the present one; at least one page."""
+    """Yield at least one page of the keys in ``bounds`` at ``revision`` (0 for the current one)."""
     (start, end), limit = bounds, PAGE
     while True:
         body = {"key": packed(start), "range_end": packed(end), "limit": limit, "revision": revision}
         try:
             answer = client.read("/v3/kv/range", body)
-        except WrongAnswer:  # too long, perhaps
+        except WrongAnswer:  # the response may have been too long
             if limit == 1:
                 raise
             limit //= 10
@@ -39,6 +42,6 @@ def pages(client: SyncClient, bounds: tuple[bytes, bytes], revision: int = 0) ->
 
 
 def pairs_in(client: SyncClient, bounds: tuple[bytes, bytes], revision: int) -> Iterator[Pair]:
-    """Yield the same keys one by one."""
+    """Yield the key-value pairs in ``bounds`` at ``revision``, one by one."""
     for page in pages(client, bounds, revision):
         yield from page.pairs

@@ -1,5 +1,3 @@
-"""A lease that is kept alive in the background, for what is held only as long as its holder lives."""
-
 import argparse
 import threading
 import time
@@ -15,9 +13,10 @@ from raftkv.errors import RaftKvError
 
 
 class Session:
-    """A lease inside ``with``; it is ended with the block, and with it what was held.
+    """Context manager for a lease that is renewed in the background and revoked on exit.
 
-    ``lost``: called once, from another thread, before the lease may be over by this clock.
+    Revoking it releases the lock or leadership. If renewal fails, ``lost`` is called once, from another
+    thread, before the lease can have expired by the local clock.
     """
 
     def __init__(self, arguments: argparse.Namespace, ttl: int, lost: Callable[[], object]) -> None:
@@ -45,10 +44,10 @@ class Session:
         try:
             connect(self._arguments).write("/v3/lease/revoke", {"ID": self.lease})
         except RaftKvError:
-            return  # it runs out by itself
+            return  # the lease will expire
 
     def _renew(self) -> None:
-        """Renew the lease until the block ends, or until nobody can say that it still lasts."""
+        """Renew the lease until the session ends or the lease can no longer be assumed valid."""
         patience, pause = self._ttl / RENEWALS / 2, self._ttl / RENEWALS
         client = connect(self._arguments, seconds=patience)
         while not self._over.wait(pause):
@@ -74,11 +73,11 @@ def hold(
     use: Callable[[Session, dict[str, Any]], int],
     lost: Callable[[], object],
 ) -> int:
-    """Wait until a lock or the lead of an election is had; return what ``use`` makes of it.
+    """Acquire a lock or leadership under a new session, and return the result of ``use``.
 
-    ``ask`` asks for it with a lease's id. When the member that waits on this client's behalf is gone, nobody
-    knows what becomes of the attempt. So its lease is ended, whereupon it can do nothing any more, and the
-    next attempt has a lease of its own.
+    ``ask`` sends the blocking request with a lease ID. If the member that serves it fails, the outcome is
+    unknown. The lease is then revoked, so that the attempt can have no effect, and the next attempt uses a
+    new lease.
     """
     failures = 0
     while True:
@@ -90,5 +89,5 @@ def hold(
                     raise
             else:
                 return use(session, answer)
-        time.sleep(backoff(failures))  # for the others to elect a leader
+        time.sleep(backoff(failures))  # give the other members time to elect a leader
         failures += 1

@@ -1,4 +1,4 @@
-"""``raftkv txn``: guards and operations, read line by line as etcdctl reads them."""
+"""``raftkv txn``: read a transaction's compares and operations from stdin, in etcdctl's syntax."""
 
 import argparse
 import os
@@ -21,7 +21,7 @@ from raftkv.cli.words import Parser
 from raftkv.errors import ConfigError
 
 MAX_QUOTED = 200
-"""Characters of a refused line that the error repeats."""
+"""An error repeats at most this many characters of the invalid line."""
 
 _GUARD = re.compile(rf"(\w+)\s*\(\s*({QUOTED})\s*\)\s*(=|!=|<|>)\s*({QUOTED}|\S+)")
 _RESULTS = {"=": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER"}
@@ -40,14 +40,12 @@ _BODIES: dict[str, tuple[str, Callable[[argparse.Namespace], dict[str, Any]]]] =
 
 
 class _LineParser(Parser):
-    """Reads one line; what is wrong with it is an error like others."""
-
     def error(self, message: str) -> NoReturn:
         raise ConfigError(message)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Read a txn from stdin, commit it and print what came of it. An empty line ends each of its parts."""
+    """Read a txn from stdin, commit it and print the response. An empty line ends each of its three parts."""
     with command_input() as own_input:
         body = _read_body(interactive=arguments.interactive)
         if own_input is not None and any(map(_is_content, own_input.lines.arrived())):
@@ -95,18 +93,18 @@ def _read(read: Callable[[str], dict[str, Any]], number: int, line: str) -> dict
         return read(line)
     except ConfigError as error:
         source = sys.stdin
-        number = source.lines.number if isinstance(source, CommandInput) else number  # in a shell script
+        number = source.lines.number if isinstance(source, CommandInput) else number  # inside `raftkv shell`
         raise ConfigError(f"stdin, line {number}: {line[:MAX_QUOTED]}: {error}") from None
 
 
 def _guard(line: str) -> dict[str, Any]:
-    """Read ``mod("key") > "0"``."""
+    """Parse a compare such as ``mod("key") > "0"``."""
     found = _GUARD.fullmatch(line)
     if found is None and line.split(maxsplit=1)[0].lower() in _BODIES:
         raise ConfigError("compares come first; put an empty line before the requests, even without compares")
     if found is None or found[1].lower() not in _TARGETS:
         raise ConfigError(
-            'a compare is like mod("key") > "0"; others than mod: create, version, value, lease'
+            'expected a compare such as mod("key") > "0"; the targets are mod, create, version, value, lease'
         )
     target, field = _TARGETS[found[1].lower()]
     value = unquoted(found[4])
@@ -116,7 +114,7 @@ def _guard(line: str) -> dict[str, Any]:
     if target == "LEASE":
         return {**guard, field: lease_id(value)}
     if not re.fullmatch(r"-?\d+", value):
-        raise ConfigError(f"{found[1]} is compared with a number")
+        raise ConfigError(f"{found[1]} must be compared with a number")
     return {**guard, field: value}
 
 

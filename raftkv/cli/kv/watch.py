@@ -1,4 +1,4 @@
-"""``raftkv watch``: changes as they come, until Ctrl-C."""
+"""``raftkv watch``: print events as they happen, until Ctrl-C."""
 
 import argparse
 import os
@@ -23,7 +23,7 @@ from raftkv.errors import ConfigError, RaftKvError
 
 
 class Change:
-    """One change of a key."""
+    """A watch event: a put or delete of one key."""
 
     def __init__(self, raw: dict[str, Any]) -> None:
         self.type = str(raw.get("type", "PUT"))
@@ -31,7 +31,7 @@ class Change:
         self.previous = Pair.read(raw["prev_kv"]) if "prev_kv" in raw else None
 
     def as_json(self) -> dict[str, object]:
-        """Return it for JSON; a deletion has a key and a revision."""
+        """Return the event for JSON output. A delete has only a key and a revision."""
         kv = self.pair.as_json()
         if self.type == "DELETE":
             kv = {name: kv[name] for name in ("key", "mod_revision")}
@@ -40,7 +40,7 @@ class Change:
 
 
 class Reply:
-    """One reply to a watch: changes, or only how far the watch is."""
+    """Printer for a watch response, which holds events or is a progress notification."""
 
     def __init__(self, reply: dict[str, Any], arguments: argparse.Namespace) -> None:
         self.changes = [Change(raw) for raw in reply.get("events", [])]
@@ -74,7 +74,7 @@ class Reply:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print changes until --limit of them came or the command is interrupted."""
+    """Print events until --limit is reached or the command is interrupted."""
     if arguments.interactive:
         return _run_lines(arguments)
     _take_key(arguments)
@@ -89,12 +89,12 @@ def _take_key(arguments: argparse.Namespace) -> None:
         arguments.range_end = os.environ.get("RAFTKV_WATCH_RANGE_END") or None
     if arguments.key is None:
         raise ConfigError(
-            "watch what? give a KEY, with --prefix for all that begin with it, or $RAFTKV_WATCH_KEY"
+            "nothing to watch: give a KEY (with --prefix to watch a prefix), or set $RAFTKV_WATCH_KEY"
         )
 
 
 def _follow(arguments: argparse.Namespace, general: argparse.Namespace, printing: threading.Lock) -> None:
-    """Print the replies to one watch; ``general``: how to connect and to print."""
+    """Print the responses of one watch. ``general`` holds the connection and output options."""
     left = arguments.limit
     for raw in watch(connect(general), _request(arguments), time.sleep):
         reply = Reply(raw, general)
@@ -127,7 +127,7 @@ def _request(arguments: argparse.Namespace) -> dict[str, Any]:
 
 
 def _run_program(program: Sequence[str], change: Change, revision: int) -> None:
-    """Run a command for a change; it is told in the variables that etcdctl sets, quotes included."""
+    """Run a command for an event, which is passed in the same variables as etcdctl's, including quotes."""
     told = {
         "ETCD_WATCH_REVISION": str(revision),
         "ETCD_WATCH_EVENT_TYPE": f'"{change.type}"',
@@ -136,7 +136,7 @@ def _run_program(program: Sequence[str], change: Change, revision: int) -> None:
     }
     code = subprocess.run(program, env={**os.environ, **told}, check=False).returncode
     if code:
-        raise RaftKvError(f"{program[0]} ended with exit code {code}")
+        raise RaftKvError(f"{program[0]} exited with code {code}")
 
 
 class _LineParser(Parser):
@@ -145,7 +145,7 @@ class _LineParser(Parser):
 
 
 def _run_lines(general: argparse.Namespace) -> int:
-    """Begin a watch for each line of stdin, and go on until all are over."""
+    """Start a watch for each line of stdin, and wait until all have ended."""
     parser = _LineParser(prog="watch", add_help=False, mixed=True, runs=True)
     add_watch(parser)
     printing, failures = threading.Lock(), list[RaftKvError]()
@@ -162,7 +162,7 @@ def _run_lines(general: argparse.Namespace) -> int:
         try:
             name, *words = words_of(line) or [""]
             if name != "watch":
-                raise ConfigError("a line begins with watch")
+                raise ConfigError("each line must start with watch")
             arguments = parser.parse_args(words)
             _take_key(arguments)
         except ConfigError as error:

@@ -1,4 +1,4 @@
-"""``raftkv chaos``: a run under faults, many of them, a check of recorded ones, and a measurement."""
+"""``raftkv chaos``: fault-injection runs against real processes, rechecks, and failover measurement."""
 
 import argparse
 import asyncio
@@ -36,15 +36,15 @@ EXITS = {
 
 
 def run(action: str, arguments: argparse.Namespace) -> int:
-    """Run one of the actions and return its exit code."""
+    """Run the ``chaos`` subcommand ``action`` and return its exit code."""
     actions = {"run": _run, "matrix": _matrix, "check": _check, "failover": _failover}
     return actions[action](arguments)
 
 
 def with_good_end(work: Coroutine[Any, Any, T]) -> T:
-    """Run something that tidies up when it is cancelled: on Ctrl-C, or when asked to end, it is.
+    """Run a coroutine, and cancel it on SIGINT or SIGTERM so that it can clean up.
 
-    A second one does not wait for that. Raises KeyboardInterrupt then, and after a run that was cancelled.
+    A second signal does not wait for the cleanup. Raises KeyboardInterrupt in both cases.
     """
 
     async def main() -> T:
@@ -68,13 +68,14 @@ def with_good_end(work: Coroutine[Any, Any, T]) -> T:
     except asyncio.CancelledError:
         raise KeyboardInterrupt from None
     finally:
-        work.close()  # if it never began
+        work.close()  # in case it never started
 
 
 def _overlook(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Tell of errors that nobody awaits, but not of the many connections that end while they shake hands.
+    """Report unhandled event-loop errors, except for connections lost during a TLS handshake.
 
-    Who wanted one is told by an error of its own; uvloop complains beside that.
+    Faults cause many of those. The code that was connecting gets its own exception, so uvloop's report is
+    redundant.
     """
     if context.get("message") != "Fatal error on SSL protocol":
         loop.default_exception_handler(context)
@@ -87,7 +88,7 @@ def _run(arguments: argparse.Namespace) -> int:
     out = new_run_directory() if arguments.out is None else Path(arguments.out)
     order = _order(arguments, arguments.workload, arguments.faults, parse_seconds(arguments.time), out)
     if arguments.junit and not Path(arguments.junit).absolute().parent.is_dir():
-        raise ConfigError(f"--junit {arguments.junit}: there is no such folder")
+        raise ConfigError(f"--junit {arguments.junit}: its directory does not exist")
     record = with_good_end(execute(order, _tell))
     _print_run(record, order.out, as_json=arguments.json)
     if arguments.junit:
@@ -100,9 +101,9 @@ def _order(
 ) -> RunOptions:
     endpoints = [url for text in arguments.endpoints for url in text.split(",") if url]
     if (arguments.system == "external") != bool(endpoints):
-        raise ConfigError("--endpoints and --system external go together")
+        raise ConfigError("--endpoints and --system external must be given together")
     if endpoints and (arguments.tls or arguments.auth):
-        raise ConfigError("--tls and --auth are for nodes that are started here, not for external ones")
+        raise ConfigError("--tls and --auth apply only to nodes that the run starts, not to external ones")
     return RunOptions(
         arguments.system,
         arguments.nodes,
@@ -121,7 +122,7 @@ def _order(
 
 
 def _tell(state: Progress) -> None:
-    """Tell how far a run is: on a terminal in one line that changes, else in a line each."""
+    """Print a run's progress on stderr. On a terminal each update overwrites the previous one."""
     text = state_text(state)
     if sys.stderr.isatty():
         print(f"\r\x1b[K{text}", end="", file=sys.stderr, flush=True)

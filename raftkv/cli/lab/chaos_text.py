@@ -15,16 +15,16 @@ LONGEST = 2000
 
 
 def state_text(state: Progress) -> str:
-    """Say how far a run is."""
+    """Format a run's progress as one line."""
     faults = ", ".join(state.faults) or "no fault"
-    return f"{state.time:5.0f} s  {state.phase}: {state.acknowledged} ops/s, led by {state.leader}, {faults}"
+    return f"{state.time:5.0f} s  {state.phase}: {state.acknowledged} ops/s, leader {state.leader}, {faults}"
 
 
 def figures_text(record: Record) -> str:
-    """Say in short what a run did."""
+    """Format a run's throughput, faults and leader changes as one line."""
     figures = record.figures
     if not figures or not figures["operations"]:
-        return "nothing was done"
+        return "no operations ran"
     return (
         f"{figures['per_second']:.0f} ops/s, {figures['unknown_share']:.1%} unknown, "
         f"{sum(figures['fired'].values())} faults for {figures['fault_share']:.0%} of the time, "
@@ -33,12 +33,12 @@ def figures_text(record: Record) -> str:
 
 
 def verdict_lines(record: Record, folder: Path) -> Iterator[str]:
-    """Say how a run ended, and why."""
+    """Yield the lines that report a run's verdict and the reasons for it."""
     facts = record.facts
     what = f"{facts['workload']} on {facts['system']} {facts.get('version', '')}".strip()
     yield f"{record.verdict.label}: {what}, seed {facts['seed']}; {figures_text(record)}"
     if record.error:
-        yield f"  it broke off: {record.error}"
+        yield f"  aborted: {record.error}"
     for finding in record.findings:
         if finding.verdict.validity is not Validity.VALID:
             yield from _finding_lines(finding)

@@ -1,4 +1,4 @@
-"""``raftkv history check``."""
+"""``raftkv history check``: check recorded histories against a consistency model."""
 
 import argparse
 import json
@@ -25,7 +25,7 @@ _STDIN = "-"
 def run(arguments: argparse.Namespace) -> int:
     """Check each file, continue after one that cannot be read, and return the worst exit code."""
     if arguments.model is not None:
-        _given(arguments, arguments.model)  # refuses a wrong --initial once, not for each file
+        _given(arguments, arguments.model)  # reject an invalid --initial once, not for each file
     codes = []
     for word in arguments.files:
         try:
@@ -50,9 +50,11 @@ def _given(arguments: argparse.Namespace, model: str) -> Given:
 
 
 def _initial(text: str, model: str) -> Any:
-    """Return the value that ``--initial`` gives: nil, JSON or else a text; for kv-append always a text."""
+    """Parse ``--initial`` as nil, JSON or plain text. For kv-append it is always plain text."""
     if model not in WITH_INITIAL:
-        raise ConfigError(f"--initial {text!r}: {model} begins empty; {', '.join(WITH_INITIAL)} take a value")
+        raise ConfigError(
+            f"--initial {text!r}: {model} starts empty; only {', '.join(WITH_INITIAL)} take a value"
+        )
     if model == KvAppend.name:
         return text
     try:
@@ -65,7 +67,7 @@ def _check_file(file: str, arguments: argparse.Namespace) -> Exit:
     start = time.process_time()
     name = "stdin" if file == _STDIN else file
     try:
-        with gc_suspended():  # a history makes no cycles; to look for them took a quarter of the time
+        with gc_suspended():  # a history has no reference cycles, and GC took a quarter of the time
             text = to_text(sys.stdin.buffer.read(), name) if file == _STDIN else read_text(Path(file))
             model = arguments.model or named_model(text, name)
             report = report_text(text, name, _given(arguments, model), model)
@@ -90,7 +92,7 @@ def _refuse(file: str, error: Exception, *, as_json: bool) -> Exit:
 
 
 def _printable(text: str) -> str:
-    """Write half characters, which file names and JSON may have, as escapes."""
+    """Escape lone surrogates, which file names and JSON strings can contain."""
     return text.encode("utf-8", "backslashreplace").decode("utf-8")
 
 
@@ -99,7 +101,7 @@ def _line(value: dict[str, Any]) -> str:
 
 
 def _text(value: Any) -> str:
-    """Return keys and values, which are bytes in some models, as text."""
+    """Convert bytes, which some models use for keys and values, to text for ``json.dumps``."""
     if isinstance(value, bytes):
         return value.decode("utf-8", "surrogateescape")
     raise TypeError(f"not for JSON: {value!r}")
@@ -135,7 +137,7 @@ def _anomaly(anomaly: Anomaly) -> dict[str, Any]:
 
 
 def _fields(operation: Operation) -> dict[str, Any]:
-    """Return an operation for JSON."""
+    """Return an operation for JSON output."""
     process = operation.process
     return {
         "process": str(process) if isinstance(process, NamedProcess) else process,
@@ -148,7 +150,7 @@ def _fields(operation: Operation) -> dict[str, Any]:
 
 
 def _as_text(file: str, report: Report, seconds: float) -> list[str]:
-    """Return the verdict, the evidence for an invalid one, and what the verdict rests on."""
+    """Format a report: the verdict, the evidence if the history is invalid, and the assumptions."""
     examined = report.examined
     verdict = examined.verdict
     reason = f": {verdict.reason}" if verdict.reason else ""
@@ -164,7 +166,7 @@ def _as_text(file: str, report: Report, seconds: float) -> list[str]:
 
 
 def _unplaced(verdict: Verdict) -> list[str]:
-    """Return how far an order was found, and the operations that could not come next."""
+    """Format the end of the longest linearization found, and the operations that could not follow it."""
     last = verdict.placed[-1:]
     found = f"  an order was found for {len(verdict.placed)} operations, the last one:"
     return [

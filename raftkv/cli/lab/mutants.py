@@ -1,4 +1,4 @@
-"""``raftkv sim mutants``: puts known bugs in, one at a time, and sees whether the simulator finds them."""
+"""``raftkv sim mutants``: inject known bugs one at a time and check that the simulator finds them."""
 
 import argparse
 import json
@@ -14,16 +14,17 @@ from raftkv.lab.sim.search.campaign import local_executor
 
 
 def run(arguments: argparse.Namespace, seconds: float, shrink_seconds: float) -> int:
-    """Hunt, or read what hunts came to; at most ``seconds`` for a mutant. 1 if one was not found.
+    """Search for mutants, or report earlier searches. The exit code is 1 if a mutant was not found.
 
-    What the first search finds is shrunk for ``shrink_seconds``.
+    Each mutant gets at most ``seconds``. The failure that its first search finds is shrunk for
+    ``shrink_seconds``.
     """
     if arguments.read is not None:
         return _write_table(arguments)
     if arguments.again is not None:
         return _try_again(arguments, seconds)
     if arguments.table is not None:
-        raise ConfigError("--table needs --read: hunts are kept as JSON lines first")
+        raise ConfigError("--table needs --read FILE, with the saved output of `sim mutants --json`")
     names = _names(arguments)
     bases = search.BASE_SEEDS[: arguments.searches]
     missed = 0
@@ -47,13 +48,13 @@ def run(arguments: argparse.Namespace, seconds: float, shrink_seconds: float) ->
 
 
 def _try_again(arguments: argparse.Namespace, seconds: float) -> int:
-    """Replace the seeds of a page that show nothing any more; it is written after each, so none is lost."""
+    """Replace a page's seeds that no longer expose their mutants. The page is saved after each mutant."""
     page = Path(arguments.again)
     seeds = report.seeds_on(page.read_text(encoding="utf-8"))
     missed = 0
     for name in _names(arguments) if arguments.only else seeds:
         if name not in seeds:
-            raise ConfigError(f"{page} has no seed of {name}: hunt for it")
+            raise ConfigError(f"{page} has no seed for {name}; search for one with --only {name}")
         most = arguments.most or 2 * mutant_named(name).difficulty.value
         found = search.search(search.Search(name, seeds[name], most, seconds))
         missed += not found.check

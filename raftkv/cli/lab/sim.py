@@ -1,4 +1,4 @@
-"""``raftkv sim``: campaigns of seeds, replay of one, and the way from a seed to a short script."""
+"""``raftkv sim``: run campaigns of seeds, replay a run, and shrink a failing run to a short script."""
 
 import argparse
 import json
@@ -31,7 +31,7 @@ DEFAULT_SEEDS = (0, 100)
 
 
 def run(verb: str, arguments: argparse.Namespace) -> int:
-    """Run one of the verbs and return its exit code."""
+    """Run a ``sim`` subcommand, with the ``--mutant`` installed if one is given. Return its exit code."""
     verbs = {"run": _run, "replay": _replay, "shrink": _shrink, "mutants": _mutants}
     if getattr(arguments, "mutant", None):
         from raftkv.lab.mutants.catalogue import mutant_named
@@ -67,14 +67,14 @@ def _run(arguments: argparse.Namespace) -> int:
             results = run_seeds(job, timely, executor, in_flight, keep_going=arguments.keep_going)
             _add_up(results, totals, job, bar, as_json=arguments.json)
     except KeyboardInterrupt:
-        _sum_up(totals, job, as_json=arguments.json)  # what was run until then was run all the same
+        _sum_up(totals, job, as_json=arguments.json)  # report the seeds that finished
         raise
     _sum_up(totals, job, as_json=arguments.json)
     return Exit.FAILED if totals.failed else Exit.OK
 
 
 def _add_up(results: Iterator[Result], totals: Totals, job: Job, bar: Progress, *, as_json: bool) -> None:
-    """Take in results as they come, and tell how far it is."""
+    """Add results to ``totals`` as they arrive, printing progress and failures."""
     begun = time.perf_counter()
     try:
         for result in results:
@@ -102,7 +102,7 @@ def until(seeds: Iterator[int], seconds: float | None, clock: Callable[[], float
 
 
 def _executor(arguments: argparse.Namespace, resources: ExitStack) -> tuple[Executor, int]:
-    """Return what runs the seeds, and how many are to be under way at once."""
+    """Return the executor for a campaign, and the number of seeds to keep in flight."""
     if arguments.dask:
         from raftkv.lab.sim.search.campaign import cluster_executor
 
@@ -136,7 +136,7 @@ def _as_object(result: Result) -> dict[str, Any]:
 
 def _replay(arguments: argparse.Namespace) -> int:
     if (arguments.record is None) == (arguments.target is None):
-        raise ConfigError("name a seed, a script, or --record FILE")
+        raise ConfigError("give exactly one of a seed, a script and --record FILE")
     if arguments.record is not None:
         return _replay_record(arguments)
     job = _job(arguments)
@@ -153,7 +153,7 @@ def _replay(arguments: argparse.Namespace) -> int:
 
 
 def _run_once(scenario: Scenario, job: Job, page: str | None) -> Result:
-    """Run a scenario, and draw it where a page is wanted."""
+    """Run a scenario, and write its HTML timeline to ``page`` if that is given."""
     if page is None:
         return run_scenario(scenario, core_named(job.core))
     from raftkv.lab.sim.timeline import write_page
@@ -164,7 +164,7 @@ def _run_once(scenario: Scenario, job: Job, page: str | None) -> Result:
 
 
 def _more(result: Result) -> dict[str, Any]:
-    """Return what else is known of a single run."""
+    """Return the additional JSON fields of a single run."""
     known = asdict(result)
     names = (
         "simulated", "operations", "completed", "safety_seconds", "fault_seconds", "marks", "messages",
@@ -174,12 +174,12 @@ def _more(result: Result) -> dict[str, Any]:
 
 
 def _replay_record(arguments: argparse.Namespace) -> int:
-    """Feed the recorded calls of a live member's core to a new core, and compare bit for bit."""
+    """Replay a member's recorded core calls on a new core, and check that the results are identical."""
     from raftkv.lab.replay.file import read_records
     from raftkv.lab.replay.recorder import replay
 
     if arguments.html is not None:
-        raise ConfigError("--html draws a seed or a script: a record is one member's, without the others")
+        raise ConfigError("--html needs a seed or a script; a record covers only one member")
     rest: list[int] = []
     try:
         with Path(arguments.record).open("rb") as file:
@@ -194,7 +194,7 @@ def _replay_record(arguments: argparse.Namespace) -> int:
     elif same:
         print(f"{arguments.record}: all {done.replayed} calls replayed, bit for bit as recorded")
         for size in rest:
-            print(f"  the file ends within the next record, of which it has {size} bytes: it was left out")
+            print(f"  ignored a truncated record of {size} bytes at the end of the file")
     else:
         print(f"{arguments.record}: {done.replayed} calls replayed as recorded; then {done.difference}")
     return Exit.OK if same else Exit.FAILED
@@ -226,16 +226,16 @@ def _shrink(arguments: argparse.Namespace) -> int:
         return Exit.OK
     if not arguments.output:
         print(script, end="")
-    rest = "" if shrunk.complete else "; a limit was reached, --runs and --time allow more"
+    rest = "" if shrunk.complete else "; stopped at a limit, raise --runs or --time to shrink further"
     say(f"{shrunk.result.check}: {lines} lines after {shrunk.runs} runs in {shrunk.seconds:.1f} s{rest}")
     return Exit.OK
 
 
-# ---------------------------------------------------------------- words of the command line
+# ---------------------------------------------------------------- arguments
 
 
 def _job(arguments: argparse.Namespace) -> Job:
-    """Return the job that the options mean; a name that does not exist is found out now."""
+    """Return the job that the options describe. Raises ConfigError for an unknown profile or core."""
     profile_named(arguments.profile)
     core_named(arguments.core)
     return Job(arguments.profile, arguments.nodes, arguments.core, getattr(arguments, "mutant", None) or "")
@@ -248,12 +248,12 @@ def _scenario(target: str, job: Job) -> Scenario:
     try:
         return read_scenario(Path(target))
     except OSError as error:
-        raise ConfigError(f"no seed, and no script: {error.strerror or error}") from error
+        raise ConfigError(f"not a seed or a readable script: {error.strerror or error}") from error
 
 
 @contextmanager
 def _naming_file(target: str) -> Iterator[None]:
-    """Put the name of the scenario's file in front of errors; some mistakes only show during the run."""
+    """Prefix errors with the script's file name. Some mistakes in a script show only during the run."""
     try:
         yield
     except ConfigError as error:
@@ -263,12 +263,12 @@ def _naming_file(target: str) -> Iterator[None]:
 
 
 def parse_seeds(text: str) -> tuple[int, int]:
-    """Return the first seed and the one after the last of ``A..B``; one number is one seed."""
+    """Parse ``A..B`` into a half-open range of seeds. A single number is one seed."""
     first, dots, end = text.partition("..")
     if not first.isdecimal() or not (end.isdecimal() if dots else True):
-        raise ConfigError(f"--seeds {text}: use A..B, the seeds from A to before B")
+        raise ConfigError(f"--seeds {text}: use A..B for the seeds from A up to but not including B")
     begin = int(first)
     stop = int(end) if dots else begin + 1
     if stop <= begin:
-        raise ConfigError(f"--seeds {text}: there are none")
+        raise ConfigError(f"--seeds {text}: the range is empty")
     return begin, stop

@@ -13,7 +13,7 @@ LONGEST_DETAIL = 600
 
 
 def print_failure(result: Result, target: str, job: Job) -> None:
-    """Print what failed, and the commands that show it again; ``target``: the seed or the script."""
+    """Print a failure and the commands to replay and shrink it. ``target`` is the seed or script."""
     named = f"seed {target}" if target.isdecimal() else target
     print(f"{named} failed: {result.check}, at {result.failed_at:.3f} s")
     print(f"  {' '.join(result.detail.split())[:LONGEST_DETAIL]}")
@@ -24,13 +24,13 @@ def print_failure(result: Result, target: str, job: Job) -> None:
 
 
 def print_note(result: Result) -> None:
-    """Print what else there is to know of a run that passed."""
+    """Print the note of a run that passed, if it has one."""
     if result.note:
         print(f"  {' '.join(result.note.split())[:LONGEST_DETAIL]}")
 
 
 def summary_of(totals: Totals) -> dict[str, Any]:
-    """Return a campaign's sums as a JSON object."""
+    """Return a campaign's totals for JSON output."""
     return {
         "seeds": totals.seeds,
         "passed": totals.seeds - len(totals.failed),
@@ -50,7 +50,7 @@ def summary_of(totals: Totals) -> dict[str, Any]:
 
 
 def print_summary(totals: Totals, job: Job) -> None:
-    """Print a campaign's sums for people."""
+    """Print a campaign's totals as text."""
     rates = totals.rates()
     print(
         f"{totals.seeds} seeds of {job.profile} with {job.nodes} nodes: "
@@ -61,8 +61,8 @@ def print_summary(totals: Totals, job: Job) -> None:
         f"{rates['simulated_per_real']:.0f} x real time"
     )
     print(
-        f"operations  {totals.operations}, {totals.completed} completed, {rates['completed_per_seed']:.0f} a "
-        f"seed; a fault was active {rates['fault_share']:.0%} of the time before the healing"
+        f"operations  {totals.operations}, {totals.completed} completed, {rates['completed_per_seed']:.0f} per "
+        f"seed; a fault was active {rates['fault_share']:.0%} of the time before healing"
     )
     print(f"faults      {_counts(totals.faults.most_common())}")
     print(f"never fired {', '.join(totals.never_fired) or 'none'}")
