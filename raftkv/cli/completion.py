@@ -1,13 +1,15 @@
 """``raftkv completion``: completion scripts for bash, zsh and fish, generated from the parser."""
 
-from collections.abc import Iterator
+import argparse
+from collections.abc import Iterator, Sequence
 from shlex import quote
 
-from raftkv.cli.tree import Verb, candidates, walk
-from raftkv.cli.words import Parser
+from raftkv.cli.args import Parser
+from raftkv.cli.exits import Exit
+from raftkv.cli.parser import Subcommand, build_parser, walk
 
 _BASH = """\
-# To use it: source <(raftkv completion bash)
+# Usage: source <(raftkv completion bash)
 _raftkv() {{
     local place=raftkv found= word
     for word in "${{COMP_WORDS[@]:1:COMP_CWORD-1}}"; do
@@ -27,7 +29,7 @@ complete -o default -F _raftkv raftkv"""
 
 _ZSH = """\
 #compdef raftkv
-# To use it: source <(raftkv completion zsh), behind compinit
+# Usage: source <(raftkv completion zsh), after compinit
 _raftkv() {{
     local place=raftkv word
     local -a found
@@ -47,7 +49,7 @@ _raftkv() {{
 if [ "$funcstack[1]" = _raftkv ]; then _raftkv "$@"; else compdef _raftkv raftkv; fi"""
 
 _FISH = """\
-# To use it: raftkv completion fish | source
+# Usage: raftkv completion fish | source
 function __raftkv_place
     set -l place raftkv
     for word in (commandline -opc)[2..-1]
@@ -57,62 +59,91 @@ function __raftkv_place
 end"""
 
 
+def run(arguments: argparse.Namespace) -> int:
+    """Print the completion script for a shell."""
+    print(script(arguments.shell, build_parser()))
+    return Exit.OK
+
+
+def verb_at(parser: Parser, words: Sequence[str]) -> Subcommand:
+    """Return the innermost subcommand that a partial command line names."""
+    path: tuple[str, ...] = ()
+    for word in words:
+        if child := parser.subcommands().get(word):
+            parser, path = child, (*path, word)
+    return Subcommand(path, parser)
+
+
+def candidates(command: Subcommand, previous: str) -> list[str]:
+    """Return the completions after the word ``previous``: an option's choices, or subcommands and options."""
+    for option in command.options:
+        if previous in option.option_strings and option.nargs is None:
+            return [str(choice) for choice in option.choices or ()]
+    fixed = [str(choice) for word in command.positionals for choice in word.choices or ()]
+    names = [name for option in command.options for name in option.option_strings if name.startswith("--")]
+    return [*command.parser.subcommands(), *fixed, *names, "--help"]
+
+
 def script(shell: str, parser: Parser) -> str:
     """Return the completion script for ``bash``, ``zsh`` or ``fish``."""
-    verbs = list(walk(parser))
-    paths = [quote(_place(verb)) for verb in verbs if verb.path]
+    commands = list(walk(parser))
+    paths = [quote(_place(command)) for command in commands if command.path]
     if shell == "fish":
-        return "\n".join([_FISH.format(paths=" ".join(paths)), *_fish_lines(verbs)])
+        return "\n".join([_FISH.format(paths=" ".join(paths)), *_fish_lines(commands)])
     template, places = (_BASH, _bash_places) if shell == "bash" else (_ZSH, _zsh_places)
     return template.format(
-        paths="|".join(paths), choices="\n".join(_choices(shell, verbs)), places="\n".join(places(verbs))
+        paths="|".join(paths),
+        choices="\n".join(_choices(shell, commands)),
+        places="\n".join(places(commands)),
     )
 
 
-def _place(verb: Verb) -> str:
-    return " ".join(("raftkv", *verb.path))
+def _place(command: Subcommand) -> str:
+    return " ".join(("raftkv", *command.path))
 
 
-def _choices(shell: str, verbs: list[Verb]) -> Iterator[str]:
+def _choices(shell: str, commands: list[Subcommand]) -> Iterator[str]:
     """Yield a ``case`` branch for each option that takes a value. Without choices the shell offers files."""
-    for verb in verbs:
-        for option in verb.options:
+    for command in commands:
+        for option in command.options:
             if option.nargs is None:
-                names = "|".join(quote(f"{_place(verb)} {name}") for name in option.option_strings)
-                words = " ".join(candidates(verb, option.option_strings[0]))
+                names = "|".join(quote(f"{_place(command)} {name}") for name in option.option_strings)
+                words = " ".join(candidates(command, option.option_strings[0]))
                 yield f"        {names}) found={quote(words) if shell == 'bash' else f'({words})'} ;;"
 
 
-def _bash_places(verbs: list[Verb]) -> Iterator[str]:
-    for verb in verbs:
-        yield f"            {quote(_place(verb))}) found={quote(' '.join(candidates(verb, '')))} ;;"
+def _bash_places(commands: list[Subcommand]) -> Iterator[str]:
+    for command in commands:
+        yield f"            {quote(_place(command))}) found={quote(' '.join(candidates(command, '')))} ;;"
 
 
-def _zsh_places(verbs: list[Verb]) -> Iterator[str]:
-    for verb in verbs:
-        texts = _texts(verb)
-        words = (quote(f"{name}:{texts.get(name, '')}".rstrip(":")) for name in candidates(verb, ""))
-        yield f"            {quote(_place(verb))}) found=({' '.join(words)}) ;;"
+def _zsh_places(commands: list[Subcommand]) -> Iterator[str]:
+    for command in commands:
+        texts = _texts(command)
+        words = (quote(f"{name}:{texts.get(name, '')}".rstrip(":")) for name in candidates(command, ""))
+        yield f"            {quote(_place(command))}) found=({' '.join(words)}) ;;"
 
 
-def _texts(verb: Verb) -> dict[str, str]:
+def _texts(command: Subcommand) -> dict[str, str]:
     """Return the help text of each subcommand and option that can follow."""
-    texts = {name: inner.description or "" for name, inner in verb.parser.verbs().items()}
-    return texts | {name: str(option.help or "") for option in verb.options for name in option.option_strings}
+    texts = {name: child.description or "" for name, child in command.parser.subcommands().items()}
+    return texts | {
+        name: str(option.help or "") for option in command.options for name in option.option_strings
+    }
 
 
-def _fish_lines(verbs: list[Verb]) -> Iterator[str]:
-    for verb in verbs:
-        begin = f"complete -c raftkv -n {quote(f'__raftkv_place {_place(verb)}')}"
-        for name, inner in verb.parser.verbs().items():
-            yield f"{begin} -f -a {name} -d {quote(inner.description or '')}"
-        for word in verb.others:
+def _fish_lines(commands: list[Subcommand]) -> Iterator[str]:
+    for command in commands:
+        begin = f"complete -c raftkv -n {quote(f'__raftkv_place {_place(command)}')}"
+        for name, child in command.parser.subcommands().items():
+            yield f"{begin} -f -a {name} -d {quote(child.description or '')}"
+        for word in command.positionals:
             for choice in word.choices or ():
                 yield f"{begin} -f -a {choice}"
-        for option in verb.options:
+        for option in command.options:
             names = "".join(
                 f" -l {n[2:]}" if n.startswith("--") else f" -s {n[1:]}" for n in option.option_strings
             )
-            values = candidates(verb, option.option_strings[0]) if option.nargs is None else []
+            values = candidates(command, option.option_strings[0]) if option.nargs is None else []
             value = f" -x -a {quote(' '.join(values))}" if values else " -r" if option.nargs is None else ""
             yield f"{begin}{names}{value} -d {quote(str(option.help or ''))}"

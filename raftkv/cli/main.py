@@ -1,13 +1,44 @@
-"""Entry point of the ``raftkv`` command."""
+"""Entry point of the ``raftkv`` command: runs a subcommand, and reports its errors with advice."""
 
+import argparse
 import os
+import re
 import signal
 import sys
 from collections.abc import Sequence
 from itertools import pairwise
 
+from raftkv.cli.connection import settle
+from raftkv.cli.exits import Exit, exit_for
+from raftkv.cli.output import print_json, silence
 from raftkv.cli.parser import build_parser
-from raftkv.cli.running import run_words
+from raftkv.errors import RaftKvError
+
+_BY_TEXT = (
+    (
+        "rpc not supported for learner",
+        "this member is a learner, which does not serve this request; send it to a voter",
+    ),
+    ("user name is empty", "authenticate with --user, or with --cert if members run --client-cert-auth"),
+    ("root user does not exist", "create that user first: {root}"),
+    ("no leader|leader changed", "check which members are running and connected: {status}"),
+    ("request timed out|deadline exceeded", "a majority of the members may be down or partitioned: {status}"),
+    ("future revision", "that revision does not exist yet; `get -w fields` shows the current revision"),
+    ("database space exceeded", "free space: {compaction}, then {defrag}, then {disarm}"),
+    ("corrupt cluster", "the members' data differs: compare it with {hashkv}, and remove the outlier"),
+    ("too many operations", "the txn has more operations than the members' --max-txn-ops allows"),
+    ("unhealthy cluster", "all members must have been connected for a few seconds: {status}"),
+)
+"""Pattern of a server's error message, and the advice for it. Placeholders name entries of ``_VERBS``."""
+
+_VERBS = {
+    "status": "endpoint status --cluster -w table",
+    "compaction": "compaction REVISION",
+    "defrag": "defrag --cluster",
+    "disarm": "alarm disarm",
+    "hashkv": "endpoint hashkv --cluster",
+    "root": "user add root",
+}
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -26,3 +57,58 @@ def _asks_for_json(words: Sequence[str]) -> bool:
     written = any(name in ("-w", "--write-out") and value == "json" for name, value in pairs)
     alone = {"--json", "-w=json", "-wjson", "--write-out=json"} & {*words}
     return written or bool(alone) or os.environ.get("RAFTKV_WRITE_OUT") == "json"
+
+
+def run_words(parser: argparse.ArgumentParser, words: Sequence[str]) -> int:
+    """Parse and run a command line; return its exit code. Raises SystemExit for help and usage errors."""
+    arguments = parser.parse_args(words)
+    code: int = Exit.OK
+    try:
+        settle(arguments)
+        code = int(arguments.run(arguments))
+        sys.stdout.flush()
+        return code
+    except BrokenPipeError:
+        silence()  # the reader (`| head`) closed the pipe
+        return code
+    except KeyboardInterrupt:
+        print("interrupted", file=sys.stderr)
+        return Exit.INTERRUPTED
+    except (RaftKvError, OSError) as error:
+        return _report(error, as_json=arguments.json)
+
+
+def _report(error: Exception, *, as_json: bool) -> int:
+    code, advice = exit_for(error), advice_for(error)
+    if as_json:
+        told = {"error": str(error), "kind": type(error).__name__, "code": int(code)}
+        print_json({**told, "advice": advice} if advice else told)
+    else:
+        print(f"raftkv: {error}" + (f"\n  {advice}" if advice else ""), file=sys.stderr)
+    return code
+
+
+def advice_for(error: Exception) -> str:
+    """Return advice on what to do about an error, or "" if there is none to add."""
+    from raftkv.lab.cluster.errors import verb  # imported late: a command that succeeds may not need the lab
+
+    commands = {name: command_hint(words) for name, words in _VERBS.items()}
+    match type(error).__name__:
+        case "Unreachable" if "certificate" in str(error) or "TLS" in str(error):
+            return ""  # a server is listening, so starting a cluster would not help
+        case "Unreachable":
+            return f"start a cluster with {command_hint('up')}, or give --endpoints or $RAFTKV_ENDPOINTS"
+        case "NoAnswer":
+            return f"the member may be busy or paused: {commands['status']}; or raise --command-timeout"
+        case "OutcomeUnknown":
+            return "read the affected keys to see whether the write took effect before you retry it"
+        case "LeaseNotFound":
+            return f"it expired, was revoked or never existed; {command_hint('lease list')} lists the leases"
+        case "KeyNotFound":
+            return "--ignore-value and --ignore-lease need an existing key"
+        case "Compacted":
+            oldest = getattr(error, "revision", 0)
+            return f"the oldest available revision is {oldest}" if oldest else "use a newer revision"
+    text = str(error) if isinstance(error, RaftKvError) else ""
+    found = (advice for pattern, advice in _BY_TEXT if re.search(pattern, text))
+    return next(found, "").format(**commands)

@@ -1,7 +1,7 @@
-"""``raftkv manual``: the manual, made from the parser itself, so that it can't say anything else.
+"""``raftkv manual``: the command reference, generated from the parser so that the two always agree.
 
-Three forms of the same: text for the terminal, the page of the documentation (docs/reference.md), and the man
-page (docs/man/raftkv.1). Tests hold the two files against the program.
+It has three formats: text for a terminal, Markdown (docs/reference.md) and a man page (docs/man/raftkv.1).
+Tests check that the two files are up to date. Options that several subcommands share are described once.
 """
 
 import argparse
@@ -9,30 +9,29 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from raftkv import __version__
-from raftkv.cli import tree
+from raftkv.cli.args import CLIENT_OPTIONS, CLIENT_OPTIONS_NOTE, Parser, sentence
 from raftkv.cli.exits import Exit
-from raftkv.cli.words import CLIENT_OPTIONS, Parser
+from raftkv.cli.parser import DESCRIPTION, EXIT_CODES, GROUPS, USAGE, Subcommand, build_parser, walk
 
-SYNOPSIS = "raftkv [options] VERB [options] [arguments]"
-OF_CLIENTS = (
-    "Every verb of a client takes these, and so does raftkv itself before the verb. Each is a variable too: "
-    "--command-timeout is RAFTKV_COMMAND_TIMEOUT. A flag goes first."
+SHARED_OPTIONS = (
+    "Client subcommands take all of these options. Other subcommands list the ones that they take. "
+    + CLIENT_OPTIONS_NOTE
 )
 ENVIRONMENT = (
-    "Each flag of raftkv serve is a variable too: --data-dir is RAFTKV_DATA_DIR. "
-    "Variables that other verbs read are named at their options."
+    "Each flag of raftkv serve can also be set in the environment: --data-dir is RAFTKV_DATA_DIR. "
+    "Variables that other subcommands read are named with their options."
 )
 
 
 class Argument(NamedTuple):
-    """An option or a positional argument: how it is written, and what it means."""
+    """An option or positional argument: its syntax and its help text."""
 
-    written: str
+    syntax: str
     text: str
 
 
-class Verb(NamedTuple):
-    """One verb: ``name`` with all words before it, ``depth`` how many these are."""
+class Section(NamedTuple):
+    """One subcommand's part of the manual. ``depth`` is 0 for a top-level subcommand."""
 
     name: str
     depth: int
@@ -41,69 +40,63 @@ class Verb(NamedTuple):
     arguments: tuple[Argument, ...]
 
 
-def run(parser: Parser, arguments: argparse.Namespace) -> int:
-    """Print the manual of ``parser`` in the form that was asked for."""
-    print(FORMS[arguments.format](parser), end="")
+def run(arguments: argparse.Namespace) -> int:
+    """Print the manual in the format that ``--format`` selects."""
+    print(FORMATS[arguments.format](build_parser()), end="")
     return Exit.OK
 
 
-# ---------------------------------------------------------------- what the parser knows
+# ---------------------------------------------------------------- reading the parser
 
 
-def verbs_of(parser: Parser) -> Iterator[Verb]:
-    """Yield all verbs below ``parser``, in the order of its help. The options of clients are left out."""
-    for verb in tree.walk(parser):
-        if verb.path:
-            yield _verb(verb, parser.prog)
+def sections(parser: Parser) -> Iterator[Section]:
+    """Yield a section for every subcommand below ``parser``."""
+    for command in walk(parser):
+        if command.path:
+            yield _section(command, parser.prog)
 
 
-def of_clients(parser: Parser) -> tuple[Argument, ...]:
-    """Return the options that all verbs of a client take."""
-    shared = (action for action in parser.arguments() if action.dest in CLIENT_OPTIONS)
-    return tuple(Argument(_written(action), _expand(action, parser)) for action in shared)
+def _shared_options(parser: Parser) -> tuple[Argument, ...]:
+    return tuple(_argument(action, parser) for action in parser.arguments() if action.dest in CLIENT_OPTIONS)
 
 
-def _verb(verb: tree.Verb, program: str) -> Verb:
-    parser, name = verb.parser, " ".join([program, *verb.path])
-    words, arguments, optional = [name], [], verb.is_client
-    for action in parser.arguments():
-        if action.help == argparse.SUPPRESS or (verb.is_client and action.dest in CLIENT_OPTIONS):
-            continue
-        written = _written(action)
-        arguments.append(Argument(written, _expand(action, parser)))
-        if action.option_strings and not action.required:
-            optional = True
-        else:
-            words.append(written)
-    if optional:
-        words.insert(1, "[options]")
-    if parser.verbs():
-        words.append("VERB" if not words[2:] else "| VERB")
-    groups = [group for group in parser._action_groups if group.description]  # noqa: SLF001 - handed out nowhere
-    notes = [_sentence(f"{group.title}: {group.description}") for group in groups if not verb.is_client]
-    text = [parser.description or "", *notes, parser.epilog or ""]
-    if verb.is_client:
-        text.append("Takes the options of clients.")
-    text = list(filter(None, text))
-    return Verb(name, len(verb.path) - 1, " ".join(words), "\n\n".join(text), tuple(arguments))
+def _is_shared(action: argparse.Action) -> bool:
+    """Return whether a subcommand's option is a client option, and not its own option of the same name."""
+    return action.dest in CLIENT_OPTIONS and action.default == argparse.SUPPRESS
 
 
-def _sentence(text: str) -> str:
-    return f"{text[:1].upper()}{text[1:].rstrip('.')}."
+def _section(command: Subcommand, program: str) -> Section:
+    parser, name = command.parser, " ".join([program, *command.path])
+    actions = [action for action in parser.arguments() if action.help != argparse.SUPPRESS]
+    operands = [_syntax(action) for action in actions if action.required or not action.option_strings]
+    usage = [name, *(["[options]"] if len(operands) < len(actions) else []), *operands]
+    if parser.subcommands():
+        usage.append("| SUBCOMMAND" if operands else "SUBCOMMAND")
+    paragraphs = [parser.description or ""]
+    if command.is_client:
+        paragraphs.append("Takes all shared options.")
+    else:
+        groups = parser._action_groups  # noqa: SLF001 - argparse has no public accessor
+        paragraphs += [
+            sentence(f"{group.title}: {group.description}") for group in groups if group.description
+        ]
+        if shared := [action.option_strings[0] for action in actions if _is_shared(action)]:
+            paragraphs.append(f"Shared options: {', '.join(shared)}.")
+    own = tuple(_argument(action, parser) for action in actions if not _is_shared(action))
+    return Section(name, len(command.path) - 1, " ".join(usage), "\n\n".join(filter(None, paragraphs)), own)
 
 
-def _expand(action: argparse.Action, parser: Parser) -> str:
+def _argument(action: argparse.Action, parser: Parser) -> Argument:
     text = action.help or ""
-    return text % {**vars(action), "prog": parser.prog} if "%" in text else text
+    return Argument(_syntax(action), text % {**vars(action), "prog": parser.prog} if "%" in text else text)
 
 
-def _written(action: argparse.Action) -> str:
-    """Return an argument as the usage shows it: ``--data DIR``, ``FILE [FILE ...]``."""
-    flags, value = ", ".join(action.option_strings), _value(action)
-    return " ".join(filter(None, (flags, value)))
+def _syntax(action: argparse.Action) -> str:
+    """Format an argument as in a usage line: ``--data DIR``, ``FILE [FILE ...]``."""
+    return " ".join(filter(None, (", ".join(action.option_strings), _value_syntax(action))))
 
 
-def _value(action: argparse.Action) -> str:
+def _value_syntax(action: argparse.Action) -> str:
     if action.nargs == 0:
         return ""
     name: Any = action.metavar
@@ -111,113 +104,103 @@ def _value(action: argparse.Action) -> str:
         name = "{" + ",".join(map(str, action.choices)) + "}"
     elif name is None:
         name = action.dest.upper()
-    if isinstance(name, tuple):
-        return " ".join(name)
-    forms: Mapping[Any, str] = {
-        "?": f"[{name}]",
-        "*": f"[{name} ...]",
-        "+": f"{name} [{name} ...]",
-        argparse.REMAINDER: f"{name} ...",
-    }
-    return " ".join([name] * action.nargs) if isinstance(action.nargs, int) else forms.get(action.nargs, name)
+    by_nargs: Mapping[Any, str] = {"?": f"[{name}]", "*": f"[{name} ...]", "+": f"{name} [{name} ...]"}
+    return by_nargs.get(action.nargs, name)
 
 
-# ---------------------------------------------------------------- its three forms
+# ---------------------------------------------------------------- text
 
 
 def as_text(parser: Parser) -> str:
-    """Return the manual for a terminal."""
+    """Format the manual for a terminal."""
     lines = [
-        f"raftkv {__version__}: {parser.description}",
-        "",
-        SYNOPSIS,
-        "",
-        (parser.epilog or "").strip(),
-        *("", "Options of clients", f"    {OF_CLIENTS}", *_indented(of_clients(parser))),
+        *(f"raftkv {__version__}: {DESCRIPTION}", "", USAGE, "", f"Exit codes: {EXIT_CODES}"),
+        *("", "Shared options", f"    {SHARED_OPTIONS}", *_text_arguments(_shared_options(parser))),
     ]
-    for verb in verbs_of(parser):
-        lines += ["", verb.usage, *(f"    {line}".rstrip() for line in verb.text.strip().splitlines())]
-        lines += _indented(verb.arguments)
+    for section in sections(parser):
+        lines += ["", section.usage, *(f"    {line}".rstrip() for line in section.text.splitlines())]
+        lines += _text_arguments(section.arguments)
     return "\n".join([*lines, "", ENVIRONMENT, ""])
 
 
-def _indented(arguments: tuple[Argument, ...]) -> Iterator[str]:
+def _text_arguments(arguments: tuple[Argument, ...]) -> Iterator[str]:
     for argument in arguments:
-        yield from (f"      {argument.written}", f"          {argument.text}")
+        yield from (f"      {argument.syntax}", f"          {argument.text}")
+
+
+# ---------------------------------------------------------------- Markdown
 
 
 def as_markdown(parser: Parser) -> str:
-    """Return the page of the documentation."""
+    """Format the manual as a page of the documentation."""
     lines = [
         "# Command reference",
         "",
-        "Every verb of `raftkv`, made from the program by `raftkv manual --format markdown`. In a checkout",
-        "`./cluster.sh VERB` is the same command. What the verbs are good for: [keys](cli.md),",
-        "[the local cluster](local-cluster.md), [all others](commands.md).",
-        "",
-        _plain(_sentence(" ".join((parser.epilog or "").split()))),
-        "",
-        _plain(ENVIRONMENT),
-        *("", "## Options of clients", "", _plain(OF_CLIENTS), *_table(of_clients(parser))),
+        "This page is generated by `raftkv manual --format markdown`. `raftkv help SUBCOMMAND` prints the same",
+        "information. In a checkout, `./cluster.sh SUBCOMMAND` is the same as `raftkv SUBCOMMAND`.",
+        *("", "| purpose | subcommands |", "|---|---|"),
     ]
-    for verb in verbs_of(parser):
-        lines += ["", "##" + "#" * verb.depth + f" {verb.name}", "", f"`{verb.usage}`", ""]
-        lines += [_plain(verb.text.strip()), *_table(verb.arguments)]
+    for group in GROUPS:
+        lines.append(f"| {group.title} | {', '.join(f'[{name}](#raftkv-{name})' for name in group.names)} |")
+    lines += ["", f"Exit codes: {EXIT_CODES}", "", _escape_markdown(ENVIRONMENT)]
+    lines += ["", "## Shared options", "", _escape_markdown(SHARED_OPTIONS)]
+    lines += _markdown_arguments(_shared_options(parser))
+    for section in sections(parser):
+        lines += ["", f"##{'#' * section.depth} {section.name}", "", f"`{section.usage}`", ""]
+        lines += [_escape_markdown(section.text), *_markdown_arguments(section.arguments)]
     return "\n".join([*lines, ""])
 
 
-def _table(arguments: tuple[Argument, ...]) -> Iterator[str]:
+def _markdown_arguments(arguments: tuple[Argument, ...]) -> Iterator[str]:
     if arguments:
         yield from ("", "| argument | meaning |", "|---|---|")
     for argument in arguments:
-        written = argument.written.replace("|", r"\|")
-        yield f"| `{written}` | {_plain(argument.text)} |"
+        syntax = argument.syntax.replace("|", r"\|")
+        yield f"| `{syntax}` | {_escape_markdown(argument.text)} |"
 
 
-def _plain(text: str) -> str:
-    """Return text that Markdown takes as it is."""
+def _escape_markdown(text: str) -> str:
     for character in "\\*|":
         text = text.replace(character, f"\\{character}")
     return text.replace("<", "&lt;")
 
 
+# ---------------------------------------------------------------- man page
+
+
 def as_man(parser: Parser) -> str:
-    """Return the man page, in the language of ``man(7)``."""
+    """Format the manual with the macros of ``man(7)``."""
     lines = [
         f'.TH RAFTKV 1 "" "raftkv {__version__}" "User Commands"',
-        *(".SH NAME", "raftkv \\- " + _roff(parser.description or "").rstrip(".")),
-        *(".SH SYNOPSIS", ".B " + _roff(SYNOPSIS)),
-        *(".SH DESCRIPTION", "raftkv starts and looks after clusters, and reads and writes their keys."),
-        "Every verb explains itself with \\-\\-help.",
-        *(".SH OPTIONS OF CLIENTS", _roff(OF_CLIENTS), *_tagged(of_clients(parser))),
-        ".SH VERBS",
+        *(".SH NAME", "raftkv \\- " + _escape_roff(DESCRIPTION).rstrip(".")),
+        *(".SH SYNOPSIS", ".B " + _escape_roff(USAGE)),
+        *(".SH DESCRIPTION", "raftkv runs and administers clusters, and reads and writes their keys."),
+        "Every subcommand prints its own help with \\-\\-help.",
+        *(".SH SHARED OPTIONS", _escape_roff(SHARED_OPTIONS), *_man_arguments(_shared_options(parser))),
+        ".SH SUBCOMMANDS",
     ]
-    for verb in verbs_of(parser):
-        lines += [f".SS {_roff(verb.usage)}", *_paragraphs(verb.text), *_tagged(verb.arguments)]
-    lines += [".SH EXIT STATUS", *_paragraphs((parser.epilog or "").removeprefix("exit codes: "))]
-    lines += [".SH ENVIRONMENT", _roff(ENVIRONMENT)]
+    for section in sections(parser):
+        lines += [f".SS {_escape_roff(section.usage)}", _man_paragraphs(section.text)]
+        lines += _man_arguments(section.arguments)
+    lines += [".SH EXIT STATUS", _man_paragraphs(EXIT_CODES)]
+    lines += [".SH ENVIRONMENT", _escape_roff(ENVIRONMENT)]
     lines += [".SH SEE ALSO", "etcd(1), curl(1)"]
     return "\n".join([*lines, ""])
 
 
-def _tagged(arguments: tuple[Argument, ...]) -> Iterator[str]:
+def _man_arguments(arguments: tuple[Argument, ...]) -> Iterator[str]:
     for argument in arguments:
-        yield from (".TP", f".B {_roff(argument.written)}", _roff(argument.text))
+        yield from (".TP", f".B {_escape_roff(argument.syntax)}", _escape_roff(argument.text))
 
 
-def _paragraphs(text: str) -> list[str]:
-    return "\n.PP\n".join(_roff(" ".join(part.split())) for part in text.strip().split("\n\n")).split("\n")
+def _man_paragraphs(text: str) -> str:
+    return "\n.PP\n".join(_escape_roff(" ".join(part.split())) for part in text.split("\n\n"))
 
 
-def _roff(text: str) -> str:
-    """Return text that ``man`` shows as it is."""
+def _escape_roff(text: str) -> str:
     text = text.replace("\\", "\\e").replace("-", "\\-")
     return f"\\&{text}" if text.startswith((".", "'")) else text
 
 
-FORMS: Mapping[str, Callable[[Parser], str]] = {
-    "text": as_text,
-    "markdown": as_markdown,
-    "man": as_man,
-}
+FORMATS: Mapping[str, Callable[[Parser], str]] = {"text": as_text, "markdown": as_markdown, "man": as_man}
 """The values of ``--format``."""

@@ -1,9 +1,13 @@
 """Terminal output, and the ``--write-out`` formats: ``simple``, ``json``, ``table`` and ``fields``."""
 
+import argparse
 import json
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, NamedTuple, Protocol
+
+from raftkv.cli.encoding import Field
 
 
 def say(text: str) -> None:
@@ -59,3 +63,114 @@ def size(count: int) -> str:
         value /= 1000
         del units[0]
     return f"{value:.1f} {units[0]}" if value < 10 and units[0] != "B" else f"{value:.0f} {units[0]}"
+
+
+# ---------------------------------------------------------------- --write-out formats
+
+
+class Table(NamedTuple):
+    """A header and rows, for ``-w table``."""
+
+    header: Sequence[str]
+    rows: Sequence[Sequence[object]]
+
+
+class Answer(Protocol):
+    """A result that can be printed in each ``--write-out`` format."""
+
+    def simple(self) -> Iterable[bytes]:
+        """Return the lines of the ``simple`` format, without line endings."""
+
+    def fields(self) -> Iterable[Field]:
+        """Return the name-value pairs of the ``fields`` format, one per line."""
+
+    def as_json(self) -> object:
+        """Return the value for the ``json`` format."""
+
+    def table(self) -> Table:
+        """Return the header and rows of the ``table`` format."""
+
+
+def show(answer: Answer, arguments: argparse.Namespace) -> None:
+    """Print a result in the format that ``--write-out`` selects."""
+    match arguments.write_out:
+        case "json":
+            print_json(answer.as_json())
+        case "table":
+            print_table(*answer.table())
+        case "fields":
+            _write(f'"{name}" : {_plain(value)}'.encode() if name else b"" for name, value in answer.fields())
+        case _:
+            _write(answer.simple())
+
+
+def show_next(answer: Answer, arguments: argparse.Namespace) -> None:
+    """Print and flush one result of a stream. In JSON format each result is one line."""
+    if arguments.write_out == "json":
+        print(json.dumps(answer.as_json(), ensure_ascii=False))
+    else:
+        show(answer, arguments)
+    sys.stdout.flush()
+
+
+def _write(lines: Iterable[bytes]) -> None:
+    sys.stdout.flush()
+    for line in lines:
+        sys.stdout.buffer.write(line + b"\n")
+    sys.stdout.buffer.flush()
+
+
+def _plain(value: object) -> str:
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+class Facts:
+    """A result made of one flat object or a list of them, plus the lines of its ``simple`` format.
+
+    ``cells`` maps a field name to a function that formats that field in a table.
+    """
+
+    def __init__(
+        self,
+        lines: Sequence[str],
+        facts: dict[str, Any] | list[dict[str, Any]],
+        cells: Mapping[str, Callable[[Any], object]] = {},
+    ) -> None:
+        self._lines = lines
+        self._facts = facts
+        self._cells = cells
+
+    def simple(self) -> Iterable[bytes]:
+        """See ``Answer``."""
+        return [line.encode("utf-8", "surrogateescape") for line in self._lines]
+
+    def fields(self) -> Iterable[Field]:
+        """See ``Answer``. An empty line follows each object of a list."""
+        for row in self._rows():
+            yield from ((_camel(name), _joined(value)) for name, value in row.items())
+            if isinstance(self._facts, list):
+                yield "", None
+
+    def as_json(self) -> object:
+        """See ``Answer``."""
+        return self._facts
+
+    def table(self) -> Table:
+        """See ``Answer``."""
+        rows = self._rows()
+        names = list(rows[0]) if rows else []
+        header = [name.replace("_", " ").upper() for name in names]
+        return Table(header, [[self._cells.get(name, _joined)(row[name]) for name in names] for row in rows])
+
+    def _rows(self) -> list[dict[str, Any]]:
+        return self._facts if isinstance(self._facts, list) else [self._facts]
+
+
+def _camel(name: str) -> str:
+    return "".join("ID" if part == "id" else part[:1].upper() + part[1:] for part in name.split("_"))
+
+
+def _joined(value: object) -> object:
+    if isinstance(value, bool):
+        return str(value).lower()
+    return ",".join(map(str, value)) if isinstance(value, list) else value

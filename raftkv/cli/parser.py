@@ -1,154 +1,188 @@
-"""The verbs and their arguments. Nothing here imports what a verb needs to run."""
+"""The top-level parser, the overview that ``raftkv --help`` prints, and the tree of subcommands.
+
+No parser module imports a handler; see ``Later``.
+"""
 
 import argparse
-from typing import Any
+from collections.abc import Iterator
+from typing import Any, NamedTuple
 
 from raftkv import __version__
-from raftkv.cli.kv.parser import VERBS as KEY_VERBS
-from raftkv.cli.kv.parser import add_key_verbs
-from raftkv.cli.words import CLIENT, JSON, JsonParser, Later, Parser, add_common, parent, positive, verb
+from raftkv.cli.args import (
+    CLIENT_OPTIONS,
+    JSON,
+    JsonParser,
+    Later,
+    Parser,
+    add_client_options,
+    client_subcommand,
+    subcommand,
+)
+from raftkv.cli.exits import Exit
 
-_DESCRIPTION = "A Raft key-value store that speaks etcd v3's API."
-_EPILOG = """\
-exit codes: 0 ok, 1 failed, 2 usage, 3 not found, 4 a txn's guard did not hold, 5 no leader or time-out,
-6 unreachable, 7 unknown outcome (the write may have happened), or a weak chaos run
-"""
+DESCRIPTION = "A Raft key-value store that speaks etcd v3's API."
+USAGE = "raftkv SUBCOMMAND [options] [arguments]"
+EXIT_CODES = """\
+0 success, 1 failure, 2 usage error, 3 not found, 4 txn compare failed,
+5 no leader or timeout, 6 unreachable, 7 unknown outcome (the write may have taken effect)
+or inconclusive chaos run."""
+
+
+class Group(NamedTuple):
+    """Subcommands with a common purpose, as listed in the overview."""
+
+    title: str
+    names: list[str]
+    example: str
+
+
+_LOCAL = Group(
+    "Run a local cluster",
+    ["up", "down", "status", "ps", "top", "logs", "leader", "add", "remove", "doctor", "demo", "clean"],
+    "up -n 3",
+)
+_FAULTS = Group(
+    "Inject faults into it (network, clock and disk faults need `up --chaos`)",
+    ["kill", "stop", "restart", "pause", "resume", "partition", "slow", "drop", "clock", "disk", "heal"],
+    "partition '1|2,3'",
+)
+_KEYS = Group(
+    "Use keys, leases and locks, as with etcdctl",
+    [
+        *("put", "get", "del", "txn", "watch", "history", "diff", "export", "import", "make-mirror"),
+        *("lease", "lock", "elect"),
+    ],
+    "put greeting hello",
+)
+_ADMIN = Group(
+    "Administer any cluster",
+    [
+        *("member", "endpoint", "move-leader", "compaction", "defrag", "alarm", "snapshot", "check"),
+        *("auth", "user", "role"),
+    ],
+    "endpoint status --cluster -w table",
+)
+_SERVER = Group(
+    "Run and inspect one member", ["serve", "certs", "wal"], "serve --name n1 --data-dir n1.raftkv"
+)
+_LAB = Group("Test a store (see also `history check`)", ["sim", "chaos"], "sim run --seeds 0..10")
+_COURSE = Group("Learn Raft by implementing it", ["learn", "grade"], "learn start 1")
+_TOOLS = Group(
+    "Get help and shell support",
+    ["help", "manual", "shell", "completion", "version", "sbom"],
+    "help lease grant",
+)
+GROUPS = (_LOCAL, _FAULTS, _KEYS, _ADMIN, _SERVER, _LAB, _COURSE, _TOOLS)
 
 
 def build_parser(first: str = "", *, as_json: bool = False) -> Parser:
-    """Return the parser of the whole command; each verb sets ``run``.
+    """Return the parser of the ``raftkv`` command. Parsing stores the subcommand's handler as ``run``.
 
-    ``first``: the first word to be read, if it is known. For a call to a cluster no others are
-    made: that would take longer than the call; nor for ``learn``, at which somebody waits for a verdict.
-    ``as_json``: how usage errors are told.
+    ``first`` is the first word of the command line, if it is known. The parser may then contain only that
+    subcommand, because building all of them takes longer than a request to a cluster. With ``as_json``, usage
+    errors are printed as JSON.
     """
     parser = (JsonParser if as_json else Parser)(
-        prog="raftkv",
-        usage="raftkv [options] VERB ...",
-        description=_DESCRIPTION,
-        epilog=_EPILOG,
+        prog="raftkv", usage=USAGE, description=DESCRIPTION, overview=_overview()
     )
     parser.add_argument("--version", action="version", version=f"raftkv {__version__}")
-    add_common(parser, absent=False)
-    verbs = parser.add_subparsers(title="verbs", metavar="VERB", required=True, prog="raftkv")
-    if first in KEY_VERBS:
-        add_key_verbs(verbs, only=first)
-        return parser
+    add_client_options(parser, with_defaults=True)
+    subparsers = parser.add_subparsers(metavar="SUBCOMMAND", required=True, prog="raftkv")
+    if first in _KEYS.names:
+        from raftkv.cli.kv import parser as kv
 
-    from raftkv.cli.course.learn_parser import add_learn
+        kv.BUILDERS[first](subparsers)
+    elif first in _ADMIN.names + _SERVER.names:
+        from raftkv.cli.admin import parser as admin
 
-    if first == "learn":
-        add_learn(verbs)
-        return parser
+        admin.BUILDERS[first](subparsers)
+    elif first in _COURSE.names:
+        from raftkv.cli.course import parser as course
 
-    from raftkv.cli.admin.upkeep_parser import add_only, add_upkeep_verbs
-
-    if add_only(verbs, first):
-        return parser
-
-    from raftkv.cli.cluster.parser import add_cluster_verbs, add_member_verbs, add_snapshot_take
-    from raftkv.cli.course.grade_parser import add_grade
-    from raftkv.cli.lab.chaos_parser import add_chaos
-    from raftkv.cli.lab.sim_parser import add_sim
-
-    add_cluster_verbs(verbs)
-    add_member_verbs(verbs)
-    add_key_verbs(verbs)
-    add_upkeep_verbs(verbs)
-    add_snapshot_take(verbs)
-    _add_wal(verbs)
-    _add_serve(verbs)
-    _add_certs(verbs)
-    add_sim(verbs)
-    add_chaos(verbs)
-    add_learn(verbs)
-    add_grade(verbs)
-    _add_help(verbs)
+        course.add_subcommands(subparsers)
+    else:
+        _add_all(subparsers)
     return parser
 
 
-def _add_wal(verbs: Any) -> None:
-    wal = verbs.add_parser(
-        "wal", help="look at a member's log", description="Look at a member's log; nothing is changed."
-    )
-    inner = wal.add_subparsers(title="verbs", metavar="VERB", required=True)
-    folder = parent("folder", metavar="DIR", help="the member's data folder, or its member/wal")
-    dump = verb(
-        inner, "dump", "print what is in it, record by record", Later("admin.wal.run", "dump"), folder, JSON
-    )
-    dump.add_argument("--limit", type=int, metavar="N", help="only the last N records")
-    verb(
-        inner,
-        "verify",
-        "check it and the snapshots that it names; exit code 1 if anything acknowledged is damaged",
-        Later("admin.wal.run", "verify"),
-        folder,
-        JSON,
-    )
+def _overview() -> str:
+    groups = (f"{group.title}:\n  {'  '.join(group.names)}\n  $ raftkv {group.example}" for group in GROUPS)
+    footer = "`raftkv help SUBCOMMAND` explains a subcommand and its options, such as --endpoints."
+    return "\n\n".join([f"usage: {USAGE}", DESCRIPTION, *groups, footer, f"Exit codes: {EXIT_CODES}"]) + "\n"
 
 
-def _add_serve(verbs: Any) -> None:
-    from raftkv.cli.admin.flags import add_flags
+def _add_all(subparsers: Any) -> None:
+    from raftkv.cli.admin import parser as admin
+    from raftkv.cli.cluster import parser as cluster
+    from raftkv.cli.course import parser as course
+    from raftkv.cli.kv import parser as kv
+    from raftkv.cli.lab import parser as lab
 
-    serve = verb(verbs, "serve", "run one member in the foreground", Later("admin.serve.run"))
-    add_flags(serve)
-
-
-def _add_certs(verbs: Any) -> None:
-    text = "make certificates for a lab or a class: of an authority, members and clients"
-    certs = verb(verbs, "certs", text, Later("admin.certs.run"), JSON)
-    certs.add_argument(
-        "folder", nargs="?", default="certs", metavar="DIR", help="where they go (default: certs)"
-    )
-    certs.add_argument(
-        "--host",
-        action="append",
-        metavar="HOST,..",
-        help="names and addresses of members' machines, besides this one",
-    )
-    certs.add_argument(
-        "--client",
-        action="append",
-        metavar="NAME",
-        help="a client's name, any number of times (default: root)",
-    )
-    certs.add_argument(
-        "--days", type=positive, default=365, metavar="N", help="how long they are good (default: 365)"
-    )
-    certs.add_argument(
-        "--renew", action="store_true", help="make those anew that are there; the authorities and keys stay"
-    )
+    cluster.add_subcommands(subparsers)
+    for add in (*kv.BUILDERS.values(), *admin.BUILDERS.values()):
+        add(subparsers)
+    lab.add_subcommands(subparsers)
+    course.add_subcommands(subparsers)
+    _add_tools(subparsers)
 
 
-def _add_help(verbs: Any) -> None:
-    text = "read verbs one by one, with completion and history"
-    verb(verbs, "shell", text, _shell, CLIENT)
-    completion = verb(verbs, "completion", "print what lets a shell complete this command", _completion)
-    completion.add_argument("shell", choices=("bash", "zsh", "fish"))
-    manual = verb(verbs, "manual", "print the manual: all verbs and their arguments", _manual)
-    manual.add_argument(
-        "--format", choices=("text", "markdown", "man"), default="text", help="its form (default: text)"
-    )
-    verb(verbs, "version", "print the version", Later("version.run"), JSON)
-    verb(
-        verbs, "sbom", "print what raftkv runs on, with versions and licences (CycloneDX)", Later("sbom.run")
-    )
+def _add_tools(subparsers: Any) -> None:
+    parser = subcommand(subparsers, "help", "print the help of a subcommand", Later("parser.print_help"))
+    text = "a subcommand, such as put or lease grant (default: list them all)"
+    parser.add_argument("path", nargs="*", default=[], metavar="SUBCOMMAND", help=text)
+
+    parser = subcommand(subparsers, "manual", "print the reference of all subcommands", Later("manual.run"))
+    formats = ("text", "markdown", "man")
+    parser.add_argument("--format", choices=formats, default="text", help="output format (default: text)")
+
+    text = "run subcommands at a prompt, with tab completion and a command history"
+    client_subcommand(subparsers, "shell", text, Later("shell.run"))
+
+    parser = subcommand(subparsers, "completion", "print a shell completion script", Later("completion.run"))
+    parser.add_argument("shell", choices=("bash", "zsh", "fish"), help="the shell to print it for")
+
+    text = "print the versions of raftkv, the etcd API and Python"
+    subcommand(subparsers, "version", text, Later("version.run"), JSON)
+    text = "print raftkv's dependencies with their versions and licences, as a CycloneDX SBOM"
+    subcommand(subparsers, "sbom", text, Later("sbom.run"))
 
 
-def _shell(arguments: argparse.Namespace) -> int:
-    from raftkv.cli import shell
-
-    return shell.run(arguments, build_parser())
-
-
-def _completion(arguments: argparse.Namespace) -> int:
-    from raftkv.cli import completion
-
-    print(completion.script(arguments.shell, build_parser()))
-    return 0
+def print_help(arguments: argparse.Namespace) -> int:
+    """Run ``raftkv help``: print what ``--help`` prints for the named subcommand."""
+    parser = build_parser(as_json=arguments.json)
+    for name in arguments.path:
+        parser = parser.subcommands().get(name) or parser.reject_subcommand(name)
+    parser.print_help()
+    return Exit.OK
 
 
-def _manual(arguments: argparse.Namespace) -> int:
-    from raftkv.cli import manual
+# ---------------------------------------------------------------- the tree, for completion and the manual
 
-    return manual.run(build_parser(), arguments)
+
+class Subcommand(NamedTuple):
+    """A subcommand and its parser. ``path`` holds its names, and is ``()`` for ``raftkv`` itself."""
+
+    path: tuple[str, ...]
+    parser: Parser
+
+    @property
+    def options(self) -> list[argparse.Action]:
+        """The options, except --help."""
+        return [argument for argument in self.parser.arguments() if argument.option_strings]
+
+    @property
+    def positionals(self) -> list[argparse.Action]:
+        """The positional arguments."""
+        return [argument for argument in self.parser.arguments() if not argument.option_strings]
+
+    @property
+    def is_client(self) -> bool:
+        """Whether the subcommand takes all client options."""
+        return {option.dest for option in self.options} >= CLIENT_OPTIONS
+
+
+def walk(parser: Parser, path: tuple[str, ...] = ()) -> Iterator[Subcommand]:
+    """Yield a command and all subcommands below it, depth first."""
+    yield Subcommand(path, parser)
+    for name, child in parser.subcommands().items():
+        yield from walk(child, (*path, name))

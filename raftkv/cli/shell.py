@@ -8,14 +8,15 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from raftkv.cli.endpoints import connect
+from raftkv.cli.args import Parser
+from raftkv.cli.completion import candidates, verb_at
+from raftkv.cli.connection import connect
+from raftkv.cli.encoding import packed, unpacked
 from raftkv.cli.exits import Exit
-from raftkv.cli.kv.pairs import packed, unpacked
+from raftkv.cli.main import run_words
 from raftkv.cli.output import say
-from raftkv.cli.running import run_words
+from raftkv.cli.parser import build_parser
 from raftkv.cli.stdin import command_input
-from raftkv.cli.tree import candidates, verb_at
-from raftkv.cli.words import Parser
 from raftkv.client.keys import prefix_of
 from raftkv.errors import RaftKvError
 
@@ -29,10 +30,10 @@ KEYS = 50
 _WITH_KEYS = frozenset({"get", "put", "del", "watch", "history"})
 
 
-def run(arguments: argparse.Namespace, parser: Parser) -> int:
+def run(arguments: argparse.Namespace) -> int:
     """Run each line of stdin as a subcommand, and return the last one's exit code."""
     with command_input():
-        return _run_lines(arguments, parser)
+        return _run_lines(arguments, build_parser())
 
 
 def _run_lines(arguments: argparse.Namespace, parser: Parser) -> int:
@@ -51,7 +52,7 @@ def _run_lines(arguments: argparse.Namespace, parser: Parser) -> int:
         if words[0] in ("exit", "quit"):
             break
         try:
-            code = run_words(parser, ["--help"] if words == ["help"] else [*general, *words])
+            code = run_words(parser, [*general, *words])
         except SystemExit as ended:  # help or a usage error
             code = ended.code if isinstance(ended.code, int) else Exit.USAGE
     return int(code)

@@ -92,7 +92,7 @@ def test_a_get_loads_little_beside_the_http_client() -> None:
     code = (
         "import sys; from raftkv.cli import main; main.main(['get', 'k']); "
         "heavy = {'dataclasses', 'inspect', 'subprocess', 'concurrent.futures', 'asyncio', 'shutil', "
-        "'raftkv.schema', 'raftkv.lab.cluster.cluster', 'raftkv.cli.admin.flags', 'raftkv.cli.lab.sim_parser'}; "
+        "'raftkv.schema', 'raftkv.lab.cluster.cluster', 'raftkv.cli.admin.flags', 'raftkv.cli.lab.parser'}; "
         "print(sorted(heavy & {*sys.modules}))"
     )
     variables = environment(RAFTKV_ENDPOINTS="http://127.0.0.1:1")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftkv.cli.admin.entry_text import describe_entry
+from raftkv.cli.admin.wal import describe_entry
 from raftkv.raft.types import Entry, EntryKind
 from raftkv.schema.kv import CompactionRequest, PutRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest

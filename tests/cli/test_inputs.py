@@ -10,8 +10,8 @@ from itertools import count
 import pytest
 
 from raftkv.cli.cluster.faults import milliseconds
+from raftkv.cli.encoding import Pair
 from raftkv.cli.exits import Exit
-from raftkv.cli.kv.pairs import Pair
 from raftkv.cli.main import main
 from raftkv.cli.parser import build_parser
 from raftkv.client import SyncClient

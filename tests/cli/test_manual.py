@@ -5,9 +5,9 @@ import re
 
 import pytest
 
+from raftkv.cli.args import Parser
 from raftkv.cli.manual import FORMS, Argument, verbs_of
 from raftkv.cli.parser import build_parser
-from raftkv.cli.words import Parser
 from tests.cli.command import ROOT, Command
 
 MADE = {"markdown": "docs/reference.md", "man": "docs/man/raftkv.1"}

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from raftkv.cli import waiting
+from raftkv.cli import progress as waiting
 
 
 class Terminal(io.StringIO):

@@ -5,14 +5,12 @@ import subprocess
 
 import pytest
 
-from raftkv.cli.completion import script
-from raftkv.cli.endpoints import parse_duration
-from raftkv.cli.kv.pairs import bytes_of, text_of
-from raftkv.cli.kv.quotes import Quoted, unquoted, words_of
+from raftkv.cli.args import Later
+from raftkv.cli.completion import script, walk
+from raftkv.cli.connection import parse_duration
+from raftkv.cli.encoding import Quoted, bytes_of, text_of, unquoted, words_of
 from raftkv.cli.parser import KEY_VERBS, build_parser
 from raftkv.cli.shell import Completer
-from raftkv.cli.tree import walk
-from raftkv.cli.words import Later
 from raftkv.errors import ConfigError
 
 

@@ -10,7 +10,7 @@ from random import Random
 from typing import Any
 from unittest.mock import patch
 
-from raftkv.cli.kv.export_file import BadLine, read_items
+from raftkv.cli.kv.export import BadLine, read_items
 from raftkv.errors import (
     ConfigError,
     FormatTooNew,

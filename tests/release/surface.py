@@ -334,8 +334,7 @@ def typed_names():
 
 def describe_commands():
     """Return subcommands, arguments and names. The defaults of ``serve`` are those of ``Config``."""
-    from raftkv.cli.parser import build_parser
-    from raftkv.cli.tree import walk
+    from raftkv.cli.parser import build_parser, walk
 
     entries = {f"{kind} {name}": {} for kind, names in typed_names().items() for name in names}
     for command in walk(build_parser()):
@@ -343,7 +342,7 @@ def describe_commands():
         entries[prefix] = {}
         for action in command.options:
             entries |= {f"{prefix} {flag}": describe_argument(action) for flag in action.option_strings}
-        for position, action in enumerate(command.others, 1):
+        for position, action in enumerate(command.positionals, 1):
             entries[f"{prefix} #{position}"] = describe_argument(action)
     return entries
 

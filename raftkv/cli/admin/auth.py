@@ -6,11 +6,11 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
-from raftkv.cli.endpoints import connect
+from raftkv.cli.connection import connect
+from raftkv.cli.encoding import text_of, unpacked
 from raftkv.cli.exits import Exit
-from raftkv.cli.kv.forms import Facts, show
-from raftkv.cli.kv.key_requests import range_fields
-from raftkv.cli.kv.pairs import text_of, unpacked
+from raftkv.cli.kv.keys import range_fields
+from raftkv.cli.output import Facts, show
 from raftkv.client import Refused
 from raftkv.client.keys import EVERYTHING, prefix_of
 from raftkv.errors import ConfigError

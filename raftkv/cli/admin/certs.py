@@ -4,7 +4,7 @@ import argparse
 import re
 from pathlib import Path
 
-from raftkv.cli.kv.forms import Facts, show
+from raftkv.cli.output import Facts, show
 from raftkv.errors import ConfigError
 
 _CLIENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]*")
@@ -37,7 +37,7 @@ def run(arguments: argparse.Namespace) -> int:
             raise ConfigError(f"--host {host}: use a host name or an IP address, without a port")
     folder = Path(arguments.folder)
     made = certs.make(folder, hosts, clients, arguments.days, renews=arguments.renew)
-    lines = [f"made {path}" for path in made] or ["all files exist; --renew reissues the certificates"]
+    lines = [f"created {path}" for path in made] or ["all files exist; --renew reissues the certificates"]
     facts = {"folder": str(folder), "made": made}
     show(Facts([*lines, USE.format(folder, clients[0])], facts), arguments)
     return 0

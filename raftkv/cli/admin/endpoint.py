@@ -5,11 +5,10 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from raftkv.cli.endpoints import connect, endpoints
+from raftkv.cli.connection import connect, endpoints
+from raftkv.cli.encoding import packed, revision_of
 from raftkv.cli.exits import Exit, exit_for
-from raftkv.cli.kv.forms import Facts, show
-from raftkv.cli.kv.pairs import packed, revision_of
-from raftkv.cli.output import say, size
+from raftkv.cli.output import Facts, say, show, size
 from raftkv.client import Refused
 from raftkv.errors import RaftKvError
 

@@ -4,7 +4,7 @@ import argparse
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from raftkv.cli.words import CLIENT_VARIABLES
+from raftkv.cli.args import CLIENT_VARIABLES
 from raftkv.errors import ConfigError
 
 PREFIX = "RAFTKV_"
@@ -36,6 +36,14 @@ class Flag(NamedTuple):
         Flags that etcd 3.5 calls experimental are also accepted without that prefix.
         """
         return [f"--{name}" for name in dict.fromkeys((self.name, self.name.removeprefix("experimental-")))]
+
+    @property
+    def metavar(self) -> str:
+        """Placeholder for the value in the help."""
+        if self.alone is not None:
+            return "true|false"
+        suffix = self.name.rpartition("-")[2]
+        return {"file": "FILE", "dir": "DIR", "urls": "URL,..."}.get(suffix, "VALUE")
 
     @property
     def variable(self) -> str:
@@ -247,7 +255,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         group.add_argument(
             *flag.words,
             dest=flag.field,
-            metavar="VALUE",
+            metavar=flag.metavar,
             default=None,
             help=text,
             nargs=None if flag.alone is None else "?",

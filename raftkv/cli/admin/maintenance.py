@@ -4,10 +4,9 @@ import argparse
 
 from raftkv.cli.admin.endpoint import urls_of
 from raftkv.cli.admin.members import member_id
-from raftkv.cli.endpoints import connect, endpoints
+from raftkv.cli.connection import connect, endpoints
 from raftkv.cli.exits import Exit, exit_for
-from raftkv.cli.kv.forms import Facts, show
-from raftkv.cli.output import say
+from raftkv.cli.output import Facts, say, show
 from raftkv.client import SyncClient
 from raftkv.errors import NoLeader, RaftKvError
 

@@ -4,9 +4,9 @@ import argparse
 from collections.abc import Sequence
 from typing import Any
 
-from raftkv.cli.endpoints import connect
+from raftkv.cli.connection import connect
 from raftkv.cli.exits import Exit
-from raftkv.cli.kv.forms import Facts, show
+from raftkv.cli.output import Facts, show
 from raftkv.client import SyncClient
 from raftkv.errors import ConfigError
 

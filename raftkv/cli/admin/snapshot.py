@@ -8,10 +8,9 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from raftkv.cli.endpoints import connect
+from raftkv.cli.connection import connect
 from raftkv.cli.exits import Exit
-from raftkv.cli.kv.forms import Facts, show
-from raftkv.cli.output import print_table, say, size
+from raftkv.cli.output import Facts, print_table, say, show, size
 from raftkv.errors import ConfigError, DataDirInUse
 from raftkv.server.backup import Backup, open_backup, read_backup, restore, save_stopped_member
 from raftkv.server.config import Config

@@ -3,20 +3,36 @@
 import argparse
 import asyncio
 from collections.abc import Iterator
+from enum import IntEnum
 from pathlib import Path
 from typing import Any
 
-from raftkv.cli.admin.entry_text import describe_entry
+from raftkv.cli.encoding import lease_text
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json
-from raftkv.errors import ConfigError, StorageCorrupt
-from raftkv.raft.types import Entry
+from raftkv.errors import ConfigError, FormatTooNew, PeerProtocolError, StorageCorrupt
+from raftkv.raft import decode_configuration
+from raftkv.raft.types import Entry, EntryKind
+from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest
+from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
+from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
+from raftkv.server.state.commands import (
+    CheckpointLeases,
+    ExpireLease,
+    PublishMember,
+    RaiseLevel,
+    RecordStorage,
+    decode_command,
+)
 from raftkv.server.storage.disk import FileDisk, lock_holder
 from raftkv.server.storage.inspection import BatchFound, Inspection, inspect
 from raftkv.server.storage.records import Boot, Checkpoint, Record, Snapshots, Truncate
 from raftkv.server.storage.segments import parse_segment_name, segment_name
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.wal import LOCK_NAME
+
+LONGEST = 60
+"""Longer keys are shortened to this many characters."""
 
 
 def run(verb: str, arguments: argparse.Namespace) -> int:
@@ -134,7 +150,7 @@ def _record(record: Record) -> dict[str, Any]:
         case Truncate():
             return {"type": "truncate", "text": f"remove the entries from index {record.from_index} on"}
         case Boot():
-            return {"type": "boot", "text": f"start {record.number}"}
+            return {"type": "boot", "text": f"number {record.number}"}
         case Snapshots():
             text = "the log restarts after this snapshot" if record.reset else "registered snapshots"
             return {"type": "snapshots", "text": text, "snapshots": [_snapshot(ref) for ref in record.refs]}
@@ -172,11 +188,11 @@ def _whole_lines(report: dict[str, Any]) -> Iterator[str]:
     yield f"{len(segments)} segments, {used} bytes; entries {entries['first']} to {entries['last']}"
     yield "term {term}, vote {vote}, commit {commit}; {starts} boots".format(**report)
     for snapshot in report["snapshots"]:
-        yield f"{_snapshot_line(snapshot)}: {_damage_line(snapshot['damage']) or 'sound'}"
+        yield f"{_snapshot_line(snapshot)}: {_damage_line(snapshot['damage']) or 'intact'}"
     if (torn := report["torn"]) is not None:
         yield "{segment}: torn write of {bytes} bytes at offset {offset}".format(**torn)
         yield "  it was never acknowledged, and the next start truncates it"
-    sound = "sound" if report["sound"] else "the log is intact, but a snapshot is corrupt"
+    sound = "intact" if report["sound"] else "the log is intact, but a snapshot is corrupt"
     yield _damage_line(report["damage"]) or sound
 
 
@@ -196,3 +212,82 @@ def _snapshot_line(snapshot: dict[str, Any]) -> str:
         f"snapshot at {snapshot['index']} (term {snapshot['term']}), {snapshot['bytes']} bytes, "
         f"sha256 {snapshot['checksum'][:12]}"
     )
+
+
+# ---------------------------------------------------------------- one-line descriptions of entries
+
+
+def describe_entry(entry: Entry) -> tuple[str, str]:
+    """Return an entry's kind and a description of its content."""
+    match entry.kind:
+        case EntryKind.COMMAND:
+            return "command", _describe_command(entry.data)
+        case EntryKind.CONFIGURATION:
+            return "configuration", _describe_configuration(entry.data)
+        case EntryKind.NOOP:
+            return "no-op", "first entry of a leader's term"
+        case _:
+            return str(entry.kind), "unknown entry kind"
+
+
+def _describe_configuration(data: bytes) -> str:
+    try:
+        configuration, _ = decode_configuration(data)
+    except (TypeError, ValueError) as error:
+        return f"not a configuration: {error}"
+    groups = configuration._asdict().items()
+    return ", ".join(f"{name} {' '.join(f'{m:x}' for m in group)}" for name, group in groups if group)
+
+
+def _describe_command(data: bytes) -> str:
+    try:
+        request: object = decode_command(data).request
+    except (FormatTooNew, PeerProtocolError) as error:
+        return str(error)
+    match request:
+        case PutRequest():
+            return f"put {_key(request.key)}, {len(request.value)} bytes"
+        case DeleteRangeRequest():
+            until = f" to {_key(request.range_end)}" if request.range_end else ""
+            return f"delete {_key(request.key)}{until}"
+        case TxnRequest():
+            sizes = len(request.compare), len(request.success), len(request.failure)
+            return "txn with {} compares, {} success and {} failure operations".format(*sizes)
+        case CompactionRequest():
+            return f"compact to revision {request.revision}"
+        case AlarmRequest():
+            action, alarm = _name(AlarmAction, request.action), _name(AlarmType, request.alarm)
+            return f"{action} alarm {alarm} of member {request.memberID:x}"
+        case PublishMember():
+            return f"member {request.id:x} is {request.name} at {','.join(request.client_urls)}"
+        case _:
+            return _describe_lease_command(request)
+
+
+def _describe_lease_command(request: object) -> str:
+    match request:
+        case LeaseGrantRequest():
+            return f"grant lease {lease_text(request.ID)} for {request.TTL} s"
+        case LeaseRevokeRequest():
+            return f"revoke lease {lease_text(request.ID)}"
+        case ExpireLease():
+            return f"expire lease {lease_text(request.id)}, proposed in term {request.term}"
+        case CheckpointLeases():
+            return (
+                f"checkpoint the TTLs of {len(request.checkpoints)} leases, proposed in term {request.term}"
+            )
+        case RecordStorage():
+            return f"member {request.member:x} has storage ID {request.storage_id:x}"
+        case RaiseLevel():
+            return f"raise the cluster level to {request.level}, proposed in term {request.term}"
+        case _:
+            return type(request).__name__
+
+
+def _name(names: type[IntEnum], number: int) -> str:
+    return next((one.name.lower() for one in names if one == number), str(number))
+
+
+def _key(key: bytes) -> str:
+    text = repr(key)[1:]
+    return text if len(text) <= LONGEST else f"{text[: LONGEST - 3]}..."

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from raftkv import __version__
 from raftkv.cli.admin.flags import unknown_variables
-from raftkv.cli.cluster.cluster import clients_of, root_of
+from raftkv.cli.cluster.lifecycle import clients_of, root_of
 from raftkv.cli.cluster.logs import lines_of
 from raftkv.cli.cluster.view import Picture
 from raftkv.cli.exits import Exit
@@ -34,7 +34,10 @@ SLOW_FSYNC_SECONDS = 0.05
 
 FSYNCS = 5
 FAR_BEHIND = 1000
+"""A member that lags by more entries than this is reported."""
+
 LOG_LINES = 200
+"""Lines at the end of each member's log that are searched for errors."""
 
 
 class Finding(NamedTuple):
@@ -137,16 +140,16 @@ def _processes(cluster: LocalCluster, picture: Picture) -> Iterator[Finding]:
                 f"{member.name} is paused", f"resume it with: {command_hint(f'resume {member.name}')}"
             )
         else:
-            yield Finding(f"{member.name} runs (pid {process.pid})")
+            yield Finding(f"{member.name} is running (pid {process.pid})")
 
 
 def _agreement(picture: Picture) -> Iterator[Finding]:
     view, sight = picture.view, picture.sight
     assert sight is not None, "connectivity was requested"
     if view.leader:
-        yield Finding(f"{view.leader} leads")
+        yield Finding(f"{view.leader} is the leader")
     else:
-        yield Finding("nobody leads", "a majority of the members must be running and connected")
+        yield Finding("no leader", "a majority of the members must be running and connected")
     if sight.faults:
         yield Finding(
             f"injected faults: {'; '.join(sight.faults)}", f"clear them with: {command_hint('heal')}"
@@ -182,7 +185,7 @@ def _alarms(cluster: LocalCluster, picture: Picture) -> Iterator[Finding]:
         return  # alarms cannot be read without a leader, which is already reported
     for member, alarm in alarms:
         advice = (
-            f"make room ({command_hint('compaction')}, {command_hint('defrag')}), "
+            f"free space ({command_hint('compaction')}, {command_hint('defrag')}), "
             f"then: {command_hint('alarm disarm')}"
         )
         yield Finding(f"alarm {alarm} on {names.get(member, f'{member:x}')} blocks writes", advice)

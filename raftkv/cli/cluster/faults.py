@@ -2,7 +2,7 @@
 
 import argparse
 
-from raftkv.cli.cluster.cluster import answer, open_cluster
+from raftkv.cli.cluster.lifecycle import answer, open_cluster
 from raftkv.cli.output import say
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import LocalCluster
@@ -68,7 +68,7 @@ def _partition(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse
     between = " | ".join(", ".join(side) for side in sides)
     named = {name for side in sides for name in side}
     rest = [name for name in names if name not in named]
-    text = f"cut: {between}" + (" (only messages from the first group)" if arguments.oneway else "")
+    text = f"partitioned: {between}" + (" (only messages from the first group)" if arguments.oneway else "")
     text += f"; {', '.join(rest)} can still reach all members" if rest else ""
     return _done(
         arguments, told, f"{text}; undo with: {command_hint('heal')}", sides=sides, oneway=arguments.oneway

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from raftkv.cli.cluster.cluster import open_cluster
+from raftkv.cli.cluster.lifecycle import open_cluster
 from raftkv.cli.exits import Exit
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.launcher import tail

@@ -2,8 +2,8 @@
 
 import argparse
 
-from raftkv.cli.cluster.cluster import answer, open_cluster
-from raftkv.cli.endpoints import PATIENCE_SECONDS
+from raftkv.cli.cluster.lifecycle import answer, open_cluster
+from raftkv.cli.connection import PATIENCE_SECONDS
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import say, size
 from raftkv.errors import NoLeader

@@ -1,119 +1,130 @@
-"""The arguments of the verbs for the local cluster and its members."""
+"""Arguments of the subcommands that manage the local cluster and inject faults into it."""
 
 import argparse
 import re
 from functools import partial
 from typing import Any
 
-from raftkv.cli.words import DATA, JSON, NAME, PASSWORD, USER, Later, verb
+from raftkv.cli.args import DATA, JSON, MEMBER_NAME, PASSWORD, USER, Later, parent, subcommand
 
-_BOTH = (DATA, JSON)
-_SEEING = (USER, PASSWORD, *_BOTH)
-_ONE = (NAME, DATA, JSON)
-_OFFSET = re.compile(r"-\.?\d")
+_CLUSTER = (DATA, JSON)
+_CLUSTER_WITH_LOGIN = (USER, PASSWORD, DATA, JSON)
+_ONE_MEMBER = (MEMBER_NAME, DATA, JSON)
+_NEGATIVE_OFFSET = re.compile(r"-\.?\d")
 
-_cluster = partial(Later, "cluster.cluster.run")
+_lifecycle = partial(Later, "cluster.lifecycle.run")
 _members = partial(Later, "cluster.members.run")
 _faults = partial(Later, "cluster.faults.run")
 
 
-def add_cluster_verbs(verbs: Any) -> None:
-    """Add what concerns the whole cluster."""
-    _add_up(verb(verbs, "up", "start a local cluster and wait for its health", _cluster("up"), *_BOTH))
-    verb(verbs, "down", "stop the local cluster and keep its data", _cluster("down"), *_BOTH)
-    verb(verbs, "ps", "list the members' processes", _cluster("ps"), *_BOTH)
-    text = "show role, lag and sight of each member; exit code 0 only if all are healthy"
-    status = verb(verbs, "status", text, _cluster("status"), *_SEEING)
-    status.add_argument("--watch", action="store_true", help="again each second, until Ctrl-C")
-    clean = verb(verbs, "clean", "remove the stopped local cluster's data", _cluster("clean"), *_BOTH)
-    clean.add_argument("--yes", action="store_true", help="do not ask")
-    text = "show the cluster at work, once a second, until Ctrl-C"
-    verb(verbs, "top", text, Later("cluster.top.run"), USER, PASSWORD, DATA)
-    verb(verbs, "doctor", "look for what is wrong and say what to do", Later("cluster.doctor.run"), *_SEEING)
-    demo = verb(
-        verbs, "demo", "play faults on a cluster of its own, in a minute", Later("cluster.demo.run"), JSON
-    )
+def add_subcommands(subparsers: Any) -> None:
+    """Add all subcommands for the local cluster."""
+    _add_up(subparsers)
+    subcommand(subparsers, "down", "stop the local cluster and keep its data", _lifecycle("down"), *_CLUSTER)
+    _add_views(subparsers)
+    _add_membership(subparsers)
+    text = "diagnose problems with the local cluster and suggest fixes"
+    subcommand(subparsers, "doctor", text, Later("cluster.doctor.run"), *_CLUSTER_WITH_LOGIN)
+    text = "show Raft handling a crash and a partition on a temporary cluster, within a minute"
+    demo = subcommand(subparsers, "demo", text, Later("cluster.demo.run"), JSON)
     demo.add_argument("--wait", action="store_true", help="wait for Enter before each step")
+    text = "delete the data of the stopped local cluster"
+    clean = subcommand(subparsers, "clean", text, _lifecycle("clean"), *_CLUSTER)
+    clean.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    _add_process_faults(subparsers)
+    _add_network_faults(subparsers)
+    _add_machine_faults(subparsers)
+    subcommand(subparsers, "heal", "clear all network, clock and disk faults", _faults("heal"), *_CLUSTER)
 
 
-def _add_up(up: argparse.ArgumentParser) -> None:
-    up.add_argument("-n", dest="size", type=int, metavar="N", help="members of a new cluster (default: 3)")
-    up.add_argument(
+def _add_up(subparsers: Any) -> None:
+    text = "start the local cluster, creating it if necessary, and wait until it is healthy"
+    add = subcommand(subparsers, "up", text, _lifecycle("up"), *_CLUSTER).add_argument
+    add("-n", dest="size", type=int, metavar="N", help="number of members of a new cluster (default: 3)")
+    add(
         "--ports",
         metavar="C1,P1,...",
         help="client port and peer port of each member of a new cluster "
         "(default: $RAFTKV_PORTS, else 2379,2380,22379,22380,32379,32380)",
     )
-    up.add_argument("--tmp", action="store_true", help="keep the data in a temporary folder, gone with down")
-    up.add_argument(
-        "--tls", action="store_true", help="a new cluster speaks TLS, with certificates in its folder"
-    )
-    up.add_argument(
-        "--chaos",
-        action=argparse.BooleanOptionalAction,
-        help="let members take orders to have faults, from this machine and with a token",
-    )
-    up.add_argument("--core", metavar="FILE:CLASS", help="run this consensus core; empty: raftkv's own again")
-    up.add_argument(
-        "--core-on",
-        metavar="NAME,..",
-        help="only these members run it, the others raftkv's own (default: all)",
-    )
+    add("--tmp", action="store_true", help="keep the data in a temporary directory, which `down` deletes")
+    add("--tls", action="store_true", help="create the cluster with TLS, using certificates in its directory")
+    text = "enable the members' fault-injection API, which accepts only local requests with a token"
+    add("--chaos", action=argparse.BooleanOptionalAction, help=text)
+    add("--core", metavar="FILE:CLASS", help="run this consensus core; '' switches back to the built-in one")
+    text = "run --core only on these members, and the built-in core on the others (default: all)"
+    add("--core-on", metavar="NAME,...", help=text)
 
 
-def add_member_verbs(verbs: Any) -> None:
-    """Add what concerns single members, and the links between them."""
-    logs = verb(verbs, "logs", "print what members wrote", Later("cluster.logs.run"), DATA)
-    logs.add_argument("name", nargs="?", metavar="NAME", help="one member (default: all, by time)")
-    logs.add_argument("-n", dest="lines", type=int, default=50, metavar="N", help="lines (default: 50)")
-    logs.add_argument("-f", dest="follow", action="store_true", help="go on until Ctrl-C")
-    logs.add_argument("--grep", metavar="REGEX", help="only lines in which this is found")
-    logs.add_argument("--json", action="store_true", help="print a JSON object a line")
-    verb(verbs, "kill", "end a member with SIGKILL, as a crash would", _cluster("kill"), *_ONE)
-    verb(verbs, "stop", "end a member with SIGTERM", _cluster("stop"), *_ONE)
-    verb(verbs, "restart", "stop a member if it runs, and start it", _cluster("restart"), *_ONE)
-    verb(verbs, "pause", "let a member stand still (SIGSTOP)", _cluster("pause"), *_ONE)
-    verb(verbs, "resume", "let a paused member go on", _cluster("resume"), *_ONE)
-    leader = verb(verbs, "leader", "say who leads", _members("leader"), *_BOTH)
-    leader.add_argument("--transfer", metavar="NAME", help="let this member lead")
-    add = verb(verbs, "add", "add a member, started and voting", _members("add"), *_BOTH)
+def _add_views(subparsers: Any) -> None:
+    text = "show each member's role, lag and connectivity; exit with 0 only if all are healthy"
+    status = subcommand(subparsers, "status", text, _lifecycle("status"), *_CLUSTER_WITH_LOGIN)
+    status.add_argument("--watch", action="store_true", help="refresh every second until Ctrl-C")
+    subcommand(subparsers, "ps", "list the members' processes", _lifecycle("ps"), *_CLUSTER)
+    text = "show a full-screen view of the local cluster, refreshed every second"
+    subcommand(subparsers, "top", text, Later("cluster.top.run"), USER, PASSWORD, DATA)
+    text = "print the members' log messages"
+    add = subcommand(subparsers, "logs", text, Later("cluster.logs.run"), DATA).add_argument
+    add("name", nargs="?", metavar="NAME", help="one member (default: all, merged by time)")
+    add("-n", dest="lines", type=int, default=50, metavar="N", help="print the last N lines (default: 50)")
+    add("-f", dest="follow", action="store_true", help="keep printing new lines until Ctrl-C")
+    add("--grep", metavar="REGEX", help="print only the lines that match")
+    add("--json", action="store_true", help="print one JSON object per line")
+
+
+def _add_membership(subparsers: Any) -> None:
+    leader = subcommand(subparsers, "leader", "print or change the leader", _members("leader"), *_CLUSTER)
+    leader.add_argument("--transfer", metavar="NAME", help="transfer leadership to this member")
+    text = "add a voting member to the local cluster and start it"
+    add = subcommand(subparsers, "add", text, _members("add"), *_CLUSTER)
     add.add_argument("--ports", metavar="C,P", help="its client port and peer port (default: the next ones)")
-    text = "take a member out of the cluster for good"
-    verb(verbs, "remove", text, _members("remove"), *_ONE)
-    _add_faults(verbs)
+    text = "remove a member from the local cluster and delete its data"
+    subcommand(subparsers, "remove", text, _members("remove"), *_ONE_MEMBER)
 
 
-def _add_faults(verbs: Any) -> None:
-    """Add the verbs that need members started with ``up --chaos``."""
-    partition = verb(verbs, "partition", "cut the links between groups", _faults("partition"), *_BOTH)
-    partition.add_argument("groups", metavar="GROUPS", help="'1|2,3'; one group alone: against all others")
-    oneway = "only what the first sends is lost, late or cut"
-    partition.add_argument("--oneway", action="store_true", help=oneway)
-    slow = verb(verbs, "slow", "let messages of a link arrive later", _faults("slow"), *_BOTH)
-    slow.add_argument("link", metavar="LINK", help="1-2; one member alone: all its links")
-    slow.add_argument("time", metavar="TIME", help="200ms, 1s; 0 ends it")
-    slow.add_argument("--oneway", action="store_true", help=oneway)
-    drop = verb(verbs, "drop", "lose some messages of a link", _faults("drop"), *_BOTH)
-    drop.add_argument("link", metavar="LINK", help="1-2; one member alone: all its links")
-    drop.add_argument("share", metavar="SHARE", help="10%%; 0 ends it")
-    drop.add_argument("--oneway", action="store_true", help=oneway)
-    verb(verbs, "heal", "end all faults of links, disks and clocks", _faults("heal"), *_BOTH)
-    clock = verb(verbs, "clock", "set a member's wall clock wrong", _faults("clock"), *_ONE)
-    clock.add_argument("offset", metavar="OFFSET", help="+3s, -10m; 0: right again")
-    # To argparse -3 is a number and no option, and so is -3s then; it has no public way to say so.
-    clock._negative_number_matcher = _OFFSET  # noqa: SLF001
-    disk = verb(verbs, "disk", "let a member's disk be bad", _faults("disk"), *_ONE)
-    disk.add_argument("state", choices=("full", "slow", "error", "ok"), help="error: the next fsync fails")
-    disk.add_argument("time", nargs="?", metavar="TIME", help="with slow: of each fsync (default: 200ms)")
+def _add_process_faults(subparsers: Any) -> None:
+    for name, text in (
+        ("kill", "crash a member with SIGKILL"),
+        ("stop", "shut a member down with SIGTERM"),
+        ("restart", "start a member, stopping it first if it is running"),
+        ("pause", "pause a member with SIGSTOP"),
+        ("resume", "resume a paused member"),
+    ):
+        subcommand(subparsers, name, text, _lifecycle(name), *_ONE_MEMBER)
 
 
-def add_snapshot_take(verbs: Any) -> None:
-    """Add ``take`` to the verbs of ``snapshot``, which have to be there."""
-    snapshot = verbs.choices["snapshot"]
-    (actions,) = (
-        action
-        for action in snapshot._actions  # noqa: SLF001 - argparse hands them out only to who makes them
-        if isinstance(action, argparse._SubParsersAction)  # noqa: SLF001
+def _add_network_faults(subparsers: Any) -> None:
+    text = "affect only the messages that the first member or group sends"
+    shared = (parent("--oneway", action="store_true", help=text), *_CLUSTER)
+    link = parent("link", metavar="LINK", help="two members, such as 1-2, or one member for all of its links")
+    text = "cut the network between groups of members; needs `up --chaos`"
+    partition = subcommand(subparsers, "partition", text, _faults("partition"), *shared)
+    text = "groups such as '1|2,3'; a single group is isolated from all other members"
+    partition.add_argument("groups", metavar="GROUPS", help=text)
+    text = "delay the messages on a link; needs `up --chaos`"
+    slow = subcommand(subparsers, "slow", text, _faults("slow"), link, *shared)
+    slow.add_argument("time", metavar="DURATION", help="the delay, such as 200ms or 1s; 0 clears it")
+    text = "drop a fraction of the messages on a link; needs `up --chaos`"
+    drop = subcommand(subparsers, "drop", text, _faults("drop"), link, *shared)
+    drop.add_argument("share", metavar="FRACTION", help="the loss rate, such as 10%% or 0.1; 0 clears it")
+
+
+def _add_machine_faults(subparsers: Any) -> None:
+    text = "shift a member's wall clock; needs `up --chaos`"
+    clock = subcommand(subparsers, "clock", text, _faults("clock"), *_ONE_MEMBER)
+    clock.add_argument("offset", metavar="OFFSET", help="the shift, such as +3s or -10m; 0 clears it")
+    # argparse treats -3 as a value but -3s as an option, and has no public way to change that.
+    clock._negative_number_matcher = _NEGATIVE_OFFSET  # noqa: SLF001
+    text = "make a member's disk full, slow or failing; needs `up --chaos`"
+    add = subcommand(subparsers, "disk", text, _faults("disk"), *_ONE_MEMBER).add_argument
+    add(
+        "state",
+        choices=("full", "slow", "error", "ok"),
+        help="error fails the next fsync; ok clears the fault",
     )
-    text = "let a member take a snapshot now"
-    verb(actions, "take", text, _members("take_snapshot"), *_ONE)
+    add(
+        "time",
+        nargs="?",
+        metavar="DURATION",
+        help="with slow, the delay added to each fsync (default: 200ms)",
+    )

@@ -16,7 +16,7 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from raftkv.cli.cluster.cluster import clients_of, root_of
+from raftkv.cli.cluster.lifecycle import clients_of, root_of
 from raftkv.cli.cluster.logs import Line, by_time, lines_of
 from raftkv.cli.cluster.view import Picture, health
 from raftkv.cli.exits import Exit
@@ -66,10 +66,10 @@ def draw(picture: Picture, writes: float | None, events: Sequence[Line]) -> Rend
     assert sight is not None, "connectivity was requested"
     title = Text.assemble(
         ("raftkv  ", "bold"),
-        f"leader: {view.leader}" if view.leader else ("nobody leads", "bold red"),
+        f"leader: {view.leader}" if view.leader else ("no leader", "bold red"),
         f"  revision {max(member.revision for member in sight.members.values())}",
         f"  writes {writes:.0f}/s" if writes is not None else "",
-        ("  q: end", "dim"),
+        ("  q: quit", "dim"),
     )
     faults = [Text(f"faults: {'; '.join(sight.faults)}", "yellow")] if sight.faults else []
     lines = [Text(line.text, _style(line.text), no_wrap=True, overflow="ellipsis") for line in events]

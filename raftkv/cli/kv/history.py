@@ -6,14 +6,12 @@ import time
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
-from raftkv.cli.endpoints import connect
+from raftkv.cli.connection import connect
+from raftkv.cli.encoding import Field, Pair, Quoted, packed, revision_of, shown, text_of
 from raftkv.cli.exits import Exit
-from raftkv.cli.kv.forms import Table, show
-from raftkv.cli.kv.pairs import Field, Pair, packed, revision_of, shown, text_of
-from raftkv.cli.kv.quotes import Quoted
 from raftkv.cli.kv.ranges import pairs_in
 from raftkv.cli.kv.watch import Change
-from raftkv.cli.output import say
+from raftkv.cli.output import Table, say, show
 from raftkv.client import Compacted, SyncClient
 from raftkv.client.keys import EVERYTHING, prefix_of
 from raftkv.client.sync_watch import watch

@@ -3,17 +3,23 @@
 import argparse
 import os
 import shlex
+import sys
+from typing import Any
 
-from raftkv.cli.endpoints import connect
+from raftkv.cli.connection import connect
+from raftkv.cli.encoding import packed, revision_of
 from raftkv.cli.exits import Exit
-from raftkv.cli.kv.forms import show
-from raftkv.cli.kv.key_answers import Deleted, Pairs, Written
-from raftkv.cli.kv.key_requests import delete_body, is_one_key, put_body, range_body
-from raftkv.cli.kv.pairs import packed, revision_of
-from raftkv.cli.output import say
+from raftkv.cli.kv.printers import Deleted, Pairs, Written
+from raftkv.cli.output import say, show
 from raftkv.client import SyncClient
-from raftkv.errors import RaftKvError
+from raftkv.client.keys import prefix_of, range_of
+from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.cluster.errors import command_hint
+
+LEVELS = {"l": False, "linearizable": False, "s": True, "serializable": True, "stale": True}
+"""Maps each --consistency value to whether the read is serializable (local, possibly stale)."""
+
+TARGETS = {"CREATE": "CREATE", "KEY": "KEY", "MODIFY": "MOD", "VALUE": "VALUE", "VERSION": "VERSION"}
 
 
 def get(arguments: argparse.Namespace) -> int:
@@ -67,3 +73,86 @@ def delete(arguments: argparse.Namespace) -> int:
     if not answer.count and is_one_key(arguments):
         say(f"raftkv: there was no key {arguments.key!r}")
     return Exit.OK
+
+
+# ---------------------------------------------------------------- request builders
+
+
+def range_body(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Return the RangeRequest for ``get``. Raises ConfigError for conflicting flags."""
+    if arguments.keys_only and arguments.count_only:
+        raise ConfigError("--keys-only and --count-only: choose one")
+    return {
+        **range_fields(arguments),
+        "serializable": arguments.serializable or LEVELS[arguments.consistency],
+        "limit": arguments.limit,
+        "revision": arguments.rev,
+        "sort_order": arguments.order or "NONE",
+        "sort_target": TARGETS[arguments.sort_by or "KEY"],
+        "keys_only": arguments.keys_only,
+        "count_only": arguments.count_only,
+    }
+
+
+def put_body(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Return the PutRequest for ``put``, reading a missing value from stdin. Raises ConfigError."""
+    if arguments.ignore_value and arguments.value is not None:
+        raise ConfigError("--ignore-value keeps the current value: leave VALUE out")
+    value = b"" if arguments.ignore_value else _value(arguments.value)
+    return {
+        "key": packed(os.fsencode(arguments.key)),
+        "value": packed(value),
+        "lease": lease_id(arguments.lease),
+        "prev_kv": arguments.prev_kv,
+        "ignore_value": arguments.ignore_value,
+        "ignore_lease": arguments.ignore_lease,
+    }
+
+
+def delete_body(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Return the DeleteRangeRequest for ``del``. Raises ConfigError for conflicting flags."""
+    return {**range_fields(arguments), "prev_kv": arguments.prev_kv}
+
+
+def lease_id(text: str) -> int:
+    """Parse a hexadecimal lease ID. Raises ConfigError."""
+    try:
+        number = int(text, 16)
+    except ValueError:
+        number = -1
+    if not 0 <= number < 1 << 63:
+        raise ConfigError(f"{text} is not a lease ID; give it in hexadecimal, as `lease grant` prints it")
+    return number
+
+
+def is_one_key(arguments: argparse.Namespace) -> bool:
+    """Return whether the arguments name a single key rather than a range."""
+    return not (arguments.prefix or arguments.from_key or arguments.range_end is not None)
+
+
+def range_fields(arguments: argparse.Namespace) -> dict[str, str]:
+    """Return a request's ``key`` field, and ``range_end`` for a range. Raises ConfigError."""
+    if arguments.prefix and arguments.from_key:
+        raise ConfigError("--prefix and --from-key: choose one")
+    if arguments.range_end is not None and (arguments.prefix or arguments.from_key):
+        raise ConfigError("RANGE_END cannot be combined with --prefix or --from-key: leave it out")
+    key = os.fsencode(arguments.key)
+    if is_one_key(arguments):
+        return {"key": packed(key)}
+    if arguments.prefix:
+        start, end = prefix_of(key)
+    elif arguments.from_key:
+        start, end = range_of(key, None)
+    else:
+        start, end = key, os.fsencode(arguments.range_end)
+    return {"key": packed(start), "range_end": packed(end)}
+
+
+def _value(text: str | None) -> bytes:
+    if text is not None:
+        return os.fsencode(text)
+    if sys.stdin is None:  # stdin was closed at start-up
+        raise ConfigError("a put needs a value: stdin is closed")
+    if sys.stdin.isatty():
+        say("reading the value from stdin; finish with Ctrl-D")
+    return sys.stdin.buffer.read()

@@ -4,12 +4,11 @@ import argparse
 import time
 from typing import Any
 
-from raftkv.cli.endpoints import connect
+from raftkv.cli.connection import connect
+from raftkv.cli.encoding import lease_text, text_of, unpacked
 from raftkv.cli.exits import Exit
-from raftkv.cli.kv.forms import Facts, show, show_next
-from raftkv.cli.kv.key_requests import lease_id
-from raftkv.cli.kv.pairs import lease_text, text_of, unpacked
-from raftkv.cli.output import say
+from raftkv.cli.kv.keys import lease_id
+from raftkv.cli.output import Facts, say, show, show_next
 
 RENEWALS = 3
 """Number of renewals per TTL, as in etcdctl."""

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from itertools import groupby
 from typing import Any
 
-from raftkv.cli.endpoints import connect
-from raftkv.cli.kv.pairs import packed, unpacked
+from raftkv.cli.connection import connect
+from raftkv.cli.encoding import packed, unpacked
 from raftkv.cli.kv.ranges import pages
 from raftkv.client import Refused, SyncClient, Unreachable
 from raftkv.client.keys import prefix_of

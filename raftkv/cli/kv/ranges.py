@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from raftkv.cli.kv.pairs import Pair, packed, revision_of
+from raftkv.cli.encoding import Pair, packed, revision_of
 from raftkv.client import SyncClient, WrongAnswer
 
 PAGE = 1000

@@ -5,19 +5,17 @@ import os
 import re
 import sys
 from collections.abc import Callable, Iterator
-from typing import Any, NoReturn
+from typing import Any
 
-from raftkv.cli.endpoints import connect
+from raftkv.cli.args import LineParser
+from raftkv.cli.connection import connect
+from raftkv.cli.encoding import QUOTED, packed, unquoted, words_of
 from raftkv.cli.exits import Exit
-from raftkv.cli.kv.forms import show
-from raftkv.cli.kv.key_answers import Committed
-from raftkv.cli.kv.key_arguments import add_delete, add_get, add_put
-from raftkv.cli.kv.key_requests import delete_body, lease_id, put_body, range_body
-from raftkv.cli.kv.pairs import packed
-from raftkv.cli.kv.quotes import QUOTED, unquoted, words_of
-from raftkv.cli.output import say
+from raftkv.cli.kv.keys import delete_body, lease_id, put_body, range_body
+from raftkv.cli.kv.parser import add_delete_arguments, add_get_arguments, add_put_arguments
+from raftkv.cli.kv.printers import Committed
+from raftkv.cli.output import say, show
 from raftkv.cli.stdin import CommandInput, command_input
-from raftkv.cli.words import Parser
 from raftkv.errors import ConfigError
 
 MAX_QUOTED = 200
@@ -37,11 +35,6 @@ _BODIES: dict[str, tuple[str, Callable[[argparse.Namespace], dict[str, Any]]]] =
     "put": ("request_put", put_body),
     "del": ("request_delete_range", delete_body),
 }
-
-
-class _LineParser(Parser):
-    def error(self, message: str) -> NoReturn:
-        raise ConfigError(message)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -119,19 +112,19 @@ def _guard(line: str) -> dict[str, Any]:
 
 
 def _operations() -> Callable[[str], dict[str, Any]]:
-    parser = _LineParser(prog="txn", add_help=False)
-    verbs = parser.add_subparsers(dest="verb", metavar="get|put|del", required=True)
-    for name, add in (("get", add_get), ("put", add_put), ("del", add_delete)):
-        add(verbs.add_parser(name, mixed=True, add_help=False))
+    parser = LineParser(prog="txn", add_help=False)
+    verbs = parser.add_subparsers(dest="operation", metavar="get|put|del", required=True)
+    for name, add in (("get", add_get_arguments), ("put", add_put_arguments), ("del", add_delete_arguments)):
+        add(verbs.add_parser(name, intermixed=True, add_help=False))
 
     def read(line: str) -> dict[str, Any]:
         name, *words = words_of(line) or [""]
         if name.lower() not in _BODIES and name != "--":
             raise ConfigError("invalid choice: use get, put or del; compares go before any empty line")
         arguments = parser.parse_args([name.lower(), *words])
-        if arguments.verb == "put" and arguments.value is None and not arguments.ignore_value:
+        if arguments.operation == "put" and arguments.value is None and not arguments.ignore_value:
             raise ConfigError("a put needs a value")
-        name, body = _BODIES[arguments.verb]
+        name, body = _BODIES[arguments.operation]
         return {name: body(arguments)}
 
     return read

@@ -7,16 +7,24 @@ import sys
 import threading
 import time
 from collections.abc import Iterable, Sequence
-from typing import Any, NoReturn
+from typing import Any
 
-from raftkv.cli.endpoints import connect
+from raftkv.cli.args import LineParser
+from raftkv.cli.connection import connect
+from raftkv.cli.encoding import (
+    HEADER,
+    Field,
+    Pair,
+    Quoted,
+    header_fields,
+    header_json,
+    packed,
+    revision_of,
+    words_of,
+)
 from raftkv.cli.exits import Exit
-from raftkv.cli.kv.forms import Table, show_next
-from raftkv.cli.kv.key_arguments import add_watch
-from raftkv.cli.kv.pairs import HEADER, Field, Pair, header_fields, header_json, packed, revision_of
-from raftkv.cli.kv.quotes import Quoted, words_of
-from raftkv.cli.output import say
-from raftkv.cli.words import Parser
+from raftkv.cli.kv.parser import add_watch_arguments
+from raftkv.cli.output import Table, say, show_next
 from raftkv.client.keys import prefix_of
 from raftkv.client.sync_watch import watch
 from raftkv.errors import ConfigError, RaftKvError
@@ -139,15 +147,10 @@ def _run_program(program: Sequence[str], change: Change, revision: int) -> None:
         raise RaftKvError(f"{program[0]} exited with code {code}")
 
 
-class _LineParser(Parser):
-    def error(self, message: str) -> NoReturn:
-        raise ConfigError(message)
-
-
 def _run_lines(general: argparse.Namespace) -> int:
     """Start a watch for each line of stdin, and wait until all have ended."""
-    parser = _LineParser(prog="watch", add_help=False, mixed=True, runs=True)
-    add_watch(parser)
+    parser = LineParser(prog="watch", add_help=False, intermixed=True, takes_program=True)
+    add_watch_arguments(parser)
     printing, failures = threading.Lock(), list[RaftKvError]()
 
     def follow(arguments: argparse.Namespace) -> None:

@@ -3,17 +3,17 @@
 import argparse
 import asyncio
 import json
+import shlex
 import shutil
 import signal
 import sys
-from collections.abc import Coroutine, Sequence
+from collections.abc import Coroutine, Iterator, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
+from raftkv.cli.args import parse_seconds
 from raftkv.cli.exits import Exit
-from raftkv.cli.lab.chaos_text import figures_text, state_text, verdict_lines
 from raftkv.cli.output import print_json, print_table, say, tell
-from raftkv.cli.times import parse_seconds
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos import check, matrix
 from raftkv.lab.chaos.analysis.coverage import MIN_OPS
@@ -21,9 +21,17 @@ from raftkv.lab.chaos.clients.credentials import Security
 from raftkv.lab.chaos.failover import FailoverTimes, measure_failover
 from raftkv.lab.chaos.options import RunOptions, execute
 from raftkv.lab.chaos.record import Record, RunVerdict
+from raftkv.lab.chaos.report.report_data import repeat_command
 from raftkv.lab.chaos.report.run_dir import finding_object, make_run_directory, new_run_directory
 from raftkv.lab.chaos.runner import Progress
+from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.workloads.port import Finding
 from raftkv.server.main import loop_factory
+
+LONGEST = 2000
+"""The text of a finding is truncated to this many characters."""
+
 
 T = TypeVar("T")
 
@@ -52,7 +60,7 @@ def with_good_end(work: Coroutine[Any, Any, T]) -> T:
         loop.set_exception_handler(_overlook)
 
         def end() -> None:
-            say("ending ...")
+            say("stopping ...")
             task.cancel()
             for number in (signal.SIGINT, signal.SIGTERM):
                 loop.remove_signal_handler(number)
@@ -215,3 +223,50 @@ def _failover(arguments: argparse.Namespace) -> int:
 
 def _row(one: FailoverTimes) -> Sequence[str]:
     return (f"{one.system} {one.version}", str(len(one.seconds)), f"{one.median:.3f} s", f"{one.worst:.3f} s")
+
+
+# ---------------------------------------------------------------- reports
+
+
+def state_text(state: Progress) -> str:
+    """Format a run's progress as one line."""
+    faults = ", ".join(state.faults) or "no fault"
+    return f"{state.time:5.0f} s  {state.phase}: {state.acknowledged} ops/s, leader {state.leader}, {faults}"
+
+
+def figures_text(record: Record) -> str:
+    """Format a run's throughput, faults and leader changes as one line."""
+    figures = record.figures
+    if not figures or not figures["operations"]:
+        return "no operations ran"
+    return (
+        f"{figures['per_second']:.0f} ops/s, {figures['unknown_share']:.1%} unknown, "
+        f"{sum(figures['fired'].values())} faults for {figures['fault_share']:.0%} of the time, "
+        f"{figures['leader_changes']} leader changes"
+    )
+
+
+def verdict_lines(record: Record, folder: Path) -> Iterator[str]:
+    """Yield the lines that report a run's verdict and the reasons for it."""
+    facts = record.facts
+    what = f"{facts['workload']} on {facts['system']} {facts.get('version', '')}".strip()
+    yield f"{record.verdict.label}: {what}, seed {facts['seed']}; {figures_text(record)}"
+    if record.error:
+        yield f"  aborted: {record.error}"
+    for finding in record.findings:
+        if finding.verdict.validity is not Validity.VALID:
+            yield from _finding_lines(finding)
+    for reason in record.reasons if record.verdict is not RunVerdict.ERROR else ():
+        yield f"  inconclusive: {reason}"
+    yield f"  report: {folder / 'report.html'}"
+    if record.verdict is not RunVerdict.PASSED:
+        yield f"  run it again: {repeat_command(record)}"
+        yield f"  check it again: {command_hint(shlex.join(['chaos', 'check', str(folder)]))}"
+
+
+def _finding_lines(finding: Finding) -> Iterator[str]:
+    verdict = finding.verdict
+    yield f"  {finding.model}: {verdict.validity.value}: {verdict.reason[:LONGEST]}"
+    for anomaly in verdict.anomalies:
+        if anomaly.text != verdict.reason:
+            yield f"    {anomaly.name}: {anomaly.text[:LONGEST]}"

@@ -12,7 +12,7 @@ from random import Random
 
 import pytest
 
-from raftkv.cli import times
+from raftkv.cli import args
 from raftkv.cli.lab import sim
 from raftkv.cli.main import main
 from raftkv.cli.progress import Progress
@@ -256,13 +256,13 @@ def test_invalid_job_count_is_rejected(capsys: pytest.CaptureFixture[str], text:
     ("text", "seconds"), [("60s", 60), ("5m", 300), ("1h", 3600), ("90", 90), ("1.5s", 1.5)]
 )
 def test_durations_are_parsed(text: str, seconds: float) -> None:
-    assert times.parse_seconds(text) == seconds
+    assert args.parse_seconds(text) == seconds
 
 
 @pytest.mark.parametrize("text", ["nan", "inf", "0", "s", "1y", "-1s"])
 def test_invalid_duration_is_rejected(text: str) -> None:
     with pytest.raises(ConfigError, match="use a time as"):
-        times.parse_seconds(text)
+        args.parse_seconds(text)
 
 
 # ---------------------------------------------------------------- the progress bar

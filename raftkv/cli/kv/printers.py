@@ -4,8 +4,8 @@ import argparse
 from collections.abc import Iterable
 from typing import Any
 
-from raftkv.cli.kv.forms import Answer, Table
-from raftkv.cli.kv.pairs import HEADER, Field, Pair, header_fields, header_json, revision_of, shown
+from raftkv.cli.encoding import HEADER, Field, Pair, header_fields, header_json, revision_of, shown
+from raftkv.cli.output import Answer, Table
 
 
 class Pairs:

@@ -10,8 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from raftkv.cli.times import parse_seconds
-from raftkv.cli.words import FORMS
+from raftkv.cli.args import FORMS, parse_seconds
 from raftkv.errors import ConfigError
 from raftkv.tls.trust import Tls
 

@@ -9,10 +9,10 @@ from functools import partial
 from pathlib import Path
 
 from raftkv.cli.cluster.view import Picture, process_json
-from raftkv.cli.endpoints import login_of
+from raftkv.cli.connection import login_of
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import duration, print_json, print_table, say
-from raftkv.cli.waiting import Waiting
+from raftkv.cli.progress import Waiting
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import LocalCluster, default_root
 from raftkv.lab.cluster.clients import Clients
@@ -196,7 +196,7 @@ def _show_again(cluster: LocalCluster, *, as_json: bool) -> None:
         print(json.dumps(picture.as_json(), ensure_ascii=False))
     else:
         print("\x1b[H\x1b[2J" if sys.stdout.isatty() else "", end="")
-        print(time.strftime("%H:%M:%S"), "led by", picture.view.leader or "nobody")
+        print(time.strftime("%H:%M:%S"), "leader:", picture.view.leader or "none")
         picture.print()
     sys.stdout.flush()
 
@@ -265,5 +265,5 @@ def _pause(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
 
 def _resume(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     pid, name = cluster.resume(arguments.name), cluster.layout.member(arguments.name).name
-    text = f"{name} (pid {pid}) goes on" if pid else f"{name} was not paused"
+    text = f"{name} (pid {pid}) was resumed" if pid else f"{name} was not paused"
     return answer(arguments, text, member=name, pid=pid)

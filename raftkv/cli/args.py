@@ -1,0 +1,338 @@
+"""Building blocks for the parsers: argparse extensions, argument types and shared options."""
+
+import argparse
+import os
+import sys
+from collections.abc import Callable, Collection, Iterable
+from functools import cache
+from importlib import import_module
+from itertools import islice
+from typing import Any, NoReturn
+
+from raftkv.cli.exits import Exit
+from raftkv.errors import ConfigError
+from raftkv.text.durations import parse_duration, whole_duration
+
+OUTPUT_FORMATS = ("simple", "json", "table", "fields")
+"""The values of ``--write-out``."""
+
+MAX_DURATION_SECONDS = 1e9
+"""A longer duration is refused."""
+
+
+class Later:
+    """A subcommand's handler, named by string so that its module is imported only when it runs.
+
+    ``path`` is ``MODULE.FUNCTION`` below ``raftkv.cli``. A handler that serves several subcommands receives
+    ``action`` as its first argument.
+    """
+
+    def __init__(self, path: str, action: str = "") -> None:
+        self._path = path
+        self._action = action
+
+    def resolve(self) -> Callable[..., int]:
+        """Import the module and return the handler function."""
+        module, _, name = self._path.rpartition(".")
+        handler: Callable[..., int] = getattr(import_module(f"raftkv.cli.{module}"), name)
+        return handler
+
+    def __call__(self, arguments: argparse.Namespace) -> int:
+        """Run the handler and return its exit code."""
+        handler = self.resolve()
+        return handler(self._action, arguments) if self._action else handler(arguments)
+
+
+# ---------------------------------------------------------------- parsers
+
+
+class HelpFormatter(argparse.HelpFormatter):
+    """Help formatter that abbreviates the client options in a usage line.
+
+    It also caches the terminal width, because argparse creates a formatter for every argument.
+    """
+
+    def __init__(self, prog: str, width: int | None = None) -> None:
+        super().__init__(prog, width=width or _terminal_width())
+
+    def add_usage(
+        self, usage: str | None, actions: Iterable[argparse.Action], groups: Any, prefix: str | None = None
+    ) -> None:
+        """Add the usage line, with ``[client options]`` in place of the full list."""
+        shown = list(actions)
+        if {action.dest for action in shown} >= CLIENT_OPTIONS:
+            shown = [action for action in shown if action.dest not in CLIENT_OPTIONS]
+            shown.append(argparse.Action(["client options"], "client_options", nargs=0))
+        super().add_usage(usage, shown, groups, prefix)
+
+
+@cache
+def _terminal_width() -> int:
+    try:
+        columns = int(os.environ.get("COLUMNS", "0")) or os.get_terminal_size(1).columns
+    except (OSError, ValueError):  # not a terminal, or COLUMNS is not a number
+        columns = 0
+    return (columns or 80) - 2
+
+
+class Parser(argparse.ArgumentParser):
+    """Argument parser that follows etcdctl's conventions and suggests corrections for mistyped subcommands.
+
+    With ``intermixed``, options may come before, between and after the positional arguments. With
+    ``takes_program``, the words after ``--`` are a command to run, stored as ``program``. ``overview``
+    replaces the generated help. ``overrides`` holds subcommands that take the place of the first positional
+    argument, as ``check`` does in ``raftkv history check``.
+    """
+
+    def __init__(
+        self,
+        *args: Any,
+        intermixed: bool = False,
+        takes_program: bool = False,
+        overview: str = "",
+        **options: Any,
+    ) -> None:
+        super().__init__(*args, **{"allow_abbrev": False, "formatter_class": HelpFormatter, **options})
+        self.overrides: dict[str, Parser] = {}
+        self._intermixed = intermixed
+        self._takes_program = takes_program
+        self._overview = overview
+
+    def subcommands(self) -> dict[str, "Parser"]:
+        """Return the parsers of the direct subcommands, by name."""
+        parsers = dict(self.overrides)
+        for action in self._actions:
+            if action.nargs == argparse.PARSER and isinstance(action.choices, dict):
+                parsers |= action.choices
+        return parsers
+
+    def arguments(self) -> list[argparse.Action]:
+        """Return this parser's own options and positional arguments, except --help."""
+        return [
+            action for action in self._actions if action.nargs != argparse.PARSER and action.dest != "help"
+        ]
+
+    def format_help(self) -> str:
+        """Return the overview if there is one, or else argparse's help."""
+        return self._overview or super().format_help()
+
+    def reject_subcommand(self, name: str) -> NoReturn:
+        """Report an unknown subcommand as a usage error, and suggest the closest known one."""
+        names = self.subcommands()
+        if closest := _closest(name, names):
+            hint = f"did you mean {closest!r}?"
+        elif self._overview:
+            hint = f"`{self.prog} help` lists them all"
+        else:
+            hint = f"choose from {', '.join(names)}" if names else f"{self.prog} has none"
+        self.error(f"unknown subcommand {name!r}; {hint}")
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        """Parse like argparse, after applying ``overrides``, ``takes_program`` and ``intermixed``."""
+        words = list(sys.argv[1:] if args is None else args)
+        if words and words[0] in self.overrides:
+            return self.overrides[words[0]].parse_known_args(words[1:], namespace)
+        if self._takes_program:
+            namespace = argparse.Namespace() if namespace is None else namespace
+            split = words.index("--") if "--" in words else len(words)
+            words, namespace.program = words[:split], words[split + 1 :]
+        ordered = self._options_first(words) if self._intermixed else words
+        namespace, unknown = super().parse_known_args(ordered, namespace)
+        # In `history chek FILE` the typo is a valid key, so only the leftover words reveal it.
+        if unknown and self.overrides and _closest(words[0], self.overrides):
+            self.reject_subcommand(words[0])
+        return namespace, unknown
+
+    def _check_value(self, action: argparse.Action, value: Any) -> None:
+        # argparse has no public hook for an invalid choice, and its message lists every subcommand.
+        if action.nargs == argparse.PARSER and value not in self.subcommands():
+            self.reject_subcommand(value)
+        super()._check_value(action, value)
+
+    def _options_first(self, words: Iterable[str]) -> list[str]:
+        """Move options to the front. Otherwise argparse finds no value in ``put KEY --prev-kv VALUE``."""
+        options: list[str] = []
+        positionals: list[str] = []
+        rest = iter(words)
+        for word in rest:
+            if word == "--":
+                positionals += rest
+            elif not word.startswith("-") or word == "-" or word[1].isdigit():
+                positionals.append(word)
+            else:
+                options.append(word)
+                action = self._option_string_actions.get(word)
+                if action is not None and action.nargs is None:
+                    options += islice(rest, 1)
+        return [*options, "--", *positionals] if positionals else options
+
+
+def _closest(word: str, names: Collection[str]) -> str:
+    """Return the name that is most similar to a mistyped word, or "" if none is close."""
+    from difflib import get_close_matches  # a correct command line never needs it
+
+    word = word.lower()
+    transposed = [name for name in names if sorted(name) == sorted(word)]
+    return next(iter(transposed or get_close_matches(word, names, n=1)), "")
+
+
+class JsonParser(Parser):
+    """Parser that prints usage errors as JSON, for command lines that request JSON output."""
+
+    def error(self, message: str) -> NoReturn:
+        """Print the error as a JSON object on stdout, and exit with ``Exit.USAGE``."""
+        import json
+
+        advice = f"see {self.prog} --help"
+        report = {"error": message, "kind": "UsageError", "code": int(Exit.USAGE), "advice": advice}
+        print(json.dumps(report, ensure_ascii=False))
+        raise SystemExit(Exit.USAGE)
+
+
+class LineParser(Parser):
+    """Parser for a line that ``txn`` or ``watch -i`` reads from stdin."""
+
+    def error(self, message: str) -> NoReturn:
+        """Raise ConfigError instead of exiting."""
+        raise ConfigError(message)
+
+
+def parent(*names: str, **options: Any) -> argparse.ArgumentParser:
+    """Return a parent parser with one argument, for several subcommands to share."""
+    parser = argparse.ArgumentParser(add_help=False, formatter_class=HelpFormatter)
+    parser.add_argument(*names, **options)
+    return parser
+
+
+def subcommand(
+    subparsers: Any, name: str, summary: str, run: Later, *parents: argparse.ArgumentParser, **options: Any
+) -> Any:
+    """Add a subcommand whose handler is ``run``, and return its parser."""
+    parser = subparsers.add_parser(
+        name, help=summary, description=sentence(summary), parents=list(parents), **options
+    )
+    parser.set_defaults(run=run)
+    return parser
+
+
+def client_subcommand(
+    subparsers: Any, name: str, summary: str, run: Later, *parents: argparse.ArgumentParser, **options: Any
+) -> Any:
+    """Add a subcommand that takes the client options, in any position, and return its parser."""
+    return subcommand(subparsers, name, summary, run, *parents, _CLIENT, intermixed=True, **options)
+
+
+def nested(subparsers: Any, name: str, summary: str, details: str = "") -> Any:
+    """Add a subcommand that only contains other subcommands, and return the subparsers to add those to."""
+    parser = subparsers.add_parser(name, help=summary, description=f"{sentence(summary)} {details}".strip())
+    return parser.add_subparsers(title="subcommands", metavar="SUBCOMMAND", required=True)
+
+
+def sentence(text: str) -> str:
+    """Capitalize a phrase and end it with a full stop."""
+    return f"{text[:1].upper()}{text[1:].rstrip('.')}."
+
+
+# ---------------------------------------------------------------- argument types
+
+
+def positive(text: str) -> int:
+    """Parse a positive integer. This is an argument type for argparse."""
+    if not text.isdecimal() or int(text) < 1:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number above 0")
+    return int(text)
+
+
+def whole_seconds(text: str) -> int:
+    """Parse a TTL into whole seconds. This is an argument type for argparse."""
+    seconds = int(text) if text.isdecimal() else whole_duration(text)
+    if not seconds:
+        raise argparse.ArgumentTypeError(f"{text}: use whole seconds above 0, such as 60, 60s, 2min or 1m30s")
+    return seconds
+
+
+def parse_seconds(
+    text: str, option: str = "--time", *, allow_zero: bool = False, example: str = "60s"
+) -> float:
+    """Parse a duration into seconds; a bare number is seconds. A ConfigError names ``option``."""
+    seconds = parse_duration(text)
+    if seconds is None or seconds >= MAX_DURATION_SECONDS or not (seconds or allow_zero):
+        raise ConfigError(f"{option} {text}: use a duration such as {example}, 2min or 1m30s")
+    return seconds
+
+
+# ---------------------------------------------------------------- shared options
+
+_CLIENT_OPTIONS: dict[str, dict[str, Any]] = {
+    "--endpoints --endpoint": {
+        "dest": "endpoint",
+        "action": "append",
+        "metavar": "URL,...",
+        "help": "client URLs of members (default: the local cluster's, else http://127.0.0.1:2379)",
+    },
+    "--command-timeout": {"metavar": "DURATION", "help": "timeout for a request (default: 5s)"},
+    "--dial-timeout": {"metavar": "DURATION", "help": "timeout for connecting to a member (default: 2s)"},
+    "--user": {
+        "metavar": "NAME",
+        "help": "user to authenticate as; NAME:PASSWORD also works, but is visible in ps",
+    },
+    "--password": {
+        "metavar": "PASSWORD",
+        "help": "password for --user; visible in ps (default: $RAFTKV_PASSWORD, else a prompt)",
+    },
+    "--cacert": {"metavar": "FILE", "help": "CA certificates used to verify members at https:// URLs"},
+    "--cert": {"metavar": "FILE", "help": "client certificate to present to members"},
+    "--key": {"dest": "cert_key", "metavar": "FILE", "help": "private key for --cert"},
+    "--insecure-skip-tls-verify": {"action": "store_true", "help": "do not verify members' certificates"},
+    "-w --write-out": {"choices": OUTPUT_FORMATS, "help": "output format (default: simple)"},
+    "--hex": {"action": "store_true", "help": "print keys and values as hexadecimal escapes"},
+    "--debug": {"action": "store_true", "help": "print each request on stderr as a curl command"},
+    "--json": {"action": "store_true", "help": "print results and errors as JSON"},
+    "--data": {
+        "metavar": "DIR",
+        "help": "directory of the local cluster (default: $RAFTKV_DATA, else .raftkv)",
+    },
+}
+
+CLIENT_OPTIONS = frozenset(
+    options.get("dest", names.split()[-1].removeprefix("--").replace("-", "_"))
+    for names, options in _CLIENT_OPTIONS.items()
+)
+"""The attributes in which the parser stores the client options."""
+
+CLIENT_VARIABLES = frozenset(
+    {
+        *("RAFTKV_ENDPOINTS", "RAFTKV_COMMAND_TIMEOUT", "RAFTKV_DIAL_TIMEOUT", "RAFTKV_WRITE_OUT"),
+        *("RAFTKV_USER", "RAFTKV_PASSWORD"),
+        *("RAFTKV_CACERT", "RAFTKV_CERT", "RAFTKV_KEY", "RAFTKV_INSECURE_SKIP_TLS_VERIFY"),
+        *("RAFTKV_HEX", "RAFTKV_DEBUG", "RAFTKV_WATCH_KEY", "RAFTKV_WATCH_RANGE_END"),
+    }
+)
+"""The environment variables that client subcommands read."""
+
+CLIENT_OPTIONS_NOTE = (
+    "These may also come before the subcommand. Each except --json can be set in the environment: "
+    "--dial-timeout is RAFTKV_DIAL_TIMEOUT. A flag overrides its variable."
+)
+
+
+def add_client_options(parser: argparse.ArgumentParser, *, with_defaults: bool) -> None:
+    """Add the client options to a parser.
+
+    As in etcdctl they are accepted before and after the subcommand, so both parsers have them. Only the
+    top-level parser sets defaults; a subcommand's defaults would overwrite what was given before it.
+    """
+    group = parser.add_argument_group("client options", CLIENT_OPTIONS_NOTE)
+    for names, options in _CLIENT_OPTIONS.items():
+        default = False if options.get("action") == "store_true" else None
+        group.add_argument(*names.split(), default=default if with_defaults else argparse.SUPPRESS, **options)
+
+
+_CLIENT = argparse.ArgumentParser(add_help=False, formatter_class=HelpFormatter)
+add_client_options(_CLIENT, with_defaults=False)
+
+JSON, DATA, USER, PASSWORD = (
+    parent(name, default=argparse.SUPPRESS, **_CLIENT_OPTIONS[name])
+    for name in ("--json", "--data", "--user", "--password")
+)
+MEMBER_NAME = parent("name", metavar="NAME", help="a member of the local cluster: n1, n2, ...")

@@ -1,0 +1,91 @@
+"""Arguments of the course's subcommands: ``learn`` and ``grade``."""
+
+from functools import partial
+from typing import Any
+
+from raftkv.cli.args import Later, parent, positive, subcommand
+
+_NUMBER = parent("number", type=int, metavar="N", help="exercise number")
+_TWIST = parent("--twist", metavar="NAME", help="use this variant of the exercise from now on ('' for none)")
+
+_learn = partial(Later, "course.learn.run")
+
+
+def add_subcommands(subparsers: Any) -> None:
+    """Add ``learn`` and ``grade``."""
+    _add_learn(subparsers)
+    _add_grade(subparsers)
+
+
+def _add_learn(subparsers: Any) -> None:
+    text = "implement Raft yourself, one rule at a time, in files in the current directory"
+    parser = subcommand(subparsers, "learn", text, _learn("list"))
+    parser.set_defaults(json=False)
+    learn = parser.add_subparsers(
+        title="subcommands", metavar="SUBCOMMAND", description="the default is list"
+    )
+    subcommand(learn, "list", "list the exercises and your progress", _learn("list"))
+    subcommand(learn, "report", "write your progress to learn-report.md", _learn("report"))
+    text = "print an exercise and create the file to fill in"
+    subcommand(learn, "start", text, _learn("start"), _NUMBER, _TWIST)
+
+    text = "check your answer, and explain any failure"
+    add = subcommand(learn, "check", text, _learn("check"), _NUMBER, _TWIST).add_argument
+    add("--watch", action="store_true", help="check again whenever the file is saved")
+    add(
+        "--seed", type=int, default=0, metavar="SEED", help="first seed for the random schedules (default: 0)"
+    )
+    add("--long", action="store_true", help="run sixty times as many random schedules")
+    subcommand(learn, "hint", "print the next hint; each one reveals more", _learn("hint"), _NUMBER)
+
+    seed = parent(
+        "--seed", type=int, default=0, metavar="SEED", help="the seed given to `check` (default: 0)"
+    )
+    subcommand(learn, "show", "show the failure as a page in the browser", _learn("show"), _NUMBER, seed)
+    subcommand(learn, "step", "go through the failure one step at a time", _learn("step"), _NUMBER, seed)
+    pdb = subcommand(learn, "pdb", "debug your code at one step of the failure", _learn("pdb"), _NUMBER, seed)
+    pdb.add_argument("step", type=positive, metavar="STEP", help="step number in the failure report")
+
+    why = subcommand(learn, "why", "explain why a rule or invariant must hold", _learn("why"))
+    why.add_argument("rule", metavar="RULE", help="its name in a failure report, or a section such as 5.4.1")
+    text = "start an exercise again; your file is kept as NAME.py.old"
+    subcommand(learn, "reset", text, _learn("reset"), _NUMBER)
+    text = "print the reference solution, once you have passed"
+    solution = subcommand(learn, "solution", text, _learn("solution"), _NUMBER)
+    solution.add_argument("--give-up", action="store_true", help="print it even if you have not passed")
+
+
+def _add_grade(subparsers: Any) -> None:
+    parser = subcommand(subparsers, "grade", "grade a class's submissions", Later("course.grade.run"))
+    add = parser.add_argument
+    add(
+        "directory",
+        metavar="DIR",
+        help="directory or zip archive: a directory for each student, a bulk download from Canvas or Moodle, "
+        "or one student's answers",
+    )
+    students = parser.add_mutually_exclusive_group()
+    text = "the students, as CSV: your own list, or an export from Canvas or Moodle"
+    students.add_argument("--roster", metavar="FILE", help=text)
+    text = "treat DIR as one student's submission, even if it has subdirectories"
+    students.add_argument("--single", action="store_true", help=text)
+    text = "print a roster that assigns each student a twist of exercise 14, instead of grading"
+    add("--hand-out", action="store_true", help=text)
+    add(
+        "--salt",
+        default="",
+        metavar="SECRET",
+        help="a secret of yours that selects the hidden test schedules",
+    )
+    formats = ("gradescope", "classroom", "junit", "csv", "html", "review", "canvas", "moodle")
+    add("--out", choices=formats, default="csv", help="output format (default: csv)")
+    text = "the gradebook column that --out canvas and --out moodle fill (default: raftkv)"
+    add("--assignment", default="raftkv", metavar="TITLE", help=text)
+    add(
+        "--scale",
+        action="store_true",
+        help="scale the points to the assignment's maximum in Canvas or Moodle",
+    )
+    add("--into", metavar="DIR", help="also write every format into this directory, to avoid grading again")
+    text = "grade this exercise even if nobody submitted it; may be repeated (default: all submitted ones)"
+    add("--exercise", type=int, action="append", default=[], metavar="N", help=text)
