@@ -134,7 +134,7 @@ def test_the_shell_reads_lines_without_readline(monkeypatch):
 
     monkeypatch.setitem(sys.modules, "readline", None)
     monkeypatch.setattr(builtins, "input", read_line)
-    assert list(shell._typed(None, None)) == ["get a", "get b"]
+    assert list(shell._prompt_lines(None, None)) == ["get a", "get b"]
 
 
 @pytest.mark.parametrize(

@@ -65,7 +65,7 @@ def run(arguments: argparse.Namespace) -> int:
     return Exit.OK
 
 
-def verb_at(parser: Parser, words: Sequence[str]) -> Subcommand:
+def subcommand_at(parser: Parser, words: Sequence[str]) -> Subcommand:
     """Return the innermost subcommand that a partial command line names."""
     path: tuple[str, ...] = ()
     for word in words:
@@ -87,7 +87,7 @@ def candidates(command: Subcommand, previous: str) -> list[str]:
 def script(shell: str, parser: Parser) -> str:
     """Return the completion script for ``bash``, ``zsh`` or ``fish``."""
     commands = list(walk(parser))
-    paths = [quote(_place(command)) for command in commands if command.path]
+    paths = [quote(_command_line(command)) for command in commands if command.path]
     if shell == "fish":
         return "\n".join([_FISH.format(paths=" ".join(paths)), *_fish_lines(commands)])
     template, places = (_BASH, _bash_places) if shell == "bash" else (_ZSH, _zsh_places)
@@ -98,7 +98,7 @@ def script(shell: str, parser: Parser) -> str:
     )
 
 
-def _place(command: Subcommand) -> str:
+def _command_line(command: Subcommand) -> str:
     return " ".join(("raftkv", *command.path))
 
 
@@ -107,24 +107,25 @@ def _choices(shell: str, commands: list[Subcommand]) -> Iterator[str]:
     for command in commands:
         for option in command.options:
             if option.nargs is None:
-                names = "|".join(quote(f"{_place(command)} {name}") for name in option.option_strings)
+                names = "|".join(quote(f"{_command_line(command)} {name}") for name in option.option_strings)
                 words = " ".join(candidates(command, option.option_strings[0]))
                 yield f"        {names}) found={quote(words) if shell == 'bash' else f'({words})'} ;;"
 
 
 def _bash_places(commands: list[Subcommand]) -> Iterator[str]:
     for command in commands:
-        yield f"            {quote(_place(command))}) found={quote(' '.join(candidates(command, '')))} ;;"
+        words = " ".join(candidates(command, ""))
+        yield f"            {quote(_command_line(command))}) found={quote(words)} ;;"
 
 
 def _zsh_places(commands: list[Subcommand]) -> Iterator[str]:
     for command in commands:
-        texts = _texts(command)
+        texts = _help_texts(command)
         words = (quote(f"{name}:{texts.get(name, '')}".rstrip(":")) for name in candidates(command, ""))
-        yield f"            {quote(_place(command))}) found=({' '.join(words)}) ;;"
+        yield f"            {quote(_command_line(command))}) found=({' '.join(words)}) ;;"
 
 
-def _texts(command: Subcommand) -> dict[str, str]:
+def _help_texts(command: Subcommand) -> dict[str, str]:
     """Return the help text of each subcommand and option that can follow."""
     texts = {name: child.description or "" for name, child in command.parser.subcommands().items()}
     return texts | {
@@ -134,7 +135,7 @@ def _texts(command: Subcommand) -> dict[str, str]:
 
 def _fish_lines(commands: list[Subcommand]) -> Iterator[str]:
     for command in commands:
-        begin = f"complete -c raftkv -n {quote(f'__raftkv_place {_place(command)}')}"
+        begin = f"complete -c raftkv -n {quote(f'__raftkv_place {_command_line(command)}')}"
         for name, child in command.parser.subcommands().items():
             yield f"{begin} -f -a {name} -d {quote(child.description or '')}"
         for word in command.positionals:

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from raftkv.cli.args import FORMS, parse_seconds
+from raftkv.cli.args import OUTPUT_FORMATS, parse_seconds
 from raftkv.errors import ConfigError
 from raftkv.tls.trust import Tls
 
@@ -18,19 +18,19 @@ if TYPE_CHECKING:
     from raftkv.client import SyncClient
     from raftkv.lab.cluster.layout import MemberPlace
 
-PATIENCE_SECONDS = 300.0
+MAINTENANCE_TIMEOUT_SECONDS = 300.0
 """Default timeout of maintenance calls, some of which process the whole store."""
 
-COMMAND_SECONDS = 5.0
-DIAL_SECONDS = 2.0
+COMMAND_TIMEOUT_SECONDS = 5.0
+DIAL_TIMEOUT_SECONDS = 2.0
 """etcdctl's default timeouts."""
 
 
-def settle(arguments: argparse.Namespace) -> None:
+def resolve_output_options(arguments: argparse.Namespace) -> None:
     """Resolve the output options from their flags and environment variables. Raises ConfigError."""
     form = arguments.write_out or os.environ.get("RAFTKV_WRITE_OUT", "")
-    if form not in ("", *FORMS):
-        raise ConfigError(f"RAFTKV_WRITE_OUT={form}: use {', '.join(FORMS)}")
+    if form not in ("", *OUTPUT_FORMATS):
+        raise ConfigError(f"RAFTKV_WRITE_OUT={form}: use {', '.join(OUTPUT_FORMATS)}")
     arguments.json = arguments.json or form == "json"
     arguments.write_out = "json" if arguments.json else form or "simple"
     arguments.hex = arguments.hex or _is_on("RAFTKV_HEX")
@@ -50,31 +50,33 @@ def connect(
     """
     from raftkv.client import SyncClient  # imported late: some subcommands never contact a member
 
-    wanted = _seconds(arguments, "command_timeout") or (PATIENCE_SECONDS if slow else COMMAND_SECONDS)
+    wanted = _timeout_seconds(arguments, "command_timeout") or (
+        MAINTENANCE_TIMEOUT_SECONDS if slow else COMMAND_TIMEOUT_SECONDS
+    )
     try:
         return SyncClient(
             urls or endpoints(arguments),
-            min(_seconds(arguments, "dial_timeout") or DIAL_SECONDS, seconds),
+            min(_timeout_seconds(arguments, "dial_timeout") or DIAL_TIMEOUT_SECONDS, seconds),
             min(wanted, seconds),
             clock=time.monotonic,
             watcher=_print_request if arguments.debug or _is_on("RAFTKV_DEBUG") else None,
-            login=login_of(arguments),
-            tls=trust_of(arguments),
+            login=credentials(arguments),
+            tls=tls_settings(arguments),
         )
     except ValueError as error:
         raise ConfigError(str(error)) from error
 
 
-def trust_of(arguments: argparse.Namespace) -> Tls | None:
+def tls_settings(arguments: argparse.Namespace) -> Tls | None:
     """Return the TLS settings from the flags and environment, or else those of the local cluster."""
-    found = _given_trust(arguments)
-    if found is not None or _given(arguments):
+    found = _given_tls(arguments)
+    if found is not None or _given_endpoints(arguments):
         return found
     members = _local_members(arguments.data)
     return members[0].tls if members else None
 
 
-def _given_trust(arguments: argparse.Namespace) -> Tls | None:
+def _given_tls(arguments: argparse.Namespace) -> Tls | None:
     found = Tls(
         arguments.cacert or os.environ.get("RAFTKV_CACERT", ""),
         arguments.cert or os.environ.get("RAFTKV_CERT", ""),
@@ -84,7 +86,7 @@ def _given_trust(arguments: argparse.Namespace) -> Tls | None:
     return found if any(found) else None
 
 
-def login_of(arguments: argparse.Namespace) -> tuple[str, str] | None:
+def credentials(arguments: argparse.Namespace) -> tuple[str, str] | None:
     """Return the user name and password, or None if no user is given.
 
     Prompts for a missing password. Raises ConfigError if the prompt gets no input.
@@ -105,17 +107,17 @@ def login_of(arguments: argparse.Namespace) -> tuple[str, str] | None:
 
 def endpoints(arguments: argparse.Namespace) -> list[str]:
     """Return the given client URLs, or else the local cluster's, or else the default URL."""
-    if given := _given(arguments):
+    if given := _given_endpoints(arguments):
         return given
     if members := _local_members(arguments.data):
         return [member.client_url for member in members]
     from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST
 
-    scheme = "http" if _given_trust(arguments) is None else "https"
+    scheme = "http" if _given_tls(arguments) is None else "https"
     return [f"{scheme}://{HOST}:{DEFAULT_PORTS[0]}"]
 
 
-def _given(arguments: argparse.Namespace) -> list[str]:
+def _given_endpoints(arguments: argparse.Namespace) -> list[str]:
     texts = arguments.endpoint or ([] if arguments.data else [os.environ.get("RAFTKV_ENDPOINTS", "")])
     return [url.strip() for text in texts for url in text.split(",") if url.strip()]
 
@@ -136,15 +138,15 @@ def _local_members(data: str | None) -> "Sequence[MemberPlace]":
         return []
 
 
-def _seconds(arguments: argparse.Namespace, name: str) -> float:
+def _timeout_seconds(arguments: argparse.Namespace, name: str) -> float:
     """Return a timeout in seconds from its flag or variable, or 0 if neither is set. Raises ConfigError."""
     flag, variable = f"--{name.replace('_', '-')}", f"RAFTKV_{name.upper()}"
     if given := getattr(arguments, name):
-        return parse_duration(given, flag)
-    return parse_duration(os.environ[variable], variable) if os.environ.get(variable) else 0.0
+        return parse_timeout(given, flag)
+    return parse_timeout(os.environ[variable], variable) if os.environ.get(variable) else 0.0
 
 
-def parse_duration(text: str, name: str) -> float:
+def parse_timeout(text: str, name: str) -> float:
     """Parse a timeout such as 5s, 1m30s, 500ms or 5 into seconds. A ConfigError names the option ``name``."""
     if re.fullmatch(r"[\d.hmsu]+[hs][\d.]+", text):  # a trailing bare number is seconds: 1h30
         text += "s"

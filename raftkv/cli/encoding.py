@@ -12,7 +12,7 @@ Field = tuple[str, object]
 """A name and its value in etcdctl's ``-w fields`` format."""
 
 
-class Pair(NamedTuple):
+class KeyValue(NamedTuple):
     """A key-value pair with its metadata. ``lease`` is the lease ID, or 0 for none."""
 
     key: bytes
@@ -23,11 +23,11 @@ class Pair(NamedTuple):
     lease: int
 
     @classmethod
-    def read(cls, raw: dict[str, Any]) -> "Pair":
+    def read(cls, raw: dict[str, Any]) -> "KeyValue":
         """Parse etcd's KeyValue message from its JSON form."""
         return cls(
-            unpacked(raw.get("key", "")),
-            unpacked(raw.get("value", "")),
+            from_base64(raw.get("key", "")),
+            from_base64(raw.get("value", "")),
             int(raw.get("create_revision", 0)),
             int(raw.get("mod_revision", 0)),
             int(raw.get("version", 0)),
@@ -37,12 +37,12 @@ class Pair(NamedTuple):
     def as_json(self) -> dict[str, object]:
         """Return the pair for JSON output, with the key and value as text and the lease ID in hexadecimal."""
         return {
-            "key": text_of(self.key),
-            "value": text_of(self.value),
+            "key": bytes_to_json(self.key),
+            "value": bytes_to_json(self.value),
             "create_revision": self.create_revision,
             "mod_revision": self.mod_revision,
             "version": self.version,
-            "lease": lease_text(self.lease) if self.lease else None,
+            "lease": format_lease_id(self.lease) if self.lease else None,
         }
 
     def simple(self, *, hexadecimal: bool = False, value_only: bool = False) -> list[bytes]:
@@ -62,54 +62,54 @@ class Pair(NamedTuple):
         ]
 
     def row(self) -> tuple[object, ...]:
-        """Return a table row for the columns in ``HEADER``."""
-        lease = lease_text(self.lease) if self.lease else None
-        return (*map(shown, self[:2]), self.mod_revision, self.version, lease)
+        """Return a table row for the columns in ``KEY_VALUE_COLUMNS``."""
+        lease = format_lease_id(self.lease) if self.lease else None
+        return (*map(printable_text, self[:2]), self.mod_revision, self.version, lease)
 
 
-HEADER = ("KEY", "VALUE", "REVISION", "VERSION", "LEASE")
+KEY_VALUE_COLUMNS = ("KEY", "VALUE", "REVISION", "VERSION", "LEASE")
 
 
-def header_json(answer: dict[str, Any]) -> dict[str, object]:
+def header_json(response: dict[str, Any]) -> dict[str, object]:
     """Return a response header for JSON output. IDs are hexadecimal, as in ``member list``."""
-    header = answer.get("header", {})
+    header = response.get("header", {})
     ids = {name: f"{int(header[name]):x}" for name in ("cluster_id", "member_id") if name in header}
     return {**ids, **{name: int(header[name]) for name in ("revision", "raft_term") if name in header}}
 
 
-def header_fields(answer: dict[str, Any]) -> list[Field]:
+def header_fields(response: dict[str, Any]) -> list[Field]:
     """Return a response header as etcdctl's fields."""
     names = ("ClusterID", "MemberID", "Revision", "RaftTerm")
-    header = answer.get("header", {})
+    header = response.get("header", {})
     values = (header.get(name, 0) for name in ("cluster_id", "member_id", "revision", "raft_term"))
     return [(name, int(value)) for name, value in zip(names, values, strict=True)]
 
 
-def revision_of(answer: dict[str, Any]) -> int:
+def revision_of(response: dict[str, Any]) -> int:
     """Return the revision in a response's header."""
-    return int(answer.get("header", {}).get("revision", 0))
+    return int(response.get("header", {}).get("revision", 0))
 
 
-def packed(data: bytes) -> str:
+def to_base64(data: bytes) -> str:
     """Encode bytes as base64 for a request."""
     return base64.b64encode(data).decode("ascii")
 
 
-def unpacked(text: str) -> bytes:
+def from_base64(text: str) -> bytes:
     """Decode a base64 field of a response."""
     return base64.b64decode(text)
 
 
-def text_of(data: bytes) -> str | dict[str, str]:
+def bytes_to_json(data: bytes) -> str | dict[str, str]:
     """Convert bytes for JSON output: a string, or ``{"base64": ...}`` if they are not valid UTF-8."""
     try:
         return data.decode("utf-8")
     except UnicodeDecodeError:
-        return {"base64": packed(data)}
+        return {"base64": to_base64(data)}
 
 
-def bytes_of(text: object) -> bytes:
-    """Invert ``text_of``. Raises ValueError for any other input."""
+def bytes_from_json(text: object) -> bytes:
+    """Invert ``bytes_to_json``. Raises ValueError for any other input."""
     match text:
         case str():
             return text.encode("utf-8")
@@ -119,12 +119,12 @@ def bytes_of(text: object) -> bytes:
             raise ValueError('expected a string or {"base64": "..."}')
 
 
-def shown(data: bytes) -> str:
+def printable_text(data: bytes) -> str:
     """Format bytes as one line of text, with escapes for newlines and invalid UTF-8."""
     return data.decode("utf-8", "backslashreplace").replace("\n", "\\n")
 
 
-def lease_text(number: int) -> str:
+def format_lease_id(number: int) -> str:
     """Format a lease ID as etcdctl does."""
     return f"{number & 0xFFFFFFFFFFFFFFFF:016x}"
 
@@ -167,16 +167,16 @@ def _escaped(letter: str) -> str:
     return f"\\u{number:04x}" if number < 0x10000 else f"\\U{number:08x}"
 
 
-def unquoted(word: str) -> str:
+def unquote(word: str) -> str:
     """Remove a word's quotes, if any, and expand Go's escapes in double quotes. Raises ConfigError."""
     if word[:1] == "'":
         return word[1:-1]
     if word[:1] != '"':
         return word
-    return os.fsdecode(re.sub(_ESCAPED, _meant, os.fsencode(word[1:-1])))
+    return os.fsdecode(re.sub(_ESCAPED, _unescape, os.fsencode(word[1:-1])))
 
 
-def _meant(escape: re.Match[bytes]) -> bytes:
+def _unescape(escape: re.Match[bytes]) -> bytes:
     for group, base in ((1, 16), (2, 8)):
         if escape[group] and int(escape[group], base) < 256:
             return bytes([int(escape[group], base)])
@@ -187,6 +187,6 @@ def _meant(escape: re.Match[bytes]) -> bytes:
     raise ConfigError(f"{os.fsdecode(escape[0])} is not a valid escape; write a backslash as \\\\")
 
 
-def words_of(line: str) -> list[str]:
+def split_words(line: str) -> list[str]:
     """Split a line at whitespace outside quotes, and unquote each word. Raises ConfigError."""
-    return [unquoted(word) for word in re.findall(_WORD, line)]
+    return [unquote(word) for word in re.findall(_WORD, line)]

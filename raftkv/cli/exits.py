@@ -39,7 +39,7 @@ _BY_NAME = {
 }
 
 
-_NOT_NOW = r"no leader|timed out|leader changed|deadline exceeded|server stopped"
+_NO_QUORUM = r"no leader|timed out|leader changed|deadline exceeded|server stopped"
 """Pattern for the errors of a member that could not reach a quorum in time."""
 
 
@@ -48,7 +48,7 @@ def exit_for(error: Exception) -> Exit:
 
     Exception classes are matched by name, because importing them all would slow down every subcommand.
     """
-    if type(error).__name__ == "Refused" and re.search(_NOT_NOW, str(error)):
+    if type(error).__name__ == "Refused" and re.search(_NO_QUORUM, str(error)):
         return Exit.NO_LEADER
     return next(
         (_BY_NAME[cls.__name__] for cls in type(error).__mro__ if cls.__name__ in _BY_NAME), Exit.FAILED

@@ -8,13 +8,13 @@ import sys
 from collections.abc import Sequence
 from itertools import pairwise
 
-from raftkv.cli.connection import settle
+from raftkv.cli.connection import resolve_output_options
 from raftkv.cli.exits import Exit, exit_for
-from raftkv.cli.output import print_json, silence
+from raftkv.cli.output import discard_stdout, print_json
 from raftkv.cli.parser import build_parser
 from raftkv.errors import RaftKvError
 
-_BY_TEXT = (
+_ADVICE_BY_MESSAGE = (
     (
         "rpc not supported for learner",
         "this member is a learner, which does not serve this request; send it to a voter",
@@ -29,9 +29,9 @@ _BY_TEXT = (
     ("too many operations", "the txn has more operations than the members' --max-txn-ops allows"),
     ("unhealthy cluster", "all members must have been connected for a few seconds: {status}"),
 )
-"""Pattern of a server's error message, and the advice for it. Placeholders name entries of ``_VERBS``."""
+"""Patterns of server errors, each with its advice. Placeholders are keys of ``_SUGGESTED_COMMANDS``."""
 
-_VERBS = {
+_SUGGESTED_COMMANDS = {
     "status": "endpoint status --cluster -w table",
     "compaction": "compaction REVISION",
     "defrag": "defrag --cluster",
@@ -46,10 +46,10 @@ def main(argv: Sequence[str] | None = None) -> int:
     words = list(sys.argv[1:] if argv is None else argv)
     # Treat SIGTERM like Ctrl-C, so that an interrupted subcommand cleans up.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    return run_words(build_parser(words[0] if words else "", as_json=_asks_for_json(words)), words)
+    return run_command_line(build_parser(words[0] if words else "", as_json=_requests_json(words)), words)
 
 
-def _asks_for_json(words: Sequence[str]) -> bool:
+def _requests_json(words: Sequence[str]) -> bool:
     """Return whether JSON output is requested. This runs before parsing, so usage errors can be JSON too."""
     if "--" in words:
         words = words[: words.index("--")]
@@ -59,17 +59,17 @@ def _asks_for_json(words: Sequence[str]) -> bool:
     return written or bool(alone) or os.environ.get("RAFTKV_WRITE_OUT") == "json"
 
 
-def run_words(parser: argparse.ArgumentParser, words: Sequence[str]) -> int:
+def run_command_line(parser: argparse.ArgumentParser, words: Sequence[str]) -> int:
     """Parse and run a command line; return its exit code. Raises SystemExit for help and usage errors."""
     arguments = parser.parse_args(words)
     code: int = Exit.OK
     try:
-        settle(arguments)
+        resolve_output_options(arguments)
         code = int(arguments.run(arguments))
         sys.stdout.flush()
         return code
     except BrokenPipeError:
-        silence()  # the reader (`| head`) closed the pipe
+        discard_stdout()  # the reader (`| head`) closed the pipe
         return code
     except KeyboardInterrupt:
         print("interrupted", file=sys.stderr)
@@ -81,8 +81,8 @@ def run_words(parser: argparse.ArgumentParser, words: Sequence[str]) -> int:
 def _report(error: Exception, *, as_json: bool) -> int:
     code, advice = exit_for(error), advice_for(error)
     if as_json:
-        told = {"error": str(error), "kind": type(error).__name__, "code": int(code)}
-        print_json({**told, "advice": advice} if advice else told)
+        report = {"error": str(error), "kind": type(error).__name__, "code": int(code)}
+        print_json({**report, "advice": advice} if advice else report)
     else:
         print(f"raftkv: {error}" + (f"\n  {advice}" if advice else ""), file=sys.stderr)
     return code
@@ -92,7 +92,7 @@ def advice_for(error: Exception) -> str:
     """Return advice on what to do about an error, or "" if there is none to add."""
     from raftkv.lab.cluster.errors import verb  # imported late: a command that succeeds may not need the lab
 
-    commands = {name: command_hint(words) for name, words in _VERBS.items()}
+    commands = {name: command_hint(words) for name, words in _SUGGESTED_COMMANDS.items()}
     match type(error).__name__:
         case "Unreachable" if "certificate" in str(error) or "TLS" in str(error):
             return ""  # a server is listening, so starting a cluster would not help
@@ -110,5 +110,5 @@ def advice_for(error: Exception) -> str:
             oldest = getattr(error, "revision", 0)
             return f"the oldest available revision is {oldest}" if oldest else "use a newer revision"
     text = str(error) if isinstance(error, RaftKvError) else ""
-    found = (advice for pattern, advice in _BY_TEXT if re.search(pattern, text))
+    found = (advice for pattern, advice in _ADVICE_BY_MESSAGE if re.search(pattern, text))
     return next(found, "").format(**commands)

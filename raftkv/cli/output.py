@@ -10,20 +10,20 @@ from typing import Any, NamedTuple, Protocol
 from raftkv.cli.encoding import Field
 
 
-def say(text: str) -> None:
+def print_stderr(text: str) -> None:
     """Print a progress message or warning on stderr, which keeps stdout clean for results."""
     print(text, file=sys.stderr, flush=True)
 
 
-def tell(text: str) -> None:
+def print_verdict(text: str) -> None:
     """Print a verdict. A closed pipe (``| head``) is ignored, so that the exit code still reports it."""
     try:
         print(text, flush=True)
     except BrokenPipeError:
-        silence()
+        discard_stdout()
 
 
-def silence() -> None:
+def discard_stdout() -> None:
     """Redirect stdout to /dev/null after a broken pipe, or Python would report an error at exit."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
@@ -45,7 +45,7 @@ def _cell(value: object) -> str:
     return "-" if value is None or value == "" else str(value)
 
 
-def duration(seconds: float | None) -> str:
+def format_duration(seconds: float | None) -> str:
     """Format a duration compactly: 8s, 4m12s, 2h05m, 3d04h."""
     if seconds is None:
         return "-"
@@ -56,7 +56,7 @@ def duration(seconds: float | None) -> str:
     return f"{whole}s"
 
 
-def size(count: int) -> str:
+def format_size(count: int) -> str:
     """Format a byte count in powers of 1000: 512 B, 2.1 kB, 20 kB, 1.5 GB."""
     value, units = float(count), ["B", "kB", "MB", "GB", "TB"]
     while value >= 1000 and len(units) > 1:
@@ -75,7 +75,7 @@ class Table(NamedTuple):
     rows: Sequence[Sequence[object]]
 
 
-class Answer(Protocol):
+class Printable(Protocol):
     """A result that can be printed in each ``--write-out`` format."""
 
     def simple(self) -> Iterable[bytes]:
@@ -91,25 +91,25 @@ class Answer(Protocol):
         """Return the header and rows of the ``table`` format."""
 
 
-def show(answer: Answer, arguments: argparse.Namespace) -> None:
+def print_result(result: Printable, arguments: argparse.Namespace) -> None:
     """Print a result in the format that ``--write-out`` selects."""
     match arguments.write_out:
         case "json":
-            print_json(answer.as_json())
+            print_json(result.as_json())
         case "table":
-            print_table(*answer.table())
+            print_table(*result.table())
         case "fields":
-            _write(f'"{name}" : {_plain(value)}'.encode() if name else b"" for name, value in answer.fields())
+            _write(f'"{name}" : {_plain(value)}'.encode() if name else b"" for name, value in result.fields())
         case _:
-            _write(answer.simple())
+            _write(result.simple())
 
 
-def show_next(answer: Answer, arguments: argparse.Namespace) -> None:
+def print_streamed(result: Printable, arguments: argparse.Namespace) -> None:
     """Print and flush one result of a stream. In JSON format each result is one line."""
     if arguments.write_out == "json":
-        print(json.dumps(answer.as_json(), ensure_ascii=False))
+        print(json.dumps(result.as_json(), ensure_ascii=False))
     else:
-        show(answer, arguments)
+        print_result(result, arguments)
     sys.stdout.flush()
 
 
@@ -124,7 +124,7 @@ def _plain(value: object) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-class Facts:
+class Summary:
     """A result made of one flat object or a list of them, plus the lines of its ``simple`` format.
 
     ``cells`` maps a field name to a function that formats that field in a table.
@@ -133,37 +133,37 @@ class Facts:
     def __init__(
         self,
         lines: Sequence[str],
-        facts: dict[str, Any] | list[dict[str, Any]],
+        values: dict[str, Any] | list[dict[str, Any]],
         cells: Mapping[str, Callable[[Any], object]] = {},
     ) -> None:
         self._lines = lines
-        self._facts = facts
+        self._values = values
         self._cells = cells
 
     def simple(self) -> Iterable[bytes]:
-        """See ``Answer``."""
+        """See ``Printable``."""
         return [line.encode("utf-8", "surrogateescape") for line in self._lines]
 
     def fields(self) -> Iterable[Field]:
-        """See ``Answer``. An empty line follows each object of a list."""
+        """See ``Printable``. An empty line follows each object of a list."""
         for row in self._rows():
             yield from ((_camel(name), _joined(value)) for name, value in row.items())
-            if isinstance(self._facts, list):
+            if isinstance(self._values, list):
                 yield "", None
 
     def as_json(self) -> object:
-        """See ``Answer``."""
-        return self._facts
+        """See ``Printable``."""
+        return self._values
 
     def table(self) -> Table:
-        """See ``Answer``."""
+        """See ``Printable``."""
         rows = self._rows()
         names = list(rows[0]) if rows else []
         header = [name.replace("_", " ").upper() for name in names]
         return Table(header, [[self._cells.get(name, _joined)(row[name]) for name in names] for row in rows])
 
     def _rows(self) -> list[dict[str, Any]]:
-        return self._facts if isinstance(self._facts, list) else [self._facts]
+        return self._values if isinstance(self._values, list) else [self._values]
 
 
 def _camel(name: str) -> str:

@@ -6,32 +6,32 @@ import time
 from types import TracebackType
 from typing import Self, TextIO
 
-WIDTH = 30
-INTERVAL = 0.1
+BAR_COLUMNS = 30
+REDRAW_SECONDS = 0.1
 
 
 class Progress:
-    """Progress bar over ``whole`` steps, or over ``seconds`` if the number of steps is not known."""
+    """Progress bar over ``total_steps`` steps, or over ``seconds`` if the number of steps is not known."""
 
-    def __init__(self, stream: TextIO, whole: int | None, seconds: float | None) -> None:
+    def __init__(self, stream: TextIO, total_steps: int | None, seconds: float | None) -> None:
         self._stream = stream
-        self._whole = whole
+        self._total_steps = total_steps
         self._seconds = seconds
-        self._begun = time.perf_counter()
-        self._shown_at = -INTERVAL
+        self._started_at = time.perf_counter()
+        self._shown_at = -REDRAW_SECONDS
         self._shown = False
-        self._on = stream.isatty()
+        self._enabled = stream.isatty()
 
     def show(self, done: int, note: str) -> None:
         """Redraw the bar with ``done`` steps completed, at most ten times a second."""
-        elapsed = time.perf_counter() - self._begun
-        if not self._on or elapsed - self._shown_at < INTERVAL:
+        elapsed = time.perf_counter() - self._started_at
+        if not self._enabled or elapsed - self._shown_at < REDRAW_SECONDS:
             return
         self._shown_at, self._shown = elapsed, True
-        share = done / self._whole if self._whole else elapsed / (self._seconds or 1.0)
-        filled = min(WIDTH, int(WIDTH * share))
-        total = f"/{self._whole}" if self._whole else ""
-        bar = "#" * filled + "." * (WIDTH - filled)
+        share = done / self._total_steps if self._total_steps else elapsed / (self._seconds or 1.0)
+        filled = min(BAR_COLUMNS, int(BAR_COLUMNS * share))
+        total = f"/{self._total_steps}" if self._total_steps else ""
+        bar = "#" * filled + "." * (BAR_COLUMNS - filled)
         rate = done / elapsed if elapsed else 0.0
         self._write(f"\r\x1b[K[{bar}] {done}{total}, {rate:.1f}/s, {note}")
 
@@ -54,27 +54,27 @@ class Progress:
         self._stream.flush()
 
 
-class Waiting:
+class StatusLine:
     """Status line on stderr that shows what a subcommand is waiting for. Calling it with "" erases it."""
 
     def __init__(self) -> None:
-        self._on = sys.stderr.isatty()
-        self._begun: float | None = None
+        self._enabled = sys.stderr.isatty()
+        self._started_at: float | None = None
         self._shown_at = 0.0
 
     def __call__(self, text: str) -> None:
         """Show ``text``, at most ten times a second."""
         now = time.monotonic()
-        if not self._on or (text and now - self._shown_at < INTERVAL):
+        if not self._enabled or (text and now - self._shown_at < REDRAW_SECONDS):
             return
         if not text:
-            if self._begun is not None:
+            if self._started_at is not None:
                 self._write("")
-            self._begun = None
+            self._started_at = None
             return
-        self._begun = now if self._begun is None else self._begun
+        self._started_at = now if self._started_at is None else self._started_at
         self._shown_at = now
-        self._write(f"  {now - self._begun:.0f} s: {' '.join(text.split())}")
+        self._write(f"  {now - self._started_at:.0f} s: {' '.join(text.split())}")
 
     def _write(self, text: str) -> None:
         width = shutil.get_terminal_size().columns - 1

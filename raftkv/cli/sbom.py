@@ -14,7 +14,7 @@ from raftkv.cli.output import print_json
 from raftkv.errors import ConfigError
 
 ROOT = "raftkv"
-TOOLS = frozenset({"docs", "test"})
+DEVELOPMENT_EXTRAS = frozenset({"docs", "test"})
 """Development extras, which are not runtime dependencies."""
 
 _NAME = re.compile(r"([A-Za-z0-9._-]+)\s*(?:\[([^]]*)\])?")
@@ -40,8 +40,10 @@ def run(arguments: argparse.Namespace) -> int:
             "components": components,
             "dependencies": [
                 {
-                    "ref": _address(one),
-                    "dependsOn": [_address(found[other]) for other in sorted(needs[name]) if other in found],
+                    "ref": _package_url(one),
+                    "dependsOn": [
+                        _package_url(found[other]) for other in sorted(needs[name]) if other in found
+                    ],
                 }
                 for name, one in sorted(found.items())
             ],
@@ -57,7 +59,7 @@ def _installed() -> tuple[dict[str, Distribution], dict[str, set[str]]]:
     PackageNotFoundError if raftkv itself is not installed.
     """
     found, needs = dict[str, Distribution](), dict[str, set[str]]()
-    extras = frozenset(distribution(ROOT).metadata.get_all("Provides-Extra") or ()) - TOOLS
+    extras = frozenset(distribution(ROOT).metadata.get_all("Provides-Extra") or ()) - DEVELOPMENT_EXTRAS
     waiting, seen = [(ROOT, extras)], set[tuple[str, frozenset[str]]]()
     while waiting:
         asked = name, extras = waiting.pop()
@@ -68,37 +70,37 @@ def _installed() -> tuple[dict[str, Distribution], dict[str, set[str]]]:
             found[name] = distribution(name)
         except PackageNotFoundError:
             continue
-        needed = _needed(found[name], extras)
+        needed = _requirements(found[name], extras)
         needs.setdefault(name, set()).update(other for other, _ in needed)
         waiting += needed
     return found, needs
 
 
-def _needed(package: Distribution, extras: frozenset[str]) -> list[tuple[str, frozenset[str]]]:
+def _requirements(package: Distribution, extras: frozenset[str]) -> list[tuple[str, frozenset[str]]]:
     """Return a package's requirements under ``extras``, each as a name and its required extras."""
     needed = []
     for text in package.requires or ():
         extra = _EXTRA.search(text)
         if (extra is None or extra[1] in extras) and (match := _NAME.match(text)):
             theirs = frozenset(part.strip() for part in (match[2] or "").split(",") if part.strip())
-            needed.append((_normal(match[1]), theirs))
+            needed.append((_normalize(match[1]), theirs))
     return needed
 
 
-def _normal(name: str) -> str:
+def _normalize(name: str) -> str:
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
-def _address(package: Distribution) -> str:
-    return f"pkg:pypi/{_normal(package.metadata['Name'])}@{package.version}"
+def _package_url(package: Distribution) -> str:
+    return f"pkg:pypi/{_normalize(package.metadata['Name'])}@{package.version}"
 
 
 def _component(package: Distribution) -> dict[str, Any]:
-    address = _address(package)
+    address = _package_url(package)
     return {
         "type": "library",
         "bom-ref": address,
-        "name": _normal(package.metadata["Name"]),
+        "name": _normalize(package.metadata["Name"]),
         "version": package.version,
         "purl": address,
         "licenses": _licences(package),

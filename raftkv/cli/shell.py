@@ -9,22 +9,22 @@ from contextlib import suppress
 from pathlib import Path
 
 from raftkv.cli.args import Parser
-from raftkv.cli.completion import candidates, verb_at
+from raftkv.cli.completion import candidates, subcommand_at
 from raftkv.cli.connection import connect
-from raftkv.cli.encoding import packed, unpacked
+from raftkv.cli.encoding import from_base64, to_base64
 from raftkv.cli.exits import Exit
-from raftkv.cli.main import run_words
-from raftkv.cli.output import say
+from raftkv.cli.main import run_command_line
+from raftkv.cli.output import print_stderr
 from raftkv.cli.parser import build_parser
 from raftkv.cli.stdin import command_input
 from raftkv.client.keys import prefix_of
 from raftkv.errors import RaftKvError
 
 PROMPT = "raftkv> "
-LINES = 1000
+MAX_HISTORY_LINES = 1000
 """Lines kept in the history file; older ones are dropped."""
 
-KEYS = 50
+MAX_KEY_COMPLETIONS = 50
 """At most this many keys are offered as completions."""
 
 _WITH_KEYS = frozenset({"get", "put", "del", "watch", "history"})
@@ -37,12 +37,12 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _run_lines(arguments: argparse.Namespace, parser: Parser) -> int:
-    general, code = _general(arguments), int(Exit.OK)
-    for line in _typed(arguments, parser) if sys.stdin.isatty() else sys.stdin:
+    options, code = _client_options(arguments), int(Exit.OK)
+    for line in _prompt_lines(arguments, parser) if sys.stdin.isatty() else sys.stdin:
         try:
             words = shlex.split(line)
         except ValueError as error:
-            say(f"raftkv: {error}")
+            print_stderr(f"raftkv: {error}")
             code = Exit.USAGE
             continue
         if words[:1] == ["raftkv"]:
@@ -52,13 +52,13 @@ def _run_lines(arguments: argparse.Namespace, parser: Parser) -> int:
         if words[0] in ("exit", "quit"):
             break
         try:
-            code = run_words(parser, [*general, *words])
+            code = run_command_line(parser, [*options, *words])
         except SystemExit as ended:  # help or a usage error
             code = ended.code if isinstance(ended.code, int) else Exit.USAGE
     return int(code)
 
 
-def _general(arguments: argparse.Namespace) -> list[str]:
+def _client_options(arguments: argparse.Namespace) -> list[str]:
     """Return the shell's own client options, to be passed on to each subcommand."""
     words = [word for url in arguments.endpoint or () for word in ("--endpoints", url)]
     for name in ("command_timeout", "dial_timeout", "user", "password", "data", "write_out"):
@@ -67,7 +67,7 @@ def _general(arguments: argparse.Namespace) -> list[str]:
     return words + [f"--{name}" for name in ("hex", "debug") if getattr(arguments, name)]
 
 
-def _typed(arguments: argparse.Namespace, parser: Parser) -> Iterator[str]:
+def _prompt_lines(arguments: argparse.Namespace, parser: Parser) -> Iterator[str]:
     """Yield the lines typed at the prompt, until Ctrl-D."""
     try:
         import readline
@@ -85,7 +85,7 @@ def _typed(arguments: argparse.Namespace, parser: Parser) -> Iterator[str]:
     file = Path(state) / "raftkv" / "history"
     if file.exists():
         readline.read_history_file(file)
-    readline.set_history_length(LINES)
+    readline.set_history_length(MAX_HISTORY_LINES)
     print("Type subcommands without `raftkv`. Tab completes, `help` lists them, Ctrl-D exits.")
     try:
         while True:
@@ -120,19 +120,24 @@ class Completer:
     def offers(self, before: str, text: str) -> list[str]:
         """Return the completions of ``text``, given the part of the line ``before`` it."""
         words = before.split()
-        verb = verb_at(self._parser, words)
-        found = candidates(verb, words[-1] if words else "")
+        command = subcommand_at(self._parser, words)
+        found = candidates(command, words[-1] if words else "")
         if not text.startswith("-"):
             found = [word for word in found if not word.startswith("-")]
-            if verb.path[:1] and verb.path[0] in _WITH_KEYS and len(words) == 1:
+            if command.path[:1] and command.path[0] in _WITH_KEYS and len(words) == 1:
                 found += self._keys(text)
         return [f"{word} " for word in found if word.startswith(text)]
 
     def _keys(self, text: str) -> list[str]:
         start, end = prefix_of(os.fsencode(text))
-        wanted = {"key": packed(start), "range_end": packed(end), "limit": KEYS, "keys_only": True}
+        wanted = {
+            "key": to_base64(start),
+            "range_end": to_base64(end),
+            "limit": MAX_KEY_COMPLETIONS,
+            "keys_only": True,
+        }
         try:
-            answer = connect(self._arguments).read("/v3/kv/range", {**wanted, "serializable": True})
+            response = connect(self._arguments).read("/v3/kv/range", {**wanted, "serializable": True})
         except RaftKvError:
             return []  # offer nothing; the subcommand will report the error
-        return [shlex.quote(os.fsdecode(unpacked(raw["key"]))) for raw in answer.get("kvs", [])]
+        return [shlex.quote(os.fsdecode(from_base64(raw["key"]))) for raw in response.get("kvs", [])]

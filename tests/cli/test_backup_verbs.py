@@ -15,7 +15,7 @@ import pytest
 
 from raftkv.cli.exits import Exit
 from raftkv.cli.main import main
-from raftkv.cli.output import size
+from raftkv.cli.output import format_size
 from raftkv.client import NoAnswer, Refused, SyncClient, WrongAnswer
 from raftkv.lab.cluster.processes import wait_until
 from raftkv.server.backup import SEAL_BYTES
@@ -114,7 +114,7 @@ def test_a_file_that_is_there_is_never_replaced(
     (folder / "b.snap").write_text("the only copy")
     member = members(200, STREAM)
     assert main(["snapshot", "save", "b.snap", "--endpoint", member.url]) == Exit.USAGE
-    assert "there is a file already" in capsys.readouterr().err
+    assert "b.snap already exists" in capsys.readouterr().err
     assert (folder / "b.snap").read_text() == "the only copy"
     assert member.asked == []
 
@@ -166,7 +166,7 @@ def test_status_shows_etcdutls_columns(folder: Path, capsys: pytest.CaptureFixtu
     assert main(["snapshot", "status", "b.snap", "-w", "table"]) == Exit.OK
     head, row = capsys.readouterr().out.splitlines()
     assert head.split() == ["HASH", "REVISION", "TOTAL", "KEYS", "TOTAL", "SIZE"]
-    assert row.split()[1:] == ["9", "4", *size(len(SNAPSHOT)).split()]
+    assert row.split()[1:] == ["9", "4", *format_size(len(SNAPSHOT)).split()]
     assert main(["snapshot", "status", "b.snap", "--json"]) == Exit.OK
     answer = json.loads(capsys.readouterr().out)
     assert f"{answer['hash']:x}" == row.split()[0]
@@ -199,7 +199,7 @@ def test_a_file_that_is_no_backup_is_refused_with_a_sentence(
     ],
 )
 def test_sizes_are_written_shortly(count: int, text: str) -> None:
-    assert size(count) == text
+    assert format_size(count) == text
 
 
 # ---------------------------------------------------------------- restore
@@ -210,8 +210,8 @@ def test_sizes_are_written_shortly(count: int, text: str) -> None:
     [
         (["--bump-revision", "5"], "given together"),
         (["--mark-compacted"], "given together"),
-        (["--bump-revision", "-5", "--mark-compacted"], "it can't be below 0"),
-        (["--bump-revision", str(2**62), "--mark-compacted"], "a store begins at"),
+        (["--bump-revision", "-5", "--mark-compacted"], "must not be negative"),
+        (["--bump-revision", str(2**62), "--mark-compacted"], "resulting revision must not exceed"),
         (["--name", "n1", "--initial-cluster", "n2=http://127.0.0.1:1"], "is not in --initial-cluster"),
         (["--data-dir", "."], "there is something already"),
     ],
@@ -233,7 +233,7 @@ def test_a_restore_says_what_it_made_and_warns_of_alarms(
     assert main([*words, "--json"]) == Exit.OK
     told = capsys.readouterr()
     assert json.loads(told.out) == {"data_dir": "default.raftkv", "revision": 14, "keys": 4}
-    assert "the backup holds alarms" in told.err
+    assert "the backup has active alarms" in told.err
     assert sorted(path.name for path in (folder / "default.raftkv" / "member").iterdir()) == ["snap", "wal"]
     assert main(words) == Exit.USAGE
 
@@ -337,4 +337,4 @@ def test_a_follower_says_who_leads_and_that_one_is_asked(
     assert main(["move-leader", "a", "--endpoint", follower.url]) == Exit.OK
     told = capsys.readouterr()
     assert told.out == "Leadership transferred from a to ff\n"
-    assert told.err == "raftkv: n2 is a follower, the leader is n1: asked there\n"
+    assert told.err == "raftkv: n2 is a follower; sending the request to the leader, n1\n"

@@ -204,7 +204,7 @@ def test_a_watch_prints_changes_and_runs_a_command_for_each(
     done = alone("watch", f"{name}a", "--rev", start, "--limit", "1", "--", "sh", "-c", script)
     assert (done.returncode, done.stdout) == (0, f'PUT\n{name}a\n1\n"PUT" "{name}a" "1"\n')
     failing = alone("watch", f"{name}a", "--rev", start, "--", "false")
-    assert (failing.returncode, failing.stderr) == (1, "raftkv: false ended with exit code 1\n")
+    assert (failing.returncode, failing.stderr) == (1, "raftkv: false exited with code 1\n")
 
 
 def test_a_watch_goes_on_until_it_is_interrupted(alone: Command, name: str) -> None:
@@ -229,7 +229,7 @@ def test_watches_are_read_line_by_line(alone: Command, name: str, capsys: Output
     done = alone("watch", "-i", stdin="\n".join([*lines, "look", ""]))
     assert done.returncode == Exit.OK
     assert {f"PUT\n{name}a\n1\n", f"PUT\n{name}b\n2\n"} == {*re.findall(r"PUT\n.*\n.*\n", done.stdout)}
-    assert "raftkv: look: a line begins with watch" in done.stderr
+    assert "raftkv: look: each line must start with watch" in done.stderr
 
 
 # ---------------------------------------------------------------- leases, locks, elections
@@ -283,7 +283,7 @@ def test_who_loses_a_lock_is_ended(alone: Command, name: str, capsys: Output) ->
         lease = told(capsys, "get", f"{name}/", "--prefix")["kvs"][0]["lease"]
         run("lease", "revoke", lease)
         assert holding.process.wait(SECONDS) == Exit.FAILED
-    assert f"the lock {name} was lost, so sleep was told to end" in holding.text()
+    assert f"the lock {name} was lost, so sleep was terminated" in holding.text()
 
 
 def test_an_election_is_watched_and_won(alone: Command, name: str, capsys: Output) -> None:
@@ -444,7 +444,7 @@ def test_only_users_get_in_once_auth_is_on(
 
 @pytest.mark.parametrize(
     ("typed", "problem"),
-    [(["a", "b"], "these were two different passwords"), (["", ""], "bob needs a password")],
+    [(["a", "b"], "the passwords do not match"), (["", ""], "bob needs a password")],
 )
 def test_a_new_password_is_typed_twice(
     typed: list[str], problem: str, capsys: Output, monkeypatch: pytest.MonkeyPatch

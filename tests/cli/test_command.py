@@ -12,7 +12,7 @@ import raftkv
 from raftkv import errors
 from raftkv.cli.admin.flags import FLAGS
 from raftkv.cli.exits import Exit, exit_for
-from raftkv.cli.output import duration, print_table
+from raftkv.cli.output import format_duration, print_table
 from raftkv.cli.parser import build_parser
 from raftkv.client import LeaseNotFound, OutcomeUnknown, Refused
 from raftkv.lab.cluster import errors as local_errors
@@ -188,7 +188,7 @@ def test_the_defaults_that_the_help_shows_are_those_of_the_configuration() -> No
     ],
 )
 def test_durations_are_short(seconds: float | None, text: str) -> None:
-    assert duration(seconds) == text
+    assert format_duration(seconds) == text
 
 
 def test_a_table_is_aligned_and_shows_what_is_missing(capsys: pytest.CaptureFixture[str]) -> None:

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.cli.cluster.demo import DemoFailed, Stage
-from raftkv.cli.cluster.faults import milliseconds, share_of
+from raftkv.cli.cluster.demo import DemoFailed, Narrator
+from raftkv.cli.cluster.faults import parse_fraction, parse_milliseconds
 from raftkv.cli.exits import Exit
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import free_ports
@@ -62,13 +62,13 @@ def sees(command: Command) -> dict[str, list[str]]:
 def test_a_partition_is_seen_outlasts_a_restart_and_heals(healed: Command) -> None:
     assert wait_until(lambda: sees(healed) == OTHERS, SECONDS)
     done = healed("partition", "1|2,3")
-    assert done.stdout == "cut: n1 | n2, n3; end it with: raftkv heal\n"
+    assert done.stdout == "partitioned: n1 | n2, n3; undo with: raftkv heal\n"
     assert sees(healed) == {"n1": [], "n2": ["n3"], "n3": ["n2"]}
     assert wait_until(lambda: healed.json("leader").get("leader") in ("n2", "n3"), SECONDS)
     assert healed("put", "k", "of the majority", "--endpoint", endpoint(healed, "n2")).returncode == Exit.OK
     restarted = healed("restart", "1")
     assert restarted.returncode == Exit.NO_LEADER
-    assert "links are cut; end that with: raftkv heal" in restarted.stdout
+    assert "the network is partitioned; undo with: raftkv heal" in restarted.stdout
     assert healed.json("status")["faults"] == ["n1-n2 cut", "n1-n3 cut"]
     assert healed("heal").stdout == "healed: n1-n2 cut; n1-n3 cut\n"
     assert healed("heal").stdout == "there were no faults\n"
@@ -103,13 +103,13 @@ def test_clocks_and_disks(healed: Command) -> None:
     assert healed.json("status")["faults"] == ["n1 clock -3.0 s", "n2 disk 5 ms slower", "n3 disk full"]
     ill = healed("doctor")
     assert ill.returncode == Exit.FAILED
-    assert "BAD  faults that were ordered: n1 clock -3.0 s" in ill.stdout
-    assert "end them with: raftkv heal" in ill.stdout
+    assert "BAD  injected faults: n1 clock -3.0 s" in ill.stdout
+    assert "clear them with: raftkv heal" in ill.stdout
     assert healed("disk", "3", "ok").returncode == Exit.OK
     led = healed.json("leader")
     follower = led["followers"][0]
     ended = healed("disk", follower, "error")
-    assert ended.stdout.endswith(f"end it with: raftkv restart {follower}\n")
+    assert ended.stdout.endswith(f"undo with: raftkv restart {follower}\n")
     assert healed("put", "k", "v", "--endpoint", endpoint(healed, led["leader"])).returncode == Exit.OK
     assert wait_until(lambda: healed.pids()[follower] is None, SECONDS), "a member ends on a failed fsync"
     assert healed("restart", follower).returncode == Exit.OK
@@ -118,7 +118,7 @@ def test_clocks_and_disks(healed: Command) -> None:
 @pytest.mark.e2e
 def test_a_paused_member_is_shown_as_that_and_hears_no_order(healed: Command) -> None:
     assert healed("resume", "2").stdout == "n2 was not paused\n"
-    assert healed("pause", "2").stdout.endswith("let it go on with: raftkv resume n2\n")
+    assert healed("pause", "2").stdout.endswith("resume it with: raftkv resume n2\n")
     assert [member["paused"] for member in healed.json("ps")] == [False, True, False]
     status = healed("status")
     assert status.returncode in (Exit.UNREACHABLE, Exit.NO_LEADER)
@@ -126,7 +126,7 @@ def test_a_paused_member_is_shown_as_that_and_hears_no_order(healed: Command) ->
     healing = healed("heal")
     assert "n2 did not answer" in healing.stderr
     assert "raftkv resume n2" in healing.stderr
-    assert healed("resume", "2").stdout.endswith("goes on\n")
+    assert healed("resume", "2").stdout.endswith("was resumed\n")
 
 
 @pytest.mark.e2e
@@ -144,7 +144,7 @@ def test_a_snapshot_is_taken_at_once(cluster: Command) -> None:
     taken = cluster.json("snapshot", "take", "1")
     assert taken["member"] == "n1"
     assert taken["index"] > 0
-    assert "its next start begins from there" in cluster("snapshot", "take", "n1").stdout
+    assert "it will restart from this snapshot" in cluster("snapshot", "take", "n1").stdout
     assert "took a snapshot at" in cluster("logs", "1", "--grep", "took a snapshot").stdout
 
 
@@ -198,9 +198,9 @@ def test_top_draws_again_and_ends_with_q(cluster: Command) -> None:
     os.close(own)
     assert process.returncode == 0, shown.decode()
     text = shown.decode()
-    assert "led by n" in text
+    assert "leader: n" in text
     assert all(name in text for name in OTHERS)
-    assert "q: end" in text
+    assert "q: quit" in text
 
 
 def test_top_without_a_terminal_says_what_to_use(command: Command) -> None:
@@ -255,19 +255,23 @@ def test_a_temporary_cluster_with_a_core_of_one_s_own_and_later_with_faults(
 
 
 def test_times_and_shares() -> None:
-    assert [milliseconds(text, "x") for text in ("200ms", "1s", "-3s", "+2m", "0", "1.5")] == [
+    assert [parse_milliseconds(text, "x") for text in ("200ms", "1s", "-3s", "+2m", "0", "1.5")] == [
         *(200, 1000, -3000, 120_000, 0, 1500)
     ]
-    assert [share_of(text) for text in ("10%", "0.1", "0", "100%")] == [0.1, 0.1, 0, 1]
-    for read in (lambda: milliseconds("soon", "x"), lambda: share_of("101%"), lambda: share_of("x")):
+    assert [parse_fraction(text) for text in ("10%", "0.1", "0", "100%")] == [0.1, 0.1, 0, 1]
+    for read in (
+        lambda: parse_milliseconds("soon", "x"),
+        lambda: parse_fraction("101%"),
+        lambda: parse_fraction("x"),
+    ):
         with pytest.raises(ConfigError):
             read()
 
 
 def test_the_demo_fails_where_something_is_not_so(capsys: pytest.CaptureFixture[str]) -> None:
-    stage = Stage(quiet=False, wait=False)
+    stage = Narrator(quiet=False, wait=False)
     stage.step("Sums", "numbers add up.")
-    stage.holds("1 and 1 is 2", 1 + 1 == 2)
+    stage.check("1 and 1 is 2", 1 + 1 == 2)
     with pytest.raises(DemoFailed, match="1 and 1 is 3"):
-        stage.holds("1 and 1 is 3", 1 + 1 == 3)
+        stage.check("1 and 1 is 3", 1 + 1 == 3)
     assert capsys.readouterr().out == "\n1. Sums: numbers add up.\n   ok  1 and 1 is 2\n"

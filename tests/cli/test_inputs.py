@@ -9,8 +9,8 @@ from itertools import count
 
 import pytest
 
-from raftkv.cli.cluster.faults import milliseconds
-from raftkv.cli.encoding import Pair
+from raftkv.cli.cluster.faults import parse_milliseconds
+from raftkv.cli.encoding import KeyValue
 from raftkv.cli.exits import Exit
 from raftkv.cli.main import main
 from raftkv.cli.parser import build_parser
@@ -58,7 +58,7 @@ def cli(url, capsys, monkeypatch):
 def store(url):
     def contents():
         answer = SyncClient([url]).read("/v3/kv/range", {"key": "AA==", "range_end": "AA=="})
-        return {pair.key: pair.value for pair in map(Pair.read, answer.get("kvs", []))}
+        return {pair.key: pair.value for pair in map(KeyValue.read, answer.get("kvs", []))}
 
     return contents
 
@@ -257,7 +257,10 @@ def test_txn_warns_about_lines_after_its_third_part(cli, store):
     [
         ("put a 1\n", "line 1: put a 1: compares come first"),
         ('\nmod("a") > 0\n', 'line 2: mod("a") > 0: invalid choice: use get, put or del'),
-        ('\nput a 1\nput b "\\Uffffffff"\n', 'line 3: put b "\\Uffffffff": \\Uffffffff is no escape'),
+        (
+            '\nput a 1\nput b "\\Uffffffff"\n',
+            'line 3: put b "\\Uffffffff": \\Uffffffff is not a valid escape',
+        ),
     ],
 )
 def test_txn_names_the_line_and_the_cause(text, message, cli, store):
@@ -302,7 +305,7 @@ def test_put_does_not_warn_when_the_value_is_given(cli):
 def test_arguments_take_durations(typed, seconds):
     assert build_parser().parse_args(["lock", "name", "--ttl", typed]).ttl == seconds
     offset = build_parser().parse_args(["clock", "n1", f"-{typed}"]).offset
-    assert milliseconds(offset, "clock") == -1000 * seconds
+    assert parse_milliseconds(offset, "clock") == -1000 * seconds
 
 
 @pytest.mark.parametrize("typed", ["0", "1500ms", "soon"])

@@ -211,11 +211,11 @@ def test_get_asks_as_etcdctl_does(member: Start) -> None:
         (["del", "a", "b", "--from-key"], "leave it out"),
         (["put", "a", "b", "--ignore-value"], "leave VALUE out"),
         (["put", "a", "b", "--lease", "xyz"], "in hexadecimal"),
-        (["get", "a", "--command-timeout", "soon"], "use a time as 5s"),
+        (["get", "a", "--command-timeout", "soon"], "use a duration such as 5s"),
         (["lease", "revoke", "-1"], "in hexadecimal"),
-        (["elect", "captain"], "stands for election"),
+        (["elect", "captain"], "PROPOSAL to campaign"),
         (["make-mirror", "h:1", "--dest-prefix", "a", "--no-dest-prefix"], "choose one"),
-        (["check", "perf", "--prefix", ""], "it can't be empty"),
+        (["check", "perf", "--prefix", ""], "must not be empty"),
         (["watch"], "give a KEY"),
         (["watch", "a", "b", "--prefix"], "choose one"),
     ],
@@ -235,7 +235,7 @@ def test_errors_say_what_to_do_and_are_json_when_json_is_wanted(
     url = member({"error": message, "code": 8, "message": message}, 429).url
     assert main(["put", "k", "v", "--endpoints", url]) == Exit.FAILED
     error = capsys.readouterr().err
-    assert error.startswith(f"raftkv: {message}\n  make room: raftkv compaction REVISION")
+    assert error.startswith(f"raftkv: {message}\n  free space: raftkv compaction REVISION")
     monkeypatch.setenv("RAFTKV_WRITE_OUT", "json")
     monkeypatch.setenv("RAFTKV_ENDPOINTS", url)
     assert main(["put", "k", "v"]) == Exit.FAILED
@@ -340,10 +340,10 @@ def test_a_txn_whose_guards_do_not_hold_has_its_own_exit_code(
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        (b"k > 0\n", "a compare is like"),
-        (b'size("k") > "0"\n', "a compare is like"),
+        (b"k > 0\n", "expected a compare such as"),
+        (b'size("k") > "0"\n', "expected a compare such as"),
         (b'mod("k") > "x"\n', "compared with a number"),
-        (b'value("\\q") = "x"\n', "is no escape"),
+        (b'value("\\q") = "x"\n', "is not a valid escape"),
         (b"\nput k\n", "a put needs a value"),
         (b"\nget\n", "KEY"),
         (b"\nwatch k\n", "invalid choice"),

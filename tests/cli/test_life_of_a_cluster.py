@@ -81,7 +81,7 @@ def test_without_a_majority_status_says_no_leader_and_a_restart_brings_it_back(
     assert dark.stdout.count("not running") == 3
     alone = command("restart", "n1")
     assert alone.returncode == Exit.NO_LEADER
-    assert "too few members run" in alone.stdout
+    assert "too few members are running" in alone.stdout
     assert command("restart", "n2").returncode == Exit.OK
     assert command.pids()["n1"] is not None
     assert command("status").returncode == Exit.UNREACHABLE
@@ -324,6 +324,6 @@ def test_a_cluster_with_users_is_looked_after_as_any_other(command: Command, one
     assert (whole["healthy"], whole["leader"], whole["members"][0]["sees"]) == (True, "n1", [])
     told = command.json("status")
     assert (told["healthy"], told["leader"], told["members"][0]["sees"]) == (True, "n1", None)
-    assert "alarms are told to users only" in command("doctor").stdout
+    assert "listing alarms needs authentication" in command("doctor").stdout
     command("down")
     assert command("up").returncode == Exit.OK

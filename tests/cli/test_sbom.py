@@ -45,7 +45,7 @@ def test_without_an_installation_it_says_so(
 ) -> None:
     monkeypatch.setattr(sbom, "ROOT", "raftkv-that-is-not-installed")
     assert main(["sbom"]) == 2
-    assert "raftkv is not installed here" in capsys.readouterr().err
+    assert "raftkv is not installed" in capsys.readouterr().err
 
 
 def members_run_on(told: dict[str, Any]) -> set[str]:

@@ -76,7 +76,7 @@ def test_every_setting_can_come_from_the_environment(command: Command, settings:
         assert wait_until(lambda: is_healthy(client), SECONDS), serve.text()
         assert serve.signal(signal.SIGTERM) == Exit.OK
         text = serve.text()
-    assert "warning: the environment variable RAFTKV_NAEM is not known and not used" in text
+    assert "warning: ignoring unknown environment variable RAFTKV_NAEM" in text
     assert '"member": "solo"' in text
     assert (command.folder / "data").is_dir()
 
@@ -197,7 +197,7 @@ def test_a_token_in_the_environment_is_not_misspelt(command: Command, settings: 
     given = {"RAFTKV_CHAOS": "true", "RAFTKV_CHAOS_TOKEN": "0123456789abcdef"}
     with command.started("serve", *flags(settings), **given) as serve:
         assert wait_until(lambda: is_healthy(client), SECONDS), serve.text()
-        assert "is not known" not in serve.text()
+        assert "unknown environment variable" not in serve.text()
         # a variable that was forgotten somewhere must not go unseen
         told = "fault injection is enabled (--chaos), for tests only; the token is from RAFTKV_CHAOS_TOKEN"
         assert f"warning solo: {told}\n" in serve.text()

@@ -15,8 +15,8 @@ class Terminal(io.StringIO):
 
 def test_a_terminal_shows_what_is_missing_and_is_wiped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stderr", terminal := Terminal())
-    monkeypatch.setattr(waiting, "INTERVAL", 0.0)
-    note = waiting.Waiting()
+    monkeypatch.setattr(waiting, "REDRAW_SECONDS", 0.0)
+    note = waiting.StatusLine()
     note("")
     assert terminal.getvalue() == "", "nothing was shown that has to be wiped"
     note("n1: no\nconnection")
@@ -30,5 +30,5 @@ def test_a_terminal_shows_what_is_missing_and_is_wiped(monkeypatch: pytest.Monke
 
 def test_a_file_gets_none_of_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stderr", output := io.StringIO())
-    waiting.Waiting()("n1: no connection")
+    waiting.StatusLine()("n1: no connection")
     assert output.getvalue() == ""

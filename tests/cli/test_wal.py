@@ -99,17 +99,17 @@ def test_a_dump_shows_every_record_with_its_command(member: Path, capsys: pytest
     text = capsys.readouterr().out
     for line in (
         "log of n1 (a1) in cluster c1",
-        "9 (term 3) no-op: a leader begins its term",
+        "9 (term 3) no-op: first entry of a leader's term",
         "10 (term 3) command: member a1 is n1 at http://localhost:2379",
         "11 (term 3) command: put 'colour', 4 bytes",
         "12 (term 3) command: put 'kkkkkkkk",
         "13 (term 3) command: delete 'a' to 'c'",
-        "14 (term 3) command: txn of 0 compares, 0 and 0 operations",
+        "14 (term 3) command: txn with 0 compares, 0 success and 0 failure operations",
         "15 (term 3) command: compact to revision 3",
-        "checkpoint: start 1, log to 8: snapshot at 8 (term 2)",
-        "snapshots: snapshots that count: snapshot at 15 (term 3)",
+        "checkpoint: boot 1, last index 8: snapshot at 8 (term 2)",
+        "snapshots: registered snapshots: snapshot at 15 (term 3)",
         "entries 9 to 16\n",
-        "sound\n",
+        "intact\n",
     ):
         assert line in text, line
     assert max(map(len, text.splitlines())) < 400, "long keys are cut"
@@ -167,7 +167,7 @@ def test_the_folder_may_be_given_at_each_level(
 
 
 def test_a_folder_without_a_log_is_a_wrong_argument(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="there is no log"):
+    with pytest.raises(ConfigError, match="no WAL found"):
         run("verify", tmp_path)
 
 
@@ -176,7 +176,7 @@ def test_a_torn_tail_is_sound_and_reported(member: Path, capsys: pytest.CaptureF
     used = len(last.read_bytes().rstrip(b"\0"))
     flip(last, used - 3)
     assert run("verify", member) == Exit.OK
-    assert f"{last.name}: an unfinished save of " in capsys.readouterr().out
+    assert f"{last.name}: torn write of " in capsys.readouterr().out
     assert report(capsys, "verify", member)["torn"]["segment"] == last.name
 
 
@@ -214,8 +214,8 @@ def test_a_snapshot_that_counts_is_verified_too(
         flip(path, path.stat().st_size // 2)
     assert run("verify", member) == Exit.FAILED
     text = capsys.readouterr().out
-    assert f"{path}: damaged" in text
-    assert "the log is sound, a snapshot is not" in text
+    assert f"{path}: corrupt" in text
+    assert "the log is intact, but a snapshot is corrupt" in text
 
 
 def test_nothing_is_changed_and_no_lock_is_taken(member: Path, capsys: pytest.CaptureFixture[str]) -> None:

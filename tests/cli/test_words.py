@@ -7,8 +7,8 @@ import pytest
 
 from raftkv.cli.args import Later
 from raftkv.cli.completion import script, walk
-from raftkv.cli.connection import parse_duration
-from raftkv.cli.encoding import Quoted, bytes_of, text_of, unquoted, words_of
+from raftkv.cli.connection import parse_timeout
+from raftkv.cli.encoding import Quoted, bytes_from_json, bytes_to_json, split_words, unquote
 from raftkv.cli.parser import KEY_VERBS, build_parser
 from raftkv.cli.shell import Completer
 from raftkv.errors import ConfigError
@@ -107,29 +107,29 @@ def test_the_shell_offers_what_can_follow() -> None:
     ],
 )
 def test_times_are_read_as_etcdctl_writes_them(text: str, seconds: float) -> None:
-    assert parse_duration(text, "x") == seconds
+    assert parse_timeout(text, "x") == seconds
 
 
 @pytest.mark.parametrize("text", ["", "s", "5 5", "0s", "-1s", "5y", "1s2x", "1..5s"])
 def test_what_is_no_time_is_refused(text: str) -> None:
-    with pytest.raises(ConfigError, match="use a time as"):
-        parse_duration(text, "x")
+    with pytest.raises(ConfigError, match="use a duration such as"):
+        parse_timeout(text, "x")
 
 
 @pytest.mark.parametrize("data", [b"", b'a"b\\', b"\n\t\x00\x7f", "ä€😀\u2028".encode(), b"\xff\xc3"])
 def test_quoted_bytes_can_be_read_back(data: bytes) -> None:
     import os
 
-    assert os.fsencode(unquoted(str(Quoted(data)))) == data
-    assert bytes_of(text_of(data)) == data
+    assert os.fsencode(unquote(str(Quoted(data)))) == data
+    assert bytes_from_json(bytes_to_json(data)) == data
 
 
 def test_a_line_is_cut_at_its_blanks_but_for_those_in_quotes() -> None:
-    assert words_of("put a  \"b c\\x41\" 'd \\n' e=f") == ["put", "a", "b cA", "d \\n", "e=f"]
-    assert words_of("   ") == []
+    assert split_words("put a  \"b c\\x41\" 'd \\n' e=f") == ["put", "a", "b cA", "d \\n", "e=f"]
+    assert split_words("   ") == []
 
 
 @pytest.mark.parametrize("value", [1, None, {"base64": 1}, {"base64": "!"}, {"base64": "", "x": 1}, ["a"]])
 def test_what_is_neither_text_nor_marked_bytes_is_refused(value: object) -> None:
     with pytest.raises(ValueError):
-        bytes_of(value)
+        bytes_from_json(value)

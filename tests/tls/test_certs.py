@@ -83,8 +83,8 @@ def both(directory: Path) -> tuple[ssl.SSLContext, ssl.SSLContext]:
     ("words", "text"),
     [
         (["--client", "../x"], "use letters, digits"),
-        (["--client", "ca"], "no name of another file"),
-        (["--host", "http://n1:2379"], "use a name or an address, without a port"),
+        (["--client", "ca"], "the names of the other files"),
+        (["--host", "http://n1:2379"], "use a host name or an IP address, without a port"),
     ],
 )
 def test_invalid_names_are_rejected(

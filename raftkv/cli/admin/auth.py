@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from typing import Any
 
 from raftkv.cli.connection import connect
-from raftkv.cli.encoding import text_of, unpacked
+from raftkv.cli.encoding import bytes_to_json, from_base64
 from raftkv.cli.exits import Exit
 from raftkv.cli.kv.keys import range_fields
-from raftkv.cli.output import Facts, show
+from raftkv.cli.output import Summary, print_result
 from raftkv.client import Refused
 from raftkv.client.keys import EVERYTHING, prefix_of
 from raftkv.errors import ConfigError
@@ -18,7 +18,7 @@ from raftkv.errors import ConfigError
 ROOT = "root"
 """Name of the user, and of its role, that must exist before authentication can be enabled."""
 
-OPEN = "<open ended>"
+OPEN_ENDED = "<open ended>"
 """etcdctl's text for the end of an unbounded range."""
 
 
@@ -34,7 +34,7 @@ def enable(arguments: argparse.Namespace) -> int:
             client.write("/v3/auth/role/add", {"name": ROOT})
         client.write("/v3/auth/user/grant", {"user": ROOT, "role": ROOT})
         client.write("/v3/auth/enable", {})
-    show(Facts(["Authentication Enabled"], {"enabled": True}), arguments)
+    print_result(Summary(["Authentication Enabled"], {"enabled": True}), arguments)
     return Exit.OK
 
 
@@ -45,18 +45,18 @@ def disable(arguments: argparse.Namespace) -> int:
 
 def status(arguments: argparse.Namespace) -> int:
     """Print whether authentication is enabled, and the auth revision."""
-    answer = connect(arguments).read("/v3/auth/status", {})
-    enabled, revision = bool(answer.get("enabled", False)), int(answer.get("authRevision", 0))
+    response = connect(arguments).read("/v3/auth/status", {})
+    enabled, revision = bool(response.get("enabled", False)), int(response.get("authRevision", 0))
     lines = [f"Authentication Status: {str(enabled).lower()}", f"AuthRevision: {revision}"]
-    show(Facts(lines, {"enabled": enabled, "auth_revision": revision}), arguments)
+    print_result(Summary(lines, {"enabled": enabled, "auth_revision": revision}), arguments)
     return Exit.OK
 
 
 def _change(
-    path: str, body: dict[str, Any], line: str, facts: dict[str, Any], arguments: argparse.Namespace
+    path: str, body: dict[str, Any], line: str, values: dict[str, Any], arguments: argparse.Namespace
 ) -> int:
     connect(arguments).write(f"/v3/auth/{path}", body)
-    show(Facts([line], facts), arguments)
+    print_result(Summary([line], values), arguments)
     return Exit.OK
 
 
@@ -103,8 +103,8 @@ def _new_password(name: str, arguments: argparse.Namespace) -> str:
 def delete_user(arguments: argparse.Namespace) -> int:
     """Delete a user."""
     name = arguments.name
-    facts = {"user": name, "deleted": True}
-    return _change("user/delete", {"name": name}, f"User {name} deleted", facts, arguments)
+    values = {"user": name, "deleted": True}
+    return _change("user/delete", {"name": name}, f"User {name} deleted", values, arguments)
 
 
 def get_user(arguments: argparse.Namespace) -> int:
@@ -113,7 +113,7 @@ def get_user(arguments: argparse.Namespace) -> int:
     roles = [str(role) for role in client.read("/v3/auth/user/get", {"name": name}).get("roles", [])]
     if not arguments.detail:
         lines = [f"User: {name}", " ".join(["Roles:", *roles])]
-        show(Facts(lines, {"user": name, "roles": roles}), arguments)
+        print_result(Summary(lines, {"user": name, "roles": roles}), arguments)
         return Exit.OK
     granted = {role: client.read("/v3/auth/role/get", {"role": role}).get("perm", []) for role in roles}
     _show_permissions([f"User: {name}"], granted, arguments)
@@ -123,22 +123,22 @@ def get_user(arguments: argparse.Namespace) -> int:
 def list_users(arguments: argparse.Namespace) -> int:
     """Print the names of all users."""
     names = [str(name) for name in connect(arguments).read("/v3/auth/user/list", {}).get("users", [])]
-    show(Facts(names, [{"user": name} for name in names]), arguments)
+    print_result(Summary(names, [{"user": name} for name in names]), arguments)
     return Exit.OK
 
 
 def grant_role(arguments: argparse.Namespace) -> int:
     """Grant a role to a user."""
     name, role = arguments.name, arguments.role
-    line, facts = f"Role {role} is granted to user {name}", {"user": name, "role": role, "granted": True}
-    return _change("user/grant", {"user": name, "role": role}, line, facts, arguments)
+    line, values = f"Role {role} is granted to user {name}", {"user": name, "role": role, "granted": True}
+    return _change("user/grant", {"user": name, "role": role}, line, values, arguments)
 
 
 def revoke_role(arguments: argparse.Namespace) -> int:
     """Revoke a role from a user."""
     name, role = arguments.name, arguments.role
-    line, facts = f"Role {role} is revoked from user {name}", {"user": name, "role": role, "granted": False}
-    return _change("user/revoke", {"name": name, "role": role}, line, facts, arguments)
+    line, values = f"Role {role} is revoked from user {name}", {"user": name, "role": role, "granted": False}
+    return _change("user/revoke", {"name": name, "role": role}, line, values, arguments)
 
 
 # ---------------------------------------------------------------- roles
@@ -147,15 +147,15 @@ def revoke_role(arguments: argparse.Namespace) -> int:
 def add_role(arguments: argparse.Namespace) -> int:
     """Add a role without permissions."""
     role = arguments.role
-    facts = {"role": role, "created": True}
-    return _change("role/add", {"name": role}, f"Role {role} created", facts, arguments)
+    values = {"role": role, "created": True}
+    return _change("role/add", {"name": role}, f"Role {role} created", values, arguments)
 
 
 def delete_role(arguments: argparse.Namespace) -> int:
     """Delete a role, which also revokes it from all users."""
     role = arguments.role
-    facts = {"role": role, "deleted": True}
-    return _change("role/delete", {"role": role}, f"Role {role} deleted", facts, arguments)
+    values = {"role": role, "deleted": True}
+    return _change("role/delete", {"role": role}, f"Role {role} deleted", values, arguments)
 
 
 def get_role(arguments: argparse.Namespace) -> int:
@@ -169,7 +169,7 @@ def get_role(arguments: argparse.Namespace) -> int:
 def list_roles(arguments: argparse.Namespace) -> int:
     """Print the names of all roles."""
     names = [str(name) for name in connect(arguments).read("/v3/auth/role/list", {}).get("roles", [])]
-    show(Facts(names, [{"role": name} for name in names]), arguments)
+    print_result(Summary(names, [{"role": name} for name in names]), arguments)
     return Exit.OK
 
 
@@ -177,16 +177,16 @@ def grant_permission(arguments: argparse.Namespace) -> int:
     """Grant a role read or write permission on a key or range."""
     role, keys = arguments.role, range_fields(arguments)
     body = {"name": role, "perm": {"permType": arguments.permission.upper(), **keys}}
-    facts = {"role": role, "permission": arguments.permission, **_keys_json(keys)}
-    return _change("role/grant", body, f"Role {role} updated", facts, arguments)
+    values = {"role": role, "permission": arguments.permission, **_keys_json(keys)}
+    return _change("role/grant", body, f"Role {role} updated", values, arguments)
 
 
 def revoke_permission(arguments: argparse.Namespace) -> int:
     """Revoke a role's permission on a key or range."""
     role, keys = arguments.role, range_fields(arguments)
     what = f"{'range' if 'range_end' in keys else 'key'} {_keys_text(keys)}"
-    line, facts = f"Permission of {what} is revoked from role {role}", {"role": role, **_keys_json(keys)}
-    return _change("role/revoke", {"role": role, **keys}, line, facts, arguments)
+    line, values = f"Permission of {what} is revoked from role {role}", {"role": role, **_keys_json(keys)}
+    return _change("role/revoke", {"role": role, **keys}, line, values, arguments)
 
 
 def _show_permissions(
@@ -195,12 +195,12 @@ def _show_permissions(
     """Print etcdctl's paragraph for each role. The other output formats have one row per permission."""
     for role, permissions in granted.items():
         lines += [*([""] if lines else []), *_paragraph(role, permissions)]
-    facts = [
+    values = [
         {"role": role, "permission": _kind(permission).lower(), **_keys_json(permission)}
         for role, permissions in granted.items()
         for permission in permissions
     ]
-    show(Facts(lines, facts, {"range_end": _end_cell}), arguments)
+    print_result(Summary(lines, values, {"range_end": _end_cell}), arguments)
 
 
 def _paragraph(role: str, permissions: list[dict[str, Any]]) -> Iterator[str]:
@@ -219,14 +219,14 @@ def _kind(permission: dict[str, Any]) -> str:
 
 def _range_of(fields: dict[str, Any]) -> tuple[bytes, bytes]:
     """Return the key and the range end, which is empty for a single key."""
-    return unpacked(fields.get("key", "")), unpacked(fields.get("range_end", ""))
+    return from_base64(fields.get("key", "")), from_base64(fields.get("range_end", ""))
 
 
 def _keys_text(fields: dict[str, Any]) -> str:
     key, end = _range_of(fields)
     if not end:
         return os.fsdecode(key)
-    return f"[{os.fsdecode(key)}, {OPEN if end == EVERYTHING else f'{os.fsdecode(end)})'}"
+    return f"[{os.fsdecode(key)}, {OPEN_ENDED if end == EVERYTHING else f'{os.fsdecode(end)})'}"
 
 
 def _prefix_text(fields: dict[str, Any]) -> str:
@@ -237,8 +237,8 @@ def _prefix_text(fields: dict[str, Any]) -> str:
 def _keys_json(fields: dict[str, Any]) -> dict[str, Any]:
     """Return a range for JSON output, as text. ``range_end`` is "" for a single key."""
     key, end = _range_of(fields)
-    return {"key": text_of(key), "range_end": text_of(end)}
+    return {"key": bytes_to_json(key), "range_end": bytes_to_json(end)}
 
 
 def _end_cell(end: object) -> object:
-    return OPEN if end == EVERYTHING.decode() else end
+    return OPEN_ENDED if end == EVERYTHING.decode() else end

@@ -4,13 +4,13 @@ import argparse
 import re
 from pathlib import Path
 
-from raftkv.cli.output import Facts, show
+from raftkv.cli.output import Summary, print_result
 from raftkv.errors import ConfigError
 
 _CLIENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]*")
 _HOST = re.compile(r"[A-Za-z0-9*][A-Za-z0-9.-]*|[0-9a-fA-F:.]+")
 
-USE = """\
+USAGE_EXAMPLE = """\
 start a member, using https://... URLs:
   raftkv serve --cert-file {0}/server.pem --key-file {0}/server-key.pem \\
     --trusted-ca-file {0}/ca.pem --client-cert-auth \\
@@ -29,15 +29,15 @@ def run(arguments: argparse.Namespace) -> int:
     for name in clients:
         if not _CLIENT.fullmatch(name) or name in certs.RESERVED_NAMES or name.endswith("-key"):
             raise ConfigError(
-                f"--client {name}: use letters, digits and . _ @ -, and not the name of another generated file"
+                f"--client {name}: use letters, digits and . _ @ -, avoiding the names of the other files"
             )
     hosts = [host for text in arguments.host or [] for host in text.split(",") if host]
     for host in hosts:
         if not _HOST.fullmatch(host):
             raise ConfigError(f"--host {host}: use a host name or an IP address, without a port")
-    folder = Path(arguments.folder)
-    made = certs.make(folder, hosts, clients, arguments.days, renews=arguments.renew)
+    directory = Path(arguments.directory)
+    made = certs.make(directory, hosts, clients, arguments.days, renews=arguments.renew)
     lines = [f"created {path}" for path in made] or ["all files exist; --renew reissues the certificates"]
-    facts = {"folder": str(folder), "made": made}
-    show(Facts([*lines, USE.format(folder, clients[0])], facts), arguments)
+    values = {"folder": str(directory), "made": made}
+    print_result(Summary([*lines, USAGE_EXAMPLE.format(directory, clients[0])], values), arguments)
     return 0

@@ -16,20 +16,20 @@ from multiprocessing.synchronize import Event
 from typing import NamedTuple
 
 from raftkv.cli.args import parse_seconds
-from raftkv.cli.connection import connect, endpoints, trust_of
-from raftkv.cli.encoding import packed, revision_of
+from raftkv.cli.connection import connect, endpoints, tls_settings
+from raftkv.cli.encoding import revision_of, to_base64
 from raftkv.cli.exits import Exit
-from raftkv.cli.output import Facts, say, show
+from raftkv.cli.output import Summary, print_result, print_stderr
 from raftkv.cli.progress import Progress
 from raftkv.client import Endpoint, SyncClient
 from raftkv.client.keys import prefix_of
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.tls.trust import Tls
 
-RESIDENT = "process_resident_memory_bytes"
+MEMORY_METRIC = "process_resident_memory_bytes"
 
 
-class Model(NamedTuple):
+class LoadSize(NamedTuple):
     """One of etcdctl's load sizes: writes per second, clients, and the number of keys for ``datascale``."""
 
     rate: int
@@ -37,16 +37,16 @@ class Model(NamedTuple):
     keys: int
 
 
-MODELS = {
-    "s": Model(150, 50, 10_000),
-    "m": Model(1000, 200, 100_000),
-    "l": Model(8000, 500, 1_000_000),
-    "xl": Model(15_000, 1000, 3_000_000),
+LOAD_SIZES = {
+    "s": LoadSize(150, 50, 10_000),
+    "m": LoadSize(1000, 200, 100_000),
+    "l": LoadSize(8000, 500, 1_000_000),
+    "xl": LoadSize(15_000, 1000, 3_000_000),
 }
-WORDS = {True: "PASS", False: "FAIL"}
-SHARE = 0.9
-SLOWEST = 0.5
-DEVIATION = 0.1
+VERDICTS = {True: "PASS", False: "FAIL"}
+MIN_RATE_FRACTION = 0.9
+MAX_LATENCY_SECONDS = 0.5
+MAX_STDDEV_SECONDS = 0.1
 """etcdctl's pass criteria for ``perf``: the fraction of the target rate to exceed, and two latency limits."""
 
 
@@ -67,67 +67,77 @@ class Load(NamedTuple):
     tls: Tls | None = None
 
 
-class Writes(NamedTuple):
+class LoadResult(NamedTuple):
     """The result of a load: each write's latency in seconds, and a count for each error message."""
 
-    took: list[float]
+    latencies: list[float]
     errors: dict[str, int]
 
 
 def perf(arguments: argparse.Namespace) -> int:
     """Write at a fixed rate and report whether the cluster keeps up."""
-    model, seconds = MODELS[arguments.load], parse_seconds(arguments.time)
+    load_size, seconds = LOAD_SIZES[arguments.load], parse_seconds(arguments.time)
     load = Load(
-        _urls(arguments), arguments.prefix, 256, 1024, model.clients, rate=model.rate, seconds=seconds
-    )._replace(tls=trust_of(arguments))
-    with _Room(arguments), Progress(sys.stderr, None, seconds) as bar:
-        writes, elapsed = drive(load, lambda gone: bar.show(int(gone), "seconds"))
-    rate = len(writes.took) / elapsed
-    slowest, deviation = max(writes.took), statistics.pstdev(writes.took)
+        _urls(arguments), arguments.prefix, 256, 1024, load_size.clients, rate=load_size.rate, seconds=seconds
+    )._replace(tls=tls_settings(arguments))
+    with _ScratchPrefix(arguments), Progress(sys.stderr, None, seconds) as bar:
+        writes, elapsed = run_load(load, lambda elapsed: bar.show(int(elapsed), "seconds"))
+    rate = len(writes.latencies) / elapsed
+    slowest, deviation = max(writes.latencies), statistics.pstdev(writes.latencies)
     verdicts = [
         (
-            rate > SHARE * model.rate,
+            rate > MIN_RATE_FRACTION * load_size.rate,
             "Throughput is {0:.0f} writes/s",
             "Throughput too low: {0:.0f} writes/s",
             rate,
         ),
-        (slowest <= SLOWEST, "Slowest request took {0:f}s", "Slowest request took too long: {0:f}s", slowest),
-        (deviation <= DEVIATION, "Stddev is {0:f}s", "Stddev too high: {0:f}s", deviation),
+        (
+            slowest <= MAX_LATENCY_SECONDS,
+            "Slowest request took {0:f}s",
+            "Slowest request took too long: {0:f}s",
+            slowest,
+        ),
+        (deviation <= MAX_STDDEV_SECONDS, "Stddev is {0:f}s", "Stddev too high: {0:f}s", deviation),
     ]
     lines = [
         *_errors(writes),
-        *(f"{WORDS[ok]}: {(good if ok else bad).format(n)}" for ok, good, bad, n in verdicts),
+        *(f"{VERDICTS[ok]}: {(good if ok else bad).format(n)}" for ok, good, bad, n in verdicts),
     ]
     passed = not writes.errors and all(verdict[0] for verdict in verdicts)
-    facts = {
+    values = {
         "passed": passed,
         "writes_per_second": round(rate, 1),
         "slowest_seconds": slowest,
         "deviation_seconds": deviation,
         "errors": sum(writes.errors.values()),
     }
-    show(Facts([*lines, WORDS[passed]], facts), arguments)
+    print_result(Summary([*lines, VERDICTS[passed]], values), arguments)
     return Exit.OK if passed else Exit.FAILED
 
 
 def data_scale(arguments: argparse.Namespace) -> int:
     """Write many keys and report how much the first endpoint's memory use grew."""
-    model, urls = MODELS[arguments.load], _urls(arguments)
-    keys = arguments.keys or model.keys
-    say(f"writing {keys} key-value pairs of 1024 bytes from {model.clients} clients")
-    with _Room(arguments), Progress(sys.stderr, None, None) as bar:
+    load_size, urls = LOAD_SIZES[arguments.load], _urls(arguments)
+    keys = arguments.keys or load_size.keys
+    print_stderr(f"writing {keys} key-value pairs of 1024 bytes from {load_size.clients} clients")
+    with _ScratchPrefix(arguments), Progress(sys.stderr, None, None) as bar:
         before = _memory(connect(arguments, [urls[0]]))
-        load = Load(urls, arguments.prefix, 512, 512, min(model.clients, keys), keys=keys)
-        load = load._replace(tls=trust_of(arguments))
-        writes, elapsed = drive(load, lambda gone: bar.show(int(gone), "seconds"))
+        load = Load(urls, arguments.prefix, 512, 512, min(load_size.clients, keys), keys=keys)
+        load = load._replace(tls=tls_settings(arguments))
+        writes, elapsed = run_load(load, lambda elapsed: bar.show(int(elapsed), "seconds"))
         used = _memory(connect(arguments, [urls[0]])) - before
-    facts = {"passed": not writes.errors, "keys": len(writes.took), "memory_bytes": used, "seconds": elapsed}
+    values = {
+        "passed": not writes.errors,
+        "keys": len(writes.latencies),
+        "memory_bytes": used,
+        "seconds": elapsed,
+    }
     line = f"PASS: Approximate system memory used : {used / (1 << 20):.2f} MB."
-    show(Facts(_errors(writes) or [line], facts), arguments)
+    print_result(Summary(_errors(writes) or [line], values), arguments)
     return Exit.FAILED if writes.errors else Exit.OK
 
 
-def _errors(writes: Writes) -> list[str]:
+def _errors(writes: LoadResult) -> list[str]:
     found = [f"FAIL: ERROR({text}) -> {count}" for text, count in writes.errors.items()]
     return ["FAIL: too many errors", *found] if found else []
 
@@ -139,19 +149,19 @@ def _urls(arguments: argparse.Namespace) -> tuple[str, ...]:
 def _memory(client: SyncClient) -> int:
     """Return the resident memory, in bytes, of the client's first endpoint."""
     for line in client.get_text("/metrics").splitlines():
-        if line.startswith(f"{RESIDENT} "):
+        if line.startswith(f"{MEMORY_METRIC} "):
             return int(float(line.split()[1]))
-    raise RaftKvError(f"the member does not report {RESIDENT} at /metrics")
+    raise RaftKvError(f"the member does not report {MEMORY_METRIC} at /metrics")
 
 
-class _Room:
+class _ScratchPrefix:
     """Context manager for a check's key prefix: it must be empty on entry, and is emptied on exit."""
 
     def __init__(self, arguments: argparse.Namespace) -> None:
         self._arguments = arguments
         self._client = connect(arguments, slow=True)
         start, end = prefix_of(arguments.prefix)
-        self._range = {"key": packed(start), "range_end": packed(end)}
+        self._range = {"key": to_base64(start), "range_end": to_base64(end)}
 
     def __enter__(self) -> None:
         prefix = self._arguments.prefix
@@ -165,53 +175,55 @@ class _Room:
             )
 
     def __exit__(self, *_: object) -> None:
-        answer = self._client.write("/v3/kv/deleterange", self._range)
+        response = self._client.write("/v3/kv/deleterange", self._range)
         if self._arguments.auto_compact:
-            self._client.compact(revision_of(answer), physical=True)
-            say(f"compacted revision {revision_of(answer)}")
+            self._client.compact(revision_of(response), physical=True)
+            print_stderr(f"compacted revision {revision_of(response)}")
         for url in endpoints(self._arguments) if self._arguments.auto_defrag else ():
             connect(self._arguments, [url], slow=True).post_json("/v3/maintenance/defragment", {})
-            say(f"Finished defragmenting etcd member[{url}]")
+            print_stderr(f"Finished defragmenting etcd member[{url}]")
 
 
 # ---------------------------------------------------------------- load generator
 
-CLIENTS_A_PROCESS = 250
+CLIENTS_PER_PROCESS = 250
 """Clients are threads, which share the GIL, so more than this many are spread over several processes."""
 
-ANSWER_SECONDS = 30.0
+RESPONSE_TIMEOUT_SECONDS = 30.0
 
 
-def drive(load: Load, progress: Callable[[float], object]) -> tuple[Writes, float]:
+def run_load(load: Load, progress: Callable[[float], object]) -> tuple[LoadResult, float]:
     """Run a load, and return its result and the elapsed seconds.
 
     ``progress`` is called several times a second with the seconds elapsed so far.
     """
-    workers = min(-(-load.clients // CLIENTS_A_PROCESS), max(1, os.cpu_count() or 1))
+    workers = min(-(-load.clients // CLIENTS_PER_PROCESS), max(1, os.cpu_count() or 1))
     shares = [_share(load, number, workers) for number in range(workers)]
     context = multiprocessing.get_context("spawn")
     stop = context.Event()
     with ProcessPoolExecutor(workers, context, _prepare, (stop,)) as pool:
         try:
             list(pool.map(_nothing, range(workers)))  # start the workers before timing begins
-            begun = time.perf_counter()
-            running: set[Future[Writes]] = {pool.submit(_write_all, *share) for share in enumerate(shares)}
-            parts: list[Writes] = []
+            started_at = time.perf_counter()
+            running: set[Future[LoadResult]] = {
+                pool.submit(_write_all, *share) for share in enumerate(shares)
+            }
+            parts: list[LoadResult] = []
             while running:
                 done, running = wait(running, timeout=0.2)
                 parts += [future.result() for future in done]
-                progress(time.perf_counter() - begun)
-            elapsed = time.perf_counter() - begun
+                progress(time.perf_counter() - started_at)
+            elapsed = time.perf_counter() - started_at
         finally:
             stop.set()  # after an interrupt, do not wait for the load to finish
     errors: dict[str, int] = {}
     for part in parts:
         for text, count in part.errors.items():
             errors[text] = errors.get(text, 0) + count
-    return Writes([seconds for part in parts for seconds in part.took], errors), elapsed
+    return LoadResult([seconds for part in parts for seconds in part.latencies], errors), elapsed
 
 
-_over = threading.Event()
+_stopping = threading.Event()
 """Set in a worker process when the load must stop early."""
 
 
@@ -222,7 +234,7 @@ def _prepare(stop: Event) -> None:
 
 def _wait_for(stop: Event) -> None:
     stop.wait()
-    _over.set()
+    _stopping.set()
 
 
 def _nothing(number: int) -> int:
@@ -238,23 +250,23 @@ def _share(load: Load, number: int, workers: int) -> Load:
     return load._replace(clients=part(load.clients), keys=part(load.keys), rate=load.rate / workers)
 
 
-def _write_all(worker: int, load: Load) -> Writes:
-    writes, numbers, lock = Writes([], {}), iter(range(load.keys or 1 << 62)), threading.Lock()
-    begun = time.perf_counter()
+def _write_all(worker: int, load: Load) -> LoadResult:
+    writes, numbers, lock = LoadResult([], {}), iter(range(load.keys or 1 << 62)), threading.Lock()
+    started_at = time.perf_counter()
 
     def run(client: int) -> None:
         interval = load.clients / load.rate if load.rate else 0.0
-        connection, due = _Connection(load, client), begun + interval * client / load.clients
-        while not load.seconds or time.perf_counter() < begun + load.seconds:
+        connection, due = _Connection(load, client), started_at + interval * client / load.clients
+        while not load.seconds or time.perf_counter() < started_at + load.seconds:
             with lock:
                 number = next(numbers, None)
-            if number is None or _over.wait(max(0.0, due - time.perf_counter())):
+            if number is None or _stopping.wait(max(0.0, due - time.perf_counter())):
                 return
             start = time.perf_counter()
             due = max(due + interval, start)
             error = connection.put(f"{load.prefix}{worker}/{number}/".ljust(load.key_bytes, "-"))
             with lock:
-                writes.took.append(time.perf_counter() - start)
+                writes.latencies.append(time.perf_counter() - start)
                 if error:
                     writes.errors[error] = writes.errors.get(error, 0) + 1
 
@@ -275,18 +287,18 @@ class _Connection:
             self._connection: http.client.HTTPConnection = http.client.HTTPSConnection(
                 endpoint.host,
                 endpoint.port,
-                timeout=ANSWER_SECONDS,
+                timeout=RESPONSE_TIMEOUT_SECONDS,
                 context=(load.tls or Tls()).context(),
             )
         else:
             self._connection = http.client.HTTPConnection(
-                endpoint.host, endpoint.port, timeout=ANSWER_SECONDS
+                endpoint.host, endpoint.port, timeout=RESPONSE_TIMEOUT_SECONDS
             )
-        self._value = packed(bytes(load.value_bytes))
+        self._value = to_base64(bytes(load.value_bytes))
 
     def put(self, key: str) -> str:
         """Put one key. Return the error message, or "" on success."""
-        body = json.dumps({"key": packed(key.encode()), "value": self._value})
+        body = json.dumps({"key": to_base64(key.encode()), "value": self._value})
         try:
             self._connection.request("POST", "/v3/kv/put", body)
             reply = self._connection.getresponse()

@@ -6,13 +6,13 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from raftkv.cli.connection import connect, endpoints
-from raftkv.cli.encoding import packed, revision_of
+from raftkv.cli.encoding import revision_of, to_base64
 from raftkv.cli.exits import Exit, exit_for
-from raftkv.cli.output import Facts, say, show, size
+from raftkv.cli.output import Summary, format_size, print_result, print_stderr
 from raftkv.client import Refused
 from raftkv.errors import RaftKvError
 
-Answer = dict[str, Any]
+Response = dict[str, Any]
 
 PERMISSION_DENIED = 7
 """gRPC status code. A member that denies the health check's read is still healthy."""
@@ -32,11 +32,11 @@ def urls_of(arguments: argparse.Namespace) -> list[str]:
 def health(arguments: argparse.Namespace) -> int:
     """Report each endpoint's health. A healthy one serves a linearizable read and has no active alarm."""
 
-    def ask(url: str) -> Answer:
+    def query(url: str) -> Response:
         client, begun = connect(arguments, [url]), time.perf_counter()
         error, code = "", Exit.OK
         try:
-            client.read("/v3/kv/range", {"key": packed(b"health")})
+            client.read("/v3/kv/range", {"key": to_base64(b"health")})
             if alarms := client.alarms():
                 error, code = f"active alarms: {' '.join(name for _, name in alarms)}", Exit.FAILED
         except RaftKvError as failure:
@@ -45,20 +45,22 @@ def health(arguments: argparse.Namespace) -> int:
         took = f"{(time.perf_counter() - begun) * 1000:.6f}ms"
         return {"endpoint": url, "health": not error, "took": took, "error": error, "code": int(code)}
 
-    told = _ask_all(urls_of(arguments), ask)
-    code = max(one.pop("code") for one in told)
-    well = "{endpoint} is healthy: successfully committed proposal: took = {took}"
-    show(Facts([well.format(**one) for one in told if one["health"]], told), arguments)
-    for one in told if arguments.write_out == "simple" else ():
+    results = _query_concurrently(urls_of(arguments), query)
+    code = max(one.pop("code") for one in results)
+    healthy_line = "{endpoint} is healthy: successfully committed proposal: took = {took}"
+    print_result(
+        Summary([healthy_line.format(**one) for one in results if one["health"]], results), arguments
+    )
+    for one in results if arguments.write_out == "simple" else ():
         if not one["health"]:
-            say(f"{one['endpoint']} is unhealthy: failed to commit proposal: {one['error']}")
+            print_stderr(f"{one['endpoint']} is unhealthy: failed to commit proposal: {one['error']}")
     return int(code)
 
 
 def status(arguments: argparse.Namespace) -> int:
     """Print each endpoint's status, continuing past those that fail."""
     urls = urls_of(arguments)
-    found, code = _ask_each(
+    found, code = _query_each(
         urls, lambda url: {"endpoint": url, **_status(connect(arguments, [url]).status())}
     )
     newest = max((one["raft_index"] for one in found), default=0)
@@ -67,30 +69,30 @@ def status(arguments: argparse.Namespace) -> int:
     names = ["endpoint", "id", "version", "db_size", "is_leader", "is_learner"]
     names += ["raft_term", "raft_index", "raft_applied_index", "errors"]
     lines = [", ".join(_plain(name, one[name]) for name in names) for one in found]
-    show(Facts(lines, found, {"db_size": size, "errors": ", ".join}), arguments)
+    print_result(Summary(lines, found, {"db_size": format_size, "errors": ", ".join}), arguments)
     return code
 
 
-def _status(answer: Answer) -> Answer:
-    member = int(answer.get("header", {}).get("member_id", 0))
-    leader = int(answer.get("leader", 0))
+def _status(response: Response) -> Response:
+    member = int(response.get("header", {}).get("member_id", 0))
+    leader = int(response.get("leader", 0))
     return {
         "id": f"{member:x}",
-        "version": str(answer.get("version", "")),
-        "db_size": int(answer.get("dbSize", 0)),
+        "version": str(response.get("version", "")),
+        "db_size": int(response.get("dbSize", 0)),
         "is_leader": leader == member,
-        "is_learner": bool(answer.get("isLearner", False)),
+        "is_learner": bool(response.get("isLearner", False)),
         "leader": f"{leader:x}" if leader else None,
-        "raft_term": int(answer.get("raftTerm", 0)),
-        "raft_index": int(answer.get("raftIndex", 0)),
-        "raft_applied_index": int(answer.get("raftAppliedIndex", 0)),
-        "errors": [str(error).strip() for error in answer.get("errors", [])],
+        "raft_term": int(response.get("raftTerm", 0)),
+        "raft_index": int(response.get("raftIndex", 0)),
+        "raft_applied_index": int(response.get("raftAppliedIndex", 0)),
+        "errors": [str(error).strip() for error in response.get("errors", [])],
     }
 
 
 def _plain(name: str, value: Any) -> str:
     if name == "db_size":
-        return size(value)
+        return format_size(value)
     return (
         ", ".join(value)
         if name == "errors"
@@ -103,42 +105,44 @@ def _plain(name: str, value: Any) -> str:
 def hash_kv(arguments: argparse.Namespace) -> int:
     """Print each endpoint's hash of its keys and their history, continuing past those that fail."""
 
-    def ask(url: str) -> Answer:
+    def query(url: str) -> Response:
         client = connect(arguments, [url], slow=True)
-        answer = client.post_json("/v3/maintenance/hashkv", {"revision": arguments.rev})
+        response = client.post_json("/v3/maintenance/hashkv", {"revision": arguments.rev})
         return {
             "endpoint": url,
-            "hash": answer.get("hash", 0),
-            "revision": revision_of(answer),
-            "compact_revision": int(answer.get("compact_revision", 0)),
+            "hash": response.get("hash", 0),
+            "revision": revision_of(response),
+            "compact_revision": int(response.get("compact_revision", 0)),
         }
 
-    found, code = _ask_each(urls_of(arguments), ask)
-    show(Facts([f"{one['endpoint']}, {one['hash']}" for one in found], found), arguments)
+    found, code = _query_each(urls_of(arguments), query)
+    print_result(Summary([f"{one['endpoint']}, {one['hash']}" for one in found], found), arguments)
     return code
 
 
-def _ask_each(urls: Sequence[str], ask: Callable[[str], Answer]) -> tuple[list[Answer], int]:
+def _query_each(urls: Sequence[str], query: Callable[[str], Response]) -> tuple[list[Response], int]:
     """Query each URL and print the errors. Return the successful responses and the worst exit code."""
 
-    def try_(url: str) -> Answer | RaftKvError:
+    def try_(url: str) -> Response | RaftKvError:
         try:
-            return ask(url)
+            return query(url)
         except RaftKvError as error:
             return error
 
-    answers = _ask_all(urls, try_)
-    failures = [answer for answer in answers if isinstance(answer, RaftKvError)]
+    responses = _query_concurrently(urls, try_)
+    failures = [response for response in responses if isinstance(response, RaftKvError)]
     for error in failures:
-        say(f"raftkv: {error}")
-    return [answer for answer in answers if isinstance(answer, dict)], max(map(exit_for, failures), default=0)
+        print_stderr(f"raftkv: {error}")
+    return [response for response in responses if isinstance(response, dict)], max(
+        map(exit_for, failures), default=0
+    )
 
 
-def _ask_all(urls: Sequence[str], ask: Callable[[str], Any]) -> list[Any]:
+def _query_concurrently(urls: Sequence[str], query: Callable[[str], Any]) -> list[Any]:
     """Query all URLs concurrently, so that an unresponsive one does not delay the others."""
     if len(urls) == 1:
-        return [ask(urls[0])]
+        return [query(urls[0])]
     from concurrent.futures import ThreadPoolExecutor
 
     with ThreadPoolExecutor(max(1, len(urls))) as pool:
-        return list(pool.map(ask, urls))
+        return list(pool.map(query, urls))

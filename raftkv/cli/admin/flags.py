@@ -21,7 +21,7 @@ class Flag(NamedTuple):
     name: str
     default: str
     help: str
-    alone: str | None = None
+    implied: str | None = None
     """The value used when the flag is given without one. None means that a value is required."""
 
     @property
@@ -30,7 +30,7 @@ class Flag(NamedTuple):
         return self.name.replace("-", "_")
 
     @property
-    def words(self) -> list[str]:
+    def option_strings(self) -> list[str]:
         """The option strings.
 
         Flags that etcd 3.5 calls experimental are also accepted without that prefix.
@@ -40,7 +40,7 @@ class Flag(NamedTuple):
     @property
     def metavar(self) -> str:
         """Placeholder for the value in the help."""
-        if self.alone is not None:
+        if self.implied is not None:
             return "true|false"
         suffix = self.name.rpartition("-")[2]
         return {"file": "FILE", "dir": "DIR", "urls": "URL,..."}.get(suffix, "VALUE")
@@ -63,7 +63,7 @@ FLAGS = (
         "client-cert-auth",
         "false",
         "require a client certificate; its Common Name identifies the user",
-        alone="true",
+        implied="true",
     ),
     Flag("client-cert-allowed-cn", "(all)", "Common Names allowed in client certificates"),
     Flag(
@@ -78,7 +78,7 @@ FLAGS = (
         "auto-tls",
         "false",
         "serve clients with a generated self-signed certificate, which encrypts but proves no identity",
-        alone="true",
+        implied="true",
     ),
     Flag("listen-peer-urls", "http://localhost:2380", "comma-separated URLs to listen on for peers"),
     Flag(
@@ -88,7 +88,7 @@ FLAGS = (
     ),
     Flag("peer-key-file", "(none)", "private key for --peer-cert-file"),
     Flag("peer-trusted-ca-file", "(none)", "CA certificates used to verify peer certificates"),
-    Flag("peer-client-cert-auth", "false", "require peers to present a certificate", alone="true"),
+    Flag("peer-client-cert-auth", "false", "require peers to present a certificate", implied="true"),
     Flag("peer-cert-allowed-cn", "(all)", "Common Names allowed in peer certificates"),
     Flag(
         "peer-cert-allowed-hostname", "(all)", "host names, one of which a peer certificate must be valid for"
@@ -98,7 +98,7 @@ FLAGS = (
         "peer-auto-tls",
         "false",
         "use a generated self-signed certificate with peers, which encrypts but proves no identity",
-        alone="true",
+        implied="true",
     ),
     Flag("self-signed-cert-validity", "1", "validity in years of generated self-signed certificates"),
     Flag("cipher-suites", "(all secure ones)", "comma-separated TLS 1.2 cipher suites, by their Go names"),
@@ -122,13 +122,13 @@ FLAGS = (
         "force-new-cluster",
         "false",
         "after a loss of quorum, turn this member's data into a new one-member cluster",
-        alone="true",
+        implied="true",
     ),
     Flag(
         "strict-reconfig-check",
         "true",
         "reject membership changes that could cause a loss of quorum",
-        alone="true",
+        implied="true",
     ),
     Flag("heartbeat-interval", "100", "milliseconds between the leader's heartbeats"),
     Flag("election-timeout", "1000", "milliseconds without contact from a leader before an election"),
@@ -185,7 +185,7 @@ FLAGS = (
         "enable-raftkv-api",
         "true",
         "serve the debug endpoints under /raftkv/v1/, which expose stored data",
-        alone="true",
+        implied="true",
     ),
     Flag(
         "experimental-watch-progress-notify-interval",
@@ -196,19 +196,19 @@ FLAGS = (
         "experimental-enable-lease-checkpoint",
         "false",
         "replicate remaining lease TTLs every five minutes, so that a new leader does not reset them",
-        alone="true",
+        implied="true",
     ),
     Flag(
         "experimental-enable-lease-checkpoint-persist",
         "false",
         "accepted for compatibility with etcd; lease checkpoints always survive restarts",
-        alone="true",
+        implied="true",
     ),
     Flag(
         "experimental-initial-corrupt-check",
         "false",
         "at start-up, serve clients only if this member's data matches that of most other members",
-        alone="true",
+        implied="true",
     ),
     Flag(
         "experimental-corrupt-check-time",
@@ -226,19 +226,21 @@ FLAGS = (
         "lease-reads",
         "false",
         "serve reads under a leader lease, which relies on clocks, instead of ReadIndex",
-        alone="true",
+        implied="true",
     ),
     Flag(
         "check-rules",
         "false",
         "check Raft's invariants after every step; slow, for debugging",
-        alone="true",
+        implied="true",
     ),
     Flag("core", "(none)", "FILE.py:CLASS, a consensus core to run instead of the built-in one"),
     Flag(
         "record-core", "(none)", "record every call to the core in this new file, for `sim replay --record`"
     ),
-    Flag("chaos", "false", "enable the fault-injection API (see docs/api.md); for tests only", alone="true"),
+    Flag(
+        "chaos", "false", "enable the fault-injection API (see docs/api.md); for tests only", implied="true"
+    ),
     Flag("chaos-token-file", "(none)", "file with the token for --chaos; must be readable only by its owner"),
     Flag("log-level", "info", "debug, info, warning or error"),
     Flag("log-format", "text", "text or json"),
@@ -253,13 +255,13 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     for flag in FLAGS:
         text = f"{flag.help} (default: {flag.default})"
         group.add_argument(
-            *flag.words,
+            *flag.option_strings,
             dest=flag.field,
             metavar=flag.metavar,
             default=None,
             help=text,
-            nargs=None if flag.alone is None else "?",
-            const=flag.alone,
+            nargs=None if flag.implied is None else "?",
+            const=flag.implied,
         )
 
 

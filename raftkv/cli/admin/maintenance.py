@@ -6,7 +6,7 @@ from raftkv.cli.admin.endpoint import urls_of
 from raftkv.cli.admin.members import member_id
 from raftkv.cli.connection import connect, endpoints
 from raftkv.cli.exits import Exit, exit_for
-from raftkv.cli.output import Facts, say, show
+from raftkv.cli.output import Summary, print_result, print_stderr
 from raftkv.client import SyncClient
 from raftkv.errors import NoLeader, RaftKvError
 
@@ -29,8 +29,8 @@ def alarm_disarm(arguments: argparse.Namespace) -> int:
 
 def _show_alarms(alarms: list[tuple[int, str]], arguments: argparse.Namespace) -> None:
     lines = [f"memberID:{member} alarm:{alarm}" for member, alarm in alarms]
-    facts = [{"member_id": f"{member:x}", "alarm": alarm} for member, alarm in alarms]
-    show(Facts(lines, facts), arguments)
+    values = [{"member_id": f"{member:x}", "alarm": alarm} for member, alarm in alarms]
+    print_result(Summary(lines, values), arguments)
 
 
 def defrag(arguments: argparse.Namespace) -> int:
@@ -41,11 +41,11 @@ def defrag(arguments: argparse.Namespace) -> int:
             connect(arguments, [url], slow=True).post_json("/v3/maintenance/defragment", {})
         except RaftKvError as error:
             code = Exit(exit_for(error))
-            say(f"Failed to defragment etcd member[{url}] ({error})")
+            print_stderr(f"Failed to defragment etcd member[{url}] ({error})")
             continue
         done.append(url)
     lines = [f"Finished defragmenting etcd member[{url}]" for url in done]
-    show(Facts(lines, {"defragmented": done}), arguments)
+    print_result(Summary(lines, {"defragmented": done}), arguments)
     return code
 
 
@@ -54,7 +54,7 @@ def compaction(arguments: argparse.Namespace) -> int:
     client = connect(arguments, slow=arguments.physical)
     client.compact(arguments.revision, physical=arguments.physical)
     line = f"compacted revision {arguments.revision}"
-    show(Facts([line], {"compacted": arguments.revision}), arguments)
+    print_result(Summary([line], {"compacted": arguments.revision}), arguments)
     return Exit.OK
 
 
@@ -64,7 +64,7 @@ def move_leader(arguments: argparse.Namespace) -> int:
     target = member_id(client, arguments.member)
     client.post_json("/v3/maintenance/transfer-leadership", {"targetID": str(target)})
     line = f"Leadership transferred from {leader:x} to {target:x}"
-    show(Facts([line], {"from": f"{leader:x}", "to": f"{target:x}"}), arguments)
+    print_result(Summary([line], {"from": f"{leader:x}", "to": f"{target:x}"}), arguments)
     return Exit.OK
 
 
@@ -79,16 +79,16 @@ def _leader(arguments: argparse.Namespace) -> tuple[int, SyncClient]:
         try:
             status = client.status()
         except RaftKvError as error:
-            say(f"raftkv: {error}")
+            print_stderr(f"raftkv: {error}")
             continue
-        leader, asked = int(status.get("leader", 0)), int(status.get("header", {}).get("member_id", 0))
-        if leader and leader == asked:
+        leader, queried = int(status.get("leader", 0)), int(status.get("header", {}).get("member_id", 0))
+        if leader and leader == queried:
             return leader, client
-        followers.append((client, asked, leader))
-    for client, asked, leader in followers:
+        followers.append((client, queried, leader))
+    for client, queried, leader in followers:
         members = {int(member["ID"]): member for member in client.members(serializable=True)}
         if found := members.get(leader, {}).get("clientURLs"):
-            names = [str(members.get(one, {}).get("name") or f"{one:x}") for one in (asked, leader)]
-            say("raftkv: {} is a follower; sending the request to the leader, {}".format(*names))
+            names = [str(members.get(one, {}).get("name") or f"{one:x}") for one in (queried, leader)]
+            print_stderr("raftkv: {} is a follower; sending the request to the leader, {}".format(*names))
             return leader, connect(arguments, found)
     raise NoLeader(f"no leader among {', '.join(urls)}")

@@ -6,7 +6,7 @@ from typing import Any
 
 from raftkv.cli.connection import connect
 from raftkv.cli.exits import Exit
-from raftkv.cli.output import Facts, show
+from raftkv.cli.output import Summary, print_result
 from raftkv.client import SyncClient
 from raftkv.errors import ConfigError
 
@@ -22,7 +22,7 @@ def list_members(arguments: argparse.Namespace) -> int:
         lines.append(
             ", ".join([member["id"], started, member["name"], *urls, str(member["is_learner"]).lower()])
         )
-    show(Facts(lines, members), arguments)
+    print_result(Summary(lines, members), arguments)
     return Exit.OK
 
 
@@ -30,12 +30,12 @@ def add(arguments: argparse.Namespace) -> int:
     """Add a member, and print the environment variables to start it with."""
     client = connect(arguments)
     urls = _urls(arguments)
-    answer = client.change_members("add", {"peerURLs": urls, "isLearner": arguments.learner})
-    added = int(answer["member"]["ID"])
-    variables = _variables(arguments.name, added, urls, answer["members"])
-    sentence = f"Member {added:x} added to cluster {_cluster(answer):x}"
+    response = client.change_members("add", {"peerURLs": urls, "isLearner": arguments.learner})
+    added = int(response["member"]["ID"])
+    variables = _variables(arguments.name, added, urls, response["members"])
+    sentence = f"Member {added:x} added to cluster {_cluster(response):x}"
     lines = [sentence, "", *(f'{name}="{value}"' for name, value in variables.items())]
-    show(Facts(lines, {**_changed(answer, added), "environment": variables}), arguments)
+    print_result(Summary(lines, {**_changed(response, added), "environment": variables}), arguments)
     return Exit.OK
 
 
@@ -71,11 +71,15 @@ def update(arguments: argparse.Namespace) -> int:
     return _change(arguments, "update", "updated in cluster", {"peerURLs": _urls(arguments)})
 
 
-def _change(arguments: argparse.Namespace, verb: str, words: str, more: dict[str, Any] | None = None) -> int:
+def _change(
+    arguments: argparse.Namespace, action: str, words: str, more: dict[str, Any] | None = None
+) -> int:
     client = connect(arguments)
     member = member_id(client, arguments.member)
-    answer = client.change_members(verb, {"ID": str(member), **(more or {})})
-    show(Facts([f"Member {member:x} {words} {_cluster(answer):x}"], _changed(answer, member)), arguments)
+    response = client.change_members(action, {"ID": str(member), **(more or {})})
+    print_result(
+        Summary([f"Member {member:x} {words} {_cluster(response):x}"], _changed(response, member)), arguments
+    )
     return Exit.OK
 
 
@@ -103,13 +107,13 @@ def _fields(member: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _changed(answer: dict[str, Any], member: int) -> dict[str, Any]:
-    members = [_fields(one) for one in answer.get("members", [])]
-    return {"cluster": f"{_cluster(answer):x}", "member": f"{member:x}", "members": members}
+def _changed(response: dict[str, Any], member: int) -> dict[str, Any]:
+    members = [_fields(one) for one in response.get("members", [])]
+    return {"cluster": f"{_cluster(response):x}", "member": f"{member:x}", "members": members}
 
 
-def _cluster(answer: dict[str, Any]) -> int:
-    return int(answer.get("header", {}).get("cluster_id", 0))
+def _cluster(response: dict[str, Any]) -> int:
+    return int(response.get("header", {}).get("cluster_id", 0))
 
 
 def _urls(arguments: argparse.Namespace) -> list[str]:

@@ -6,7 +6,7 @@ import os
 import sys
 
 from raftkv.cli.admin.flags import settings, unknown_variables
-from raftkv.cli.output import say
+from raftkv.cli.output import print_stderr
 from raftkv.errors import ConfigError
 from raftkv.server.logs.sink import nonblocking_stderr
 from raftkv.server.runtime.gc import gc_suspended
@@ -24,7 +24,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _serve(arguments: argparse.Namespace) -> int:
     for name in unknown_variables(os.environ):
-        say(f"raftkv: warning: ignoring unknown environment variable {name}")
+        print_stderr(f"raftkv: warning: ignoring unknown environment variable {name}")
     given = settings(arguments, os.environ)
     # Importing aiohttp loads the system's CA certificates, which is a tenth of a member's start-up time. Hide
     # them during the import; code that needs them loads them itself.

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from raftkv.cli.connection import connect
 from raftkv.cli.exits import Exit
-from raftkv.cli.output import Facts, print_table, say, show, size
+from raftkv.cli.output import Summary, format_size, print_result, print_stderr, print_table
 from raftkv.errors import ConfigError, DataDirInUse
 from raftkv.server.backup import Backup, open_backup, read_backup, restore, save_stopped_member
 from raftkv.server.config import Config
@@ -35,8 +35,8 @@ def save(arguments: argparse.Namespace) -> int:
     if target.exists():
         raise ConfigError(f"{target} already exists; choose another name")
     write_backup = _backup_source(arguments)
-    folder = target.absolute().parent
-    with tempfile.NamedTemporaryFile(dir=folder, prefix=f"{target.name}.", suffix=".part") as draft:
+    directory = target.absolute().parent
+    with tempfile.NamedTemporaryFile(dir=directory, prefix=f"{target.name}.", suffix=".part") as draft:
         write_backup(draft.write)
         draft.flush()
         os.fsync(draft.fileno())
@@ -45,8 +45,10 @@ def save(arguments: argparse.Namespace) -> int:
             _publish(Path(draft.name), target)
         except FileExistsError:
             raise ConfigError(f"{target} already exists; choose another name") from None
-    _sync_folder(folder)
-    show(Facts([f"Snapshot saved at {target}"], {"file": str(target), **_as_json(backup)}), arguments)
+    _sync_directory(directory)
+    print_result(
+        Summary([f"Snapshot saved at {target}"], {"file": str(target), **_as_json(backup)}), arguments
+    )
     return Exit.OK
 
 
@@ -70,11 +72,11 @@ def status(arguments: argparse.Namespace) -> int:
     """Verify a backup file and print its hash, revision, key count and size."""
     backup = read_backup(Path(arguments.file), _ignore)
     meta = backup.meta
-    row = (f"{backup.checksum:x}", str(meta.revision), str(meta.keys), size(backup.size))
+    row = (f"{backup.checksum:x}", str(meta.revision), str(meta.keys), format_size(backup.size))
     if arguments.write_out == "table":
         print_table(("HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE"), [row])
     else:
-        show(Facts([", ".join(row)], _as_json(backup)), arguments)
+        print_result(Summary([", ".join(row)], _as_json(backup)), arguments)
     return Exit.OK
 
 
@@ -93,10 +95,14 @@ def restore_member(arguments: argparse.Namespace) -> int:
     asyncio.run(restore(machine, config, backup.digest, bump))
     raised = machine.alarms.raised()
     if raised:
-        say("raftkv: warning: the backup has active alarms, which still block writes; see raftkv alarm list")
+        print_stderr(
+            "raftkv: warning: the backup has active alarms, which still block writes; see raftkv alarm list"
+        )
     revision, keys = machine.store.revision, machine.store.live_keys
     line = f"restored {keys} keys at revision {revision} to {config.data_folder}"
-    show(Facts([line], {"data_dir": config.data_folder, "revision": revision, "keys": keys}), arguments)
+    print_result(
+        Summary([line], {"data_dir": config.data_folder, "revision": revision, "keys": keys}), arguments
+    )
     return Exit.OK
 
 
@@ -133,8 +139,8 @@ def _publish(draft: Path, target: Path) -> None:
         draft.touch()  # the caller deletes it
 
 
-def _sync_folder(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+def _sync_directory(directory: Path) -> None:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)
     finally:

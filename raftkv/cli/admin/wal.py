@@ -7,7 +7,7 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Any
 
-from raftkv.cli.encoding import lease_text
+from raftkv.cli.encoding import format_lease_id
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json
 from raftkv.errors import ConfigError, FormatTooNew, PeerProtocolError, StorageCorrupt
@@ -31,19 +31,19 @@ from raftkv.server.storage.segments import parse_segment_name, segment_name
 from raftkv.server.storage.snapshot_format import SnapshotRef
 from raftkv.server.storage.wal import LOCK_NAME
 
-LONGEST = 60
+MAX_KEY_CHARS = 60
 """Longer keys are shortened to this many characters."""
 
 
-def run(verb: str, arguments: argparse.Namespace) -> int:
+def run(action: str, arguments: argparse.Namespace) -> int:
     """Run ``wal dump`` or ``wal verify``. The exit code is 1 if the WAL or a snapshot is corrupt."""
-    folder = find_log(Path(arguments.folder))
-    pid = lock_holder(str(folder / LOCK_NAME))
-    found = asyncio.run(_inspect(folder, records=verb == "dump", written=pid is not None))
-    if verb == "dump" and arguments.limit is not None:
+    directory = find_wal_directory(Path(arguments.directory))
+    pid = lock_holder(str(directory / LOCK_NAME))
+    found = asyncio.run(_inspect(directory, records=action == "dump", written=pid is not None))
+    if action == "dump" and arguments.limit is not None:
         _keep_last(found, arguments.limit)
-    report = {"folder": str(folder), "in_use_by": pid, **_summary(found)}
-    if verb == "dump":
+    report = {"folder": str(directory), "in_use_by": pid, **_summary(found)}
+    if action == "dump":
         report["batches"] = [_batch(batch) for batch in found.batches]
     if arguments.json:
         print_json(report)
@@ -53,18 +53,20 @@ def run(verb: str, arguments: argparse.Namespace) -> int:
     return Exit.OK if found.is_intact else Exit.FAILED
 
 
-def find_log(folder: Path) -> Path:
+def find_wal_directory(directory: Path) -> Path:
     """Return the WAL directory at or below a data directory. Raises ConfigError."""
-    for candidate in (folder / "member" / "wal", folder / "wal", folder):
+    for candidate in (directory / "member" / "wal", directory / "wal", directory):
         if candidate.is_dir() and any(parse_segment_name(path.name) for path in candidate.iterdir()):
             return candidate
-    raise ConfigError(f"{folder}: no WAL found; give a member's data directory, or its member/wal")
+    raise ConfigError(f"{directory}: no WAL found; give a member's data directory, or its member/wal")
 
 
-async def _inspect(folder: Path, *, records: bool, written: bool) -> Inspection:
+async def _inspect(directory: Path, *, records: bool, written: bool) -> Inspection:
     disk = FileDisk(writable=False)
     try:
-        return await inspect(disk, str(folder), str(folder.parent / "snap"), records=records, written=written)
+        return await inspect(
+            disk, str(directory), str(directory.parent / "snap"), records=records, written=written
+        )
     finally:
         await disk.close()
 
@@ -102,14 +104,15 @@ def _summary(found: Inspection) -> dict[str, Any]:
         ],
         "prepared": [segment_name(segment.sequence) for segment in log.unused],
         "snapshots": [
-            {**_snapshot(ref), "damage": _damage(found.bad_snapshots.get(ref))} for ref in replay.snapshots
+            {**_snapshot(ref), "damage": _corruption(found.bad_snapshots.get(ref))}
+            for ref in replay.snapshots
         ],
         "torn": _torn(found),
-        "damage": _damage(found.corruption),
+        "damage": _corruption(found.corruption),
     }
 
 
-def _damage(error: StorageCorrupt | None) -> dict[str, Any] | None:
+def _corruption(error: StorageCorrupt | None) -> dict[str, Any] | None:
     if error is None:
         return None
     return {"path": error.path, "offset": error.offset, "reason": error.reason, "advice": error.advice}
@@ -179,24 +182,24 @@ def _lines(report: dict[str, Any]) -> Iterator[str]:
         yield f"{batch['offset']:>10}  batch {batch['number']}: {state}"
         for record in batch["records"]:
             yield f"            {_record_line(record)}"
-    yield from _whole_lines(report)
+    yield from _summary_lines(report)
 
 
-def _whole_lines(report: dict[str, Any]) -> Iterator[str]:
+def _summary_lines(report: dict[str, Any]) -> Iterator[str]:
     entries, segments = report["entries"], report["segments"]
     used = sum(segment["used"] for segment in segments)
     yield f"{len(segments)} segments, {used} bytes; entries {entries['first']} to {entries['last']}"
     yield "term {term}, vote {vote}, commit {commit}; {starts} boots".format(**report)
     for snapshot in report["snapshots"]:
-        yield f"{_snapshot_line(snapshot)}: {_damage_line(snapshot['damage']) or 'intact'}"
+        yield f"{_snapshot_line(snapshot)}: {_corruption_line(snapshot['damage']) or 'intact'}"
     if (torn := report["torn"]) is not None:
         yield "{segment}: torn write of {bytes} bytes at offset {offset}".format(**torn)
         yield "  it was never acknowledged, and the next start truncates it"
     sound = "intact" if report["sound"] else "the log is intact, but a snapshot is corrupt"
-    yield _damage_line(report["damage"]) or sound
+    yield _corruption_line(report["damage"]) or sound
 
 
-def _damage_line(damage: dict[str, Any] | None) -> str:
+def _corruption_line(damage: dict[str, Any] | None) -> str:
     return "" if damage is None else "{path}: corrupt at offset {offset}: {reason}. {advice}".format(**damage)
 
 
@@ -267,11 +270,11 @@ def _describe_command(data: bytes) -> str:
 def _describe_lease_command(request: object) -> str:
     match request:
         case LeaseGrantRequest():
-            return f"grant lease {lease_text(request.ID)} for {request.TTL} s"
+            return f"grant lease {format_lease_id(request.ID)} for {request.TTL} s"
         case LeaseRevokeRequest():
-            return f"revoke lease {lease_text(request.ID)}"
+            return f"revoke lease {format_lease_id(request.ID)}"
         case ExpireLease():
-            return f"expire lease {lease_text(request.id)}, proposed in term {request.term}"
+            return f"expire lease {format_lease_id(request.id)}, proposed in term {request.term}"
         case CheckpointLeases():
             return (
                 f"checkpoint the TTLs of {len(request.checkpoints)} leases, proposed in term {request.term}"
@@ -290,4 +293,4 @@ def _name(names: type[IntEnum], number: int) -> str:
 
 def _key(key: bytes) -> str:
     text = repr(key)[1:]
-    return text if len(text) <= LONGEST else f"{text[: LONGEST - 3]}..."
+    return text if len(text) <= MAX_KEY_CHARS else f"{text[: MAX_KEY_CHARS - 3]}..."

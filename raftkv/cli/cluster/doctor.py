@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 from raftkv import __version__
 from raftkv.cli.admin.flags import unknown_variables
-from raftkv.cli.cluster.lifecycle import clients_of, root_of
+from raftkv.cli.cluster.lifecycle import clients_of, cluster_directory
 from raftkv.cli.cluster.logs import lines_of
-from raftkv.cli.cluster.view import Picture
+from raftkv.cli.cluster.view import ClusterStatus
 from raftkv.cli.exits import Exit
-from raftkv.cli.output import print_json, size
+from raftkv.cli.output import format_size, print_json
 from raftkv.client import Refused
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import LocalCluster, NoCluster
@@ -26,14 +26,14 @@ from raftkv.lab.cluster.launcher import tail
 from raftkv.lab.cluster.layout import MemberPlace, plan
 from raftkv.lab.cluster.ports import is_free, owner
 
-LEAST_ROOM = 1_000_000_000
+MIN_FREE_BYTES = 1_000_000_000
 """Less free disk space than this is a problem. A member's WAL alone preallocates two 64 MiB segments."""
 
 SLOW_FSYNC_SECONDS = 0.05
 """A slower fsync is a problem. This is half the default heartbeat interval."""
 
-FSYNCS = 5
-FAR_BEHIND = 1000
+FSYNC_SAMPLES = 5
+MAX_LAG_ENTRIES = 1000
 """A member that lags by more entries than this is reported."""
 
 LOG_LINES = 200
@@ -49,69 +49,73 @@ class Finding(NamedTuple):
 
 def run(arguments: argparse.Namespace) -> int:
     """Run all checks. The exit code is 0 if none found a problem."""
-    root = root_of(arguments)
+    root = cluster_directory(arguments)
     found = list(examine(root, clients_of(arguments)))
-    ill = [finding for finding in found if finding.advice]
+    problems = [finding for finding in found if finding.advice]
     if arguments.json:
-        print_json({"well": not ill, "findings": [finding._asdict() for finding in found]})
-        return Exit.FAILED if ill else Exit.OK
+        print_json({"well": not problems, "findings": [finding._asdict() for finding in found]})
+        return Exit.FAILED if problems else Exit.OK
     for text, advice in found:
         print(f"{'BAD ' if advice else 'ok  '} {text}")
         if advice:
             print(f"     {advice}")
-    print(f"\n{len(ill)} of {len(found)} checks found a problem" if ill else "\nno problems found")
-    return Exit.FAILED if ill else Exit.OK
+    print(f"\n{len(problems)} of {len(found)} checks found a problem" if problems else "\nno problems found")
+    return Exit.FAILED if problems else Exit.OK
 
 
 def examine(root: Path, clients: Clients) -> Iterator[Finding]:
     """Check this machine, and the cluster in ``root`` if there is one."""
-    yield from _surroundings(root)
+    yield from _machine(root)
     try:
         cluster = LocalCluster.open(root, clients=clients)
     except NoCluster:
         yield Finding(f"no cluster in {root}; start one with: {command_hint('up')}")
         yield from _ports(plan(root, 3).members)
         return
-    picture = Picture(cluster, with_sight=True)
-    yield from _processes(cluster, picture)
-    if any(process.pid for process in picture.processes):
-        yield from _agreement(picture)
-        yield from _alarms(cluster, picture)
+    status = ClusterStatus(cluster, with_connectivity=True)
+    yield from _processes(cluster, status)
+    if any(process.pid for process in status.processes):
+        yield from _replication(status)
+        yield from _alarms(cluster, status)
     yield from _logs(cluster)
 
 
 # ---------------------------------------------------------------- this machine
 
 
-def _surroundings(root: Path) -> Iterator[Finding]:
+def _machine(root: Path) -> Iterator[Finding]:
     yield Finding(f"raftkv {__version__}, Python {platform.python_version()}, {platform.system()}")
     for name in unknown_variables(os.environ):
         yield Finding(f"{name} is set, but raftkv does not use it", f"check the spelling, or: unset {name}")
-    folder = next(path for path in (root, *root.absolute().parents) if path.is_dir())
-    free = shutil.disk_usage(folder).free
-    room = f"{size(free)} free on the disk of {folder}"
-    yield Finding(room, "" if free >= LEAST_ROOM else "free some space; members refuse writes on a full disk")
+    directory = next(path for path in (root, *root.absolute().parents) if path.is_dir())
+    free = shutil.disk_usage(directory).free
+    space = f"{format_size(free)} free on the disk of {directory}"
+    yield Finding(
+        space, "" if free >= MIN_FREE_BYTES else "free some space; members refuse writes on a full disk"
+    )
     try:
-        seconds = _fsync_seconds(folder)
+        seconds = _fsync_seconds(directory)
     except OSError as error:
-        yield Finding(f"cannot write to {folder}: {error.strerror}", "choose another directory with --data")
+        yield Finding(
+            f"cannot write to {directory}: {error.strerror}", "choose another directory with --data"
+        )
         return
     slow = seconds > SLOW_FSYNC_SECONDS
     advice = "every write waits for an fsync; choose a faster disk with --data" if slow else ""
     yield Finding(f"an fsync there takes {seconds * 1000:.1f} ms", advice)
 
 
-def _fsync_seconds(folder: Path) -> float:
+def _fsync_seconds(directory: Path) -> float:
     """Return the median time of a 4 KiB write followed by an fsync."""
     taken = []
-    with tempfile.TemporaryFile(dir=folder) as file:
-        for _ in range(FSYNCS):
+    with tempfile.TemporaryFile(dir=directory) as file:
+        for _ in range(FSYNC_SAMPLES):
             begin = time.perf_counter()
             file.write(b"x" * 4096)
             file.flush()
             os.fsync(file.fileno())
             taken.append(time.perf_counter() - begin)
-    return sorted(taken)[FSYNCS // 2]
+    return sorted(taken)[FSYNC_SAMPLES // 2]
 
 
 def _ports(members: Sequence[MemberPlace]) -> Iterator[Finding]:
@@ -128,8 +132,8 @@ def _ports(members: Sequence[MemberPlace]) -> Iterator[Finding]:
 # ---------------------------------------------------------------- the cluster
 
 
-def _processes(cluster: LocalCluster, picture: Picture) -> Iterator[Finding]:
-    for member, process in zip(cluster.layout.members, picture.processes, strict=True):
+def _processes(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding]:
+    for member, process in zip(cluster.layout.members, status.processes, strict=True):
         if not process.pid:
             yield Finding(
                 f"{member.name} is not running", f"start it with: {command_hint(f'restart {member.name}')}"
@@ -143,8 +147,8 @@ def _processes(cluster: LocalCluster, picture: Picture) -> Iterator[Finding]:
             yield Finding(f"{member.name} is running (pid {process.pid})")
 
 
-def _agreement(picture: Picture) -> Iterator[Finding]:
-    view, sight = picture.view, picture.sight
+def _replication(status: ClusterStatus) -> Iterator[Finding]:
+    view, sight = status.view, status.sight
     assert sight is not None, "connectivity was requested"
     if view.leader:
         yield Finding(f"{view.leader} is the leader")
@@ -167,15 +171,15 @@ def _agreement(picture: Picture) -> Iterator[Finding]:
             )
         if member.reason:
             yield Finding(f"{member.name}: {member.reason}", f"see: {command_hint(f'logs {member.name}')}")
-        if (view.lag(member) or 0) > FAR_BEHIND:
+        if (view.lag(member) or 0) > MAX_LAG_ENTRIES:
             yield Finding(
                 f"{member.name} is {view.lag(member)} entries behind",
                 "wait for it to catch up; if the lag does not shrink, check its log",
             )
 
 
-def _alarms(cluster: LocalCluster, picture: Picture) -> Iterator[Finding]:
-    names = {member.member_id: member.name for member in picture.view.members}
+def _alarms(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding]:
+    names = {member.member_id: member.name for member in status.view.members}
     try:
         alarms = cluster.clients.of(cluster.layout.members, 2.0).alarms()
     except Refused as error:

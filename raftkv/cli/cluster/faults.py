@@ -2,8 +2,8 @@
 
 import argparse
 
-from raftkv.cli.cluster.lifecycle import answer, open_cluster
-from raftkv.cli.output import say
+from raftkv.cli.cluster.lifecycle import open_cluster, report
+from raftkv.cli.output import print_stderr
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import LocalCluster
 from raftkv.lab.cluster.errors import command_hint
@@ -18,7 +18,7 @@ from raftkv.lab.cluster.fault_client import (
 from raftkv.lab.faults.spec import DiskFault
 from raftkv.text.durations import parse_duration
 
-SLOW_MS = 200.0
+DEFAULT_FSYNC_DELAY_MS = 200.0
 """Delay added to each fsync when ``disk NAME slow`` is given no time."""
 
 
@@ -36,7 +36,7 @@ def run(name: str, arguments: argparse.Namespace) -> int:
     return actions[name](cluster, cluster.faults(), arguments)
 
 
-def milliseconds(text: str, option: str) -> float:
+def parse_milliseconds(text: str, option: str) -> float:
     """Parse ``200ms``, ``1s``, ``-3s`` or ``0`` into milliseconds. A bare number is seconds."""
     seconds = parse_duration(text, signed=True)
     if seconds is None:
@@ -46,7 +46,7 @@ def milliseconds(text: str, option: str) -> float:
     return round(seconds * 1000, 6)
 
 
-def share_of(text: str) -> float:
+def parse_fraction(text: str) -> float:
     """Parse ``10%`` or ``0.1`` into a fraction from 0 to 1. Raises ConfigError."""
     percent = text.endswith("%")
     try:
@@ -64,64 +64,68 @@ def share_of(text: str) -> float:
 def _partition(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
     names = _names(cluster)
     sides = parse_groups(arguments.groups, names)
-    told = faults.partition(cuts_between(sides, oneway=arguments.oneway))
+    delivery = faults.partition(cuts_between(sides, oneway=arguments.oneway))
     between = " | ".join(", ".join(side) for side in sides)
     named = {name for side in sides for name in side}
     rest = [name for name in names if name not in named]
     text = f"partitioned: {between}" + (" (only messages from the first group)" if arguments.oneway else "")
     text += f"; {', '.join(rest)} can still reach all members" if rest else ""
     return _done(
-        arguments, told, f"{text}; undo with: {command_hint('heal')}", sides=sides, oneway=arguments.oneway
+        arguments,
+        delivery,
+        f"{text}; undo with: {command_hint('heal')}",
+        sides=sides,
+        oneway=arguments.oneway,
     )
 
 
 def _slow(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
     links = parse_links(arguments.link, _names(cluster), oneway=arguments.oneway)
-    delay = milliseconds(arguments.time, "slow")
-    told = faults.slow(links, delay)
-    text = f"messages are delayed by {delay:g} ms; {_end_of('slow', arguments)}"
-    text = f"{_ways(links)}: {text if delay else 'messages are not delayed'}"
-    return _done(arguments, told, text, links=sorted(links), delay_ms=delay)
+    delay = parse_milliseconds(arguments.time, "slow")
+    delivery = faults.slow(links, delay)
+    text = f"messages are delayed by {delay:g} ms; {_undo_hint('slow', arguments)}"
+    text = f"{_format_links(links)}: {text if delay else 'messages are not delayed'}"
+    return _done(arguments, delivery, text, links=sorted(links), delay_ms=delay)
 
 
 def _drop(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
     links = parse_links(arguments.link, _names(cluster), oneway=arguments.oneway)
-    share = share_of(arguments.share)
-    told = faults.drop(links, share)
-    text = f"{share * 100:g}% of messages are dropped; {_end_of('drop', arguments)}"
-    text = f"{_ways(links)}: {text if share else 'no messages are dropped'}"
-    return _done(arguments, told, text, links=sorted(links), drop=share)
+    share = parse_fraction(arguments.share)
+    delivery = faults.drop(links, share)
+    text = f"{share * 100:g}% of messages are dropped; {_undo_hint('drop', arguments)}"
+    text = f"{_format_links(links)}: {text if share else 'no messages are dropped'}"
+    return _done(arguments, delivery, text, links=sorted(links), drop=share)
 
 
-def _ways(links: set[tuple[str, str]]) -> str:
+def _format_links(links: set[tuple[str, str]]) -> str:
     return ", ".join(f"{source} to {target}" for source, target in sorted(links))
 
 
-def _end_of(name: str, arguments: argparse.Namespace) -> str:
+def _undo_hint(name: str, arguments: argparse.Namespace) -> str:
     return f"undo with: {command_hint(f'{name} {arguments.link} 0')}"
 
 
 def _heal(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
     before = describe_faults(faults.look())
-    told = faults.heal()
+    delivery = faults.heal()
     text = f"healed: {'; '.join(before)}" if before else "there were no faults"
     paused = [process.name for process in cluster.processes() if process.paused]
     if paused:
-        say(f"still paused: {', '.join(paused)}; resume with: {command_hint(f'resume {paused[0]}')}")
-    return _done(arguments, told, text, healed=before)
+        print_stderr(f"still paused: {', '.join(paused)}; resume with: {command_hint(f'resume {paused[0]}')}")
+    return _done(arguments, delivery, text, healed=before)
 
 
 def _names(cluster: LocalCluster) -> list[str]:
     return [member.name for member in cluster.layout.members]
 
 
-def _done(arguments: argparse.Namespace, told: Delivery, text: str, **fields: object) -> int:
-    if told.unreachable:
-        say(
-            f"{', '.join(told.unreachable)} did not answer: its faults are unchanged, or ended with "
+def _done(arguments: argparse.Namespace, delivery: Delivery, text: str, **fields: object) -> int:
+    if delivery.unreachable:
+        print_stderr(
+            f"{', '.join(delivery.unreachable)} did not answer: its faults are unchanged, or ended with "
             "its process; a partition still takes effect, because both ends of a link enforce it"
         )
-    return answer(arguments, text, **fields, unreachable=list(told.unreachable))
+    return report(arguments, text, **fields, unreachable=list(delivery.unreachable))
 
 
 # ---------------------------------------------------------------- one member
@@ -129,7 +133,7 @@ def _done(arguments: argparse.Namespace, told: Delivery, text: str, **fields: ob
 
 def _clock(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
     name = cluster.layout.member(arguments.name).name
-    offset = milliseconds(arguments.offset, "clock")
+    offset = parse_milliseconds(arguments.offset, "clock")
     faults.clock(cluster.layout.member(name), offset)
     text = f"{name}'s wall clock is correct again"
     if offset:
@@ -138,14 +142,14 @@ def _clock(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Nam
             "log shows; elections, leases and timeouts use the monotonic clock and are unaffected; "
             f"undo with: {command_hint(f'clock {name} 0')}"
         )
-    return answer(arguments, text, member=name, offset_ms=offset)
+    return report(arguments, text, member=name, offset_ms=offset)
 
 
 def _disk(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Namespace) -> int:
     name, state = cluster.layout.member(arguments.name).name, arguments.state
     if arguments.time and state != "slow":
         raise ConfigError(f"disk {name} {state} {arguments.time}: only slow takes a duration")
-    slow = milliseconds(arguments.time, "disk slow") if arguments.time else SLOW_MS
+    slow = parse_milliseconds(arguments.time, "disk slow") if arguments.time else DEFAULT_FSYNC_DELAY_MS
     fault, text = {
         "full": (
             DiskFault(full=True),
@@ -161,4 +165,4 @@ def _disk(cluster: LocalCluster, faults: ClusterFaults, arguments: argparse.Name
     faults.disk(cluster.layout.member(name), fault)
     if state != "ok":
         text += f"; undo with: {command_hint(f'restart {name}' if state == 'error' else f'disk {name} ok')}"
-    return answer(arguments, text, member=name, disk=state)
+    return report(arguments, text, member=name, disk=state)

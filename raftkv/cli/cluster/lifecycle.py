@@ -8,11 +8,11 @@ import time
 from functools import partial
 from pathlib import Path
 
-from raftkv.cli.cluster.view import Picture, process_json
-from raftkv.cli.connection import login_of
+from raftkv.cli.cluster.view import ClusterStatus, process_json
+from raftkv.cli.connection import credentials
 from raftkv.cli.exits import Exit
-from raftkv.cli.output import duration, print_json, print_table, say
-from raftkv.cli.progress import Waiting
+from raftkv.cli.output import format_duration, print_json, print_stderr, print_table
+from raftkv.cli.progress import StatusLine
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import LocalCluster, default_root
 from raftkv.lab.cluster.clients import Clients
@@ -32,7 +32,7 @@ WATCH_SECONDS = 1.0
 def run(name: str, arguments: argparse.Namespace) -> int:
     """Run the subcommand ``name`` and return its exit code."""
     if name == "up":
-        return _up(root_of(arguments), arguments)
+        return _up(cluster_directory(arguments), arguments)
     actions = {
         "down": _down,
         "ps": _ps,
@@ -47,22 +47,22 @@ def run(name: str, arguments: argparse.Namespace) -> int:
     return actions[name](open_cluster(arguments), arguments)
 
 
-def root_of(arguments: argparse.Namespace) -> Path:
+def cluster_directory(arguments: argparse.Namespace) -> Path:
     """Return the cluster directory: ``--data``, or the default."""
     return Path(arguments.data) if arguments.data else default_root(os.environ, Path.cwd())
 
 
 def open_cluster(arguments: argparse.Namespace) -> LocalCluster:
     """Open the local cluster, with progress messages on stderr. Raises NoCluster."""
-    return LocalCluster.open(root_of(arguments), say, Waiting(), clients_of(arguments))
+    return LocalCluster.open(cluster_directory(arguments), print_stderr, StatusLine(), clients_of(arguments))
 
 
 def clients_of(arguments: argparse.Namespace) -> Clients:
     """Return a factory of clients that authenticate as ``--user``, if that is given."""
-    return Clients(partial(login_of, arguments))
+    return Clients(partial(credentials, arguments))
 
 
-def answer(arguments: argparse.Namespace, text: str, **fields: object) -> int:
+def report(arguments: argparse.Namespace, text: str, **fields: object) -> int:
     """Print a subcommand's result: ``text``, or with ``--json`` an object of ``fields``.
 
     Return ``Exit.OK``.
@@ -90,8 +90,8 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         root,
         size,
         ports,
-        say=say,
-        note=Waiting(),
+        say=print_stderr,
+        note=StatusLine(),
         chaos=arguments.chaos,
         core=core,
         core_on=arguments.core_on.split(",") if arguments.core_on else (),
@@ -99,24 +99,24 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         tls=arguments.tls,
     )
     started = cluster.up()
-    picture = Picture(cluster, with_sight=False)
+    status = ClusterStatus(cluster, with_connectivity=False)
     if arguments.json:
-        print_json({"started": started, "page": _page_of(cluster), **picture.as_json()})
+        print_json({"started": started, "page": _live_page_url(cluster), **status.as_json()})
         return Exit.OK
     if not started:
-        say("the cluster is already running; nothing was changed")
-    picture.print()
+        print_stderr("the cluster is already running; nothing was changed")
+    status.print()
     if cluster.layout.temporary:
         print(f"the data is temporary and is deleted by: {command_hint('down')}")
     print()
     url = cluster.layout.members[0].client_url
     tls = cluster.layout.members[0].tls
     curl = "curl -s" if tls is None else f"curl -s --cacert {tls.cacert}"
-    print(_EXAMPLE.format(curl=curl, url=url, page=_page_of(cluster)), end="")
+    print(_EXAMPLE.format(curl=curl, url=url, page=_live_page_url(cluster)), end="")
     return Exit.OK
 
 
-def _page_of(cluster: LocalCluster) -> str:
+def _live_page_url(cluster: LocalCluster) -> str:
     """Return the live page's URL. The fault-injection token is in the fragment, which browsers never send."""
     address = f"{cluster.layout.members[0].client_url}/"
     if not cluster.layout.chaos:
@@ -142,7 +142,7 @@ def _down(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     done = f"stopped {', '.join(stopped)}" if stopped else "no member was running"
     removed = bool(cluster.layout.temporary)
     kept = "the temporary data is removed" if removed else f"the data stays in {root}"
-    return answer(arguments, f"{done}; {kept}", stopped=stopped, data=None if removed else str(root))
+    return report(arguments, f"{done}; {kept}", stopped=stopped, data=None if removed else str(root))
 
 
 def _ps(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
@@ -155,7 +155,7 @@ def _ps(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
             member.name,
             ("paused" if member.paused else "running") if member.pid else "not running",
             member.pid,
-            duration(member.uptime),
+            format_duration(member.uptime),
             member.client_url,
             member.peer_url,
             member.data,
@@ -171,17 +171,17 @@ def _status(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
         again = LocalCluster.open(
             cluster.layout.root, clients=cluster.clients
         )  # the membership may have changed
-        _show_again(again, as_json=arguments.json)
+        _print_update(again, as_json=arguments.json)
         time.sleep(WATCH_SECONDS)  # poll: there is no notification for a change of cluster status
-    picture = Picture(cluster, with_sight=True)
+    status = ClusterStatus(cluster, with_connectivity=True)
     if arguments.json:
-        print_json(picture.as_json())
+        print_json(status.as_json())
     else:
-        picture.print()
-    view = picture.view
+        status.print()
+    view = status.view
     if view.healthy:
         return Exit.OK
-    say(
+    print_stderr(
         "the cluster has no leader"
         if not view.leader
         else f"{view.leader} is the leader, but some members are unhealthy"
@@ -189,15 +189,15 @@ def _status(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     return Exit.UNREACHABLE if view.leader else Exit.NO_LEADER
 
 
-def _show_again(cluster: LocalCluster, *, as_json: bool) -> None:
+def _print_update(cluster: LocalCluster, *, as_json: bool) -> None:
     """Print one update of ``status --watch``: a line of JSON, or a table that replaces the previous one."""
-    picture = Picture(cluster, with_sight=True)
+    status = ClusterStatus(cluster, with_connectivity=True)
     if as_json:
-        print(json.dumps(picture.as_json(), ensure_ascii=False))
+        print(json.dumps(status.as_json(), ensure_ascii=False))
     else:
         print("\x1b[H\x1b[2J" if sys.stdout.isatty() else "", end="")
-        print(time.strftime("%H:%M:%S"), "leader:", picture.view.leader or "none")
-        picture.print()
+        print(time.strftime("%H:%M:%S"), "leader:", status.view.leader or "none")
+        status.print()
     sys.stdout.flush()
 
 
@@ -206,12 +206,12 @@ def _clean(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     cluster.check_stopped()
     question = f"remove all data of the cluster in {root}? [y/N] "
     if not arguments.yes and (arguments.json or not _confirmed(question)):
-        say(f"nothing was removed; to skip the confirmation, run: {command_hint('clean --yes')}")
+        print_stderr(f"nothing was removed; to skip the confirmation, run: {command_hint('clean --yes')}")
         return Exit.USAGE
     left = cluster.clean()
     for path in left:
-        say(f"left {path} in place: raftkv did not create it")
-    return answer(arguments, f"removed the cluster in {root}", removed=str(root), left=list(map(str, left)))
+        print_stderr(f"left {path} in place: raftkv did not create it")
+    return report(arguments, f"removed the cluster in {root}", removed=str(root), left=list(map(str, left)))
 
 
 def _confirmed(question: str) -> bool:
@@ -226,17 +226,17 @@ def _confirmed(question: str) -> bool:
 
 
 def _kill(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
-    return _ended(cluster, arguments, cluster.kill(arguments.name), "killed")
+    return _report_exit(cluster, arguments, cluster.kill(arguments.name), "killed")
 
 
 def _stop(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
-    return _ended(cluster, arguments, cluster.stop(arguments.name), "stopped")
+    return _report_exit(cluster, arguments, cluster.stop(arguments.name), "stopped")
 
 
-def _ended(cluster: LocalCluster, arguments: argparse.Namespace, pid: int | None, how: str) -> int:
+def _report_exit(cluster: LocalCluster, arguments: argparse.Namespace, pid: int | None, how: str) -> int:
     name = cluster.layout.member(arguments.name).name
     text = f"{how} {name} (pid {pid}); start it again with: {command_hint(f'restart {name}')}"
-    return answer(arguments, text if pid else f"{name} was not running", member=name, pid=pid)
+    return report(arguments, text if pid else f"{name} was not running", member=name, pid=pid)
 
 
 def _restart(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
@@ -245,12 +245,12 @@ def _restart(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     pid = next(member.pid for member in cluster.processes() if member.name == name)
     text = f"{name} is running again (pid {pid})"
     if not healthy:
-        text += f", but there is no leader: {_why_alone(cluster)}"
-    answer(arguments, text, member=name, pid=pid, healthy=healthy)
+        text += f", but there is no leader: {_why_no_leader(cluster)}"
+    report(arguments, text, member=name, pid=pid, healthy=healthy)
     return Exit.OK if healthy else Exit.NO_LEADER
 
 
-def _why_alone(cluster: LocalCluster) -> str:
+def _why_no_leader(cluster: LocalCluster) -> str:
     running = sum(member.pid is not None and not member.paused for member in cluster.processes())
     if running > len(cluster.layout.members) // 2:
         return f"the network is partitioned; undo with: {command_hint('heal')}"
@@ -260,10 +260,10 @@ def _why_alone(cluster: LocalCluster) -> str:
 def _pause(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     pid, name = cluster.pause(arguments.name), cluster.layout.member(arguments.name).name
     text = f"paused {name} (pid {pid}); resume it with: {command_hint(f'resume {name}')}"
-    return answer(arguments, text if pid else f"{name} was not running", member=name, pid=pid)
+    return report(arguments, text if pid else f"{name} was not running", member=name, pid=pid)
 
 
 def _resume(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     pid, name = cluster.resume(arguments.name), cluster.layout.member(arguments.name).name
     text = f"{name} (pid {pid}) was resumed" if pid else f"{name} was not paused"
-    return answer(arguments, text, member=name, pid=pid)
+    return report(arguments, text, member=name, pid=pid)

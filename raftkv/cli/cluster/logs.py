@@ -31,7 +31,7 @@ class Line(NamedTuple):
     text: str
 
 
-class Chosen(NamedTuple):
+class LinePrinter(NamedTuple):
     """The ``--grep`` filter and the output format for log lines."""
 
     pattern: re.Pattern[str] | None
@@ -44,7 +44,7 @@ class Chosen(NamedTuple):
         print(json.dumps(_fields(line), ensure_ascii=False) if self.as_json else line.text)
 
 
-class Reader:
+class LogFollower:
     """Reader for new lines in a member's log file. It starts from the beginning after the file is rotated."""
 
     def __init__(self, member: MemberPlace, path: Path, offset: int) -> None:
@@ -76,22 +76,22 @@ def run(arguments: argparse.Namespace) -> int:
     """Print the last lines, and with ``-f`` keep printing new ones."""
     layout = open_cluster(arguments).layout
     members = [layout.member(arguments.name)] if arguments.name else list(layout.members)
-    chosen = Chosen(_pattern(arguments.grep), arguments.json)
+    printer = LinePrinter(_pattern(arguments.grep), arguments.json)
     found: list[Line] = []
     readers = []
     for member in members:
         # With --grep, read the whole file: the last match may be far from the end.
-        last = tail(layout.log(member), sys.maxsize if chosen.pattern else max(0, arguments.lines))
+        last = tail(layout.log(member), sys.maxsize if printer.pattern else max(0, arguments.lines))
         found += lines_of(member.name, last.lines)
-        readers.append(Reader(member, layout.log(member), last.end))
-    if chosen.pattern is not None:
-        found = [line for line in found if chosen.pattern.search(line.text)]
+        readers.append(LogFollower(member, layout.log(member), last.end))
+    if printer.pattern is not None:
+        found = [line for line in found if printer.pattern.search(line.text)]
     found = by_time(found)
     for line in found[-arguments.lines :] if arguments.lines > 0 else ():
-        chosen.show(line)
+        printer.show(line)
     while arguments.follow:
         for line in by_time([line for reader in readers for line in reader.read()]):
-            chosen.show(line)
+            printer.show(line)
         sys.stdout.flush()
         time.sleep(POLL_SECONDS)  # poll, because there is no portable notification that a file grew
     return Exit.OK

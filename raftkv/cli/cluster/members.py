@@ -2,17 +2,17 @@
 
 import argparse
 
-from raftkv.cli.cluster.lifecycle import answer, open_cluster
-from raftkv.cli.connection import PATIENCE_SECONDS
+from raftkv.cli.cluster.lifecycle import open_cluster, report
+from raftkv.cli.connection import MAINTENANCE_TIMEOUT_SECONDS
 from raftkv.cli.exits import Exit
-from raftkv.cli.output import say, size
+from raftkv.cli.output import format_size, print_stderr
 from raftkv.errors import NoLeader
 from raftkv.lab.cluster import LocalCluster
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.layout import parse_ports
 from raftkv.lab.cluster.processes import wait_until
 
-TAKE_OVER_SECONDS = 5.0
+TRANSFER_TIMEOUT_SECONDS = 5.0
 
 
 def run(name: str, arguments: argparse.Namespace) -> int:
@@ -25,9 +25,9 @@ def _leader(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     if arguments.transfer:
         target = cluster.layout.member(arguments.transfer).name
         before = cluster.transfer(target)
-        wait_until(lambda: cluster.look().leader == target, TAKE_OVER_SECONDS)
+        wait_until(lambda: cluster.look().leader == target, TRANSFER_TIMEOUT_SECONDS)
         if before != target:
-            say(f"{before} transferred its leadership")
+            print_stderr(f"{before} transferred its leadership")
     view = cluster.look()
     if not view.leader:
         raise NoLeader(f"no leader: {view.missing}; see: {command_hint('status')}")
@@ -40,7 +40,7 @@ def _leader(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     text += f"; not following it: {', '.join(others)}" if others else ""
     if not leader.healthy:  # an isolated leader may not know yet that it was deposed
         text = f"{leader.name} claims to lead in term {leader.term}, but is unhealthy: {leader.reason}"
-    answer(
+    report(
         arguments,
         text,
         leader=leader.name,
@@ -59,7 +59,7 @@ def _add(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
         f"added {member.name} as a voter at {member.client_url}; the members are {', '.join(names)}; "
         f"remove it with: {command_hint(f'remove {member.name}')}"
     )
-    return answer(
+    return report(
         arguments,
         text,
         member=member.name,
@@ -77,19 +77,19 @@ def _remove(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
         f"removed {name} and deleted its directory; the members are {', '.join(names)}; "
         f"add a new one with: {command_hint('add')}"
     )
-    return answer(arguments, text, member=name, members=names)
+    return report(arguments, text, member=name, members=names)
 
 
 def _take_snapshot(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     """Make a member take a snapshot, by requesting a defragmentation, which ends with one."""
     member = cluster.layout.member(arguments.name)
-    client = cluster.clients.of([member], response_timeout=PATIENCE_SECONDS)
+    client = cluster.clients.of([member], response_timeout=MAINTENANCE_TIMEOUT_SECONDS)
     client.post_json("/v3/maintenance/defragment", {})
     taken = client.get_json("/raftkv/v1/snapshots")["snapshots"][-1]
     text = (
         f"{member.name} took a snapshot at index {taken['index']}, term {taken['term']}, "
-        f"{size(taken['bytes'])}; it will restart from this snapshot"
+        f"{format_size(taken['bytes'])}; it will restart from this snapshot"
     )
-    return answer(
+    return report(
         arguments, text, member=member.name, index=taken["index"], term=taken["term"], bytes=taken["bytes"]
     )

@@ -7,23 +7,25 @@ from raftkv.cli.output import print_table
 from raftkv.lab.cluster import ClusterView, LocalCluster, MemberProcess
 from raftkv.lab.cluster.status import PAUSED, ClusterDetails, fetch_details
 
-SECONDS = 2.0
+POLL_TIMEOUT_SECONDS = 2.0
 
 
-class Picture:
+class ClusterStatus:
     """The result of polling all members once, optionally including connectivity and injected faults.
 
     ``cores`` lists the members that run a custom consensus core.
     """
 
-    def __init__(self, cluster: LocalCluster, *, with_sight: bool) -> None:
+    def __init__(self, cluster: LocalCluster, *, with_connectivity: bool) -> None:
         self.view: ClusterView = cluster.look()
         self.processes = cluster.processes()
         self._core = Path(cluster.layout.core).name
         self.cores = [member.name for member in cluster.layout.members if cluster.layout.core_of(member)]
         silent = [member.name for member in self.view.members if not member.member_id]
         self.sight: ClusterDetails | None = (
-            fetch_details(cluster.layout, silent, SECONDS, cluster.clients) if with_sight else None
+            fetch_details(cluster.layout, silent, POLL_TIMEOUT_SECONDS, cluster.clients)
+            if with_connectivity
+            else None
         )
 
     def print(self) -> None:
@@ -52,7 +54,7 @@ class Picture:
         for member, process in zip(self.view.members, self.processes, strict=True):
             # IDs are unsigned 64-bit integers, which many JSON parsers round, so they are strings, as in
             # etcd's API.
-            told = {
+            fields = {
                 **process_json(process),
                 "member_id": str(member.member_id),
                 "role": member.role,
@@ -65,8 +67,8 @@ class Picture:
             }
             if self.sight is not None:
                 sees = self.sight.members[member.name].sees
-                told["sees"] = None if sees is None else list(sees)
-            members.append(told)
+                fields["sees"] = None if sees is None else list(sees)
+            members.append(fields)
         whole: dict[str, Any] = {"leader": self.view.leader, "healthy": self.view.healthy, "members": members}
         return whole if self.sight is None else {**whole, "faults": list(self.sight.faults)}
 

@@ -20,13 +20,13 @@ from raftkv.classroom.grading.roster import (
     read_class,
 )
 from raftkv.cli.exits import Exit
-from raftkv.cli.output import say
+from raftkv.cli.output import print_stderr
 from raftkv.errors import ConfigError
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Grade all submissions and print the result in the ``--out`` format."""
-    source, roster = Path(arguments.folder), Path(arguments.roster) if arguments.roster else None
+    source, roster = Path(arguments.directory), Path(arguments.roster) if arguments.roster else None
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(encoding="utf-8")  # the formats are UTF-8, whatever the locale
     if arguments.hand_out:
@@ -62,27 +62,27 @@ def _warn(warnings: Iterable[str]) -> list[str]:
     """Print warnings to stderr and return them. They quote file names, which students chose."""
     lines = [printable(warning) for warning in warnings]
     for line in lines:
-        say(f"warning: {line}")
+        print_stderr(f"warning: {line}")
     return lines
 
 
-def _write_all(folder: Path, texts: Mapping[str, str]) -> None:
+def _write_all(directory: Path, texts: Mapping[str, str]) -> None:
     """Write the result in every format into a directory."""
     try:
-        folder.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(parents=True, exist_ok=True)
         for name, text in texts.items():
-            (folder / FILES.get(name, f"{name}.csv")).write_text(text, encoding="utf-8")
+            (directory / FILES.get(name, f"{name}.csv")).write_text(text, encoding="utf-8")
     except OSError as error:
-        raise ConfigError(f"cannot write to {folder}: {error.strerror}") from None
+        raise ConfigError(f"cannot write to {directory}: {error.strerror}") from None
 
 
 def _exercises(wanted: list[int], students: list[Student]) -> list[int]:
     """Return the exercises to grade: those given with --exercise, or else all that have a submission."""
     possible = can_be_graded()
     if wanted:
-        if strange := sorted(set(wanted) - set(possible)):
+        if unknown := sorted(set(wanted) - set(possible)):
             raise ConfigError(
-                f"exercise {strange[0]} can't be graded; these can: {' '.join(map(str, possible))}"
+                f"exercise {unknown[0]} can't be graded; these can: {' '.join(map(str, possible))}"
             )
         return sorted(set(wanted))
     return [number for number in possible if any(number in one.answers for one in students)]

@@ -18,11 +18,11 @@ from raftkv.classroom.report import report
 from raftkv.classroom.script_check import checks_of
 from raftkv.classroom.workspace import Workspace
 from raftkv.cli.exits import Exit
-from raftkv.cli.output import print_table, tell
+from raftkv.cli.output import print_table, print_verdict
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
 
-LOOK_SECONDS = 0.1
+POLL_SECONDS = 0.1
 """Interval at which ``--watch`` checks whether the file has changed."""
 
 
@@ -39,14 +39,14 @@ def run(action: str, arguments: argparse.Namespace) -> int:
     if lesson is None:
         raise ConfigError(f"there is no exercise {arguments.number}: see {command_hint('learn list')}")
     if (twist := getattr(arguments, "twist", None)) is not None:
-        _take_twist(desk, lesson, twist)
+        _set_twist(desk, lesson, twist)
     lesson = desk.with_twist(lesson)
     actions = {"start": _start, "check": _check, "hint": _hint, "reset": _reset, "solution": _solution}
     actions |= {"show": _show, "step": _step, "pdb": _pdb}
     return actions[action](desk, lesson, arguments)
 
 
-def _take_twist(desk: Workspace, lesson: Lesson, twist: str) -> None:
+def _set_twist(desk: Workspace, lesson: Lesson, twist: str) -> None:
     """Record the student's twist and clear the pass, because the answer may fail with the new twist."""
     if twist and twist not in lesson.exercise.twists:
         known = " ".join(lesson.exercise.twists) or "none"
@@ -91,16 +91,16 @@ def _check(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> in
     desk.note(lesson, checks=desk.noted(lesson, "checks") + 1)
     if card is None:
         desk.note(lesson, passed=True)
-        tell("\n  ".join(_after(lesson, file)))
+        print_verdict("\n  ".join(_success_lines(lesson, file)))
         return Exit.OK
     why, hint = command_hint(f"learn why {card.claim.name}"), command_hint(f"learn hint {lesson.number}")
     if card.claim == NO_BREAKPOINT and len(card.steps) > 1 and lesson.exercise.debug is not None:
         hint = command_hint(f"learn pdb {lesson.number} {len(card.steps)}")
-    tell(f"{text(card)}  {why} | {hint}")
+    print_verdict(f"{text(card)}  {why} | {hint}")
     return Exit.FAILED
 
 
-def _after(lesson: Lesson, file: Path) -> Iterator[str]:
+def _success_lines(lesson: Lesson, file: Path) -> Iterator[str]:
     """Yield the message for a correct answer, with suggestions for what to try next."""
     yield f"RIGHT  exercise {lesson.number}, {lesson.exercise.title}"
     yield f"compare with the reference solution: {command_hint(f'learn solution {lesson.number}')}"
@@ -113,7 +113,7 @@ def _after(lesson: Lesson, file: Path) -> Iterator[str]:
         yield f"next exercise: {command_hint(f'learn start {lesson.number + 1}')}"
 
 
-def _wrong(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> Card:
+def _failure(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> Card:
     card = verdict(desk.begun(lesson), lesson, Effort(arguments.seed))
     if card is None:
         raise ConfigError("your answer is correct, so there is no failure to show")
@@ -126,7 +126,7 @@ def _show(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int
     from raftkv.classroom.drawing import drawings
     from raftkv.classroom.page import page
 
-    card = _wrong(desk, lesson, arguments)
+    card = _failure(desk, lesson, arguments)
     answer = load(desk.file(lesson).resolve()) if card.steps else card
     drawn = () if isinstance(answer, Card) else drawings(lesson, answer, card)
     file = desk.file(lesson).with_suffix(".html")
@@ -143,7 +143,7 @@ def _has_display() -> bool:
 
 
 def _step(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
-    card = _wrong(desk, lesson, arguments)
+    card = _failure(desk, lesson, arguments)
     head, *parts = parts_of(card)
     print(head)
     for part in parts:
@@ -157,7 +157,7 @@ def _step(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int
 
 
 def _pdb(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
-    card = _wrong(desk, lesson, arguments)
+    card = _failure(desk, lesson, arguments)
     answer = load(desk.file(lesson).resolve()) if 1 < arguments.step <= len(card.steps) else card
     if lesson.exercise.debug is None or isinstance(answer, Card):
         raise ConfigError(
@@ -187,7 +187,7 @@ def _watch(file: Path, arguments: argparse.Namespace) -> int:
             seen = saved
             subprocess.run(again + ["--long"] * arguments.long, check=False)
             print(f"-- waiting for {file} to be saved; Ctrl-C to quit", flush=True)
-        time.sleep(LOOK_SECONDS)
+        time.sleep(POLL_SECONDS)
 
 
 def _hint(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:

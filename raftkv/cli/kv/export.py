@@ -1,4 +1,7 @@
-"""``raftkv export`` and ``raftkv import``: keys and values as editable JSON lines."""
+"""``raftkv export`` and ``raftkv import``: keys and values as JSON lines.
+
+The reader is lenient, because people edit these files and write their own.
+"""
 
 import argparse
 import json
@@ -12,10 +15,10 @@ from pathlib import Path
 from typing import IO, Any, NamedTuple
 
 from raftkv.cli.connection import connect
-from raftkv.cli.encoding import bytes_of, lease_text, packed, shown, text_of
+from raftkv.cli.encoding import bytes_from_json, bytes_to_json, format_lease_id, printable_text, to_base64
 from raftkv.cli.exits import Exit
 from raftkv.cli.kv.ranges import pages
-from raftkv.cli.output import Facts, say, show
+from raftkv.cli.output import Summary, print_result, print_stderr
 from raftkv.client import SyncClient
 from raftkv.client.keys import prefix_of
 from raftkv.errors import ConfigError, RaftKvError
@@ -41,12 +44,17 @@ def export_keys(arguments: argparse.Namespace) -> int:
     prefix = os.fsencode(arguments.prefix)
     found = pages(connect(arguments, slow=True), prefix_of(prefix), arguments.rev)
     first = next(found)
-    head = {"format": FORMAT, "revision": first.revision, "prefix": text_of(prefix), "keys": first.total}
+    head = {
+        "format": FORMAT,
+        "revision": first.revision,
+        "prefix": bytes_to_json(prefix),
+        "keys": first.total,
+    }
     _print_line(head)
     for page in chain([first], found):
         for pair in page.pairs:
-            lease = {"lease": lease_text(pair.lease)} if pair.lease else {}
-            _print_line({"key": text_of(pair.key), "value": text_of(pair.value), **lease})
+            lease = {"lease": format_lease_id(pair.lease)} if pair.lease else {}
+            _print_line({"key": bytes_to_json(pair.key), "value": bytes_to_json(pair.value), **lease})
     return Exit.OK
 
 
@@ -54,7 +62,7 @@ def _print_line(value: dict[str, object]) -> None:
     sys.stdout.write(json.dumps(value, ensure_ascii=False) + "\n")
 
 
-# ---------------------------------------------------------------- reading an export, which may have been edited by hand
+# ---------------------------------------------------------------- reading an export
 
 
 class BadLine(RaftKvError):
@@ -153,7 +161,7 @@ def _field(record: dict[str, Any], field: str) -> bytes:
         raise _InvalidRecord(f'"{field}" is missing; {_EXAMPLE}')
     value = record[field]
     try:
-        return bytes_of(value)
+        return bytes_from_json(value)
     except ValueError:
         if isinstance(value, str):
             cause = "has a \\u escape that is only half of a character"
@@ -200,12 +208,16 @@ def import_keys(arguments: argparse.Namespace) -> int:
             so_far = "; ".join(_summary(totals, overwrite=arguments.overwrite))
             raise BadLine(f"{error}. Before that: {so_far}") from None
     if lines.first_cp1252:
-        say(f"raftkv: {name}, line {lines.first_cp1252}: not UTF-8; such lines were read as Windows-1252")
+        print_stderr(
+            f"raftkv: {name}, line {lines.first_cp1252}: not UTF-8; such lines were read as Windows-1252"
+        )
     if totals.leased:
         keys = _counted(totals.leased, "key that belonged to a lease", "keys that belonged to leases")
-        say(f"raftkv: left out {keys}; --leased keeps {'it' if totals.leased == 1 else 'them'} permanently")
+        print_stderr(
+            f"raftkv: left out {keys}; --leased keeps {'it' if totals.leased == 1 else 'them'} permanently"
+        )
     counts = {count: getattr(totals, count) for count in ("written", "unchanged", "leased", "different")}
-    show(Facts(_summary(totals, overwrite=arguments.overwrite), counts), arguments)
+    print_result(Summary(_summary(totals, overwrite=arguments.overwrite), counts), arguments)
     return Exit.OK
 
 
@@ -229,7 +241,9 @@ def _summary(totals: _Totals, *, overwrite: bool) -> list[str]:
     lines = [f"{written} written, {unchanged} there already"]
     if totals.different:
         one = totals.different == 1
-        names = ", ".join(map(shown, totals.examples)) + (", ..." * (totals.different > MAX_NAMED_KEYS))
+        names = ", ".join(map(printable_text, totals.examples)) + (
+            ", ..." * (totals.different > MAX_NAMED_KEYS)
+        )
         if overwrite:
             lines.append(f"{totals.different} differing {'key' if one else 'keys'} replaced: {names}")
         else:
@@ -238,7 +252,7 @@ def _summary(totals: _Totals, *, overwrite: bool) -> list[str]:
     return lines
 
 
-def _batches(items: Iterator[Item], most: int) -> Iterator[list[Item]]:
+def _batches(items: Iterator[Item], max_keys: int) -> Iterator[list[Item]]:
     """Group records into batches that fit one txn. The records before an invalid line are still yielded.
 
     A repeated key starts a new batch, so it is compared with the store however far apart its lines are.
@@ -249,7 +263,7 @@ def _batches(items: Iterator[Item], most: int) -> Iterator[list[Item]]:
         for item in items:
             if (
                 item.key in batch
-                or len(batch) == most
+                or len(batch) == max_keys
                 or (batch and size + len(item.value) > MAX_BATCH_BYTES)
             ):
                 yield list(batch.values())
@@ -278,7 +292,7 @@ def _write(client: SyncClient, batch: list[Item], totals: _Totals, name: str, *,
         first, last = min(item.line for item in batch), max(item.line for item in batch)
         place = f"line {first}" if first == last else f"lines {first} to {last}"
         written = _counted(totals.written, "key was", "keys were")
-        say(f"raftkv: {name}, {place}: the import stopped here, after {written} written")
+        print_stderr(f"raftkv: {name}, {place}: the import stopped here, after {written} written")
         raise
     totals.written += len(batch) - len(existing) + len(replaced)
     totals.unchanged += len(existing) - len(replaced)
@@ -297,14 +311,14 @@ def _failing(client: SyncClient, items: list[Item], *, create: bool) -> list[Ite
 
 
 def _create(item: Item) -> dict[str, Any]:
-    missing = {"result": "EQUAL", "target": "CREATE", "key": packed(item.key), "create_revision": "0"}
+    missing = {"result": "EQUAL", "target": "CREATE", "key": to_base64(item.key), "create_revision": "0"}
     return {"compare": [missing], "success": [_put(item)]}
 
 
 def _compare(item: Item) -> dict[str, Any]:
-    equal = {"result": "EQUAL", "target": "VALUE", "key": packed(item.key), "value": packed(item.value)}
+    equal = {"result": "EQUAL", "target": "VALUE", "key": to_base64(item.key), "value": to_base64(item.value)}
     return {"compare": [equal]}
 
 
 def _put(item: Item) -> dict[str, Any]:
-    return {"request_put": {"key": packed(item.key), "value": packed(item.value)}}
+    return {"request_put": {"key": to_base64(item.key), "value": to_base64(item.value)}}

@@ -7,20 +7,20 @@ from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 from raftkv.cli.connection import connect
-from raftkv.cli.encoding import Field, Pair, Quoted, packed, revision_of, shown, text_of
+from raftkv.cli.encoding import Field, KeyValue, Quoted, bytes_to_json, printable_text, revision_of, to_base64
 from raftkv.cli.exits import Exit
 from raftkv.cli.kv.ranges import pairs_in
-from raftkv.cli.kv.watch import Change
-from raftkv.cli.output import Table, say, show
+from raftkv.cli.kv.watch import Event
+from raftkv.cli.output import Table, print_result, print_stderr
 from raftkv.client import Compacted, SyncClient
 from raftkv.client.keys import EVERYTHING, prefix_of
 from raftkv.client.sync_watch import watch
 
 
-class History:
+class HistoryPrinter:
     """Printer for the changes to one key, oldest first."""
 
-    def __init__(self, key: bytes, changes: list[Change]) -> None:
+    def __init__(self, key: bytes, changes: list[Event]) -> None:
         self._key = key
         self._changes = changes
 
@@ -37,7 +37,7 @@ class History:
 
     def as_json(self) -> dict[str, object]:
         """See ``Answer``."""
-        return {"key": text_of(self._key), "changes": [change.as_json() for change in self._changes]}
+        return {"key": bytes_to_json(self._key), "changes": [change.as_json() for change in self._changes]}
 
     def table(self) -> Table:
         """See ``Answer``."""
@@ -45,54 +45,54 @@ class History:
         return Table(("REVISION", "VERSION", "VALUE"), rows)
 
 
-def _value(change: Change) -> str:
-    return "deleted" if change.type == "DELETE" else shown(change.pair.value)
+def _value(change: Event) -> str:
+    return "deleted" if change.type == "DELETE" else printable_text(change.pair.value)
 
 
 def history(arguments: argparse.Namespace) -> int:
     """Print every value that a key had, with its revision."""
-    client, here = connect(arguments), {"key": packed(os.fsencode(arguments.key))}
-    oldest = _oldest(client, here)
-    changes = _changes(client, here, oldest)
+    client, key_request = connect(arguments), {"key": to_base64(os.fsencode(arguments.key))}
+    oldest = _oldest(client, key_request)
+    changes = _changes(client, key_request, oldest)
     if oldest > 1:
-        say(f"raftkv: the history before revision {oldest} has been compacted")
+        print_stderr(f"raftkv: the history before revision {oldest} has been compacted")
     last = changes[-arguments.limit :] if arguments.limit else changes
-    show(History(os.fsencode(arguments.key), last), arguments)
+    print_result(HistoryPrinter(os.fsencode(arguments.key), last), arguments)
     if not changes:
-        say(f"raftkv: there was no key {arguments.key!r}")
+        print_stderr(f"raftkv: there was no key {arguments.key!r}")
     return Exit.OK if changes else Exit.NOT_FOUND
 
 
-def _oldest(client: SyncClient, here: dict[str, Any]) -> int:
+def _oldest(client: SyncClient, key_request: dict[str, Any]) -> int:
     """Return the oldest available revision, which the server reports when it cancels a watch as compacted."""
     try:
-        client.read("/v3/kv/range", {**here, "revision": 1})
+        client.read("/v3/kv/range", {**key_request, "revision": 1})
     except Compacted:
         try:
-            for _ in watch(client, {**here, "start_revision": 1}, time.sleep):
+            for _ in watch(client, {**key_request, "start_revision": 1}, time.sleep):
                 continue
         except Compacted as error:
             return error.revision
     return 1
 
 
-def _changes(client: SyncClient, here: dict[str, Any], oldest: int) -> list[Change]:
+def _changes(client: SyncClient, key_request: dict[str, Any], oldest: int) -> list[Event]:
     """Return a key's state at revision ``oldest``, followed by all later changes.
 
     A watch does not signal that it has caught up, so this stops at a change that is known to exist. That is
     the key's own last change, or for a deleted key, which has no revision, the last change to any key.
     """
-    now = client.read("/v3/kv/range", here)
-    last, request = revision_of(now), {"key": packed(b"\0"), "range_end": packed(EVERYTHING)}
+    now = client.read("/v3/kv/range", key_request)
+    last, request = revision_of(now), {"key": to_base64(b"\0"), "range_end": to_base64(EVERYTHING)}
     if now.get("kvs"):
-        last, request = int(now["kvs"][0]["mod_revision"]), here
-    then = client.read("/v3/kv/range", {**here, "revision": oldest}) if last >= oldest else now
-    changes = [Change({"kv": raw}) for raw in then.get("kvs", [])]
+        last, request = int(now["kvs"][0]["mod_revision"]), key_request
+    then = client.read("/v3/kv/range", {**key_request, "revision": oldest}) if last >= oldest else now
+    changes = [Event({"kv": raw}) for raw in then.get("kvs", [])]
     if last <= oldest:
         return changes
     for reply in watch(client, {**request, "start_revision": oldest + 1}, time.sleep):
         events = reply.get("events", [])
-        changes += [Change(raw) for raw in events if raw["kv"]["key"] == here["key"]]
+        changes += [Event(raw) for raw in events if raw["kv"]["key"] == key_request["key"]]
         if events and int(events[-1]["kv"]["mod_revision"]) >= last:
             break
     return [change for change in changes if change.pair.mod_revision <= last]
@@ -101,8 +101,8 @@ def _changes(client: SyncClient, here: dict[str, Any], oldest: int) -> list[Chan
 class Difference(NamedTuple):
     """A key's state at two revisions. A side is None if the key did not exist then."""
 
-    before: Pair | None
-    after: Pair | None
+    before: KeyValue | None
+    after: KeyValue | None
 
     @property
     def key(self) -> bytes:
@@ -110,10 +110,10 @@ class Difference(NamedTuple):
         return (self.before or self.after or _NOTHING).key
 
 
-_NOTHING = Pair(b"", b"", 0, 0, 0, 0)
+_NOTHING = KeyValue(b"", b"", 0, 0, 0, 0)
 
 
-class Differences:
+class DiffPrinter:
     """Printer for the keys that differ between two revisions."""
 
     def __init__(self, revisions: tuple[int, int], found: list[Difference]) -> None:
@@ -130,7 +130,7 @@ class Differences:
         for one in self._found:
             for sign, pair in (("-", one.before), ("+", one.after)):
                 if pair is not None:
-                    yield f"{sign}{shown(pair.key)}: {shown(pair.value)}".encode()
+                    yield f"{sign}{printable_text(pair.key)}: {printable_text(pair.value)}".encode()
 
     def fields(self) -> Iterable[Field]:
         """See ``Answer``."""
@@ -144,9 +144,9 @@ class Differences:
         """See ``Answer``."""
         changes = [
             {
-                "key": text_of(one.key),
-                "before": text_of(one.before.value) if one.before else None,
-                "after": text_of(one.after.value) if one.after else None,
+                "key": bytes_to_json(one.key),
+                "before": bytes_to_json(one.before.value) if one.before else None,
+                "after": bytes_to_json(one.after.value) if one.after else None,
             }
             for one in self._found
         ]
@@ -155,7 +155,8 @@ class Differences:
     def table(self) -> Table:
         """See ``Answer``."""
         rows: list[Any] = [
-            (shown(one.key), *(shown(pair.value) if pair else None for pair in one)) for one in self._found
+            (printable_text(one.key), *(printable_text(pair.value) if pair else None for pair in one))
+            for one in self._found
         ]
         return Table(("KEY", *(f"REVISION {number}" for number in self._revisions)), rows)
 
@@ -163,10 +164,10 @@ class Differences:
 def diff(arguments: argparse.Namespace) -> int:
     """Print the keys whose values differ between two revisions."""
     client, bounds = connect(arguments), prefix_of(os.fsencode(arguments.prefix))
-    now = arguments.until or revision_of(client.read("/v3/kv/range", {"key": packed(b"\0")}))
+    now = arguments.until or revision_of(client.read("/v3/kv/range", {"key": to_base64(b"\0")}))
     sides = pairs_in(client, bounds, arguments.since), pairs_in(client, bounds, now)
     found = [one for one in _merged(*sides) if _is_changed(one)]
-    show(Differences((arguments.since, now), found), arguments)
+    print_result(DiffPrinter((arguments.since, now), found), arguments)
     return Exit.OK
 
 
@@ -174,7 +175,7 @@ def _is_changed(one: Difference) -> bool:
     return one.before is None or one.after is None or one.before.value != one.after.value
 
 
-def _merged(before: Iterator[Pair], after: Iterator[Pair]) -> Iterator[Difference]:
+def _merged(before: Iterator[KeyValue], after: Iterator[KeyValue]) -> Iterator[Difference]:
     """Merge two streams that are sorted by key, pairing equal keys."""
     left, right = next(before, None), next(after, None)
     while left is not None or right is not None:

@@ -7,33 +7,35 @@ import sys
 from typing import Any
 
 from raftkv.cli.connection import connect
-from raftkv.cli.encoding import packed, revision_of
+from raftkv.cli.encoding import revision_of, to_base64
 from raftkv.cli.exits import Exit
-from raftkv.cli.kv.printers import Deleted, Pairs, Written
-from raftkv.cli.output import say, show
+from raftkv.cli.kv.printers import DeletePrinter, PutPrinter, RangePrinter
+from raftkv.cli.output import print_result, print_stderr
 from raftkv.client import SyncClient
 from raftkv.client.keys import prefix_of, range_of
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.cluster.errors import command_hint
 
-LEVELS = {"l": False, "linearizable": False, "s": True, "serializable": True, "stale": True}
+IS_SERIALIZABLE = {"l": False, "linearizable": False, "s": True, "serializable": True, "stale": True}
 """Maps each --consistency value to whether the read is serializable (local, possibly stale)."""
 
-TARGETS = {"CREATE": "CREATE", "KEY": "KEY", "MODIFY": "MOD", "VALUE": "VALUE", "VERSION": "VERSION"}
+SORT_TARGETS = {"CREATE": "CREATE", "KEY": "KEY", "MODIFY": "MOD", "VALUE": "VALUE", "VERSION": "VERSION"}
 
 
 def get(arguments: argparse.Namespace) -> int:
     """Print a key or a range with the values. A missing single key exits with ``NOT_FOUND``."""
     body = range_body(arguments)
-    answer = Pairs(connect(arguments).read("/v3/kv/range", body), arguments)
-    show(answer, arguments)
-    if answer.pairs or arguments.count_only:
+    response = RangePrinter(connect(arguments).read("/v3/kv/range", body), arguments)
+    print_result(response, arguments)
+    if response.pairs or arguments.count_only:
         return Exit.OK
     if not is_one_key(arguments):
-        say(f"raftkv: there is no key {'with the prefix' if arguments.prefix else 'from'} {arguments.key!r}")
+        print_stderr(
+            f"raftkv: there is no key {'with the prefix' if arguments.prefix else 'from'} {arguments.key!r}"
+        )
         return Exit.OK
     at = f" at revision {arguments.rev}" if arguments.rev else ""
-    say(f"raftkv: there is no key {arguments.key!r}{at}")
+    print_stderr(f"raftkv: there is no key {arguments.key!r}{at}")
     return Exit.NOT_FOUND
 
 
@@ -41,11 +43,13 @@ def put(arguments: argparse.Namespace) -> int:
     """Write one key."""
     body = put_body(arguments)
     client = connect(arguments)
-    answer = client.write("/v3/kv/put", body)
-    show(Written(answer, arguments), arguments)
+    response = client.write("/v3/kv/put", body)
+    print_result(PutPrinter(response, arguments), arguments)
     if arguments.value is None and not arguments.ignore_value and not body["value"]:
-        old = _old_value_hint(client, arguments.key, revision_of(answer) - 1)
-        say(f"raftkv: warning: no VALUE given and stdin is empty, so {arguments.key!r} is now empty{old}")
+        old = _old_value_hint(client, arguments.key, revision_of(response) - 1)
+        print_stderr(
+            f"raftkv: warning: no VALUE given and stdin is empty, so {arguments.key!r} is now empty{old}"
+        )
     return Exit.OK
 
 
@@ -57,7 +61,7 @@ def _old_value_hint(client: SyncClient, key: str, revision: int) -> str:
     words = ["get", "--rev", str(revision), *(["--"] if key.startswith("-") else []), key]
     command = command_hint(shlex.join(words))
     try:
-        found = client.read("/v3/kv/range", {"key": packed(os.fsencode(key)), "revision": revision})
+        found = client.read("/v3/kv/range", {"key": to_base64(os.fsencode(key)), "revision": revision})
     except RaftKvError:
         return f"; if it had a value, that is at revision {revision}: {command}"
     if not any(pair.get("value") for pair in found.get("kvs", [])):
@@ -68,10 +72,10 @@ def _old_value_hint(client: SyncClient, key: str, revision: int) -> str:
 def delete(arguments: argparse.Namespace) -> int:
     """Delete a key or a range. As in etcdctl, deleting nothing is not an error."""
     body = delete_body(arguments)
-    answer = Deleted(connect(arguments).write("/v3/kv/deleterange", body), arguments)
-    show(answer, arguments)
-    if not answer.count and is_one_key(arguments):
-        say(f"raftkv: there was no key {arguments.key!r}")
+    response = DeletePrinter(connect(arguments).write("/v3/kv/deleterange", body), arguments)
+    print_result(response, arguments)
+    if not response.count and is_one_key(arguments):
+        print_stderr(f"raftkv: there was no key {arguments.key!r}")
     return Exit.OK
 
 
@@ -84,11 +88,11 @@ def range_body(arguments: argparse.Namespace) -> dict[str, Any]:
         raise ConfigError("--keys-only and --count-only: choose one")
     return {
         **range_fields(arguments),
-        "serializable": arguments.serializable or LEVELS[arguments.consistency],
+        "serializable": arguments.serializable or IS_SERIALIZABLE[arguments.consistency],
         "limit": arguments.limit,
         "revision": arguments.rev,
         "sort_order": arguments.order or "NONE",
-        "sort_target": TARGETS[arguments.sort_by or "KEY"],
+        "sort_target": SORT_TARGETS[arguments.sort_by or "KEY"],
         "keys_only": arguments.keys_only,
         "count_only": arguments.count_only,
     }
@@ -100,9 +104,9 @@ def put_body(arguments: argparse.Namespace) -> dict[str, Any]:
         raise ConfigError("--ignore-value keeps the current value: leave VALUE out")
     value = b"" if arguments.ignore_value else _value(arguments.value)
     return {
-        "key": packed(os.fsencode(arguments.key)),
-        "value": packed(value),
-        "lease": lease_id(arguments.lease),
+        "key": to_base64(os.fsencode(arguments.key)),
+        "value": to_base64(value),
+        "lease": parse_lease_id(arguments.lease),
         "prev_kv": arguments.prev_kv,
         "ignore_value": arguments.ignore_value,
         "ignore_lease": arguments.ignore_lease,
@@ -114,7 +118,7 @@ def delete_body(arguments: argparse.Namespace) -> dict[str, Any]:
     return {**range_fields(arguments), "prev_kv": arguments.prev_kv}
 
 
-def lease_id(text: str) -> int:
+def parse_lease_id(text: str) -> int:
     """Parse a hexadecimal lease ID. Raises ConfigError."""
     try:
         number = int(text, 16)
@@ -138,14 +142,14 @@ def range_fields(arguments: argparse.Namespace) -> dict[str, str]:
         raise ConfigError("RANGE_END cannot be combined with --prefix or --from-key: leave it out")
     key = os.fsencode(arguments.key)
     if is_one_key(arguments):
-        return {"key": packed(key)}
+        return {"key": to_base64(key)}
     if arguments.prefix:
         start, end = prefix_of(key)
     elif arguments.from_key:
         start, end = range_of(key, None)
     else:
         start, end = key, os.fsencode(arguments.range_end)
-    return {"key": packed(start), "range_end": packed(end)}
+    return {"key": to_base64(start), "range_end": to_base64(end)}
 
 
 def _value(text: str | None) -> bytes:
@@ -154,5 +158,5 @@ def _value(text: str | None) -> bytes:
     if sys.stdin is None:  # stdin was closed at start-up
         raise ConfigError("a put needs a value: stdin is closed")
     if sys.stdin.isatty():
-        say("reading the value from stdin; finish with Ctrl-D")
+        print_stderr("reading the value from stdin; finish with Ctrl-D")
     return sys.stdin.buffer.read()

@@ -13,21 +13,21 @@ from types import TracebackType
 from typing import Any, Self
 
 from raftkv.cli.connection import connect
-from raftkv.cli.encoding import packed, revision_of, unpacked
+from raftkv.cli.encoding import from_base64, revision_of, to_base64
 from raftkv.cli.exits import Exit
-from raftkv.cli.kv.leases import RENEWALS
-from raftkv.cli.kv.printers import Pairs
-from raftkv.cli.output import show_next
+from raftkv.cli.kv.leases import RENEWALS_PER_TTL
+from raftkv.cli.kv.printers import RangePrinter
+from raftkv.cli.output import print_streamed
 from raftkv.client import OutcomeUnknown, SyncClient
 from raftkv.client.rules import backoff, is_passing
 from raftkv.client.sync_watch import lasting
 from raftkv.errors import ConfigError, RaftKvError
 
-ELECTION_TTL = 60
+ELECTION_TTL_SECONDS = 60
 """TTL of a candidate's lease, as in etcdctl. Another candidate can lead this long after this one dies."""
 
 
-class Lost(RaftKvError):
+class OwnershipLost(RaftKvError):
     """The lease ended while the lock or leadership was held, so another client may now hold it."""
 
 
@@ -42,24 +42,24 @@ class Session:
         self._arguments = arguments
         self._ttl = ttl
         self._lost = lost
-        self._over = threading.Event()
+        self._closed = threading.Event()
         self._thread = threading.Thread(target=self._renew, daemon=True)
         self._deadline = 0.0
         self.lease = 0
         self.is_lost = False
 
     def __enter__(self) -> Self:
-        asked = time.monotonic()
-        answer = connect(self._arguments).write("/v3/lease/grant", {"TTL": self._ttl})
-        self.lease, self._ttl = int(answer["ID"]), int(answer["TTL"])
-        self._deadline = asked + self._ttl
+        sent_at = time.monotonic()
+        response = connect(self._arguments).write("/v3/lease/grant", {"TTL": self._ttl})
+        self.lease, self._ttl = int(response["ID"]), int(response["TTL"])
+        self._deadline = sent_at + self._ttl
         self._thread.start()
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._over.set()
+        self._closed.set()
         try:
             connect(self._arguments).write("/v3/lease/revoke", {"ID": self.lease})
         except RaftKvError:
@@ -67,34 +67,34 @@ class Session:
 
     def _renew(self) -> None:
         """Renew the lease until the session ends or the lease can no longer be assumed valid."""
-        patience, pause = self._ttl / RENEWALS / 2, self._ttl / RENEWALS
-        client = connect(self._arguments, seconds=patience)
-        while not self._over.wait(pause):
-            asked = time.monotonic()
+        timeout, pause = self._ttl / RENEWALS_PER_TTL / 2, self._ttl / RENEWALS_PER_TTL
+        client = connect(self._arguments, seconds=timeout)
+        while not self._closed.wait(pause):
+            sent_at = time.monotonic()
             try:
-                answer = next(client.stream("/v3/lease/keepalive", {"ID": self.lease}), {})
+                response = next(client.stream("/v3/lease/keepalive", {"ID": self.lease}), {})
             except RaftKvError:
-                pause = patience / 10
-                if time.monotonic() + pause + patience < self._deadline:
+                pause = timeout / 10
+                if time.monotonic() + pause + timeout < self._deadline:
                     continue
-                answer = {}
-            if not int(answer.get("TTL", 0)):
+                response = {}
+            if not int(response.get("TTL", 0)):
                 self.is_lost = True
                 self._lost()
                 return
-            self._deadline, pause = asked + self._ttl, self._ttl / RENEWALS
+            self._deadline, pause = sent_at + self._ttl, self._ttl / RENEWALS_PER_TTL
 
 
-def hold(
+def acquire_and_use(
     arguments: argparse.Namespace,
     ttl: int,
-    ask: Callable[[int], dict[str, Any]],
+    acquire: Callable[[int], dict[str, Any]],
     use: Callable[[Session, dict[str, Any]], int],
     lost: Callable[[], object],
 ) -> int:
     """Acquire a lock or leadership under a new session, and return the result of ``use``.
 
-    ``ask`` sends the blocking request with a lease ID. If the member that serves it fails, the outcome is
+    ``acquire`` sends the blocking request with a lease ID. If the member that serves it fails, the outcome is
     unknown. The lease is then revoked, so that the attempt can have no effect, and the next attempt uses a
     new lease.
     """
@@ -102,12 +102,12 @@ def hold(
     while True:
         with Session(arguments, ttl, lost) as session:
             try:
-                answer = ask(session.lease)
+                response = acquire(session.lease)
             except OutcomeUnknown as error:
                 if not isinstance(error.__cause__, RaftKvError) or not is_passing(error.__cause__):
                     raise
             else:
-                return use(session, answer)
+                return use(session, response)
         time.sleep(backoff(failures))  # give the other members time to elect a leader
         failures += 1
 
@@ -125,18 +125,22 @@ def lock(arguments: argparse.Namespace) -> int:
         for process in running:
             _terminate(process)  # the lock no longer protects it
 
-    def use(session: Session, answer: dict[str, Any]) -> int:
+    def use(session: Session, response: dict[str, Any]) -> int:
         if not arguments.program:
-            return _hold(client, answer["key"], ended, arguments)
-        told = {
-            "ETCD_LOCK_KEY": os.fsdecode(unpacked(answer["key"])),
-            "ETCD_LOCK_REV": str(revision_of(answer)),
+            return _hold(client, response["key"], ended, arguments)
+        variables = {
+            "ETCD_LOCK_KEY": os.fsdecode(from_base64(response["key"])),
+            "ETCD_LOCK_REV": str(revision_of(response)),
         }
         if session.is_lost:
-            raise Lost(f"the lock {arguments.name} was lost before {arguments.program[0]} was started")
+            raise OwnershipLost(
+                f"the lock {arguments.name} was lost before {arguments.program[0]} was started"
+            )
         # On a terminal the command must stay in the foreground process group to read input and get Ctrl-C.
         group = None if sys.stdin.isatty() else 0
-        with subprocess.Popen(arguments.program, env={**os.environ, **told}, process_group=group) as process:
+        with subprocess.Popen(
+            arguments.program, env={**os.environ, **variables}, process_group=group
+        ) as process:
             running.append(process)
             if ended.is_set():
                 _terminate(process)
@@ -147,13 +151,15 @@ def lock(arguments: argparse.Namespace) -> int:
                 process.wait()
                 raise
         if session.is_lost:
-            raise Lost(f"the lock {arguments.name} was lost, so {arguments.program[0]} was terminated")
+            raise OwnershipLost(
+                f"the lock {arguments.name} was lost, so {arguments.program[0]} was terminated"
+            )
         return code if code >= 0 else 128 - code
 
-    def ask(lease: int) -> dict[str, Any]:
-        return client.wait("/v3/lock/lock", {"name": packed(os.fsencode(arguments.name)), "lease": lease})
+    def acquire(lease: int) -> dict[str, Any]:
+        return client.wait("/v3/lock/lock", {"name": to_base64(os.fsencode(arguments.name)), "lease": lease})
 
-    return hold(arguments, arguments.ttl, ask, use, lost)
+    return acquire_and_use(arguments, arguments.ttl, acquire, use, lost)
 
 
 def _terminate(process: "subprocess.Popen[bytes]") -> None:
@@ -170,29 +176,29 @@ def elect(arguments: argparse.Namespace) -> int:
     if arguments.listen == (arguments.proposal is not None):
         raise ConfigError("use elect NAME PROPOSAL to campaign, or elect --listen NAME to observe")
     client, ended = connect(arguments), threading.Event()
-    name = packed(os.fsencode(arguments.name))
+    name = to_base64(os.fsencode(arguments.name))
     if arguments.listen:
         return _observe(client, name, arguments)
 
-    def use(session: Session, answer: dict[str, Any]) -> int:
-        return _hold(client, answer["leader"]["key"], ended, arguments)
+    def use(session: Session, response: dict[str, Any]) -> int:
+        return _hold(client, response["leader"]["key"], ended, arguments)
 
-    def ask(lease: int) -> dict[str, Any]:
-        value = packed(os.fsencode(arguments.proposal))
+    def acquire(lease: int) -> dict[str, Any]:
+        value = to_base64(os.fsencode(arguments.proposal))
         return client.wait("/v3/election/campaign", {"name": name, "lease": lease, "value": value})
 
-    return hold(arguments, ELECTION_TTL, ask, use, ended.set)
+    return acquire_and_use(arguments, ELECTION_TTL_SECONDS, acquire, use, ended.set)
 
 
 def _hold(client: SyncClient, key: str, lost: threading.Event, arguments: argparse.Namespace) -> int:
     """Print the key that represents ownership, then wait for Ctrl-C. Raises Lost if the lease ends first."""
-    answer = client.read("/v3/kv/range", {"key": key})
+    response = client.read("/v3/kv/range", {"key": key})
     try:
-        show_next(Pairs(answer, arguments), arguments)
+        print_streamed(RangePrinter(response, arguments), arguments)
         lost.wait()
     except KeyboardInterrupt:
         return Exit.OK
-    raise Lost(f"{arguments.name} was lost: the lease could not be renewed in time, or was revoked")
+    raise OwnershipLost(f"{arguments.name} was lost: the lease could not be renewed in time, or was revoked")
 
 
 def _observe(client: SyncClient, name: str, arguments: argparse.Namespace) -> int:
@@ -205,6 +211,6 @@ def _observe(client: SyncClient, name: str, arguments: argparse.Namespace) -> in
     def begin() -> Iterator[dict[str, Any]]:
         return client.stream("/v3/election/observe", {"name": name}, begins=False)
 
-    for answer in lasting(begin, time.sleep, begun=True):
-        show_next(Pairs({**answer, "kvs": [answer["kv"]], "count": 1}, arguments), arguments)
+    for response in lasting(begin, time.sleep, begun=True):
+        print_streamed(RangePrinter({**response, "kvs": [response["kv"]], "count": 1}, arguments), arguments)
     return Exit.OK

@@ -9,7 +9,7 @@ from itertools import groupby
 from typing import Any
 
 from raftkv.cli.connection import connect
-from raftkv.cli.encoding import packed, unpacked
+from raftkv.cli.encoding import from_base64, to_base64
 from raftkv.cli.kv.ranges import pages
 from raftkv.client import Refused, SyncClient, Unreachable
 from raftkv.client.keys import prefix_of
@@ -20,7 +20,7 @@ from raftkv.errors import ConfigError
 REPORT_SECONDS = 30.0
 """Interval at which the number of mirrored keys is printed, as in etcdctl."""
 
-MOST_BYTES = 512 * 1024
+MAX_TXN_BYTES = 512 * 1024
 """A txn is split before its base64 values exceed this size. Members accept requests of up to 1.5 MiB."""
 
 
@@ -31,19 +31,19 @@ class Mirror:
     effect after later writes.
     """
 
-    def __init__(self, destination: SyncClient, most: int, prefixes: tuple[bytes, bytes]) -> None:
+    def __init__(self, destination: SyncClient, max_ops: int, prefixes: tuple[bytes, bytes]) -> None:
         self.total = 0
         self._destination = destination
-        self._most = most
+        self._max_ops = max_ops
         self._prefixes = prefixes
 
     def put(self, key: str, value: str) -> dict[str, Any]:
         """Return the operation that mirrors a put. The key and value are base64."""
-        return {"request_put": {"key": self._moved(key), "value": value}}
+        return {"request_put": {"key": self._destination_key(key), "value": value}}
 
     def delete(self, key: str) -> dict[str, Any]:
         """Return the operation that mirrors a deletion."""
-        return {"request_delete_range": {"key": self._moved(key)}}
+        return {"request_delete_range": {"key": self._destination_key(key)}}
 
     def apply(self, operations: list[dict[str, Any]]) -> None:
         """Commit operations in order, in as few txns as the limits allow."""
@@ -51,7 +51,7 @@ class Mirror:
         size = 0
         for operation in operations:
             weight = len(operation.get("request_put", {}).get("value", ""))
-            if len(part) == self._most or (part and size + weight > MOST_BYTES):
+            if len(part) == self._max_ops or (part and size + weight > MAX_TXN_BYTES):
                 self._commit(part)
                 part, size = [], 0
             part.append(operation)
@@ -73,9 +73,9 @@ class Mirror:
                 self.total += len(operations)
                 return
 
-    def _moved(self, key: str) -> str:
+    def _destination_key(self, key: str) -> str:
         old, new = self._prefixes
-        return packed(new + unpacked(key)[len(old) :])
+        return to_base64(new + from_base64(key)[len(old) :])
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -90,7 +90,7 @@ def run(arguments: argparse.Namespace) -> int:
     revision = arguments.rev
     if not revision:
         for page in pages(source, prefix_of(prefix)):
-            mirror.apply([mirror.put(packed(pair.key), packed(pair.value)) for pair in page.pairs])
+            mirror.apply([mirror.put(to_base64(pair.key), to_base64(pair.value)) for pair in page.pairs])
             revision = page.revision + 1
     _follow(source, mirror, prefix, revision)
     return 0
@@ -105,7 +105,7 @@ def _report(mirror: Mirror) -> None:
 def _follow(source: SyncClient, mirror: Mirror, prefix: bytes, revision: int) -> None:
     """Watch the source from ``revision`` and mirror it revision by revision. Fails if it was compacted."""
     start, end = prefix_of(prefix)
-    request = {"key": packed(start), "range_end": packed(end), "start_revision": revision}
+    request = {"key": to_base64(start), "range_end": to_base64(end), "start_revision": revision}
     for reply in watch(source, request, time.sleep):
         for operations in _revisions(mirror, reply.get("events", [])):
             mirror.apply(operations)

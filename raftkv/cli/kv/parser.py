@@ -93,7 +93,7 @@ def _add_del(subparsers: Any) -> None:
 
 
 def _add_txn(subparsers: Any) -> None:
-    text = "run a transaction from stdin: compares, success requests, failure requests, each ended by an empty line"
+    text = "run a txn from stdin: compares, then success and failure requests, split by empty lines"
     parser = client_subcommand(subparsers, "txn", text, Later("kv.txn.run"))
     parser.add_argument("-i", "--interactive", action="store_true", help="prompt for each of the three parts")
 

@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from raftkv.cli.encoding import Pair, packed, revision_of
+from raftkv.cli.encoding import KeyValue, revision_of, to_base64
 from raftkv.client import SyncClient, WrongAnswer
 
-PAGE = 1000
+PAGE_KEYS = 1000
 """Keys per page. The limit shrinks if large values make a response too long."""
 
 
@@ -18,30 +18,30 @@ class Page(NamedTuple):
 
     revision: int
     total: int
-    pairs: list[Pair]
+    pairs: list[KeyValue]
 
 
 def pages(client: SyncClient, bounds: tuple[bytes, bytes], revision: int = 0) -> Iterator[Page]:
     """Yield at least one page of the keys in ``bounds`` at ``revision`` (0 for the current one)."""
-    (start, end), limit = bounds, PAGE
+    (start, end), limit = bounds, PAGE_KEYS
     while True:
-        body = {"key": packed(start), "range_end": packed(end), "limit": limit, "revision": revision}
+        body = {"key": to_base64(start), "range_end": to_base64(end), "limit": limit, "revision": revision}
         try:
-            answer = client.read("/v3/kv/range", body)
+            response = client.read("/v3/kv/range", body)
         except WrongAnswer:  # the response may have been too long
             if limit == 1:
                 raise
             limit //= 10
             continue
-        revision = revision or revision_of(answer)
-        pairs = [Pair.read(raw) for raw in answer.get("kvs", [])]
-        yield Page(revision, int(answer.get("count", 0)), pairs)
-        if not answer.get("more"):
+        revision = revision or revision_of(response)
+        pairs = [KeyValue.read(raw) for raw in response.get("kvs", [])]
+        yield Page(revision, int(response.get("count", 0)), pairs)
+        if not response.get("more"):
             return
         start = pairs[-1].key + b"\0"
 
 
-def pairs_in(client: SyncClient, bounds: tuple[bytes, bytes], revision: int) -> Iterator[Pair]:
+def pairs_in(client: SyncClient, bounds: tuple[bytes, bytes], revision: int) -> Iterator[KeyValue]:
     """Yield the key-value pairs in ``bounds`` at ``revision``, one by one."""
     for page in pages(client, bounds, revision):
         yield from page.pairs

@@ -9,19 +9,19 @@ from typing import Any
 
 from raftkv.cli.args import LineParser
 from raftkv.cli.connection import connect
-from raftkv.cli.encoding import QUOTED, packed, unquoted, words_of
+from raftkv.cli.encoding import QUOTED, split_words, to_base64, unquote
 from raftkv.cli.exits import Exit
-from raftkv.cli.kv.keys import delete_body, lease_id, put_body, range_body
+from raftkv.cli.kv.keys import delete_body, parse_lease_id, put_body, range_body
 from raftkv.cli.kv.parser import add_delete_arguments, add_get_arguments, add_put_arguments
-from raftkv.cli.kv.printers import Committed
-from raftkv.cli.output import say, show
+from raftkv.cli.kv.printers import TxnPrinter
+from raftkv.cli.output import print_result, print_stderr
 from raftkv.cli.stdin import CommandInput, command_input
 from raftkv.errors import ConfigError
 
-MAX_QUOTED = 200
+MAX_QUOTED_CHARS = 200
 """An error repeats at most this many characters of the invalid line."""
 
-_GUARD = re.compile(rf"(\w+)\s*\(\s*({QUOTED})\s*\)\s*(=|!=|<|>)\s*({QUOTED}|\S+)")
+_COMPARE = re.compile(rf"(\w+)\s*\(\s*({QUOTED})\s*\)\s*(=|!=|<|>)\s*({QUOTED}|\S+)")
 _RESULTS = {"=": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER"}
 _TARGETS = {
     **dict.fromkeys(("ver", "version"), ("VERSION", "version")),
@@ -42,16 +42,16 @@ def run(arguments: argparse.Namespace) -> int:
     with command_input() as own_input:
         body = _read_body(interactive=arguments.interactive)
         if own_input is not None and any(map(_is_content, own_input.lines.arrived())):
-            say(
+            print_stderr(
                 f"raftkv: stdin, line {own_input.lines.number}: ignored with all that follows; a txn has "
                 f"three parts, and every empty line ends one"
             )
     operations = [*body["success"], *body["failure"]]
     client = connect(arguments)
     only_reads = all("request_range" in operation for operation in operations)
-    answer = Committed((client.read if only_reads else client.write)("/v3/kv/txn", body), arguments)
-    show(answer, arguments)
-    return Exit.OK if answer.succeeded else Exit.COMPARE_FAILED
+    response = TxnPrinter((client.read if only_reads else client.write)("/v3/kv/txn", body), arguments)
+    print_result(response, arguments)
+    return Exit.OK if response.succeeded else Exit.COMPARE_FAILED
 
 
 def _read_body(*, interactive: bool) -> dict[str, Any]:
@@ -59,7 +59,7 @@ def _read_body(*, interactive: bool) -> dict[str, Any]:
     parser = _operations()
     body: dict[str, Any] = {}
     for name, prompt, read in (
-        ("compare", "compares:", _guard),
+        ("compare", "compares:", _parse_compare),
         ("success", "success requests (get, put, del):", parser),
         ("failure", "failure requests (get, put, del):", parser),
     ):
@@ -87,12 +87,12 @@ def _read(read: Callable[[str], dict[str, Any]], number: int, line: str) -> dict
     except ConfigError as error:
         source = sys.stdin
         number = source.lines.number if isinstance(source, CommandInput) else number  # inside `raftkv shell`
-        raise ConfigError(f"stdin, line {number}: {line[:MAX_QUOTED]}: {error}") from None
+        raise ConfigError(f"stdin, line {number}: {line[:MAX_QUOTED_CHARS]}: {error}") from None
 
 
-def _guard(line: str) -> dict[str, Any]:
+def _parse_compare(line: str) -> dict[str, Any]:
     """Parse a compare such as ``mod("key") > "0"``."""
-    found = _GUARD.fullmatch(line)
+    found = _COMPARE.fullmatch(line)
     if found is None and line.split(maxsplit=1)[0].lower() in _BODIES:
         raise ConfigError("compares come first; put an empty line before the requests, even without compares")
     if found is None or found[1].lower() not in _TARGETS:
@@ -100,25 +100,29 @@ def _guard(line: str) -> dict[str, Any]:
             'expected a compare such as mod("key") > "0"; the targets are mod, create, version, value, lease'
         )
     target, field = _TARGETS[found[1].lower()]
-    value = unquoted(found[4])
-    guard = {"target": target, "result": _RESULTS[found[3]], "key": packed(os.fsencode(unquoted(found[2])))}
+    value = unquote(found[4])
+    compare = {
+        "target": target,
+        "result": _RESULTS[found[3]],
+        "key": to_base64(os.fsencode(unquote(found[2]))),
+    }
     if target == "VALUE":
-        return {**guard, field: packed(os.fsencode(value))}
+        return {**compare, field: to_base64(os.fsencode(value))}
     if target == "LEASE":
-        return {**guard, field: lease_id(value)}
+        return {**compare, field: parse_lease_id(value)}
     if not re.fullmatch(r"-?\d+", value):
         raise ConfigError(f"{found[1]} must be compared with a number")
-    return {**guard, field: value}
+    return {**compare, field: value}
 
 
 def _operations() -> Callable[[str], dict[str, Any]]:
     parser = LineParser(prog="txn", add_help=False)
-    verbs = parser.add_subparsers(dest="operation", metavar="get|put|del", required=True)
+    subparsers = parser.add_subparsers(dest="operation", metavar="get|put|del", required=True)
     for name, add in (("get", add_get_arguments), ("put", add_put_arguments), ("del", add_delete_arguments)):
-        add(verbs.add_parser(name, intermixed=True, add_help=False))
+        add(subparsers.add_parser(name, intermixed=True, add_help=False))
 
     def read(line: str) -> dict[str, Any]:
-        name, *words = words_of(line) or [""]
+        name, *words = split_words(line) or [""]
         if name.lower() not in _BODIES and name != "--":
             raise ConfigError("invalid choice: use get, put or del; compares go before any empty line")
         arguments = parser.parse_args([name.lower(), *words])

@@ -12,31 +12,31 @@ from typing import Any
 from raftkv.cli.args import LineParser
 from raftkv.cli.connection import connect
 from raftkv.cli.encoding import (
-    HEADER,
+    KEY_VALUE_COLUMNS,
     Field,
-    Pair,
+    KeyValue,
     Quoted,
     header_fields,
     header_json,
-    packed,
     revision_of,
-    words_of,
+    split_words,
+    to_base64,
 )
 from raftkv.cli.exits import Exit
 from raftkv.cli.kv.parser import add_watch_arguments
-from raftkv.cli.output import Table, say, show_next
+from raftkv.cli.output import Table, print_stderr, print_streamed
 from raftkv.client.keys import prefix_of
 from raftkv.client.sync_watch import watch
 from raftkv.errors import ConfigError, RaftKvError
 
 
-class Change:
+class Event:
     """A watch event: a put or delete of one key."""
 
     def __init__(self, raw: dict[str, Any]) -> None:
         self.type = str(raw.get("type", "PUT"))
-        self.pair = Pair.read(raw["kv"])
-        self.previous = Pair.read(raw["prev_kv"]) if "prev_kv" in raw else None
+        self.pair = KeyValue.read(raw["kv"])
+        self.previous = KeyValue.read(raw["prev_kv"]) if "prev_kv" in raw else None
 
     def as_json(self) -> dict[str, object]:
         """Return the event for JSON output. A delete has only a key and a revision."""
@@ -47,11 +47,11 @@ class Change:
         return {"type": self.type, "kv": kv, **previous}
 
 
-class Reply:
+class WatchPrinter:
     """Printer for a watch response, which holds events or is a progress notification."""
 
     def __init__(self, reply: dict[str, Any], arguments: argparse.Namespace) -> None:
-        self.changes = [Change(raw) for raw in reply.get("events", [])]
+        self.changes = [Event(raw) for raw in reply.get("events", [])]
         self.revision = revision_of(reply)
         self._reply = reply
         self._hex = arguments.hex
@@ -78,19 +78,19 @@ class Reply:
 
     def table(self) -> Table:
         """See ``Answer``."""
-        return Table(("CHANGE", *HEADER), [(one.type, *one.pair.row()) for one in self.changes])
+        return Table(("CHANGE", *KEY_VALUE_COLUMNS), [(one.type, *one.pair.row()) for one in self.changes])
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Print events until --limit is reached or the command is interrupted."""
     if arguments.interactive:
         return _run_lines(arguments)
-    _take_key(arguments)
+    _default_key_from_environment(arguments)
     _follow(arguments, arguments, threading.Lock())
     return Exit.OK
 
 
-def _take_key(arguments: argparse.Namespace) -> None:
+def _default_key_from_environment(arguments: argparse.Namespace) -> None:
     """Take the key from the environment when it is not given, as etcdctl does."""
     if arguments.key is None:
         arguments.key = os.environ.get("RAFTKV_WATCH_KEY") or None
@@ -101,21 +101,21 @@ def _take_key(arguments: argparse.Namespace) -> None:
         )
 
 
-def _follow(arguments: argparse.Namespace, general: argparse.Namespace, printing: threading.Lock) -> None:
-    """Print the responses of one watch. ``general`` holds the connection and output options."""
-    left = arguments.limit
-    for raw in watch(connect(general), _request(arguments), time.sleep):
-        reply = Reply(raw, general)
-        if not reply.changes and (raw.get("created") or general.write_out != "json"):
+def _follow(arguments: argparse.Namespace, options: argparse.Namespace, printing: threading.Lock) -> None:
+    """Print the responses of one watch. ``options`` holds the connection and output options."""
+    remaining = arguments.limit
+    for raw in watch(connect(options), _request(arguments), time.sleep):
+        reply = WatchPrinter(raw, options)
+        if not reply.changes and (raw.get("created") or options.write_out != "json"):
             continue
         with printing:
-            if left is not None:
-                del reply.changes[left:]
-                left -= len(reply.changes)
-            show_next(reply, general)
+            if remaining is not None:
+                del reply.changes[remaining:]
+                remaining -= len(reply.changes)
+            print_streamed(reply, options)
             for change in reply.changes if arguments.program else ():
                 _run_program(arguments.program, change, reply.revision)
-        if left == 0:
+        if remaining == 0:
             return
 
 
@@ -126,28 +126,28 @@ def _request(arguments: argparse.Namespace) -> dict[str, Any]:
     if arguments.prefix:
         key, end = prefix_of(key)
     return {
-        "key": packed(key),
-        "range_end": packed(end),
+        "key": to_base64(key),
+        "range_end": to_base64(end),
         "start_revision": arguments.rev,
         "prev_kv": arguments.prev_kv,
         "progress_notify": arguments.progress_notify,
     }
 
 
-def _run_program(program: Sequence[str], change: Change, revision: int) -> None:
+def _run_program(program: Sequence[str], change: Event, revision: int) -> None:
     """Run a command for an event, which is passed in the same variables as etcdctl's, including quotes."""
-    told = {
+    variables = {
         "ETCD_WATCH_REVISION": str(revision),
         "ETCD_WATCH_EVENT_TYPE": f'"{change.type}"',
         "ETCD_WATCH_KEY": str(Quoted(change.pair.key)),
         "ETCD_WATCH_VALUE": str(Quoted(change.pair.value)),
     }
-    code = subprocess.run(program, env={**os.environ, **told}, check=False).returncode
+    code = subprocess.run(program, env={**os.environ, **variables}, check=False).returncode
     if code:
         raise RaftKvError(f"{program[0]} exited with code {code}")
 
 
-def _run_lines(general: argparse.Namespace) -> int:
+def _run_lines(options: argparse.Namespace) -> int:
     """Start a watch for each line of stdin, and wait until all have ended."""
     parser = LineParser(prog="watch", add_help=False, intermixed=True, takes_program=True)
     add_watch_arguments(parser)
@@ -155,21 +155,21 @@ def _run_lines(general: argparse.Namespace) -> int:
 
     def follow(arguments: argparse.Namespace) -> None:
         try:
-            _follow(arguments, general, printing)
+            _follow(arguments, options, printing)
         except RaftKvError as error:
-            say(f"raftkv: {error}")
+            print_stderr(f"raftkv: {error}")
             failures.append(error)
 
     threads = []
     for line in sys.stdin:
         try:
-            name, *words = words_of(line) or [""]
+            name, *words = split_words(line) or [""]
             if name != "watch":
                 raise ConfigError("each line must start with watch")
             arguments = parser.parse_args(words)
-            _take_key(arguments)
+            _default_key_from_environment(arguments)
         except ConfigError as error:
-            say(f"raftkv: {line.strip()}: {error}")
+            print_stderr(f"raftkv: {line.strip()}: {error}")
             continue
         threads.append(threading.Thread(target=follow, args=(arguments,), daemon=True))
         threads[-1].start()

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from raftkv.cli.args import parse_seconds
 from raftkv.cli.exits import Exit
-from raftkv.cli.output import print_json, print_table, say, tell
+from raftkv.cli.output import print_json, print_stderr, print_table, print_verdict
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos import check, matrix
 from raftkv.lab.chaos.analysis.coverage import MIN_OPS
@@ -29,7 +29,7 @@ from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.workloads.port import Finding
 from raftkv.server.main import loop_factory
 
-LONGEST = 2000
+MAX_FINDING_CHARS = 2000
 """The text of a finding is truncated to this many characters."""
 
 
@@ -49,7 +49,7 @@ def run(action: str, arguments: argparse.Namespace) -> int:
     return actions[action](arguments)
 
 
-def with_good_end(work: Coroutine[Any, Any, T]) -> T:
+def run_with_cleanup(work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine, and cancel it on SIGINT or SIGTERM so that it can clean up.
 
     A second signal does not wait for the cleanup. Raises KeyboardInterrupt in both cases.
@@ -57,10 +57,10 @@ def with_good_end(work: Coroutine[Any, Any, T]) -> T:
 
     async def main() -> T:
         loop, task = asyncio.get_running_loop(), asyncio.ensure_future(work)
-        loop.set_exception_handler(_overlook)
+        loop.set_exception_handler(_ignore_handshake_errors)
 
         def end() -> None:
-            say("stopping ...")
+            print_stderr("stopping ...")
             task.cancel()
             for number in (signal.SIGINT, signal.SIGTERM):
                 loop.remove_signal_handler(number)
@@ -79,7 +79,7 @@ def with_good_end(work: Coroutine[Any, Any, T]) -> T:
         work.close()  # in case it never started
 
 
-def _overlook(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+def _ignore_handshake_errors(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     """Report unhandled event-loop errors, except for connections lost during a TLS handshake.
 
     Faults cause many of those. The code that was connecting gets its own exception, so uvloop's report is
@@ -97,7 +97,7 @@ def _run(arguments: argparse.Namespace) -> int:
     order = _order(arguments, arguments.workload, arguments.faults, parse_seconds(arguments.time), out)
     if arguments.junit and not Path(arguments.junit).absolute().parent.is_dir():
         raise ConfigError(f"--junit {arguments.junit}: its directory does not exist")
-    record = with_good_end(execute(order, _tell))
+    record = run_with_cleanup(execute(order, _print_progress))
     _print_run(record, order.out, as_json=arguments.json)
     if arguments.junit:
         shutil.copyfile(order.out / "junit.xml", arguments.junit)
@@ -129,22 +129,22 @@ def _order(
     )
 
 
-def _tell(state: Progress) -> None:
+def _print_progress(state: Progress) -> None:
     """Print a run's progress on stderr. On a terminal each update overwrites the previous one."""
     text = state_text(state)
     if sys.stderr.isatty():
         print(f"\r\x1b[K{text}", end="", file=sys.stderr, flush=True)
     else:
-        say(text)
+        print_stderr(text)
 
 
 def _print_run(record: Record, out: Path, *, as_json: bool) -> None:
     if as_json:
-        tell(json.dumps(_as_object(record, out)))
+        print_verdict(json.dumps(_as_object(record, out)))
         return
     if sys.stderr.isatty():
         print("\r\x1b[K", end="", file=sys.stderr, flush=True)
-    tell("\n".join(verdict_lines(record, out)))
+    print_verdict("\n".join(verdict_lines(record, out)))
 
 
 def _as_object(record: Record, out: Path) -> dict[str, Any]:
@@ -173,7 +173,7 @@ def _matrix(arguments: argparse.Namespace) -> int:
         for cell in cells
     ]
     make_run_directory(out)
-    results = with_good_end(matrix.run_all(orders, _tell, _tell_cell))
+    results = run_with_cleanup(matrix.run_all(orders, _print_progress, _print_cell))
     if arguments.json:
         print_json([_as_object(one.record, one.options.out) for one in results])
     else:
@@ -183,9 +183,9 @@ def _matrix(arguments: argparse.Namespace) -> int:
     return EXITS[worst]
 
 
-def _tell_cell(result: matrix.Result) -> None:
+def _print_cell(result: matrix.Result) -> None:
     record = result.record
-    say(
+    print_stderr(
         f"{result.options.workload} under {result.options.faults}: "
         f"{record.verdict.label}, {figures_text(record)}"
     )
@@ -196,13 +196,13 @@ def _tell_cell(result: matrix.Result) -> None:
 
 def _check(arguments: argparse.Namespace) -> int:
     verdicts, found = [], []
-    for name in arguments.folders:
-        folder = Path(name)
-        record = check.check_again(folder, arguments.min_ops)
+    for name in arguments.directories:
+        directory = Path(name)
+        record = check.check_again(directory, arguments.min_ops)
         verdicts.append(record.verdict)
-        found.append(_as_object(record, folder))
+        found.append(_as_object(record, directory))
         if not arguments.json:
-            tell("\n".join(verdict_lines(record, folder)))
+            print_verdict("\n".join(verdict_lines(record, directory)))
     if arguments.json:
         print_json(found)
     return EXITS[matrix.worst(verdicts)]
@@ -213,7 +213,9 @@ def _check(arguments: argparse.Namespace) -> int:
 
 def _failover(arguments: argparse.Namespace) -> int:
     systems = arguments.systems.split(",")
-    measured = with_good_end(measure_failover(systems, arguments.runs, say, pause=arguments.pause))
+    measured = run_with_cleanup(
+        measure_failover(systems, arguments.runs, print_stderr, pause=arguments.pause)
+    )
     if arguments.json:
         print_json([one._asdict() for one in measured])
     else:
@@ -246,7 +248,7 @@ def figures_text(record: Record) -> str:
     )
 
 
-def verdict_lines(record: Record, folder: Path) -> Iterator[str]:
+def verdict_lines(record: Record, directory: Path) -> Iterator[str]:
     """Yield the lines that report a run's verdict and the reasons for it."""
     facts = record.facts
     what = f"{facts['workload']} on {facts['system']} {facts.get('version', '')}".strip()
@@ -258,15 +260,15 @@ def verdict_lines(record: Record, folder: Path) -> Iterator[str]:
             yield from _finding_lines(finding)
     for reason in record.reasons if record.verdict is not RunVerdict.ERROR else ():
         yield f"  inconclusive: {reason}"
-    yield f"  report: {folder / 'report.html'}"
+    yield f"  report: {directory / 'report.html'}"
     if record.verdict is not RunVerdict.PASSED:
         yield f"  run it again: {repeat_command(record)}"
-        yield f"  check it again: {command_hint(shlex.join(['chaos', 'check', str(folder)]))}"
+        yield f"  check it again: {command_hint(shlex.join(['chaos', 'check', str(directory)]))}"
 
 
 def _finding_lines(finding: Finding) -> Iterator[str]:
     verdict = finding.verdict
-    yield f"  {finding.model}: {verdict.validity.value}: {verdict.reason[:LONGEST]}"
+    yield f"  {finding.model}: {verdict.validity.value}: {verdict.reason[:MAX_FINDING_CHARS]}"
     for anomaly in verdict.anomalies:
         if anomaly.text != verdict.reason:
-            yield f"    {anomaly.name}: {anomaly.text[:LONGEST]}"
+            yield f"    {anomaly.name}: {anomaly.text[:MAX_FINDING_CHARS]}"

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from raftkv.cli.exits import Exit
-from raftkv.cli.output import tell
+from raftkv.cli.output import print_verdict
 from raftkv.errors import ConfigError
 from raftkv.lab.checkers import Anomaly, HistoryError, KvAppend, Operation, Outcome, Validity, Verdict
 from raftkv.lab.checkers.formats.sources import find_histories, read_text, to_text
@@ -75,9 +75,9 @@ def _check_file(file: str, arguments: argparse.Namespace) -> Exit:
         return _refuse(name, error, as_json=arguments.json)
     seconds = time.process_time() - start
     if arguments.json:
-        tell(_line(_as_object(name, report, seconds)))
+        print_verdict(_line(_as_object(name, report, seconds)))
     else:
-        tell(_printable("\n".join(_as_text(name, report, seconds))))
+        print_verdict(_printable("\n".join(_as_text(name, report, seconds))))
     return Exit.OK if report.examined.verdict.validity is Validity.VALID else Exit.FAILED
 
 
@@ -85,7 +85,7 @@ def _refuse(file: str, error: Exception, *, as_json: bool) -> Exit:
     cause = error.strerror if isinstance(error, OSError) else None
     reason = str(error) if isinstance(error, HistoryError) else f"{file}: {cause or error}"
     if as_json:
-        tell(_line({"file": file, "error": reason}))
+        print_verdict(_line({"file": file, "error": reason}))
     else:
         print(_printable(f"raftkv: {reason}"), file=sys.stderr)
     return Exit.USAGE

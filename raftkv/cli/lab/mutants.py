@@ -22,14 +22,14 @@ def run(arguments: argparse.Namespace, seconds: float, shrink_seconds: float) ->
     if arguments.read is not None:
         return _write_table(arguments)
     if arguments.again is not None:
-        return _try_again(arguments, seconds)
+        return _renew_seeds(arguments, seconds)
     if arguments.table is not None:
         raise ConfigError("--table needs --read FILE, with the saved output of `sim mutants --json`")
     names = _names(arguments)
     bases = search.BASE_SEEDS[: arguments.searches]
     missed = 0
     with local_executor(arguments.jobs) as executor, Progress(sys.stderr, len(names), None) as bar:
-        hunts = search.run(
+        results = search.run(
             names,
             executor,
             bases=bases,
@@ -37,7 +37,7 @@ def run(arguments: argparse.Namespace, seconds: float, shrink_seconds: float) ->
             seconds=seconds,
             shrink_seconds=shrink_seconds,
         )
-        for number, one in enumerate(hunts, start=1):
+        for number, one in enumerate(results, start=1):
             missed += not one.is_found
             bar.clear()
             print(json.dumps(report.as_object(one)) if arguments.json else report.line(one), flush=True)
@@ -47,7 +47,7 @@ def run(arguments: argparse.Namespace, seconds: float, shrink_seconds: float) ->
     return Exit.FAILED if missed else Exit.OK
 
 
-def _try_again(arguments: argparse.Namespace, seconds: float) -> int:
+def _renew_seeds(arguments: argparse.Namespace, seconds: float) -> int:
     """Replace a page's seeds that no longer expose their mutants. The page is saved after each mutant."""
     page = Path(arguments.again)
     seeds = report.seeds_on(page.read_text(encoding="utf-8"))
@@ -71,12 +71,12 @@ def _names(arguments: argparse.Namespace) -> list[str]:
 
 def _write_table(arguments: argparse.Namespace) -> int:
     kept = Path(arguments.read).read_text(encoding="utf-8")
-    hunts = report.from_lines(kept.splitlines())
+    results = report.from_lines(kept.splitlines())
     if arguments.table is None:
-        for one in hunts.values():
+        for one in results.values():
             print(report.line(one))
     else:
         table = Path(arguments.table)
         before = table.read_text(encoding="utf-8") if table.exists() else ""
-        table.write_text(report.page(hunts, before), encoding="utf-8")
+        table.write_text(report.page(results, before), encoding="utf-8")
     return Exit.OK

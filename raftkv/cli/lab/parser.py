@@ -139,7 +139,7 @@ def _add_run_options(parser: ArgumentParser) -> None:
         "--through",
         choices=("http", "client"),
         default="http",
-        help="http: each client sends to one node, without retries; client: use raftkv.client (default: http)",
+        help="http: each client uses one node and never retries; client: raftkv.client (default: http)",
     )
     text = "number of clients (default: 16 per node, or 2 per node if they all queue, as for a lock)"
     add("--clients", type=positive, metavar="N", help=text)

@@ -16,7 +16,7 @@ from typing import Any
 
 from raftkv.cli.args import parse_seconds
 from raftkv.cli.exits import Exit
-from raftkv.cli.output import say
+from raftkv.cli.output import print_stderr
 from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
@@ -28,7 +28,7 @@ from raftkv.lab.sim.scenario_file import read_scenario
 from raftkv.lab.sim.search.campaign import Job, Totals, local_executor, run_seeds
 from raftkv.lab.sim.search.generate import profile_named
 
-LONGEST_DETAIL = 600
+MAX_DETAIL_CHARS = 600
 """A failure's detail is truncated to this many characters."""
 
 
@@ -70,27 +70,27 @@ def _run(arguments: argparse.Namespace) -> int:
             bar = resources.enter_context(Progress(sys.stderr, whole, seconds))
             timely = until(seeds, seconds, time.perf_counter)
             results = run_seeds(job, timely, executor, in_flight, keep_going=arguments.keep_going)
-            _add_up(results, totals, job, bar, as_json=arguments.json)
+            _collect(results, totals, job, bar, as_json=arguments.json)
     except KeyboardInterrupt:
-        _sum_up(totals, job, as_json=arguments.json)  # report the seeds that finished
+        _print_totals(totals, job, as_json=arguments.json)  # report the seeds that finished
         raise
-    _sum_up(totals, job, as_json=arguments.json)
+    _print_totals(totals, job, as_json=arguments.json)
     return Exit.FAILED if totals.failed else Exit.OK
 
 
-def _add_up(results: Iterator[Result], totals: Totals, job: Job, bar: Progress, *, as_json: bool) -> None:
+def _collect(results: Iterator[Result], totals: Totals, job: Job, bar: Progress, *, as_json: bool) -> None:
     """Add results to ``totals`` as they arrive, printing progress and failures."""
     begun = time.perf_counter()
     try:
         for result in results:
             totals.add(result)
             bar.show(totals.seeds, f"{len(totals.failed)} failed")
-            _tell(result, job, bar, as_json=as_json)
+            _print_seed(result, job, bar, as_json=as_json)
     finally:
         totals.elapsed = time.perf_counter() - begun
 
 
-def _sum_up(totals: Totals, job: Job, *, as_json: bool) -> None:
+def _print_totals(totals: Totals, job: Job, *, as_json: bool) -> None:
     if as_json:
         print(json.dumps(summary_of(totals)))
     else:
@@ -116,7 +116,7 @@ def _executor(arguments: argparse.Namespace, resources: ExitStack) -> tuple[Exec
     return executor, 1 if arguments.jobs == 1 else arguments.jobs + 1
 
 
-def _tell(result: Result, job: Job, bar: Progress, *, as_json: bool) -> None:
+def _print_seed(result: Result, job: Job, bar: Progress, *, as_json: bool) -> None:
     if as_json:
         print(json.dumps(_as_object(result)), flush=True)
     elif not result.passed:
@@ -148,7 +148,7 @@ def _replay(arguments: argparse.Namespace) -> int:
     with _naming_file(arguments.target):
         result = _run_once(_scenario(arguments.target, job), job, arguments.html)
     if arguments.json:
-        print(json.dumps({**_as_object(result), **_more(result)}))
+        print(json.dumps({**_as_object(result), **_run_details(result)}))
     elif result.passed:
         print(f"{arguments.target} passed: digest {result.digest}, {result.completed} operations completed")
         print_note(result)
@@ -164,11 +164,11 @@ def _run_once(scenario: Scenario, job: Job, page: str | None) -> Result:
     from raftkv.lab.sim.timeline import write_page
 
     result = write_page(scenario, Path(page), core_named(job.core))
-    say(f"wrote {page}")
+    print_stderr(f"wrote {page}")
     return result
 
 
-def _more(result: Result) -> dict[str, Any]:
+def _run_details(result: Result) -> dict[str, Any]:
     """Return the additional JSON fields of a single run."""
     known = asdict(result)
     names = (
@@ -232,7 +232,9 @@ def _shrink(arguments: argparse.Namespace) -> int:
     if not arguments.output:
         print(script, end="")
     rest = "" if shrunk.complete else "; stopped at a limit, raise --runs or --time to shrink further"
-    say(f"{shrunk.result.check}: {lines} lines after {shrunk.runs} runs in {shrunk.seconds:.1f} s{rest}")
+    print_stderr(
+        f"{shrunk.result.check}: {lines} lines after {shrunk.runs} runs in {shrunk.seconds:.1f} s{rest}"
+    )
     return Exit.OK
 
 
@@ -286,7 +288,7 @@ def print_failure(result: Result, target: str, job: Job) -> None:
     """Print a failure and the commands to replay and shrink it. ``target`` is the seed or script."""
     named = f"seed {target}" if target.isdecimal() else target
     print(f"{named} failed: {result.check}, at {result.failed_at:.3f} s")
-    print(f"  {' '.join(result.detail.split())[:LONGEST_DETAIL]}")
+    print(f"  {' '.join(result.detail.split())[:MAX_DETAIL_CHARS]}")
     words = [target, *job.options()]
     script = f"seed-{target}.txt" if target.isdecimal() else "shorter.txt"
     print(f"  replay it: {command_hint(shlex.join(['sim', 'replay', *words]))}")
@@ -296,7 +298,7 @@ def print_failure(result: Result, target: str, job: Job) -> None:
 def print_note(result: Result) -> None:
     """Print the note of a run that passed, if it has one."""
     if result.note:
-        print(f"  {' '.join(result.note.split())[:LONGEST_DETAIL]}")
+        print(f"  {' '.join(result.note.split())[:MAX_DETAIL_CHARS]}")
 
 
 def summary_of(totals: Totals) -> dict[str, Any]:
@@ -331,8 +333,8 @@ def print_summary(totals: Totals, job: Job) -> None:
         f"{rates['simulated_per_real']:.0f} x real time"
     )
     print(
-        f"operations  {totals.operations}, {totals.completed} completed, {rates['completed_per_seed']:.0f} per "
-        f"seed; a fault was active {rates['fault_share']:.0%} of the time before healing"
+        f"operations  {totals.operations}, {totals.completed} completed, {rates['completed_per_seed']:.0f} "
+        f"per seed; a fault was active {rates['fault_share']:.0%} of the time before healing"
     )
     print(f"faults      {_counts(totals.faults.most_common())}")
     print(f"never fired {', '.join(totals.never_fired) or 'none'}")

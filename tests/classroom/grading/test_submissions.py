@@ -244,7 +244,9 @@ def test_an_oversized_archive_affects_only_its_owner(tmp_path, monkeypatch):
 
 def test_the_cause_is_reported_when_nothing_can_be_graded(graded):
     _, errors = graded({f"dora/{VOTE}": "", "anna/\x1b[2J.py": ""}, PLAIN, code=2)
-    assert "dora is not graded" in errors and "anna/ [2J.py" in errors and "nobody handed in" in errors
+    assert (
+        "dora is not graded" in errors and "anna/ [2J.py" in errors and "no submission has a file" in errors
+    )
 
 
 def test_the_output_is_utf8_in_any_locale(tmp_path):

@@ -57,7 +57,7 @@ def test_a_short_run_finds_nothing_and_can_be_checked_again(
     assert names >= {"operations.jsonl", "nodes.jsonl", "changes.jsonl", "report.html", "report.json", "logs"}
     assert {path.name for path in (out / "logs").iterdir()} >= {"n1.log", "n2.log", "n3.log"}
     assert (tmp_path / "junit.xml").read_bytes() == (out / "junit.xml").read_bytes()
-    assert "led by" in done.stderr
+    assert ", leader " in done.stderr
     assert main(["chaos", "check", str(out)]) == done.returncode
     assert main(["history", "check", "--model", model, str(out / f"history-{model}.jsonl")]) == 0
 
@@ -175,13 +175,13 @@ def test_failover_time_is_measured(pause: list[str], capsys: pytest.CaptureFixtu
     [
         (["--workload", "nothing"], "workload 'nothing'"),
         (["--faults", "rain"], "unknown fault group"),
-        (["--endpoints", "http://127.0.0.1:1"], "go together"),
-        (["--system", "external"], "go together"),
+        (["--endpoints", "http://127.0.0.1:1"], "must be given together"),
+        (["--system", "external"], "must be given together"),
         (["--system", "external", "--endpoints", "nonsense"], "endpoint 'nonsense'"),
         (["--system", "etcd", "--faults", "kill,torn"], "etcd does not support the fault group torn"),
         (["--time", "soon"], "--time"),
         (["--time", "0"], "--time"),
-        (["--junit", "/nowhere/junit.xml"], "no such folder"),
+        (["--junit", "/nowhere/junit.xml"], "its directory does not exist"),
     ],
 )
 def test_invalid_options_are_refused_before_anything_starts(
@@ -247,8 +247,8 @@ def test_a_system_that_does_not_start_is_an_error_and_leaves_its_log(
     before = set(children_of(os.getpid()))
     assert main(["chaos", "run", "--system", "etcd", "--time", "2s", "--out", str(out)]) == 1
     output = capsys.readouterr().out.splitlines()
-    assert output[0] == "error: mixed on etcd, seed 0; nothing was done"
-    ended = re.fullmatch(r"  it broke off: (n[123]) exited during startup", output[1])
+    assert output[0] == "error: mixed on etcd, seed 0; no operations ran"
+    ended = re.fullmatch(r"  aborted: (n[123]) exited during startup", output[1])
     assert ended is not None, output[1]
     assert not any("inconclusive" in line for line in output)
     assert "no room on this ship" in (out / "logs" / f"{ended[1]}.log").read_text()
@@ -273,5 +273,5 @@ def test_endpoints_that_do_not_respond_are_an_error(
     urls = [f"http://127.0.0.1:{port}" for port in free_ports(2)]
     where = ["--system", "external", "--endpoints", ",".join(urls)]
     assert main(["chaos", "run", *where, "--out", str(out)]) == 1
-    assert f"it broke off: none of {', '.join(urls)} responds" in capsys.readouterr().out
+    assert f"aborted: none of {', '.join(urls)} responds" in capsys.readouterr().out
     assert run_json(out)["verdict"] == "error"

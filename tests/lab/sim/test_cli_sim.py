@@ -167,17 +167,17 @@ def test_truncated_record_is_reported(capsys: pytest.CaptureFixture[str], tmp_pa
     file.write_bytes(whole[: len(whole) - 5])
     assert main(["sim", "replay", "--record", str(file)]) == 0
     output = capsys.readouterr().out
-    assert "all 100 calls replayed, bit for bit as recorded\n  the file ends within the next record" in output
+    assert "all 100 calls replayed, bit for bit as recorded\n  ignored a truncated record" in output
     assert main(["sim", "replay", "--record", str(file), "--json"]) == 0
     (verdict,) = lines_of(capsys.readouterr().out)
-    assert f"of which it has {verdict['incomplete_bytes']} bytes" in output
+    assert f"record of {verdict['incomplete_bytes']} bytes" in output
 
 
 def test_html_is_rejected_for_a_record(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     record(tmp_path / "n1.record")
     page = tmp_path / "page.html"
     assert main(["sim", "replay", "--record", str(tmp_path / "n1.record"), "--html", str(page)]) == 2
-    assert "--html draws a seed or a script" in capsys.readouterr().err and not page.exists()
+    assert "--html needs a seed or a script" in capsys.readouterr().err and not page.exists()
 
 
 def test_the_first_call_that_differs_is_named(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
@@ -204,7 +204,7 @@ def test_shrunk_scenario_is_printed_without_an_output_file(capsys: pytest.Captur
 def test_reaching_the_shrink_limit_is_reported(capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["sim", "shrink", "1", "--profile", "calm", "--core", BROKEN, "--runs", "2"]
     assert main(arguments) == 0
-    assert "a limit was reached" in capsys.readouterr().err
+    assert "stopped at a limit" in capsys.readouterr().err
     assert main([*arguments, "--json"]) == 0
     (facts,) = lines_of(capsys.readouterr().out)
     assert (facts["check"], facts["runs"], facts["complete"]) == (CHECK, 2, False)
@@ -217,14 +217,14 @@ def test_reaching_the_shrink_limit_is_reported(capsys: pytest.CaptureFixture[str
 @pytest.mark.parametrize(
     ("arguments", "reason"),
     [
-        (["run", "--seeds", "5..2"], "there are none"),
+        (["run", "--seeds", "5..2"], "the range is empty"),
         (["run", "--seeds", "a..b"], "use A..B"),
-        (["run", "--time", "soon"], "use a time as 60s"),
+        (["run", "--time", "soon"], "use a duration such as 60s"),
         (["run", "--profile", "odd"], "use one of default"),
         (["run", "--core", "nowhere.py:C"], "there is no file"),
-        (["replay"], "name a seed, a script, or --record FILE"),
-        (["replay", "1", "--record", "x"], "name a seed, a script, or --record FILE"),
-        (["replay", "nowhere.txt"], "no seed, and no script"),
+        (["replay"], "give exactly one of a seed, a script and --record FILE"),
+        (["replay", "1", "--record", "x"], "give exactly one of a seed, a script and --record FILE"),
+        (["replay", "nowhere.txt"], "not a seed or a readable script"),
         (["replay", "--record", "nowhere"], "No such file"),
         (["shrink", "0", "--profile", "calm"], "there is nothing to shrink"),
     ],
@@ -261,7 +261,7 @@ def test_durations_are_parsed(text: str, seconds: float) -> None:
 
 @pytest.mark.parametrize("text", ["nan", "inf", "0", "s", "1y", "-1s"])
 def test_invalid_duration_is_rejected(text: str) -> None:
-    with pytest.raises(ConfigError, match="use a time as"):
+    with pytest.raises(ConfigError, match="use a duration such as"):
         args.parse_seconds(text)
 
 
