@@ -64,7 +64,7 @@ def imported_modules(path: Path) -> Iterator[str]:
             yield node.module
             yield from (f"{node.module}.{alias.name}" for alias in node.names)
         elif isinstance(node, ast.Call) and ast.unparse(node.func) in ("Later", "partial"):
-            # what a verb runs; tests/cli/test_words.py looks whether it is there
+            # what a verb runs; tests/cli/test_parser.py looks whether it is there
             texts = (str(one.value) for one in node.args if isinstance(one, ast.Constant))
             yield from (f"raftkv.cli.{text.rpartition('.')[0]}" for text in texts)
 

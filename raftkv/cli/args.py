@@ -171,9 +171,7 @@ def _closest(word: str, names: Collection[str]) -> str:
     """Return the name that is most similar to a mistyped word, or "" if none is close."""
     from difflib import get_close_matches  # a correct command line never needs it
 
-    word = word.lower()
-    transposed = [name for name in names if sorted(name) == sorted(word)]
-    return next(iter(transposed or get_close_matches(word, names, n=1)), "")
+    return next(iter(get_close_matches(word.lower(), names, n=1)), "")
 
 
 class JsonParser(Parser):

@@ -1,4 +1,4 @@
-"""Runs the real command in a folder of its own."""
+"""Helpers that run the real ``raftkv`` command in a test's directory."""
 
 import io
 import json
@@ -17,11 +17,11 @@ from raftkv.lab.cluster.processes import wait_until
 
 ROOT = Path(__file__).parent.parent.parent
 SECONDS = 40
-"""Longest wait for anything here."""
+"""Timeout for every wait in these tests."""
 
 
 def environment(**variables: str) -> dict[str, str]:
-    """This process's environment without a developer's settings, and with ``variables``."""
+    """Return this process's environment without a developer's raftkv settings, plus ``variables``."""
     kept = {
         name: value for name, value in os.environ.items() if not name.startswith(("RAFTKV_", "PYTHONOPT"))
     }
@@ -29,7 +29,7 @@ def environment(**variables: str) -> dict[str, str]:
 
 
 class Started(NamedTuple):
-    """A command under way, and the file of its stdout and stderr."""
+    """A running command, and the file that receives its stdout and stderr."""
 
     process: "subprocess.Popen[bytes]"
     output: Path
@@ -48,18 +48,18 @@ class Started(NamedTuple):
 
 
 class Command:
-    """``raftkv`` as a user calls it in ``folder``; its cluster lives in ``folder/.raftkv``."""
+    """Runs ``raftkv`` as a subprocess in ``directory``. Its cluster is in ``directory/.raftkv``."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.root = folder / ".raftkv"
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.root = directory / ".raftkv"
 
     def __call__(
         self, *words: str, stdin: str | None = None, **variables: str
     ) -> "subprocess.CompletedProcess[str]":
         return subprocess.run(
             [sys.executable, "-m", "raftkv", *words],
-            cwd=self.folder,
+            cwd=self.directory,
             env=environment(**variables),
             input="" if stdin is None else stdin,
             capture_output=True,
@@ -70,11 +70,11 @@ class Command:
 
     @contextmanager
     def started(self, *words: str, **variables: str) -> Iterator["Started"]:
-        """Start the command without waiting for its end; it is ended with the block."""
-        with (self.folder / "output").open("w", encoding="utf-8") as output:
+        """Start the command in the background, and kill it when the block ends."""
+        with (self.directory / "output").open("w", encoding="utf-8") as output:
             process = subprocess.Popen(
                 [sys.executable, "-m", "raftkv", *words],
-                cwd=self.folder,
+                cwd=self.directory,
                 env=environment(**variables),
                 stdin=subprocess.DEVNULL,
                 stdout=output,
@@ -82,26 +82,26 @@ class Command:
             )
         with process:
             try:
-                yield Started(process, self.folder / "output")
+                yield Started(process, self.directory / "output")
             finally:
                 process.kill()
 
     def json(self, *words: str) -> Any:
-        """Run a verb with ``--json`` and return what it printed."""
+        """Run a subcommand with ``--json`` and return the parsed output."""
         return json.loads(self(*words, "--json").stdout)
 
     def pids(self) -> dict[str, int | None]:
-        """The pid of each member, None when it does not run."""
+        """Return each member's pid, or None if it is not running."""
         return {member["name"]: member["pid"] for member in self.json("ps")}
 
     def end(self) -> None:
-        """Stop whatever a test left running."""
+        """Stop any cluster that the test left running."""
         if (self.root / "raftkv-cluster.json").exists():
             self("down")
 
 
 class Here(Command):
-    """The same command without a process of its own for each call, which would take most of the time."""
+    """Runs ``raftkv`` in this process, which avoids the start-up time of a subprocess."""
 
     def __call__(
         self, *words: str, stdin: str | None = None, **variables: str
@@ -110,7 +110,7 @@ class Here(Command):
         before = signal.getsignal(signal.SIGTERM)
         try:
             with (
-                chdir(self.folder),
+                chdir(self.directory),
                 patch.dict(os.environ, environment(**variables), clear=True),
                 patch("sys.stdin", io.StringIO(stdin)),
                 redirect_stdout(output),

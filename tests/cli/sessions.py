@@ -1,7 +1,7 @@
-"""Sessions in etcdctl's words, for every program that understands them.
+"""Command sessions in etcdctl's syntax, to be run by both etcdctl and raftkv.
 
-Each begins from an empty store. A line is a command, and behind ``<`` stands what it reads. In it ``@3`` is
-the third revision of the session, ``LEASE`` the lease that was granted last, ``NEW`` the member added last.
+Each session starts from an empty store. A line is one command, and the text after ``<`` is its stdin. ``@3``
+is the session's third revision, ``LEASE`` the last lease granted, and ``NEW`` the last member added.
 """
 
 import re
@@ -152,18 +152,20 @@ SESSIONS: dict[str, str] = {
         nothing
     """,
 }
-"""Those that etcdctl's own documentation shows."""
+"""The sessions follow the examples in etcdctl's documentation."""
 
 MADE = {
     "lease grant": ("LEASE", re.compile(r'^lease (\w+) granted|"(?:ID|id)" ?: ?(\d+)')),
     "member add": ("NEW", re.compile(r'^Member +(\w+) added|"member":{"ID":(\d+)')),
 }
-"""What gets an id from the server: its name in sessions, and the id in what is printed, in hexadecimal digits
-or (as JSON and fields) in decimal ones."""
+"""Commands that return a server-chosen ID: its placeholder, and a pattern that finds it in the output.
+
+The ID is hexadecimal in the simple format, and decimal in the JSON and fields formats.
+"""
 
 
 class Command(NamedTuple):
-    """A line's words, with values in the places of marks, and what it reads."""
+    """One line's arguments, with placeholders replaced, and its stdin."""
 
     words: list[str]
     stdin: bytes
@@ -175,9 +177,9 @@ def lines_of(session: str) -> list[str]:
 
 
 class Session:
-    """What one program's run of a session has to know. ``base``: the revision when it began.
+    """State of one program's run of a session. ``base`` is the revision at its start.
 
-    ``names``: a mark for each value that differs between systems, for lines and for what is printed.
+    ``names`` maps each value that differs between runs to its placeholder.
     """
 
     def __init__(self, base: int, names: Mapping[str, str] | None = None) -> None:
@@ -185,7 +187,7 @@ class Session:
         self._names = dict(names or {})
 
     def command(self, line: str) -> Command:
-        """Read a line."""
+        """Parse a line and replace its placeholders."""
         line = re.sub(r"@(\d+)", lambda found: str(self._base + int(found[1])), line)
         for value, mark in self._names.items():
             line = re.sub(rf"\b{mark}\b", value, line)
@@ -193,7 +195,7 @@ class Session:
         return Command(shlex.split(words), text.encode().decode("unicode_escape").encode())
 
     def learn(self, line: str, output: str) -> None:
-        """Keep the id of a lease or member that was made."""
+        """Remember the ID of a lease or member that the line created."""
         mark, pattern = MADE.get(" ".join(line.split()[:2]), ("", re.compile("")))
         if mark and (found := pattern.search(output)):
             number = int(found[1], 16) if found[1] else int(found[2])
@@ -201,7 +203,7 @@ class Session:
             self._names |= {f"{number:016x}": mark, f"{number:x}": mark, str(number): mark}
 
     def normal(self, text: str) -> str:
-        """Return what was printed without what differs from run to run."""
+        """Return the output with everything that varies between runs replaced by placeholders."""
         for value, mark in self._names.items():
             text = text.replace(value, mark)
         text = re.sub(r"remaining\(\d+s\)", "remaining(Ns)", text)

@@ -1,4 +1,4 @@
-"""The manual says what the parser says, and the two files that are made from it are as new as the program."""
+"""The manual agrees with the parser, and the two generated files are up to date."""
 
 import argparse
 import re
@@ -6,23 +6,23 @@ import re
 import pytest
 
 from raftkv.cli.args import Parser
-from raftkv.cli.manual import FORMS, Argument, verbs_of
+from raftkv.cli.manual import FORMATS, Argument, sections
 from raftkv.cli.parser import build_parser
 from tests.cli.command import ROOT, Command
 
-MADE = {"markdown": "docs/reference.md", "man": "docs/man/raftkv.1"}
+PAGES = {"markdown": "docs/reference.md", "man": "docs/man/raftkv.1"}
 
 
-@pytest.mark.parametrize("form", MADE)
-def test_what_is_made_from_the_program_is_as_new_as_the_program(form: str) -> None:
-    made = (ROOT / MADE[form]).read_text(encoding="utf-8")
-    again = f"./cluster.sh manual --format {form} > {MADE[form]}"
-    assert made == FORMS[form](build_parser()), f"make it again: {again}"
+@pytest.mark.parametrize("form", PAGES)
+def test_generated_page_is_up_to_date(form: str) -> None:
+    made = (ROOT / PAGES[form]).read_text(encoding="utf-8")
+    again = f"./cluster.sh manual --format {form} > {PAGES[form]}"
+    assert made == FORMATS[form](build_parser()), f"regenerate it with: {again}"
 
 
-def test_every_argument_is_written_as_it_is_to_be_used() -> None:
+def test_arguments_are_shown_with_their_syntax() -> None:
     parser = Parser(prog="p", description="All.")
-    inner = parser.add_subparsers(metavar="VERB", prog="p").add_parser(
+    inner = parser.add_subparsers(metavar="SUBCOMMAND", prog="p").add_parser(
         "v", help="do it", description="Do it."
     )
     inner.add_argument("file", metavar="FILE", nargs="+", help="what")
@@ -30,10 +30,10 @@ def test_every_argument_is_written_as_it_is_to_be_used() -> None:
     inner.add_argument("--kind", choices=("a", "b"), required=True, help="100 %% of it")
     inner.add_argument("--often", action="store_true", help="again")
     inner.add_argument("--secret", help=argparse.SUPPRESS)
-    (verb,) = verbs_of(parser)
-    assert (verb.name, verb.text) == ("p v", "Do it.")
-    assert verb.usage == "p v [options] FILE [FILE ...] --kind {a,b}"
-    assert verb.arguments == (
+    (section,) = sections(parser)
+    assert (section.name, section.text) == ("p v", "Do it.")
+    assert section.usage == "p v [options] FILE [FILE ...] --kind {a,b}"
+    assert section.arguments == (
         Argument("FILE [FILE ...]", "what"),
         Argument("-n, --number NUMBER", "how many (default: 3)"),
         Argument("--kind {a,b}", "100 % of it"),
@@ -41,8 +41,33 @@ def test_every_argument_is_written_as_it_is_to_be_used() -> None:
     )
 
 
-def test_the_command_prints_every_verb_for_the_terminal(command: Command) -> None:
+def test_text_manual_covers_every_subcommand(command: Command) -> None:
     done = command("manual")
     assert done.returncode == 0
     printed = re.findall(r"^raftkv (?:[a-z-]+ ?)+", done.stdout, re.M)
-    assert {line.strip() for line in printed} >= {verb.name for verb in verbs_of(build_parser())}
+    assert {line.strip() for line in printed} >= {section.name for section in sections(build_parser())}
+
+
+@pytest.mark.parametrize("form", FORMATS)
+def test_shared_options_are_described_once(form):
+    manual = FORMATS[form](build_parser())
+    for text in (
+        "print results and errors as JSON",
+        "directory of the local cluster",
+        "user to authenticate as",
+    ):
+        assert manual.count(text) == 1, text
+
+
+def test_section_names_its_shared_options_and_keeps_its_own():
+    by_name = {section.name: section for section in sections(build_parser())}
+    assert by_name["raftkv get"].text.endswith("Takes all shared options.")
+    assert by_name["raftkv status"].text.endswith("Shared options: --user, --password, --data, --json.")
+    assert by_name["raftkv logs"].text.endswith("Shared options: --data.")
+    assert Argument("--json", "print one JSON object per line") in by_name["raftkv logs"].arguments
+
+
+def test_every_link_of_the_markdown_index_has_a_heading():
+    manual = FORMATS["markdown"](build_parser())
+    linked = re.findall(r"\]\(#raftkv-([a-z-]+)\)", manual)
+    assert linked == re.findall(r"^## raftkv (\S+)$", manual, re.M) != []

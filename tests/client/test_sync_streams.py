@@ -12,7 +12,7 @@ import pytest
 
 from raftkv.client import Compacted, NoAnswer, Refused, SyncClient, Unreachable, WatchCanceled
 from raftkv.client.sync_watch import watch
-from tests.cli.test_client import closed_url
+from tests.cli.fake_member import closed_url
 
 Reply = dict[str, Any]
 

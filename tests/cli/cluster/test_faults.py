@@ -1,4 +1,4 @@
-"""Verbs for faults, members that come and go, and what shows them, on one cluster of real processes."""
+"""Fault injection, leadership transfer and the status views, on a cluster of real processes."""
 
 import json
 import os
@@ -28,7 +28,7 @@ OTHERS = {"n1": ["n2", "n3"], "n2": ["n1", "n3"], "n3": ["n1", "n2"]}
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Command]:
-    """The command in a folder whose cluster of three takes orders to have faults."""
+    """The command in a directory with a running three-member cluster that accepts fault injection."""
     command = Here(tmp_path_factory.mktemp("faulty"))
     started = command("up", "--chaos", "--ports", ports_text(free_ports(6)))
     assert started.returncode == 0, started.stderr
@@ -38,7 +38,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Command]:
 
 @pytest.fixture
 def here(tmp_path: Path) -> Iterator[Command]:
-    """The command in an empty folder."""
+    """The command in an empty directory."""
     command = Here(tmp_path)
     yield command
     command.end()
@@ -46,7 +46,7 @@ def here(tmp_path: Path) -> Iterator[Command]:
 
 @pytest.fixture
 def healed(cluster: Command) -> Iterator[Command]:
-    """The same, whole again after the test."""
+    """The same cluster, healed after the test."""
     yield cluster
     for name in OTHERS:
         cluster("resume", name)
@@ -59,7 +59,7 @@ def sees(command: Command) -> dict[str, list[str]]:
 
 
 @pytest.mark.e2e
-def test_a_partition_is_seen_outlasts_a_restart_and_heals(healed: Command) -> None:
+def test_partition_is_visible_survives_a_restart_and_heals(healed: Command) -> None:
     assert wait_until(lambda: sees(healed) == OTHERS, SECONDS)
     done = healed("partition", "1|2,3")
     assert done.stdout == "partitioned: n1 | n2, n3; undo with: raftkv heal\n"
@@ -80,7 +80,7 @@ def endpoint(command: Command, name: str) -> str:
 
 
 @pytest.mark.e2e
-def test_faults_of_a_link_add_up_and_are_told_to_who_sends(healed: Command) -> None:
+def test_link_faults_combine_and_are_reported_per_direction(healed: Command) -> None:
     assert healed("slow", "1-2", "20ms").returncode == Exit.OK
     assert healed.json("drop", "1-2", "10%", "--oneway")["links"] == [["n1", "n2"]]
     assert healed("partition", "3|1,2", "--oneway").returncode == Exit.OK
@@ -96,27 +96,27 @@ def test_faults_of_a_link_add_up_and_are_told_to_who_sends(healed: Command) -> N
 
 
 @pytest.mark.e2e
-def test_clocks_and_disks(healed: Command) -> None:
+def test_clock_and_disk_faults(healed: Command) -> None:
     assert "3 s behind" in healed("clock", "1", "-3s").stdout
     assert "each fsync of n2 takes 5 ms longer" in healed("disk", "2", "slow", "5ms").stdout
     assert healed.json("disk", "3", "full") == {"member": "n3", "disk": "full"}
     assert healed.json("status")["faults"] == ["n1 clock -3.0 s", "n2 disk 5 ms slower", "n3 disk full"]
-    ill = healed("doctor")
-    assert ill.returncode == Exit.FAILED
-    assert "BAD  injected faults: n1 clock -3.0 s" in ill.stdout
-    assert "clear them with: raftkv heal" in ill.stdout
+    diagnosis = healed("doctor")
+    assert diagnosis.returncode == Exit.FAILED
+    assert "BAD  injected faults: n1 clock -3.0 s" in diagnosis.stdout
+    assert "clear them with: raftkv heal" in diagnosis.stdout
     assert healed("disk", "3", "ok").returncode == Exit.OK
     led = healed.json("leader")
     follower = led["followers"][0]
     ended = healed("disk", follower, "error")
     assert ended.stdout.endswith(f"undo with: raftkv restart {follower}\n")
     assert healed("put", "k", "v", "--endpoint", endpoint(healed, led["leader"])).returncode == Exit.OK
-    assert wait_until(lambda: healed.pids()[follower] is None, SECONDS), "a member ends on a failed fsync"
+    assert wait_until(lambda: healed.pids()[follower] is None, SECONDS), "a member exits after a failed fsync"
     assert healed("restart", follower).returncode == Exit.OK
 
 
 @pytest.mark.e2e
-def test_a_paused_member_is_shown_as_that_and_hears_no_order(healed: Command) -> None:
+def test_paused_member_is_shown_as_paused_and_misses_heal(healed: Command) -> None:
     assert healed("resume", "2").stdout == "n2 was not paused\n"
     assert healed("pause", "2").stdout.endswith("resume it with: raftkv resume n2\n")
     assert [member["paused"] for member in healed.json("ps")] == [False, True, False]
@@ -130,7 +130,7 @@ def test_a_paused_member_is_shown_as_that_and_hears_no_order(healed: Command) ->
 
 
 @pytest.mark.e2e
-def test_another_member_leads_when_it_is_told_to(cluster: Command) -> None:
+def test_leader_transfer(cluster: Command) -> None:
     before = cluster.json("leader")
     target = OTHERS[before["leader"]][0]
     done = cluster("leader", "--transfer", target[1:])
@@ -140,7 +140,7 @@ def test_another_member_leads_when_it_is_told_to(cluster: Command) -> None:
 
 
 @pytest.mark.e2e
-def test_a_snapshot_is_taken_at_once(cluster: Command) -> None:
+def test_snapshot_take(cluster: Command) -> None:
     taken = cluster.json("snapshot", "take", "1")
     assert taken["member"] == "n1"
     assert taken["index"] > 0
@@ -149,7 +149,7 @@ def test_a_snapshot_is_taken_at_once(cluster: Command) -> None:
 
 
 @pytest.mark.e2e
-def test_logs_of_all_members_by_time_searched_and_as_json(cluster: Command) -> None:
+def test_logs_are_merged_by_time_filtered_and_printed_as_json(cluster: Command) -> None:
     lines = [
         json.loads(line) for line in cluster("logs", "--grep", "started as", "--json").stdout.splitlines()
     ]
@@ -160,19 +160,19 @@ def test_logs_of_all_members_by_time_searched_and_as_json(cluster: Command) -> N
 
 
 @pytest.mark.e2e
-def test_watching_shows_the_state_again_and_again(cluster: Command) -> None:
+def test_status_watch_prints_repeatedly(cluster: Command) -> None:
     with cluster.started("status", "--watch", "--json") as watching:
         watching.wait_for("\n{")
         assert json.loads(watching.text().splitlines()[0])["leader"]
 
 
 @pytest.mark.e2e
-def test_top_draws_again_and_ends_with_q(cluster: Command) -> None:
+def test_top_refreshes_and_quits_on_q(cluster: Command) -> None:
     own, its = pty.openpty()
     ioctl(its, termios.TIOCSWINSZ, struct.pack("HHHH", 30, 150, 0, 0))
     with subprocess.Popen(
         [sys.executable, "-m", "raftkv", "top"],
-        cwd=cluster.folder,
+        cwd=cluster.directory,
         env=environment(TERM="xterm"),
         stdin=its,
         stdout=its,
@@ -183,7 +183,7 @@ def test_top_draws_again_and_ends_with_q(cluster: Command) -> None:
         deadline = time.monotonic() + SECONDS
         while (
             b"writes " not in shown and time.monotonic() < deadline
-        ):  # there are rates from the second frame on
+        ):  # the write rate appears in the second frame
             if select.select([own], [], [], 0.1)[0]:
                 shown += os.read(own, 65536)
         os.write(own, b"q")
@@ -191,7 +191,7 @@ def test_top_draws_again_and_ends_with_q(cluster: Command) -> None:
             while process.poll() is None and time.monotonic() < deadline:
                 if select.select([own], [], [], 0.1)[0]:
                     shown += os.read(own, 65536)
-        except OSError:  # the terminal is gone with who used it
+        except OSError:  # the terminal closed when the process exited
             process.wait(SECONDS)
         finally:
             process.kill()
@@ -203,31 +203,29 @@ def test_top_draws_again_and_ends_with_q(cluster: Command) -> None:
     assert "q: quit" in text
 
 
-def test_top_without_a_terminal_says_what_to_use(command: Command) -> None:
+def test_top_without_a_terminal_suggests_status_watch(command: Command) -> None:
     done = command("top")
     assert done.returncode == Exit.USAGE
     assert "status --watch" in done.stderr
 
 
 @pytest.mark.e2e
-def test_a_temporary_cluster_with_a_core_of_one_s_own_and_later_with_faults(
-    here: Command, one_port: str
-) -> None:
-    (here.folder / "mine.py").write_text(
+def test_temporary_cluster_with_a_custom_core_and_later_with_chaos(here: Command, one_port: str) -> None:
+    (here.directory / "mine.py").write_text(
         "from raftkv.raft.core import Raft\n\n\nclass Mine(Raft):\n"
         "    def __init__(self, *args, **options):\n"
         "        print('mine runs', flush=True)\n        super().__init__(*args, **options)\n"
     )
-    core = str(here.folder / "mine.py")
+    core = str(here.directory / "mine.py")
     wrong = here("up", "--tmp", "--core", f"{core}:Yours", "--ports", one_port)
     assert wrong.returncode == Exit.USAGE
     assert "there is no class Yours" in wrong.stderr
     assert not here.root.is_symlink()
-    (here.folder / "typo.py").write_text(
+    (here.directory / "typo.py").write_text(
         "from raftkv.raft.core import Raft\n\n\nclass Typo(Raft):\n"
         "    def tick(self, intervals=1):\n        self.trem += 1\n"
     )
-    broken = here("up", "--tmp", "--core", f"{here.folder}/typo.py:Typo", "--ports", one_port)
+    broken = here("up", "--tmp", "--core", f"{here.directory}/typo.py:Typo", "--ports", one_port)
     assert "n1: stopped: with the core typo.py:Typo: AttributeError: " in broken.stderr
     assert "(at typo.py:6 tick)" in broken.stderr
     nobody = here("up", "--core", f"{core}:Mine", "--core-on", "n2")
@@ -254,7 +252,7 @@ def test_a_temporary_cluster_with_a_core_of_one_s_own_and_later_with_faults(
     assert here("status").returncode == Exit.NOT_FOUND
 
 
-def test_times_and_shares() -> None:
+def test_parse_durations_and_fractions() -> None:
     assert [parse_milliseconds(text, "x") for text in ("200ms", "1s", "-3s", "+2m", "0", "1.5")] == [
         *(200, 1000, -3000, 120_000, 0, 1500)
     ]
@@ -268,10 +266,10 @@ def test_times_and_shares() -> None:
             read()
 
 
-def test_the_demo_fails_where_something_is_not_so(capsys: pytest.CaptureFixture[str]) -> None:
-    stage = Narrator(quiet=False, wait=False)
-    stage.step("Sums", "numbers add up.")
-    stage.check("1 and 1 is 2", 1 + 1 == 2)
+def test_demo_fails_on_a_false_statement(capsys: pytest.CaptureFixture[str]) -> None:
+    narrator = Narrator(quiet=False, wait=False)
+    narrator.step("Sums", "numbers add up.")
+    narrator.check("1 and 1 is 2", 1 + 1 == 2)
     with pytest.raises(DemoFailed, match="1 and 1 is 3"):
-        stage.check("1 and 1 is 3", 1 + 1 == 3)
+        narrator.check("1 and 1 is 3", 1 + 1 == 3)
     assert capsys.readouterr().out == "\n1. Sums: numbers add up.\n   ok  1 and 1 is 2\n"

@@ -1,4 +1,4 @@
-"""``raftkv history check``: a line a file, the operations that could not be placed, and the exit code."""
+"""``raftkv history check``: the verdict for each file, the evidence, and the exit code."""
 
 import json
 import os
@@ -15,7 +15,7 @@ from raftkv.lab.checkers import MODELS
 from tests.cli.command import Command
 from tests.lab.checkers.test_jepsen import as_edn, done
 
-HISTORIES = Path(__file__).parent.parent / "lab" / "checkers" / "histories"
+HISTORIES = Path(__file__).parents[2] / "lab" / "checkers" / "histories"
 LOGS = HISTORIES / "porcupine" / "jepsen"
 VALID, INVALID = str(LOGS / "etcd_005.log"), str(LOGS / "etcd_001.log")
 
@@ -23,8 +23,8 @@ Output = pytest.CaptureFixture[str]
 
 
 @pytest.fixture(autouse=True)
-def own_signals() -> Iterator[None]:
-    """The command sets a handler of SIGTERM; the tests' process gets its own back."""
+def keep_signal_handler() -> Iterator[None]:
+    """Restore the SIGTERM handler, which the command replaces."""
     before = signal.getsignal(signal.SIGTERM)
     yield
     signal.signal(signal.SIGTERM, before)
@@ -38,7 +38,7 @@ def objects(text: str) -> list[dict[str, object]]:
     return [json.loads(line) for line in text.splitlines()]
 
 
-def test_valid_files_have_a_line_each_and_exit_code_0(capsys: Output) -> None:
+def test_valid_files_get_one_verdict_each_and_exit_code_0(capsys: Output) -> None:
     other = str(LOGS / "etcd_025.log")
     assert run(VALID, other) == 0
     lines = [line for line in capsys.readouterr().out.splitlines() if not line.startswith(" ")]
@@ -54,7 +54,7 @@ def test_an_invalid_file_names_the_operations_that_could_not_be_placed(capsys: O
     assert f"{VALID}: valid" in out
 
 
-def test_json_is_an_object_a_line(capsys: Output) -> None:
+def test_json_output_is_one_object_per_file(capsys: Output) -> None:
     assert run("--json", INVALID, VALID) == 1
     invalid, valid = objects(capsys.readouterr().out)
     assert (invalid["file"], invalid["verdict"]) == (INVALID, "invalid")
@@ -75,13 +75,13 @@ def test_json_is_an_object_a_line(capsys: Output) -> None:
 @pytest.mark.parametrize(
     ("model", "file"), [("cas-register", VALID), ("mvcc-kv", str(HISTORIES / "synthetic/kv_001.jsonl"))]
 )
-def test_a_spent_budget_is_unknown_and_no_pass(model: str, file: str, capsys: Output) -> None:
+def test_exhausted_step_budget_is_unknown_and_fails(model: str, file: str, capsys: Output) -> None:
     assert run("--json", "--max-steps", "5", file, model=model) == 1
     [answer] = objects(capsys.readouterr().out)
     assert answer["verdict"] == "unknown"
 
 
-def test_what_cannot_be_read_is_said_and_the_others_are_checked(tmp_path: Path, capsys: Output) -> None:
+def test_unreadable_files_are_reported_and_the_rest_are_checked(tmp_path: Path, capsys: Output) -> None:
     missing, broken = str(tmp_path / "missing"), tmp_path / "broken"
     broken.write_text("INFO jepsen.util - 1 :ok :read 3\n", encoding="utf-8")
     assert run(missing, str(broken), str(tmp_path), INVALID) == 2
@@ -95,7 +95,7 @@ def test_what_cannot_be_read_is_said_and_the_others_are_checked(tmp_path: Path, 
     assert f"{INVALID}: invalid" in done.out
 
 
-def test_what_cannot_be_read_is_an_object_too(tmp_path: Path, capsys: Output) -> None:
+def test_unreadable_file_is_reported_as_json(tmp_path: Path, capsys: Output) -> None:
     assert run("--json", str(tmp_path / "missing"), VALID) == 2
     unread, read = objects(capsys.readouterr().out)
     assert "verdict" not in unread
@@ -112,7 +112,7 @@ def test_what_cannot_be_read_is_an_object_too(tmp_path: Path, capsys: Output) ->
         ["history", "check", "--model", "mvcc-kv", "--max-steps", "0", VALID],
     ],
 )
-def test_wrong_words_are_a_usage_error(words: list[str], capsys: Output) -> None:
+def test_invalid_arguments_are_a_usage_error(words: list[str], capsys: Output) -> None:
     with pytest.raises(SystemExit) as ended:
         main(words)
     assert ended.value.code == 2
@@ -146,7 +146,7 @@ def test_anomalies_of_transactions_are_explained(tmp_path: Path, capsys: Output)
     assert "refused" not in answer
 
 
-def test_a_set_that_was_never_read_is_unknown_and_no_pass(tmp_path: Path, capsys: Output) -> None:
+def test_set_that_was_never_read_is_unknown_and_fails(tmp_path: Path, capsys: Output) -> None:
     file = tmp_path / "set.jsonl"
     file.write_text('{"process":1,"type":"invoke","f":"add","value":1}\n', encoding="utf-8")
     assert run("--json", str(file), model="set") == 1
@@ -163,9 +163,9 @@ def test_the_command_line_offers_all_models(capsys: Output) -> None:
     assert re.split(r",\s*", offered[1]) == list(MODELS)
 
 
-def test_half_characters_in_names_and_values_are_printed_as_escapes(command: Command) -> None:
+def test_lone_surrogates_in_names_and_values_are_escaped(command: Command) -> None:
     name = os.fsdecode(b"h\xff.jsonl")
-    (command.folder / name).write_text(
+    (command.directory / name).write_text(
         '{"format":"history/1","model":"cas-register"}\n'
         '{"process":1,"type":"invoke","f":"read","value":null}\n'
         '{"process":1,"type":"ok","f":"read","value":"\\ud800"}\n',
@@ -177,16 +177,16 @@ def test_half_characters_in_names_and_values_are_printed_as_escapes(command: Com
     assert "process 1: read -> \\ud800, called" in done.stdout
 
 
-def test_what_a_register_begins_with_can_be_given(tmp_path: Path, capsys: Output) -> None:
+def test_initial_sets_the_value_of_a_register(tmp_path: Path, capsys: Output) -> None:
     file = tmp_path / "history.txt"
     file.write_text("0 :invoke :read nil\n0 :ok :read 7\n")
     assert run(str(file)) == 1
     assert run("--initial", "7", str(file)) == 0
     assert run("--initial", "7", str(file), model="set") == 2
-    assert "set begins empty" in capsys.readouterr().err
+    assert "set starts empty" in capsys.readouterr().err
 
 
-def test_where_a_register_begins_as_nil_to_read_nil_may_be_wrong(tmp_path: Path) -> None:
+def test_reading_nil_after_a_write_is_invalid_even_with_initial_nil(tmp_path: Path) -> None:
     file = tmp_path / "history.edn"
     file.write_text(as_edn(*done("read", None), *done("write", 1)))
     assert run("--initial", "nil", str(file)) == 0

@@ -1,4 +1,4 @@
-"""Verbs that change a cluster: up, down, kill, stop, restart, clean; and what goes wrong with them."""
+"""``up``, ``down``, ``kill``, ``stop``, ``restart`` and ``clean``, and their failure modes."""
 
 import json
 import os
@@ -22,29 +22,29 @@ from tests.cli.command import SECONDS, Command, Here, ports_text
 pytestmark = pytest.mark.e2e
 
 QUICK = ("--heartbeat-interval", "60", "--election-timeout", "300")
-"""Elections that take less of a test's time than the default ones."""
+"""Flags that make elections faster than the defaults."""
 
 
 @pytest.fixture
 def command(tmp_path: Path) -> Iterator[Command]:
-    """The command in an empty folder."""
+    """The command in an empty directory."""
     command = Here(tmp_path)
     yield command
     command.end()
 
 
-def lay_out(command: Command, ports: str) -> None:
-    """Make the cluster's folder, so that ``up`` finds a cluster to start."""
+def create_cluster(command: Command, ports: str) -> None:
+    """Create the cluster's directory, so that ``up`` starts this cluster."""
     numbers = parse_ports(ports)
     LocalCluster.open_or_create(command.root, len(numbers) // 2, numbers, QUICK)
 
 
 def quick_up(command: Command, ports: str) -> "subprocess.CompletedProcess[str]":
-    lay_out(command, ports)
+    create_cluster(command, ports)
     return command("up")
 
 
-def test_up_after_a_kill_starts_only_what_does_not_run(command: Command, ports: str) -> None:
+def test_up_after_a_kill_starts_only_the_stopped_member(command: Command, ports: str) -> None:
     assert quick_up(command, ports).returncode == Exit.OK
     before = command.pids()
     leader = command.json("status")["leader"]
@@ -66,9 +66,7 @@ def test_up_after_a_kill_starts_only_what_does_not_run(command: Command, ports: 
     assert {**after, leader: None} == {**before, leader: None}
 
 
-def test_without_a_majority_status_says_no_leader_and_a_restart_brings_it_back(
-    command: Command, ports: str
-) -> None:
+def test_status_reports_no_leader_until_a_majority_restarts(command: Command, ports: str) -> None:
     assert quick_up(command, ports).returncode == Exit.OK
     before = command.pids()
     stopped = command("stop", "n1")
@@ -97,7 +95,7 @@ def test_restart_of_a_running_member_gives_a_new_process(command: Command, one_p
     assert after not in (None, before)
 
 
-def test_down_keeps_the_data_and_clean_asks_before_it_removes_it(command: Command, one_port: str) -> None:
+def test_down_keeps_the_data_and_clean_asks_for_confirmation(command: Command, one_port: str) -> None:
     assert quick_up(command, one_port).returncode == Exit.OK
     assert command("put", "k", "kept").returncode == Exit.OK
     down = command("down")
@@ -120,14 +118,14 @@ def test_down_keeps_the_data_and_clean_asks_before_it_removes_it(command: Comman
         assert (command.root / "n1" / "data").is_dir()
     assert command("clean", stdin="y\n").returncode == Exit.OK
     assert not command.root.exists()
-    for verb in ("status", "ps", "down", "clean"):
-        done = command(verb)
+    for subcommand in ("status", "ps", "down", "clean"):
+        done = command(subcommand)
         assert done.returncode == Exit.NOT_FOUND
         assert done.stderr == f"raftkv: there is no cluster in {command.root}; start one with: raftkv up\n"
 
 
-def test_clean_leaves_what_raftkv_did_not_make(command: Command, one_port: str) -> None:
-    lay_out(command, one_port)
+def test_clean_keeps_files_that_raftkv_did_not_create(command: Command, one_port: str) -> None:
+    create_cluster(command, one_port)
     mine = command.root / "notes.txt"
     mine.write_text("mine")
     (command.root / "n1").mkdir()
@@ -137,9 +135,9 @@ def test_clean_leaves_what_raftkv_did_not_make(command: Command, one_port: str) 
     assert [path.name for path in command.root.iterdir()] == ["notes.txt"]
 
 
-def test_clean_does_not_follow_a_link_out_of_the_folder(command: Command, one_port: str) -> None:
-    lay_out(command, one_port)
-    outside = command.folder / "outside"
+def test_clean_does_not_follow_a_symlink_out_of_the_directory(command: Command, one_port: str) -> None:
+    create_cluster(command, one_port)
+    outside = command.directory / "outside"
     outside.mkdir()
     (outside / "file").write_text("mine")
     (command.root / "n1").symlink_to(outside)
@@ -149,7 +147,7 @@ def test_clean_does_not_follow_a_link_out_of_the_folder(command: Command, one_po
     assert (outside / "file").read_text() == "mine"
 
 
-def test_a_folder_with_other_things_in_it_is_not_taken_over(command: Command, one_port: str) -> None:
+def test_up_refuses_a_directory_with_foreign_files(command: Command, one_port: str) -> None:
     command.root.mkdir()
     (command.root / "thesis.txt").write_text("mine")
     done = command("up", "--ports", one_port)
@@ -159,7 +157,7 @@ def test_a_folder_with_other_things_in_it_is_not_taken_over(command: Command, on
 
 
 @pytest.mark.parametrize("place", [0, 3])
-def test_a_used_port_names_its_owner_and_nothing_is_started(command: Command, place: int) -> None:
+def test_port_in_use_names_its_owner_and_nothing_is_started(command: Command, place: int) -> None:
     ports = free_ports(6)
     with socket.socket() as taken:
         taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -174,7 +172,7 @@ def test_a_used_port_names_its_owner_and_nothing_is_started(command: Command, pl
     assert not command.root.exists()
 
 
-def test_a_used_port_is_an_error_object_with_json(command: Command) -> None:
+def test_port_in_use_is_reported_as_json(command: Command) -> None:
     ports = free_ports(2)
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", ports[0]))
@@ -185,10 +183,8 @@ def test_a_used_port_is_an_error_object_with_json(command: Command) -> None:
     assert f"pid {os.getpid()}" in answer["error"]
 
 
-def test_a_member_that_dies_at_the_start_shows_its_last_words_and_ends_the_others(
-    command: Command, ports: str
-) -> None:
-    lay_out(command, ports)
+def test_start_up_failure_shows_the_log_and_stops_the_other_members(command: Command, ports: str) -> None:
+    create_cluster(command, ports)
     (command.root / "n2").mkdir()
     (command.root / "n2" / "data").write_text("no folder")
     done = command("up")
@@ -199,7 +195,7 @@ def test_a_member_that_dies_at_the_start_shows_its_last_words_and_ends_the_other
     assert set(command.pids().values()) == {None}
 
 
-def test_a_member_that_dies_does_not_end_those_that_ran_before(command: Command, ports: str) -> None:
+def test_start_up_failure_does_not_stop_members_that_already_ran(command: Command, ports: str) -> None:
     assert quick_up(command, ports).returncode == Exit.OK
     before = command.pids()
     command("kill", "n3")
@@ -211,15 +207,15 @@ def test_a_member_that_dies_does_not_end_those_that_ran_before(command: Command,
     assert command.pids() == {**before, "n3": None}
 
 
-def test_up_that_is_interrupted_ends_what_it_started(command: Command, ports: str) -> None:
+def test_interrupted_up_stops_the_members_that_it_started(command: Command, ports: str) -> None:
     with command.started("up", "--ports", ports) as up:
         up.wait_for("started n1, n2, n3")
         assert up.signal(signal.SIGINT) == Exit.INTERRUPTED
     assert command.pids() == {"n1": None, "n2": None, "n3": None}
 
 
-def test_two_ups_at_once_start_one_cluster(command: Command, one_port: str) -> None:
-    lay_out(command, one_port)
+def test_concurrent_ups_start_one_cluster(command: Command, one_port: str) -> None:
+    create_cluster(command, one_port)
     with command.started("up") as first:
         first.wait_for("started n1")
         second = command("up")
@@ -230,7 +226,7 @@ def test_two_ups_at_once_start_one_cluster(command: Command, one_port: str) -> N
 
 
 def running_members(command: Command) -> list[str]:
-    """Every process of this machine whose command line names the cluster's folder."""
+    """Return the pids of all processes whose command line names the cluster's directory."""
     found = []
     for path in Path("/proc").glob("[0-9]*/cmdline"):
         try:
@@ -242,8 +238,8 @@ def running_members(command: Command) -> list[str]:
     return found
 
 
-def test_a_member_whose_data_is_gone_is_not_begun_anew(command: Command, ports: str) -> None:
-    """It would vote again in terms in which it has voted: two leaders in one of them."""
+def test_member_that_lost_its_data_is_not_restarted(command: Command, ports: str) -> None:
+    """It could vote twice in one term, which could elect two leaders."""
     assert command("up", "--ports", ports).returncode == Exit.OK
     assert command("put", "a", "1").returncode == Exit.OK
     command("down")
@@ -260,8 +256,7 @@ def test_a_member_whose_data_is_gone_is_not_begun_anew(command: Command, ports: 
     assert command("status").returncode == Exit.OK
 
 
-def test_a_foreign_process_under_an_old_pid_is_left_alone(command: Command, one_port: str) -> None:
-    """The system gives a pid to somebody else once its process is gone."""
+def test_unrelated_process_with_a_reused_pid_is_not_signalled(command: Command, one_port: str) -> None:
     assert quick_up(command, one_port).returncode == Exit.OK
     command("down")
     record = command.root / "n1" / "process.json"
@@ -276,24 +271,24 @@ def test_a_foreign_process_under_an_old_pid_is_left_alone(command: Command, one_
     assert foreign.returncode == 0
 
 
-def test_a_member_that_does_not_listen_to_sigterm_is_killed_and_that_is_said(
+def test_member_that_outlasts_sigterm_is_killed_and_reported(
     command: Command, one_port: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    said: list[str] = []
-    lay_out(command, one_port)
-    cluster = LocalCluster.open(command.root, said.append)
+    messages: list[str] = []
+    create_cluster(command, one_port)
+    cluster = LocalCluster.open(command.root, messages.append)
     cluster.up()
     pid = cluster.processes()[0].pid
     assert pid is not None
-    monkeypatch.setattr("raftkv.lab.cluster.cluster.STOP_SECONDS", 0.0)  # nobody can be so quick
+    monkeypatch.setattr("raftkv.lab.cluster.cluster.STOP_SECONDS", 0.0)  # no member can stop this fast
     assert cluster.down() == ["n1"]
-    assert said[-1] == f"n1 (pid {pid}) did not exit within 0 s: killed it"
+    assert messages[-1] == f"n1 (pid {pid}) did not exit within 0 s: killed it"
     assert wait_until(lambda: cluster.processes()[0].pid is None, SECONDS)
     assert wait_until(lambda: running_members(command) == [], SECONDS)
 
 
-def test_a_marker_that_makes_no_sense_is_refused_by_every_verb(command: Command, one_port: str) -> None:
-    lay_out(command, one_port)
+def test_invalid_cluster_file_is_rejected_and_left_unchanged(command: Command, one_port: str) -> None:
+    create_cluster(command, one_port)
     marker = command.root / "raftkv-cluster.json"
     good = json.loads(marker.read_text())
     member = good["members"][0]
@@ -305,15 +300,15 @@ def test_a_marker_that_makes_no_sense_is_refused_by_every_verb(command: Command,
         json.dumps({**good, "members": [{**member, "client_port": 0}]}),
     ):
         marker.write_text(broken)
-        for verb in ("up", "clean"):
-            done = command(verb, *(["--yes"] if verb == "clean" else []))
+        for subcommand in ("up", "clean"):
+            done = command(subcommand, *(["--yes"] if subcommand == "clean" else []))
             assert (done.returncode, done.stdout) == (Exit.USAGE, ""), done.stderr
             assert str(marker) in done.stderr
         assert marker.read_text() == broken
     marker.write_text(json.dumps(good))
 
 
-def test_a_cluster_with_users_is_looked_after_as_any_other(command: Command, one_port: str) -> None:
+def test_cluster_with_auth_enabled_can_still_be_managed(command: Command, one_port: str) -> None:
     assert command("up", "--ports", one_port).returncode == Exit.OK
     url = command.json("status")["members"][0]["client_url"]
     client = SyncClient([url])
@@ -322,8 +317,8 @@ def test_a_cluster_with_users_is_looked_after_as_any_other(command: Command, one
     client.post_json("/v3/auth/enable", {})
     whole = command.json("status", "--user", "root:r")
     assert (whole["healthy"], whole["leader"], whole["members"][0]["sees"]) == (True, "n1", [])
-    told = command.json("status")
-    assert (told["healthy"], told["leader"], told["members"][0]["sees"]) == (True, "n1", None)
+    reported = command.json("status")
+    assert (reported["healthy"], reported["leader"], reported["members"][0]["sees"]) == (True, "n1", None)
     assert "listing alarms needs authentication" in command("doctor").stdout
     command("down")
     assert command("up").returncode == Exit.OK

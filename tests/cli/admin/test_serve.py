@@ -54,7 +54,7 @@ def is_healthy(client: SyncClient) -> bool:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_a_signal_ends_it_in_good_order_and_nothing_is_lost(
+def test_signal_causes_a_clean_shutdown_without_data_loss(
     command: Command, settings: dict[str, str], number: signal.Signals
 ) -> None:
     client = SyncClient([settings["listen-client-urls"]])
@@ -78,7 +78,7 @@ def test_every_setting_can_come_from_the_environment(command: Command, settings:
         text = serve.text()
     assert "warning: ignoring unknown environment variable RAFTKV_NAEM" in text
     assert '"member": "solo"' in text
-    assert (command.folder / "data").is_dir()
+    assert (command.directory / "data").is_dir()
 
 
 def test_a_flag_and_its_variable_together_are_refused(command: Command) -> None:
@@ -111,7 +111,7 @@ def test_a_flag_and_its_variable_together_are_refused(command: Command) -> None:
         (["--log", "debug"], "unrecognized arguments"),
     ],
 )
-def test_a_bad_flag_is_named_and_nothing_is_made(
+def test_invalid_flag_is_named_and_nothing_is_created(
     tmp_path: Path,
     words: list[str],
     text: str,
@@ -134,16 +134,16 @@ def test_a_bad_flag_is_named_and_nothing_is_made(
 
 @pytest.mark.parametrize("variable", [None, "PYTHONOPTIMIZE"])
 def test_python_without_assertions_is_refused(command: Command, variable: str | None) -> None:
-    """The checks that guard the data are assertions."""
+    """The checks that protect the data are assertions."""
     words = [sys.executable, *([] if variable else ["-O"]), "-m", "raftkv", "serve"]
     env = environment(**({variable: "1"} if variable else {}))
-    done = subprocess.run(words, cwd=command.folder, env=env, capture_output=True, text=True, check=False)
+    done = subprocess.run(words, cwd=command.directory, env=env, capture_output=True, text=True, check=False)
     assert done.returncode == Exit.USAGE
     assert "run without -O" in done.stderr
-    assert list(command.folder.iterdir()) == []
+    assert list(command.directory.iterdir()) == []
 
 
-def test_a_directory_in_use_and_one_of_another_program_are_refused_with_a_sentence(
+def test_locked_or_foreign_data_directory_gives_a_one_line_error(
     command: Command, settings: dict[str, str]
 ) -> None:
     client = SyncClient([settings["listen-client-urls"]])
@@ -154,8 +154,8 @@ def test_a_directory_in_use_and_one_of_another_program_are_refused_with_a_senten
         assert "data/member/wal" in second.stderr
         assert is_healthy(client)
         assert serve.signal(signal.SIGTERM) == Exit.OK
-    (command.folder / "redis").mkdir()
-    (command.folder / "redis" / "dump.rdb").write_bytes(b"REDIS0011")
+    (command.directory / "redis").mkdir()
+    (command.directory / "redis" / "dump.rdb").write_bytes(b"REDIS0011")
     other = command("serve", *flags({**settings, "data-dir": "redis"}))
     assert other.returncode == Exit.FAILED
     assert "data that is not raftkv's (dump.rdb)" in other.stderr
@@ -164,10 +164,10 @@ def test_a_directory_in_use_and_one_of_another_program_are_refused_with_a_senten
         assert len(done.stderr.splitlines()) == 1
 
 
-def test_a_member_with_fault_verbs_ends_with_its_disk_and_says_why(
+def test_injected_fsync_failure_stops_the_member_with_a_reason(
     command: Command, settings: dict[str, str]
 ) -> None:
-    token = command.folder / "token"
+    token = command.directory / "token"
     token.write_text("a token that is none")
     token.chmod(0o600)
     words = ["serve", "--chaos", "--chaos-token-file", "token", *flags(settings)]
@@ -192,13 +192,15 @@ def test_a_member_with_fault_verbs_ends_with_its_disk_and_says_why(
         assert "sync failed: Input/output error (injected fault)" in serve.text()
 
 
-def test_a_token_in_the_environment_is_not_misspelt(command: Command, settings: dict[str, str]) -> None:
+def test_chaos_token_variable_is_accepted_and_logged(command: Command, settings: dict[str, str]) -> None:
     client = SyncClient([settings["listen-client-urls"]])
     given = {"RAFTKV_CHAOS": "true", "RAFTKV_CHAOS_TOKEN": "0123456789abcdef"}
     with command.started("serve", *flags(settings), **given) as serve:
         assert wait_until(lambda: is_healthy(client), SECONDS), serve.text()
         assert "unknown environment variable" not in serve.text()
-        # a variable that was forgotten somewhere must not go unseen
-        told = "fault injection is enabled (--chaos), for tests only; the token is from RAFTKV_CHAOS_TOKEN"
-        assert f"warning solo: {told}\n" in serve.text()
+        # A leftover variable must not enable fault injection unnoticed.
+        reported = (
+            "fault injection is enabled (--chaos), for tests only; the token is from RAFTKV_CHAOS_TOKEN"
+        )
+        assert f"warning solo: {reported}\n" in serve.text()
         assert serve.signal(signal.SIGTERM) == Exit.OK

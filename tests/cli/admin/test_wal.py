@@ -1,4 +1,4 @@
-"""``raftkv wal dump`` and ``raftkv wal verify``: what they show, what they call damaged, what they touch."""
+"""``raftkv wal dump`` and ``raftkv wal verify``: their output, corruption reports, and read-only access."""
 
 import asyncio
 import json
@@ -8,13 +8,23 @@ from typing import Any
 
 import pytest
 
+from raftkv.cli.admin.wal import describe_entry
 from raftkv.cli.exits import Exit
 from raftkv.cli.parser import build_parser
 from raftkv.errors import ConfigError, StorageCorrupt
 from raftkv.raft import Configuration, Entry, EntryKind, HardState, Snapshot, bootstrap_entry
 from raftkv.raft.ready import Write
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest
-from raftkv.server.state.commands import PublishMember, RequestId, encode_command
+from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
+from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
+from raftkv.server.state.commands import (
+    CheckpointLeases,
+    CommandRequest,
+    ExpireLease,
+    PublishMember,
+    RequestId,
+    encode_command,
+)
 from raftkv.server.state.membership import encode_members
 from raftkv.server.storage.disk import FileDisk
 from raftkv.server.storage.records import Metadata
@@ -35,13 +45,15 @@ REQUESTS = (
 CONFIGURATION = Configuration((0xA1, 0xA2))
 
 
-async def make_log(folder: Path) -> SnapshotRef:
-    """Make a member's folder: every kind of command, two snapshots, released segments; killed, not closed."""
+async def make_log(directory: Path) -> SnapshotRef:
+    """Create a killed member's data directory, with commands, snapshots and released segments."""
     disk = FileDisk()
     first = bootstrap_entry((0xA1, 0xA2), encode_members([]))
-    directory = str(folder / "member" / "wal")
+    wal_directory = str(directory / "member" / "wal")
     metadata = Metadata(0xC1, 0xA1, "n1")
-    wal, _ = await Wal.create(disk, directory, metadata, HardState(1, 0, 1), [first], segment_bytes=SEGMENT)
+    wal, _ = await Wal.create(
+        disk, wal_directory, metadata, HardState(1, 0, 1), [first], segment_bytes=SEGMENT
+    )
     index = 1
     refs: list[SnapshotRef] = []
     for term in (2, 3):
@@ -51,7 +63,7 @@ async def make_log(folder: Path) -> SnapshotRef:
             entries.append(Entry(term, index := index + 1, EntryKind.COMMAND, data))
         await wal.save([Write(1, HardState(term, 0xA1, index), 0, tuple(entries), ())])
         snapshot = Snapshot(index, term, CONFIGURATION)
-        snapshots = SnapshotDirectory(disk, str(folder / "member" / "snap"))
+        snapshots = SnapshotDirectory(disk, str(directory / "member" / "snap"))
         draft = await snapshots.create(SnapshotMeta(0xC1, snapshot, 5, 3, 1))
         await draft.write(Block("store", 1, b"content"))
         await draft.finish()
@@ -67,7 +79,7 @@ async def make_log(folder: Path) -> SnapshotRef:
 
 @pytest.fixture
 async def member(tmp_path: Path) -> Path:
-    """A member's data folder."""
+    """A member's data directory."""
     await make_log(tmp_path)
     return tmp_path
 
@@ -82,8 +94,10 @@ def run(*arguments: object) -> int:
     return code
 
 
-def report(capsys: pytest.CaptureFixture[str], verb: str, member: Path, *options: str) -> dict[str, Any]:
-    run(verb, member, "--json", *options)
+def report(
+    capsys: pytest.CaptureFixture[str], subcommand: str, member: Path, *options: str
+) -> dict[str, Any]:
+    run(subcommand, member, "--json", *options)
     found: dict[str, Any] = json.loads(capsys.readouterr().out)
     return found
 
@@ -112,10 +126,12 @@ def test_a_dump_shows_every_record_with_its_command(member: Path, capsys: pytest
         "intact\n",
     ):
         assert line in text, line
-    assert max(map(len, text.splitlines())) < 400, "long keys are cut"
+    assert max(map(len, text.splitlines())) < 400, "long keys are truncated"
 
 
-def test_the_first_entry_s_members_are_shown(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_dump_shows_the_voters_of_the_bootstrap_entry(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     async def create() -> None:
         disk = FileDisk()
         first = bootstrap_entry((0xA1, 0xA2), b"")
@@ -130,7 +146,7 @@ def test_the_first_entry_s_members_are_shown(tmp_path: Path, capsys: pytest.Capt
     assert "1 (term 1) configuration: voters a1 a2" in capsys.readouterr().out
 
 
-def test_a_dump_as_json_has_the_same(member: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_json_dump_has_the_same_records(member: Path, capsys: pytest.CaptureFixture[str]) -> None:
     found = report(capsys, "dump", member)
     entries = [r for batch in found["batches"] for r in batch["records"] if r["type"] == "entry"]
     assert [entry["index"] for entry in entries] == list(range(9, 17))
@@ -160,18 +176,20 @@ def test_a_limit_shows_the_last_records_only(
 
 
 @pytest.mark.parametrize("below", ["", "member", "member/wal"])
-def test_the_folder_may_be_given_at_each_level(
+def test_data_member_and_wal_directories_are_all_accepted(
     below: str, member: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert report(capsys, "verify", member / below)["sound"] is True
 
 
-def test_a_folder_without_a_log_is_a_wrong_argument(tmp_path: Path) -> None:
+def test_directory_without_a_wal_is_a_usage_error(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="no WAL found"):
         run("verify", tmp_path)
 
 
-def test_a_torn_tail_is_sound_and_reported(member: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_torn_tail_is_reported_but_is_not_corruption(
+    member: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     last = segments(member)[-1]
     used = len(last.read_bytes().rstrip(b"\0"))
     flip(last, used - 3)
@@ -180,7 +198,7 @@ def test_a_torn_tail_is_sound_and_reported(member: Path, capsys: pytest.CaptureF
     assert report(capsys, "verify", member)["torn"]["segment"] == last.name
 
 
-def test_damage_is_told_with_segment_offset_and_advice(
+def test_corruption_is_reported_with_segment_offset_and_advice(
     member: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     first = segments(member)[0]
@@ -196,17 +214,15 @@ def test_damage_is_told_with_segment_offset_and_advice(
     }
 
 
-def test_a_missing_segment_is_damage(member: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_missing_segment_is_corruption(member: Path, capsys: pytest.CaptureFixture[str]) -> None:
     first = segments(member)[0]
-    assert first.name == segment_name(2), "the one before is released"
+    assert first.name == segment_name(2), "the previous segment was released"
     first.unlink()
     assert report(capsys, "verify", member)["damage"]["reason"] == "the segment is missing"
 
 
 @pytest.mark.parametrize("how", ["flipped", "missing"])
-def test_a_snapshot_that_counts_is_verified_too(
-    how: str, member: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_registered_snapshot_is_verified(how: str, member: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = member / "member" / "snap" / snapshot_name(Snapshot(15, 3, CONFIGURATION))
     if how == "missing":
         path.unlink()
@@ -223,16 +239,14 @@ def test_nothing_is_changed_and_no_lock_is_taken(member: Path, capsys: pytest.Ca
     draft = member / "member" / "wal" / f"{segment_name(9)}.draft"
     draft.write_bytes(b"left over")
     before = {path: (path.stat().st_mtime_ns, path.stat().st_size) for path in member.rglob("*")}
-    for verb in ("dump", "verify"):
-        run(verb, member)
+    for subcommand in ("dump", "verify"):
+        run(subcommand, member)
     after = {path: (path.stat().st_mtime_ns, path.stat().st_size) for path in member.rglob("*")}
     assert after == before
     capsys.readouterr()
 
 
-async def test_a_log_that_is_in_use_can_be_looked_at_and_that_is_said(
-    member: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+async def test_wal_in_use_can_be_read_with_a_notice(member: Path, capsys: pytest.CaptureFixture[str]) -> None:
     disk = FileDisk()
     wal, _ = await Wal.open(disk, str(member / "member" / "wal"), segment_bytes=SEGMENT)
     code = await asyncio.get_running_loop().run_in_executor(None, lambda: run("verify", member))
@@ -240,3 +254,21 @@ async def test_a_log_that_is_in_use_can_be_looked_at_and_that_is_said(
     await disk.close()
     assert code == Exit.OK
     assert f"process {os.getpid()} has this log open" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("request_", "text"),
+    [
+        (PutRequest(b"k", b"four"), "put 'k', 4 bytes"),
+        (CompactionRequest(7), "compact to revision 7"),
+        (AlarmRequest(AlarmAction.ACTIVATE, 255, AlarmType.NOSPACE), "activate alarm nospace of member ff"),
+        (LeaseGrantRequest(60, -1), "grant lease ffffffffffffffff for 60 s"),
+        (LeaseRevokeRequest(0x1234), "revoke lease 0000000000001234"),
+        (ExpireLease(5, 7, 3), "expire lease 0000000000000007, proposed in term 5"),
+        (CheckpointLeases(5, [], 3), "checkpoint the TTLs of 0 leases, proposed in term 5"),
+        (AlarmRequest(AlarmAction.DEACTIVATE, 0, 9), "deactivate alarm 9 of member 0"),
+    ],
+)
+def test_command_is_described_in_one_line(request_: CommandRequest, text: str) -> None:
+    entry = Entry(1, 2, EntryKind.COMMAND, encode_command(RequestId(1, 1, 1), request_))
+    assert describe_entry(entry) == ("command", text)

@@ -1,4 +1,4 @@
-"""``raftkv history check`` of watches, leases, locks and elections: anomalies as text and as JSON."""
+"""``raftkv history check`` for watches, leases, locks and elections: anomalies as text and as JSON."""
 
 import json
 import signal
@@ -31,8 +31,8 @@ HELD = [
 
 
 @pytest.fixture(autouse=True)
-def own_signals() -> Iterator[None]:
-    """The command sets a handler of SIGTERM; the tests' process gets its own back."""
+def keep_signal_handler() -> Iterator[None]:
+    """Restore the SIGTERM handler, which the command replaces."""
     before = signal.getsignal(signal.SIGTERM)
     yield
     signal.signal(signal.SIGTERM, before)
@@ -48,7 +48,7 @@ def check(model: str, file: Path, lines: Iterator[str], *words: str) -> int:
     return main(["history", "check", "--model", model, *words, str(file)])
 
 
-def test_right_histories_of_each_model_are_valid(file: Path, capsys: Output) -> None:
+def test_correct_history_of_each_model_is_valid(file: Path, capsys: Output) -> None:
     changes = [put(2, b"k")]
     assert check("watch", file, write_watches(WatchRun([WatchStream(0, b"other", final=True)], changes))) == 0
     assert check("lease", file, write_leases(LeaseRun([ok(0, 1, "grant", 7, 5, told=(1, 5))]))) == 0
@@ -65,7 +65,7 @@ def test_right_histories_of_each_model_are_valid(file: Path, capsys: Output) -> 
     ]
 
 
-def test_anomalies_are_named_and_told_in_a_sentence(file: Path, capsys: Output) -> None:
+def test_anomalies_are_named_and_explained(file: Path, capsys: Output) -> None:
     assert check("lock", file, write_locks(LockRun(HELD, fenced=False))) == 1
     first, name, text, *_ = capsys.readouterr().out.splitlines()
     assert first.endswith("overlap; expected under pauses of a lock without fencing")
@@ -78,7 +78,7 @@ def test_anomalies_are_named_and_told_in_a_sentence(file: Path, capsys: Output) 
     assert "  converged:\n    watch 0 of 'k' from revision 1: was at 0" in capsys.readouterr().out
 
 
-def test_json_has_keys_that_are_no_text(file: Path, capsys: Output) -> None:
+def test_json_output_handles_keys_that_are_not_utf8(file: Path, capsys: Output) -> None:
     assert check("lock", file, write_locks(LockRun(HELD, fenced=False)), "--json") == 1
     found = json.loads(capsys.readouterr().out)
     assert (found["verdict"], found["fenced"], found["operations"]) == ("invalid", False, 2)

@@ -1,4 +1,4 @@
-"""The verbs of a client against one real member: what etcdctl has no like of, and what goes on in time."""
+"""Client subcommands against one real member: those that etcdctl lacks, and the long-running ones."""
 
 import io
 import json
@@ -29,8 +29,8 @@ _numbers = count()
 
 
 @pytest.fixture(scope="module")
-def alone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Command]:
-    """The command in a folder whose cluster of one member runs."""
+def single(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Command]:
+    """The command in a directory with a running one-member cluster."""
     command = Command(tmp_path_factory.mktemp("alone"))
     started = command("up", "--ports", ports_text(free_ports(2)))
     assert started.returncode == 0, started.stderr
@@ -39,9 +39,9 @@ def alone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Command]:
 
 
 @pytest.fixture(autouse=True)
-def here(alone: Command, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Let ``main`` find that cluster."""
-    monkeypatch.setattr(os, "environ", environment(RAFTKV_DATA=str(alone.root)))
+def here(single: Command, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Point ``main`` at that cluster."""
+    monkeypatch.setattr(os, "environ", environment(RAFTKV_DATA=str(single.root)))
     before = signal.getsignal(signal.SIGTERM)
     yield
     signal.signal(signal.SIGTERM, before)
@@ -49,7 +49,7 @@ def here(alone: Command, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 @pytest.fixture
 def name() -> str:
-    """The beginning of the test's own keys."""
+    """A key prefix that is unique to the test."""
     return f"test-{next(_numbers)}/"
 
 
@@ -61,15 +61,15 @@ def run(*words: str) -> None:
     assert main(words) == Exit.OK
 
 
-def told(capsys: Output, *words: str, code: int = Exit.OK) -> Any:
-    """Run a verb in this process and return its JSON."""
+def run_json(capsys: Output, *words: str, code: int = Exit.OK) -> Any:
+    """Run a subcommand in this process and return its parsed JSON output."""
     capsys.readouterr()
     assert main([*words, "--json"]) == code
     return json.loads(capsys.readouterr().out)
 
 
 def revision(capsys: Output) -> int:
-    return int(told(capsys, "get", "x", "--prefix", "--count-only")["header"]["revision"])
+    return int(run_json(capsys, "get", "x", "--prefix", "--count-only")["header"]["revision"])
 
 
 # ---------------------------------------------------------------- history and diff
@@ -84,20 +84,20 @@ def test_history_shows_each_value_with_its_revision(name: str, capsys: Output) -
     lines = [f"revision {first}: red", f"revision {first + 2}: blue\\n", f"revision {first + 3}: deleted"]
     assert capsys.readouterr().out.splitlines() == lines
     run("put", name, "green")
-    changes = told(capsys, "history", name)["changes"]
+    changes = run_json(capsys, "history", name)["changes"]
     assert [change["type"] for change in changes] == ["PUT", "PUT", "DELETE", "PUT"]
-    assert told(capsys, "history", name, "--limit", "1")["changes"] == changes[-1:]
-    assert told(capsys, "history", f"{name}never", code=Exit.NOT_FOUND)["changes"] == []
+    assert run_json(capsys, "history", name, "--limit", "1")["changes"] == changes[-1:]
+    assert run_json(capsys, "history", f"{name}never", code=Exit.NOT_FOUND)["changes"] == []
 
 
-def test_a_key_called_check_has_a_history_too(capsys: Output) -> None:
+def test_history_works_for_a_key_named_check(capsys: Output) -> None:
     run("put", "check", "mate")
     capsys.readouterr()
     run("history", "--", "check")
     assert capsys.readouterr().out.endswith(": mate\n")
 
 
-def test_diff_shows_what_changed_and_passes_over_what_was_written_again(name: str, capsys: Output) -> None:
+def test_diff_shows_changes_and_ignores_rewrites_of_the_same_value(name: str, capsys: Output) -> None:
     for key, value in (("a", "1"), ("b", "2"), ("c", "3")):
         run("put", f"{name}{key}", value)
     before = revision(capsys)
@@ -118,10 +118,10 @@ def test_diff_shows_what_changed_and_passes_over_what_was_written_again(name: st
         f"-{name}c: 3",
         f"+{name}d: ",
     ]
-    changes = told(capsys, "diff", str(before), str(before + 1), "--prefix", name)["changes"]
+    changes = run_json(capsys, "diff", str(before), str(before + 1), "--prefix", name)["changes"]
     assert changes == []
-    told_ = told(capsys, "diff", str(before + 1), str(before + 3), "--prefix", name)
-    assert [(one["key"], one["before"], one["after"]) for one in told_["changes"]] == [
+    result = run_json(capsys, "diff", str(before + 1), str(before + 3), "--prefix", name)
+    assert [(one["key"], one["before"], one["after"]) for one in result["changes"]] == [
         (f"{name}b", "2", "two"),
         (f"{name}c", "3", None),
     ]
@@ -130,11 +130,11 @@ def test_diff_shows_what_changed_and_passes_over_what_was_written_again(name: st
 # ---------------------------------------------------------------- export and import
 
 
-def test_an_export_can_be_imported_again_and_again(name: str, capsys: Output, tmp_path: Path) -> None:
-    lease = told(capsys, "lease", "grant", "600")["id"]
+def test_export_can_be_imported_repeatedly(name: str, capsys: Output, tmp_path: Path) -> None:
+    lease = run_json(capsys, "lease", "grant", "600")["id"]
     run("put", f"{name}text", "ä\n")
     run("put", f"{name}leased", "x", "--lease", lease)
-    SyncClient([told(capsys, "endpoint", "status")[0]["endpoint"]]).put(f"{name}bytes".encode(), b"\xff")
+    SyncClient([run_json(capsys, "endpoint", "status")[0]["endpoint"]]).put(f"{name}bytes".encode(), b"\xff")
     capsys.readouterr()
     run("export", "--prefix", name)
     text = capsys.readouterr().out
@@ -143,29 +143,34 @@ def test_an_export_can_be_imported_again_and_again(name: str, capsys: Output, tm
     assert lines[0] == {"key": f"{name}bytes", "value": {"base64": "/w=="}}
     file = tmp_path / "keys.jsonl"
     file.write_text(text, encoding="utf-8")
-    assert told(capsys, "import", str(file)) == {"written": 0, "unchanged": 2, "leased": 1, "different": 0}
+    assert run_json(capsys, "import", str(file)) == {
+        "written": 0,
+        "unchanged": 2,
+        "leased": 1,
+        "different": 0,
+    }
     run("del", name, "--prefix")
-    assert told(capsys, "import", str(file), "--prefix", f"{name}t")["written"] == 1
-    assert told(capsys, "import", str(file), "--leased") == {
+    assert run_json(capsys, "import", str(file), "--prefix", f"{name}t")["written"] == 1
+    assert run_json(capsys, "import", str(file), "--leased") == {
         "written": 2,
         "unchanged": 1,
         "leased": 0,
         "different": 0,
     }
-    assert told(capsys, "get", name, "--prefix")["count"] == 3
+    assert run_json(capsys, "get", name, "--prefix")["count"] == 3
 
     file.write_text("".join(text.splitlines(keepends=True)[:-1]), encoding="utf-8")
     run("del", name, "--prefix")
-    assert told(capsys, "import", str(file), code=Exit.FAILED)["error"].startswith(
+    assert run_json(capsys, "import", str(file), code=Exit.FAILED)["error"].startswith(
         f"{file}, line 3: the file ends after 2 of 3"
     )
-    assert told(capsys, "get", name, "--prefix")["count"] == 1  # the other one was leased
+    assert run_json(capsys, "get", name, "--prefix")["count"] == 1  # the other one was leased
     for line in (b"{}", b"\xff", b"[" * 100_000, b'{"format":"raftkv-export/1","keys":1e999}'):
         file.write_bytes(line + b"\n")
-        assert f"{file}, line 1: " in told(capsys, "import", str(file), code=Exit.FAILED)["error"]
+        assert f"{file}, line 1: " in run_json(capsys, "import", str(file), code=Exit.FAILED)["error"]
 
 
-def test_an_import_leaves_alone_what_was_written_since(name: str, capsys: Output, tmp_path: Path) -> None:
+def test_import_keeps_values_written_after_the_export(name: str, capsys: Output, tmp_path: Path) -> None:
     file = tmp_path / "keys.jsonl"
     run("put", f"{name}k", "old")
     capsys.readouterr()
@@ -173,16 +178,21 @@ def test_an_import_leaves_alone_what_was_written_since(name: str, capsys: Output
     file.write_text(capsys.readouterr().out, encoding="utf-8")
     run("put", f"{name}k", "new")
     capsys.readouterr()
-    assert told(capsys, "import", str(file)) == {"written": 0, "unchanged": 1, "leased": 0, "different": 1}
-    assert told(capsys, "get", f"{name}k")["kvs"][0]["value"] == "new"
+    assert run_json(capsys, "import", str(file)) == {
+        "written": 0,
+        "unchanged": 1,
+        "leased": 0,
+        "different": 1,
+    }
+    assert run_json(capsys, "get", f"{name}k")["kvs"][0]["value"] == "new"
 
 
-def test_more_keys_than_one_txn_takes_go_both_ways(name: str, capsys: Output, tmp_path: Path) -> None:
+def test_import_and_export_handle_more_keys_than_one_txn(name: str, capsys: Output, tmp_path: Path) -> None:
     file = tmp_path / "keys.jsonl"
     lines = [{"format": "raftkv-export/1", "keys": 1200}]
     lines += [{"key": f"{name}{number:04}", "value": "v"} for number in range(1200)]
     file.write_text("".join(f"{json.dumps(line)}\n" for line in lines), encoding="utf-8")
-    assert told(capsys, "import", str(file))["written"] == 1200
+    assert run_json(capsys, "import", str(file))["written"] == 1200
     capsys.readouterr()
     run("export", "--prefix", name)
     assert len(capsys.readouterr().out.splitlines()) == 1201
@@ -191,9 +201,7 @@ def test_more_keys_than_one_txn_takes_go_both_ways(name: str, capsys: Output, tm
 # ---------------------------------------------------------------- watches
 
 
-def test_a_watch_prints_changes_and_runs_a_command_for_each(
-    alone: Command, name: str, capsys: Output
-) -> None:
+def test_watch_prints_events_and_runs_a_command_for_each(single: Command, name: str, capsys: Output) -> None:
     start = str(revision(capsys) + 1)
     run("put", f"{name}a", "1")
     run("del", f"{name}a")
@@ -201,14 +209,14 @@ def test_a_watch_prints_changes_and_runs_a_command_for_each(
     run("watch", name, "--prefix", "--rev", start, "--prev-kv", "--limit", "2")
     assert capsys.readouterr().out == f"PUT\n{name}a\n1\nDELETE\n{name}a\n1\n{name}a\n\n"
     script = 'echo "$ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE"'
-    done = alone("watch", f"{name}a", "--rev", start, "--limit", "1", "--", "sh", "-c", script)
+    done = single("watch", f"{name}a", "--rev", start, "--limit", "1", "--", "sh", "-c", script)
     assert (done.returncode, done.stdout) == (0, f'PUT\n{name}a\n1\n"PUT" "{name}a" "1"\n')
-    failing = alone("watch", f"{name}a", "--rev", start, "--", "false")
+    failing = single("watch", f"{name}a", "--rev", start, "--", "false")
     assert (failing.returncode, failing.stderr) == (1, "raftkv: false exited with code 1\n")
 
 
-def test_a_watch_goes_on_until_it_is_interrupted(alone: Command, name: str) -> None:
-    with alone.started("watch", "--json", RAFTKV_WATCH_KEY=name) as watching:
+def test_watch_runs_until_interrupted(single: Command, name: str) -> None:
+    with single.started("watch", "--json", RAFTKV_WATCH_KEY=name) as watching:
         assert wait_until(lambda: writes_until_seen(name, watching.text), SECONDS)
         assert watching.signal(signal.SIGINT) == Exit.INTERRUPTED
     first = json.loads(watching.text().splitlines()[0])
@@ -216,17 +224,17 @@ def test_a_watch_goes_on_until_it_is_interrupted(alone: Command, name: str) -> N
 
 
 def writes_until_seen(key: str, text: Any) -> bool:
-    """Write, and tell whether a watch that was not there at first has seen any of it."""
+    """Write the key, and return whether the watch, which may still be starting, has printed it."""
     run("put", key, "x")
     return key in text()
 
 
-def test_watches_are_read_line_by_line(alone: Command, name: str, capsys: Output) -> None:
+def test_interactive_watch_reads_one_watch_per_line(single: Command, name: str, capsys: Output) -> None:
     start = revision(capsys) + 1
     run("put", f"{name}a", "1")
     run("put", f"{name}b", "2")
     lines = [f"watch {name}{key} --rev {start} --limit 1" for key in "ab"]
-    done = alone("watch", "-i", stdin="\n".join([*lines, "look", ""]))
+    done = single("watch", "-i", stdin="\n".join([*lines, "look", ""]))
     assert done.returncode == Exit.OK
     assert {f"PUT\n{name}a\n1\n", f"PUT\n{name}b\n2\n"} == {*re.findall(r"PUT\n.*\n.*\n", done.stdout)}
     assert "raftkv: look: each line must start with watch" in done.stderr
@@ -235,76 +243,76 @@ def test_watches_are_read_line_by_line(alone: Command, name: str, capsys: Output
 # ---------------------------------------------------------------- leases, locks, elections
 
 
-def test_a_lease_from_its_grant_to_its_end(name: str, capsys: Output) -> None:
-    lease = told(capsys, "lease", "grant", "100")["id"]
+def test_lease_lifecycle(name: str, capsys: Output) -> None:
+    lease = run_json(capsys, "lease", "grant", "100")["id"]
     run("put", name, "x", "--lease", lease)
-    left = told(capsys, "lease", "timetolive", lease, "--keys")
+    left = run_json(capsys, "lease", "timetolive", lease, "--keys")
     assert (left["granted_ttl"], left["keys"]) == (100, [name])
-    assert told(capsys, "lease", "keep-alive", lease, "--once") == {"id": lease, "ttl": 100}
-    assert {"id": lease} in told(capsys, "lease", "list")
+    assert run_json(capsys, "lease", "keep-alive", lease, "--once") == {"id": lease, "ttl": 100}
+    assert {"id": lease} in run_json(capsys, "lease", "list")
     run("lease", "revoke", lease)
-    assert told(capsys, "lease", "timetolive", lease, code=Exit.NOT_FOUND)["ttl"] == -1
-    assert told(capsys, "lease", "revoke", lease, code=Exit.NOT_FOUND)["kind"] == "LeaseNotFound"
+    assert run_json(capsys, "lease", "timetolive", lease, code=Exit.NOT_FOUND)["ttl"] == -1
+    assert run_json(capsys, "lease", "revoke", lease, code=Exit.NOT_FOUND)["kind"] == "LeaseNotFound"
     assert main(["lease", "keep-alive", lease]) == Exit.NOT_FOUND
-    assert told(capsys, "get", name, code=Exit.NOT_FOUND)["kvs"] == []
+    assert run_json(capsys, "get", name, code=Exit.NOT_FOUND)["kvs"] == []
 
 
-def test_a_command_runs_under_a_lock(alone: Command, name: str) -> None:
-    done = alone(
+def test_a_command_runs_under_a_lock(single: Command, name: str) -> None:
+    done = single(
         "lock", name, "--ttl", "5", "--", "sh", "-c", 'echo "$ETCD_LOCK_KEY $ETCD_LOCK_REV"; exit 42'
     )
     assert done.returncode == 42
     assert re.fullmatch(rf"{name}/[0-9a-f]+ \d+\n", done.stdout)
 
 
-def second(alone: Command) -> Command:
-    """Return the command in another folder, for one that runs beside the first."""
-    (alone.folder / "second").mkdir(exist_ok=True)
-    return Command(alone.folder / "second")
+def second(single: Command) -> Command:
+    """Return the command in a second directory, so that two can run concurrently."""
+    (single.directory / "second").mkdir(exist_ok=True)
+    return Command(single.directory / "second")
 
 
-def test_a_lock_is_held_until_ctrl_c_and_then_others_have_it(
-    alone: Command, name: str, capsys: Output
+def test_lock_is_held_until_ctrl_c_and_then_passes_to_the_waiter(
+    single: Command, name: str, capsys: Output
 ) -> None:
-    with alone.started("lock", name) as holding:
+    with single.started("lock", name) as holding:
         holding.wait_for(f"{name}/")
-        with second(alone).started("lock", name, "echo", "mine", RAFTKV_DATA=str(alone.root)) as waiting:
-            assert wait_until(lambda: told(capsys, "get", f"{name}/", "--prefix")["count"] == 2, SECONDS)
+        with second(single).started("lock", name, "echo", "mine", RAFTKV_DATA=str(single.root)) as waiting:
+            assert wait_until(lambda: run_json(capsys, "get", f"{name}/", "--prefix")["count"] == 2, SECONDS)
             assert waiting.text() == ""
             assert holding.signal(signal.SIGINT) == Exit.OK
             assert waiting.process.wait(SECONDS) == Exit.OK
             assert waiting.text() == "mine\n"
-    assert told(capsys, "get", f"{name}/", "--prefix")["count"] == 0
+    assert run_json(capsys, "get", f"{name}/", "--prefix")["count"] == 0
 
 
-def test_who_loses_a_lock_is_ended(alone: Command, name: str, capsys: Output) -> None:
-    with alone.started("lock", name, "--ttl", "1", "sleep", "60") as holding:
-        assert wait_until(lambda: told(capsys, "get", f"{name}/", "--prefix")["count"] == 1, SECONDS)
-        lease = told(capsys, "get", f"{name}/", "--prefix")["kvs"][0]["lease"]
+def test_command_is_terminated_when_its_lock_is_lost(single: Command, name: str, capsys: Output) -> None:
+    with single.started("lock", name, "--ttl", "1", "sleep", "60") as holding:
+        assert wait_until(lambda: run_json(capsys, "get", f"{name}/", "--prefix")["count"] == 1, SECONDS)
+        lease = run_json(capsys, "get", f"{name}/", "--prefix")["kvs"][0]["lease"]
         run("lease", "revoke", lease)
         assert holding.process.wait(SECONDS) == Exit.FAILED
     assert f"the lock {name} was lost, so sleep was terminated" in holding.text()
 
 
-def test_an_election_is_watched_and_won(alone: Command, name: str, capsys: Output) -> None:
-    with second(alone).started("elect", "-l", name, RAFTKV_DATA=str(alone.root)) as listening:
-        with alone.started("elect", name, "alice") as leading:
+def test_election_listener_sees_the_winner(single: Command, name: str, capsys: Output) -> None:
+    with second(single).started("elect", "-l", name, RAFTKV_DATA=str(single.root)) as listening:
+        with single.started("elect", name, "alice") as leading:
             leading.wait_for(f"{name}/")
             listening.wait_for("alice")
             assert leading.signal(signal.SIGINT) == Exit.OK
         assert listening.signal(signal.SIGINT) == Exit.INTERRUPTED
-    assert told(capsys, "get", f"{name}/", "--prefix")["count"] == 0
+    assert run_json(capsys, "get", f"{name}/", "--prefix")["count"] == 0
 
 
 # ---------------------------------------------------------------- mirrors, checks, endpoints
 
 
-def test_a_mirror_copies_what_is_there_and_what_changes(alone: Command, name: str, capsys: Output) -> None:
-    """The other cluster is the same one, and the copy has another prefix."""
+def test_mirror_copies_existing_keys_and_later_changes(single: Command, name: str, capsys: Output) -> None:
+    """The destination is the same cluster, under another prefix."""
     run("put", f"{name}a", "1")
-    words = ("make-mirror", url_of(alone), "--prefix", f"{name}", "--dest-prefix", f"copy-{name}")
-    with alone.started(*words) as mirroring:
-        assert wait_until(lambda: told(capsys, "get", f"copy-{name}", "--prefix")["count"] == 1, SECONDS)
+    words = ("make-mirror", url_of(single), "--prefix", f"{name}", "--dest-prefix", f"copy-{name}")
+    with single.started(*words) as mirroring:
+        assert wait_until(lambda: run_json(capsys, "get", f"copy-{name}", "--prefix")["count"] == 1, SECONDS)
         run("put", f"{name}b", "2")
         run("del", f"{name}a")
         assert wait_until(lambda: keys(capsys, f"copy-{name}") == [f"copy-{name}b"], SECONDS)
@@ -312,29 +320,29 @@ def test_a_mirror_copies_what_is_there_and_what_changes(alone: Command, name: st
 
 
 def keys(capsys: Output, prefix: str) -> list[str]:
-    return [pair["key"] for pair in told(capsys, "get", prefix, "--prefix")["kvs"]]
+    return [pair["key"] for pair in run_json(capsys, "get", prefix, "--prefix")["kvs"]]
 
 
-def test_checks_write_and_tidy_up(alone: Command, capsys: Output) -> None:
-    done = alone("check", "perf", "--time", "1s", "--json")
+def test_check_writes_keys_and_deletes_them(single: Command, capsys: Output) -> None:
+    done = single("check", "perf", "--time", "1s", "--json")
     answer = json.loads(done.stdout)
     assert answer["errors"] == 0
     assert answer["writes_per_second"] > 0
     assert done.returncode == (Exit.OK if answer["passed"] else Exit.FAILED)
-    with alone.started("check", "perf") as checking:
-        assert wait_until(lambda: told(capsys, "get", "/raftkv-check", "--prefix")["count"] > 0, SECONDS)
+    with single.started("check", "perf") as checking:
+        assert wait_until(lambda: run_json(capsys, "get", "/raftkv-check", "--prefix")["count"] > 0, SECONDS)
         assert checking.signal(signal.SIGINT) == Exit.INTERRUPTED
-    scale = alone("check", "datascale", "--keys", "300", "--auto-compact")
+    scale = single("check", "datascale", "--keys", "300", "--auto-compact")
     assert scale.returncode == Exit.OK, scale.stderr
     assert re.fullmatch(r"PASS: Approximate system memory used : -?\d+\.\d\d MB\.\n", scale.stdout)
-    assert told(capsys, "get", "/raftkv-check", "--prefix")["count"] == 0
+    assert run_json(capsys, "get", "/raftkv-check", "--prefix")["count"] == 0
 
 
-def test_endpoints_tell_how_they_are(alone: Command, capsys: Output) -> None:
-    url = url_of(alone)
-    [health] = told(capsys, "endpoint", "health", "--cluster")
+def test_endpoint_health_and_status(single: Command, capsys: Output) -> None:
+    url = url_of(single)
+    [health] = run_json(capsys, "endpoint", "health", "--cluster")
     assert (health["endpoint"], health["health"], health["error"]) == (url, True, "")
-    [status] = told(capsys, "endpoint", "status")
+    [status] = run_json(capsys, "endpoint", "status")
     assert (status["is_leader"], status["is_learner"], status["lag"]) == (True, False, 0)
     run("endpoint", "status", "-w", "table")
     head, row = capsys.readouterr().out.splitlines()
@@ -354,7 +362,7 @@ def test_endpoints_tell_how_they_are(alone: Command, capsys: Output) -> None:
 # ---------------------------------------------------------------- the shell
 
 
-def test_the_shell_runs_line_after_line(alone: Command, name: str) -> None:
+def test_shell_runs_each_line_and_continues_after_errors(single: Command, name: str) -> None:
     lines = [
         f"put {name} 'two words'",
         "# a remark",
@@ -363,16 +371,15 @@ def test_the_shell_runs_line_after_line(alone: Command, name: str) -> None:
         "get 'x",
         f"get {name}never",
     ]
-    done = alone("shell", stdin="\n".join(lines))
+    done = single("shell", stdin="\n".join(lines))
     assert done.returncode == Exit.NOT_FOUND
     assert done.stdout == "OK\ntwo words\n"
     for text in ("usage: raftkv get", "No closing quotation", f"there is no key '{name}never'"):
         assert text in done.stderr
-    assert alone("shell", "-w", "json", stdin=f"get {name}\nexit\nget {name}").stdout.count('"kvs"') == 1
+    assert single("shell", "-w", "json", stdin=f"get {name}\nexit\nget {name}").stdout.count('"kvs"') == 1
 
 
-def test_typed_lines_have_completion_and_a_history(alone: Command, name: str, tmp_path: Path) -> None:
-    """In a terminal, as a user sees it."""
+def test_shell_on_a_terminal_has_completion_and_history(single: Command, name: str, tmp_path: Path) -> None:
     run("put", f"{name}long-key", "found it")
     master, slave = os.openpty()
     seen = bytearray()
@@ -387,7 +394,7 @@ def test_typed_lines_have_completion_and_a_history(alone: Command, name: str, tm
     threading.Thread(target=read, daemon=True).start()
     process = subprocess.Popen(
         [sys.executable, "-m", "raftkv", "shell"],
-        env=environment(RAFTKV_DATA=str(alone.root), XDG_STATE_HOME=str(tmp_path), TERM="dumb"),
+        env=environment(RAFTKV_DATA=str(single.root), XDG_STATE_HOME=str(tmp_path), TERM="dumb"),
         stdin=slave,
         stdout=slave,
         stderr=slave,
@@ -412,7 +419,7 @@ def type_in(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     monkeypatch.setattr("sys.stdin", io.StringIO(text))
 
 
-def test_only_users_get_in_once_auth_is_on(
+def test_auth_enable_enforces_users_and_permissions(
     name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run("put", f"{name}colour", "red")
@@ -428,32 +435,36 @@ def test_only_users_get_in_once_auth_is_on(
     root, alice = ("--user", "root:root's word"), ("--user", "alice:alice's word")
     try:
         assert main(["get", f"{name}colour"]) == Exit.FAILED
-        assert told(capsys, "get", f"{name}colour", *alice)["count"] == 1
-        refused = told(capsys, "put", f"{name}colour", "blue", *alice, code=Exit.FAILED)
+        assert run_json(capsys, "get", f"{name}colour", *alice)["count"] == 1
+        refused = run_json(capsys, "put", f"{name}colour", "blue", *alice, code=Exit.FAILED)
         assert refused["error"] == "etcdserver: permission denied"
         type_in(monkeypatch, "another\n")
         run("user", "passwd", "alice", *root)
         assert main(["get", f"{name}colour", *alice]) == Exit.FAILED
-        assert told(capsys, "auth", "status", *root)["enabled"] is True
+        assert run_json(capsys, "auth", "status", *root)["enabled"] is True
     finally:
         run("auth", "disable", *root)
-    assert told(capsys, "user", "get", "alice") == {"user": "alice", "roles": ["reader"]}
+    assert run_json(capsys, "user", "get", "alice") == {"user": "alice", "roles": ["reader"]}
     may = {"role": "reader", "permission": "read", "key": name, "range_end": f"{name[:-1]}0"}
-    assert told(capsys, "role", "get", "reader") == told(capsys, "user", "get", "alice", "--detail") == [may]
+    assert (
+        run_json(capsys, "role", "get", "reader")
+        == run_json(capsys, "user", "get", "alice", "--detail")
+        == [may]
+    )
 
 
 @pytest.mark.parametrize(
     ("typed", "problem"),
     [(["a", "b"], "the passwords do not match"), (["", ""], "bob needs a password")],
 )
-def test_a_new_password_is_typed_twice(
+def test_new_password_must_be_confirmed_and_not_empty(
     typed: list[str], problem: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stdin.isatty", lambda: True)
     monkeypatch.setattr("getpass.getpass", lambda _: typed.pop(0))
     assert main(["user", "add", "bob"]) == Exit.USAGE
     assert problem in capsys.readouterr().err
-    assert "bob" not in [user["user"] for user in told(capsys, "user", "list")]
+    assert "bob" not in [user["user"] for user in run_json(capsys, "user", "list")]
 
 
 def test_debug_shows_no_password(capsys: Output) -> None:

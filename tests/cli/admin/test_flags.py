@@ -1,7 +1,8 @@
-"""Durations in the flags of ``serve`` and in ``lease grant``."""
+"""The flags of ``serve``: their agreement with ``Config``, and durations as values."""
 
 import pytest
 
+from raftkv.cli.admin.flags import FLAGS
 from raftkv.cli.parser import build_parser
 from raftkv.errors import ConfigError
 from raftkv.server.config import Config
@@ -34,3 +35,16 @@ def test_a_duration_is_not_rounded():
 
 def test_lease_grant_takes_a_duration():
     assert build_parser().parse_args(["lease", "grant", "2min"]).ttl == 120
+
+
+def test_serve_flags_match_the_config_fields() -> None:
+    simulators = {"max_learners"}
+    secrets = {"chaos_token"}  # only in the environment, because command lines are public
+    assert {flag.field for flag in FLAGS} == set(Config.__dataclass_fields__) - simulators - secrets
+
+
+def test_defaults_in_the_help_match_the_config() -> None:
+    values = [flag for flag in FLAGS if "NAME" not in flag.default and not flag.default.startswith("(")]
+    shown = {flag.field: flag.default for flag in values}
+    given = Config.from_flags(shown)
+    assert given == Config()

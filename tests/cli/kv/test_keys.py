@@ -1,18 +1,16 @@
-"""``get``, ``put``, ``del`` and ``txn``, against members that give one answer: what is asked and printed."""
+"""``get``, ``put``, ``del`` and ``txn`` against fake members: the requests sent and the output."""
 
 import base64
 import io
 import json
 import signal
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
-from typing import Any
 
 import pytest
 
 from raftkv.cli.exits import Exit
 from raftkv.cli.main import main
-from tests.cli.test_client import Member, closed_url
+from tests.cli.fake_member import Member, closed_url
 
 Output = pytest.CaptureFixture[str]
 Start = Callable[..., Member]
@@ -30,8 +28,8 @@ NOTHING = {"header": HEADER}
 
 
 @pytest.fixture(autouse=True)
-def own_surroundings(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """No developer's settings, and no handler of signals that stays."""
+def clean_environment(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Ignore a developer's settings, and restore the SIGTERM handler afterwards."""
     for name in ("ENDPOINTS", "WRITE_OUT", "COMMAND_TIMEOUT", "DIAL_TIMEOUT", "HEX", "DEBUG", "WATCH_KEY"):
         monkeypatch.delenv(f"RAFTKV_{name}", raising=False)
     before = signal.getsignal(signal.SIGTERM)
@@ -39,38 +37,27 @@ def own_surroundings(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     signal.signal(signal.SIGTERM, before)
 
 
-@pytest.fixture
-def member() -> Iterator[Start]:
-    """Start a member that answers so; it ends with the test."""
-    with ExitStack() as stack:
-
-        def start(body: dict[str, Any], status: int = 200) -> Member:
-            return stack.enter_context(Member(status, json.dumps(body).encode()).serving())
-
-        yield start
-
-
 def type_in(monkeypatch: pytest.MonkeyPatch, text: bytes) -> None:
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(text)))
 
 
-# ---------------------------------------------------------------- forms
+# ---------------------------------------------------------------- output formats
 
 
-def test_get_prints_etcdctls_two_lines_a_key(
-    member: Start, capfdbinary: pytest.CaptureFixture[bytes]
+def test_get_prints_two_lines_per_key_like_etcdctl(
+    json_member: Start, capfdbinary: pytest.CaptureFixture[bytes]
 ) -> None:
-    asked = member(RANGE)
-    assert main(["get", "--prefix", "", "--endpoints", asked.url]) == Exit.OK
+    server = json_member(RANGE)
+    assert main(["get", "--prefix", "", "--endpoints", server.url]) == Exit.OK
     assert capfdbinary.readouterr().out == b"foo\nbar\n\xff\n\n\n"
-    assert main(["get", "f", "--prefix", "--hex", "--endpoints", asked.url]) == Exit.OK
+    assert main(["get", "f", "--prefix", "--hex", "--endpoints", server.url]) == Exit.OK
     assert capfdbinary.readouterr().out.splitlines()[:2] == [rb"\x66\x6f\x6f", rb"\x62\x61\x72"]
-    ranges = [{name: body[name] for name in ("key", "range_end")} for _, body in asked.asked]
+    ranges = [{name: body[name] for name in ("key", "range_end")} for _, body in server.requests]
     assert ranges == [{"key": b64(b"\0"), "range_end": b64(b"\0")}, {"key": b64("f"), "range_end": b64("g")}]
 
 
-def test_text_is_text_in_json_and_other_bytes_are_marked(member: Start, capsys: Output) -> None:
-    url = member(RANGE).url
+def test_json_output_has_text_as_strings_and_binary_as_base64(json_member: Start, capsys: Output) -> None:
+    url = json_member(RANGE).url
     assert main(["get", "f", "z", "--json", "--endpoints", url]) == Exit.OK
     found = json.loads(capsys.readouterr().out)
     assert found["header"] == {"cluster_id": "ab", "member_id": "a", "revision": 7, "raft_term": 2}
@@ -89,8 +76,8 @@ def test_text_is_text_in_json_and_other_bytes_are_marked(member: Start, capsys: 
     assert "value" not in json.loads(capsys.readouterr().out)["kvs"][0]
 
 
-def test_fields_are_etcdctls_and_a_table_has_a_header(member: Start, capsys: Output) -> None:
-    url = member(RANGE).url
+def test_fields_and_table_formats(json_member: Start, capsys: Output) -> None:
+    url = json_member(RANGE).url
     assert main(["get", "f", "z", "-w", "fields", "--endpoints", url]) == Exit.OK
     lines = capsys.readouterr().out.splitlines()
     assert lines[:5] == [
@@ -109,47 +96,47 @@ def test_fields_are_etcdctls_and_a_table_has_a_header(member: Start, capsys: Out
     assert odd.split()[:2] == ["\\xff\\n", "-"]
 
 
-def test_only_the_count_or_only_values(member: Start, capsys: Output) -> None:
-    url = member(RANGE).url
+def test_count_only_and_print_value_only(json_member: Start, capsys: Output) -> None:
+    url = json_member(RANGE).url
     assert main(["get", "f", "--prefix", "--count-only", "--endpoints", url]) == Exit.OK
     assert capsys.readouterr().out == "5\n"
     assert main(["get", "foo", "--print-value-only", "--limit", "1", "--endpoints", url]) == Exit.OK
     assert capsys.readouterr().out.splitlines()[0] == "bar"
 
 
-# ---------------------------------------------------------------- what is not there
+# ---------------------------------------------------------------- missing keys
 
 
-def test_a_missing_key_is_told_on_stderr_and_by_the_exit_code(member: Start, capsys: Output) -> None:
-    url = member(NOTHING).url
+def test_missing_key_is_reported_on_stderr_and_in_the_exit_code(json_member: Start, capsys: Output) -> None:
+    url = json_member(NOTHING).url
     assert main(["get", "foo", "--endpoints", url]) == Exit.NOT_FOUND
-    told = capsys.readouterr()
-    assert (told.out, told.err) == ("", "raftkv: there is no key 'foo'\n")
+    captured = capsys.readouterr()
+    assert (captured.out, captured.err) == ("", "raftkv: there is no key 'foo'\n")
     assert main(["get", "foo", "--rev", "3", "--endpoints", url]) == Exit.NOT_FOUND
     assert "at revision 3" in capsys.readouterr().err
 
 
-def test_an_empty_range_and_a_deletion_of_nothing_are_no_errors(member: Start, capsys: Output) -> None:
-    url = member(NOTHING).url
+def test_empty_range_and_deleting_nothing_are_not_errors(json_member: Start, capsys: Output) -> None:
+    url = json_member(NOTHING).url
     assert main(["get", "foo", "--prefix", "--endpoints", url]) == Exit.OK
     assert "no key with the prefix 'foo'" in capsys.readouterr().err
     assert main(["del", "foo", "--endpoints", url]) == Exit.OK
-    told = capsys.readouterr()
-    assert (told.out, told.err) == ("0\n", "raftkv: there was no key 'foo'\n")
+    captured = capsys.readouterr()
+    assert (captured.out, captured.err) == ("0\n", "raftkv: there was no key 'foo'\n")
 
 
 # ---------------------------------------------------------------- requests
 
 
-def test_options_may_stand_before_between_and_behind(member: Start, capsys: Output) -> None:
-    asked = member({"header": HEADER, "prev_kv": FOO})
+def test_options_may_come_before_between_and_after_arguments(json_member: Start, capsys: Output) -> None:
+    server = json_member({"header": HEADER, "prev_kv": FOO})
     for words in (
-        ["--endpoints", asked.url, "put", "k", "--lease", "ff", "-1", "--prev-kv"],
-        ["put", "--prev-kv", "k", "--endpoints", asked.url, "--lease=ff", "--", "-1"],
+        ["--endpoints", server.url, "put", "k", "--lease", "ff", "-1", "--prev-kv"],
+        ["put", "--prev-kv", "k", "--endpoints", server.url, "--lease=ff", "--", "-1"],
     ):
         assert main(words) == Exit.OK
         assert capsys.readouterr().out == "OK\nfoo\nbar\n"
-    assert [body for _, body in asked.asked] == 2 * [
+    assert [body for _, body in server.requests] == 2 * [
         {
             "key": b64("k"),
             "value": b64("-1"),
@@ -161,16 +148,16 @@ def test_options_may_stand_before_between_and_behind(member: Start, capsys: Outp
     ]
 
 
-def test_a_value_that_is_not_given_is_read_from_stdin(member: Start, monkeypatch: pytest.MonkeyPatch) -> None:
-    asked = member(NOTHING)
+def test_missing_value_is_read_from_stdin(json_member: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    server = json_member(NOTHING)
     type_in(monkeypatch, b"line\n\xff\n")
-    assert main(["put", "k", "--endpoints", asked.url]) == Exit.OK
-    assert main(["put", "k", "--ignore-value", "--endpoints", asked.url]) == Exit.OK
-    assert [body["value"] for _, body in asked.asked] == [b64(b"line\n\xff\n"), ""]
+    assert main(["put", "k", "--endpoints", server.url]) == Exit.OK
+    assert main(["put", "k", "--ignore-value", "--endpoints", server.url]) == Exit.OK
+    assert [body["value"] for _, body in server.requests] == [b64(b"line\n\xff\n"), ""]
 
 
-def test_get_asks_as_etcdctl_does(member: Start) -> None:
-    asked = member(RANGE)
+def test_get_sends_the_same_request_as_etcdctl(json_member: Start) -> None:
+    server = json_member(RANGE)
     options = [
         "--limit",
         "3",
@@ -183,8 +170,8 @@ def test_get_asks_as_etcdctl_does(member: Start) -> None:
         "--consistency",
         "s",
     ]
-    assert main(["get", "a", "b", *options, "--endpoints", asked.url]) == Exit.OK
-    assert asked.asked == [
+    assert main(["get", "a", "b", *options, "--endpoints", server.url]) == Exit.OK
+    assert server.requests == [
         (
             "/v3/kv/range",
             {
@@ -220,7 +207,9 @@ def test_get_asks_as_etcdctl_does(member: Start) -> None:
         (["watch", "a", "b", "--prefix"], "choose one"),
     ],
 )
-def test_what_excludes_itself_is_a_usage_error(words: list[str], text: str, capsys: Output) -> None:
+def test_conflicting_or_invalid_arguments_are_a_usage_error(
+    words: list[str], text: str, capsys: Output
+) -> None:
     assert main([*words, "--endpoints", closed_url()]) == Exit.USAGE
     assert text in capsys.readouterr().err
 
@@ -228,20 +217,20 @@ def test_what_excludes_itself_is_a_usage_error(words: list[str], text: str, caps
 # ---------------------------------------------------------------- errors and the environment
 
 
-def test_errors_say_what_to_do_and_are_json_when_json_is_wanted(
-    member: Start, capsys: Output, monkeypatch: pytest.MonkeyPatch
+def test_errors_include_advice_in_text_and_in_json(
+    json_member: Start, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     message = "etcdserver: mvcc: database space exceeded"
-    url = member({"error": message, "code": 8, "message": message}, 429).url
+    url = json_member({"error": message, "code": 8, "message": message}, 429).url
     assert main(["put", "k", "v", "--endpoints", url]) == Exit.FAILED
     error = capsys.readouterr().err
     assert error.startswith(f"raftkv: {message}\n  free space: raftkv compaction REVISION")
     monkeypatch.setenv("RAFTKV_WRITE_OUT", "json")
     monkeypatch.setenv("RAFTKV_ENDPOINTS", url)
     assert main(["put", "k", "v"]) == Exit.FAILED
-    told = capsys.readouterr()
-    answer = json.loads(told.out)
-    assert told.err == ""
+    captured = capsys.readouterr()
+    answer = json.loads(captured.out)
+    assert captured.err == ""
     assert (answer["error"], answer["kind"], answer["code"]) == (message, "NoSpace", 1)
     assert "alarm disarm" in answer["advice"]
     with pytest.raises(SystemExit) as ended:
@@ -251,7 +240,7 @@ def test_errors_say_what_to_do_and_are_json_when_json_is_wanted(
     assert (answer["code"], answer["advice"]) == (2, "see raftkv put --help")
 
 
-def test_who_cannot_be_reached_is_told_with_the_way_out(capsys: Output) -> None:
+def test_unreachable_endpoint_is_reported_with_advice(capsys: Output) -> None:
     url = closed_url()
     assert main(["get", "k", "--endpoints", url]) == Exit.UNREACHABLE
     error = capsys.readouterr().err
@@ -260,21 +249,21 @@ def test_who_cannot_be_reached_is_told_with_the_way_out(capsys: Output) -> None:
     assert "--endpoints" in error
 
 
-def test_flags_go_before_the_environment(
-    member: Start, capsys: Output, monkeypatch: pytest.MonkeyPatch
+def test_flags_override_the_environment(
+    json_member: Start, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("RAFTKV_ENDPOINTS", f"{closed_url()},{closed_url()}")
     monkeypatch.setenv("RAFTKV_WRITE_OUT", "fields")
     monkeypatch.setenv("RAFTKV_HEX", "true")
-    assert main(["get", "k", "-w", "simple", "--endpoints", member(RANGE).url]) == Exit.OK
+    assert main(["get", "k", "-w", "simple", "--endpoints", json_member(RANGE).url]) == Exit.OK
     assert capsys.readouterr().out.startswith("\\x66")
     monkeypatch.setenv("RAFTKV_WRITE_OUT", "yaml")
     assert main(["get", "k"]) == Exit.USAGE
     assert "RAFTKV_WRITE_OUT=yaml: use simple, json, table, fields" in capsys.readouterr().err
 
 
-def test_debug_prints_a_request_that_can_be_sent_by_hand(member: Start, capsys: Output) -> None:
-    url = member(NOTHING).url
+def test_debug_prints_each_request_as_a_curl_command(json_member: Start, capsys: Output) -> None:
+    url = json_member(NOTHING).url
     assert main(["put", "k", "v", "--debug", "--endpoints", url]) == Exit.OK
     line = capsys.readouterr().err
     assert line.startswith(f'curl -s {url}/v3/kv/put -d \'{{"key": "aw=="')
@@ -296,19 +285,19 @@ put k -- -1
 """
 
 
-def test_a_txn_is_read_as_etcdctl_reads_it(
-    member: Start, capsys: Output, monkeypatch: pytest.MonkeyPatch
+def test_txn_accepts_the_syntax_of_etcdctl(
+    json_member: Start, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     responses = [
         {"response_put": {"header": {"revision": "7"}}},
         {"response_range": {"header": {"revision": "7"}, "kvs": [FOO], "count": "1"}},
         {"response_delete_range": {"header": {"revision": "7"}, "deleted": "1", "prev_kvs": [FOO]}},
     ]
-    asked = member({"header": HEADER, "succeeded": True, "responses": responses})
+    server = json_member({"header": HEADER, "succeeded": True, "responses": responses})
     type_in(monkeypatch, TXN)
-    assert main(["txn", "--endpoints", asked.url]) == Exit.OK
+    assert main(["txn", "--endpoints", server.url]) == Exit.OK
     assert capsys.readouterr().out == "SUCCESS\n\nOK\n\nfoo\nbar\n\n1\nfoo\nbar\n"
-    [(path, body)] = asked.asked
+    [(path, body)] = server.requests
     assert path == "/v3/kv/txn"
     assert body["compare"] == [
         {"target": "MOD", "result": "GREATER", "key": b64("k"), "mod_revision": "0"},
@@ -324,10 +313,10 @@ def test_a_txn_is_read_as_etcdctl_reads_it(
     assert body["failure"][0]["request_put"]["value"] == b64("-1")
 
 
-def test_a_txn_whose_guards_do_not_hold_has_its_own_exit_code(
-    member: Start, capsys: Output, monkeypatch: pytest.MonkeyPatch
+def test_failed_compare_has_its_own_exit_code(
+    json_member: Start, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    url = member(NOTHING).url
+    url = json_member(NOTHING).url
     type_in(monkeypatch, b'version("k") = 1\n\n\n\n')
     assert main(["txn", "--endpoints", url, "-i"]) == Exit.COMPARE_FAILED
     lines = capsys.readouterr().out.splitlines()
@@ -350,7 +339,7 @@ def test_a_txn_whose_guards_do_not_hold_has_its_own_exit_code(
         (b"\nget k --rev x\n", "invalid int value"),
     ],
 )
-def test_a_line_of_a_txn_that_makes_no_sense_is_named(
+def test_invalid_txn_line_is_quoted_in_the_error(
     text: bytes, reason: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     type_in(monkeypatch, text)

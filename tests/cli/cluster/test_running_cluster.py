@@ -1,4 +1,4 @@
-"""Verbs that look at a running cluster, or are refused by it."""
+"""Subcommands that inspect a running cluster, or that refuse to act while it runs."""
 
 import os
 import re
@@ -16,7 +16,7 @@ from tests.cli.command import SECONDS, Command, environment, ports_text
 pytestmark = pytest.mark.e2e
 
 
-def test_status_is_0_and_names_one_leader_when_all_is_well(running: Command) -> None:
+def test_status_of_a_healthy_cluster_exits_0_and_shows_one_leader(running: Command) -> None:
     done = running("status")
     assert done.returncode == Exit.OK
     lines = done.stdout.splitlines()
@@ -35,7 +35,7 @@ def test_status_as_json_has_ids_as_text_and_one_term(running: Command) -> None:
     assert len({member["member_id"] for member in view["members"]}) == 3
 
 
-def test_a_second_up_says_so_and_changes_nothing(running: Command) -> None:
+def test_second_up_changes_nothing(running: Command) -> None:
     before = running.pids()
     done = running("up")
     assert done.returncode == Exit.OK
@@ -46,7 +46,7 @@ def test_a_second_up_says_so_and_changes_nothing(running: Command) -> None:
 
 
 def test_ps_shows_members_that_outlive_their_shell(running: Command) -> None:
-    """Each has a session of its own, so no closing terminal reaches it."""
+    """Each member has its own session, so closing the terminal does not signal it."""
     pids = running.pids()
     assert sorted(pids) == ["n1", "n2", "n3"]
     for pid in pids.values():
@@ -58,7 +58,7 @@ def test_ps_shows_members_that_outlive_their_shell(running: Command) -> None:
     ]
 
 
-def test_the_printed_example_works_as_it_is(running: Command) -> None:
+def test_printed_curl_examples_work(running: Command) -> None:
     shown = running("up").stdout
     examples = [line.strip() for line in shown.splitlines() if line.strip().startswith("curl ")]
     answers = [subprocess.run(["/bin/sh", "-c", e], capture_output=True, check=True).stdout for e in examples]
@@ -85,10 +85,10 @@ def test_logs_follows_until_it_is_interrupted(running: Command) -> None:
         assert following.signal(signal.SIGINT) == Exit.INTERRUPTED
 
 
-@pytest.mark.parametrize("verb", ["logs", "kill", "stop", "restart"])
-def test_an_unknown_member_is_told_which_there_are(running: Command, verb: str) -> None:
+@pytest.mark.parametrize("subcommand", ["logs", "kill", "stop", "restart"])
+def test_unknown_member_error_lists_the_members(running: Command, subcommand: str) -> None:
     before = running.pids()
-    done = running(verb, "n4")
+    done = running(subcommand, "n4")
     assert done.returncode == Exit.USAGE
     assert done.stderr == "raftkv: there is no member 'n4' in this cluster; its members are n1, n2, n3\n"
     assert running.pids() == before
@@ -112,7 +112,9 @@ def test_clean_is_refused_while_members_run(running: Command) -> None:
         (["--ports", "5,5"], "a port is named twice"),
     ],
 )
-def test_up_refuses_to_turn_a_cluster_into_another_one(running: Command, words: list[str], text: str) -> None:
+def test_up_refuses_to_change_the_size_or_ports_of_a_cluster(
+    running: Command, words: list[str], text: str
+) -> None:
     before = running.pids()
     done = running("up", *words)
     assert done.returncode == Exit.USAGE
@@ -120,8 +122,8 @@ def test_up_refuses_to_turn_a_cluster_into_another_one(running: Command, words: 
     assert running.pids() == before
 
 
-def test_the_folder_is_found_from_elsewhere_by_flag_and_by_variable(running: Command) -> None:
-    elsewhere = Command(running.folder.parent)
+def test_cluster_directory_can_be_given_by_flag_or_variable(running: Command) -> None:
+    elsewhere = Command(running.directory.parent)
     assert elsewhere("status").returncode == Exit.NOT_FOUND
     assert elsewhere("status", "--data", str(running.root)).returncode == Exit.OK
     assert elsewhere("status", RAFTKV_DATA=str(running.root)).returncode == Exit.OK
@@ -135,15 +137,15 @@ def test_put_and_get_need_no_address(running: Command) -> None:
     assert running("get", "greeting", "--serializable").returncode in (Exit.OK, Exit.NOT_FOUND)
 
 
-def test_all_members_have_the_same_checksum(running: Command) -> None:
+def test_all_members_have_the_same_hash(running: Command) -> None:
     assert running("put", "counted", "once").returncode == Exit.OK
     written = max(member["revision"] for member in running.json("endpoint", "hashkv"))
     assert wait_until(
         lambda: {member["revision"] for member in running.json("endpoint", "hashkv")} == {written}, SECONDS
     )
-    told = running.json("endpoint", "hashkv", "--rev", str(written))
-    assert len(told) == 3
-    assert len({member["hash"] for member in told}) == 1
+    reported = running.json("endpoint", "hashkv", "--rev", str(written))
+    assert len(reported) == 3
+    assert len({member["hash"] for member in reported}) == 1
 
 
 def test_a_missing_key_is_not_found(running: Command) -> None:
@@ -153,15 +155,19 @@ def test_a_missing_key_is_not_found(running: Command) -> None:
     assert running.json("get", "no such key")["kvs"] == []
 
 
-def test_an_empty_key_gets_the_server_s_error(running: Command) -> None:
+def test_empty_key_gets_the_server_error(running: Command) -> None:
     done = running("put", "", "value")
     assert done.returncode == Exit.FAILED
     assert "etcdserver: key is not provided" in done.stderr
 
 
-def test_a_reader_that_has_enough_is_no_error(running: Command) -> None:
+def test_closed_output_pipe_is_not_an_error(running: Command) -> None:
     script = f"'{sys.executable}' -m raftkv logs n1 -n 1000 | head -n 1; exit ${{PIPESTATUS[0]}}"
     done = subprocess.run(
-        ["/bin/bash", "-c", script], cwd=running.folder, env=environment(), capture_output=True, check=False
+        ["/bin/bash", "-c", script],
+        cwd=running.directory,
+        env=environment(),
+        capture_output=True,
+        check=False,
     )
     assert (done.returncode, done.stderr) == (0, b"")

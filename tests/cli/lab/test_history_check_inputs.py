@@ -1,4 +1,4 @@
-"""``raftkv history check`` on files as people and Jepsen write them: right verdicts, stated assumptions."""
+"""``raftkv history check`` on files as people and Jepsen write them: verdicts and stated assumptions."""
 
 import gzip
 import io
@@ -161,7 +161,7 @@ def test_a_register_does_not_start_at_zero_unless_stated(check):
     assert check([{"format": "history/1", "initial": 0}, *read(0)])["verdict"] == "valid"
 
 
-def test_two_flags_give_the_reading_of_knossos(check):
+def test_initial_and_null_reads_flags_reproduce_knossos(check):
     events = read(0) + done("write", 1) + read(None)
     assert "with --initial 0 --null-reads ignore the history is valid" in check(events)["notes"][0]
     assert check(events, "--initial", "0", "--null-reads", "ignore")["verdict"] == "valid"
@@ -194,7 +194,7 @@ def test_the_report_counts_operations_and_states_assumptions(check, capsys):
     ]
 
 
-def test_a_counter_without_reads_is_valid_as_in_jepsen_and_the_report_says_so(check):
+def test_counter_without_reads_is_valid_as_in_jepsen_with_a_note(check):
     report = check(done("add", 1), model="counter")
     assert report["verdict"] == "valid"
     assert report["notes"][0].startswith("no read followed 1 of 1 acknowledged adds")
@@ -327,7 +327,7 @@ def timed(events, times, field="time"):
         ),
     ],
 )
-def test_concatenated_client_logs_are_refused_when_the_order_decides(check, field, times):
+def test_concatenated_logs_are_refused_when_the_order_changes_the_verdict(check, field, times):
     events = timed(read(None, process=1) + done("write", 1, process=2), times, field)
     error = check(events)["error"]
     assert error.startswith("f:3: its ")
@@ -355,7 +355,7 @@ def test_timestamps_in_a_log_are_compared_too(check, date):
     assert check("".join(lines))["error"].startswith("f:3: its time is earlier")
 
 
-def test_an_inversion_that_does_not_matter_is_stated(check):
+def test_harmless_timestamp_inversion_is_listed_as_an_assumption(check):
     report = check(timed(done("write", 1) + read(1, process=1), [1, 4, 3, 5]))
     assert report["verdict"] == "valid"
     assert "timestamps contradict the line order; both orders give this verdict" in report["assumptions"]

@@ -1,0 +1,174 @@
+"""The parser: help, suggestions for mistyped subcommands, option placement and lazily imported handlers."""
+
+import json
+import shlex
+import signal
+
+import pytest
+
+from raftkv.cli.args import Later
+from raftkv.cli.exits import Exit
+from raftkv.cli.main import main
+from raftkv.cli.parser import GROUPS, build_parser, walk
+
+COMMANDS = list(walk(build_parser()))
+TOP_LEVEL = [name for group in GROUPS for name in group.names]
+
+
+@pytest.fixture
+def cli(capsys, monkeypatch):
+    """Run a command line in this process; return its exit code, stdout and stderr."""
+    monkeypatch.delenv("RAFTKV_WRITE_OUT", raising=False)
+    before = signal.getsignal(signal.SIGTERM)
+
+    def run(*words):
+        try:
+            code = main(words)
+        except SystemExit as exited:
+            code = exited.code
+        return code, *capsys.readouterr()
+
+    yield run
+    signal.signal(signal.SIGTERM, before)
+
+
+# ---------------------------------------------------------------- help
+
+
+def test_overview_fits_one_screen(cli):
+    code, output, _ = cli("--help")
+    assert code == Exit.OK
+    assert len(output.splitlines()) <= 45
+    assert max(map(len, output.splitlines())) <= 100
+    assert "7 unknown outcome" in output
+
+
+def test_overview_lists_every_subcommand_once(cli):
+    lines = [line.split() for line in cli("--help")[1].splitlines() if line.startswith("  ")]
+    listed = [name for words in lines if words[0] != "$" for name in words]
+    assert listed == list(build_parser().subcommands())
+
+
+@pytest.mark.parametrize("group", GROUPS, ids=lambda group: group.names[0])
+def test_each_group_has_a_valid_example_of_its_own(cli, group):
+    words = shlex.split(group.example)
+    assert words[0] in group.names
+    assert isinstance(build_parser().parse_args(words).run, Later)
+    assert f"  $ raftkv {group.example}\n" in cli("--help")[1]
+
+
+def test_client_options_are_listed_with_client_subcommands_only(cli):
+    assert "--dial-timeout" not in cli("--help")[1] + cli("up", "--help")[1]
+    usage, _, details = cli("get", "--help")[1].partition("\n\n")
+    assert "[client options]" in usage
+    assert "--dial-timeout" not in usage
+    assert "--dial-timeout" in details
+
+
+@pytest.mark.parametrize(
+    "path", ["", "put", "serve", "lease", "lease grant", "history check", "sim run", "help"]
+)
+def test_help_subcommand_prints_the_same_as_the_help_option(cli, path):
+    code, output, errors = cli("help", *path.split())
+    assert output.startswith(f"usage: raftkv {path}")
+    assert (code, output, errors) == cli(*path.split(), "--help")
+
+
+def test_every_subcommand_and_argument_has_a_help_text():
+    for command in COMMANDS:
+        assert command.parser.format_help().startswith(" ".join(("usage: raftkv", *command.path)))
+        assert command.parser.description, command.path
+        assert all(argument.help for argument in command.parser.arguments()), command.path
+
+
+# ---------------------------------------------------------------- mistyped subcommands
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("statsu", "raftkv: error: unknown subcommand 'statsu'; did you mean 'status'?"),
+        ("ptu k v", "did you mean 'put'?"),
+        ("gte k", "did you mean 'get'?"),
+        ("GET k", "did you mean 'get'?"),
+        ("delete k", "did you mean 'del'?"),
+        ("--endpoints a:1 compact 5", "did you mean 'compaction'?"),
+        ("lease grnat 5", "raftkv lease: error: unknown subcommand 'grnat'; did you mean 'grant'?"),
+        ("learn chek 1", "did you mean 'check'?"),
+        ("sim replya 1", "did you mean 'replay'?"),
+        ("history chek --model set file", "did you mean 'check'?"),
+        ("help statsu", "did you mean 'status'?"),
+        ("help lease grnat", "did you mean 'grant'?"),
+        ("xyzzy", "unknown subcommand 'xyzzy'; `raftkv help` lists them all"),
+        ("alarm xyzzy", "unknown subcommand 'xyzzy'; choose from list, disarm"),
+        ("help put xyzzy", "unknown subcommand 'xyzzy'; raftkv put has none"),
+    ],
+)
+def test_unknown_subcommand_gets_a_suggestion(cli, line, message):
+    code, output, errors = cli(*line.split())
+    assert (code, output) == (Exit.USAGE, "")
+    assert errors.endswith(f"{message}\n")
+
+
+def test_suggestion_is_printed_as_json_when_requested(cli):
+    code, output, errors = cli("lease", "lsit", "--json")
+    assert (code, errors) == (Exit.USAGE, "")
+    assert json.loads(output)["error"] == "unknown subcommand 'lsit'; did you mean 'list'?"
+
+
+def test_key_that_resembles_check_is_still_a_key():
+    assert build_parser().parse_args(["history", "chek", "--limit", "1"]).key == "chek"
+
+
+# ---------------------------------------------------------------- parsing
+
+
+def test_every_handler_can_be_imported():
+    """A handler is imported only when it runs, so nothing else would notice a wrong name."""
+    for command in COMMANDS:
+        handler = command.parser.get_default("run")
+        if handler is None:
+            assert command.parser.subcommands(), command.path
+        else:
+            assert callable(handler.resolve()), command.path
+
+
+@pytest.mark.parametrize("name", TOP_LEVEL)
+def test_parser_for_one_subcommand_agrees_with_the_full_parser(name):
+    expected = {
+        command.path: command.parser.format_help() for command in COMMANDS if command.path[:1] == (name,)
+    }
+    partial = walk(build_parser(name).subcommands()[name], (name,))
+    assert {command.path: command.parser.format_help() for command in partial} == expected
+
+
+@pytest.mark.parametrize("name", ["get", "lease", "member", "defrag", "serve"])
+def test_frequent_subcommands_build_only_their_own_parser(name):
+    assert list(build_parser(name).subcommands()) == [name]
+
+
+def test_client_options_are_accepted_before_the_subcommand() -> None:
+    arguments = build_parser().parse_args(["-w", "table", "--hex", "lease", "list"])
+    assert (arguments.write_out, arguments.hex, arguments.json, arguments.endpoint) == (
+        "table",
+        True,
+        False,
+        None,
+    )
+    arguments = build_parser().parse_args(["--endpoints", "a:1", "lease", "list", "--endpoints", "b:1"])
+    assert arguments.endpoint == ["b:1"]
+
+
+def test_a_command_to_run_keeps_its_own_options() -> None:
+    watch = build_parser().parse_args(["watch", "k", "--rev", "3", "--", "sh", "-c", "--", "x"])
+    assert (watch.key, watch.rev, watch.program) == ("k", 3, ["sh", "-c", "--", "x"])
+    lock = build_parser().parse_args(["lock", "l", "--ttl", "3", "--", "ls", "-l"])
+    assert (lock.name, lock.ttl, lock.program) == ("l", 3, ["ls", "-l"])
+
+
+def test_history_key_and_history_check_coexist() -> None:
+    parser = build_parser()
+    assert parser.parse_args(["history", "k"]).key == "k"
+    assert parser.parse_args(["history", "--", "check"]).key == "check"
+    check = parser.parse_args(["history", "check", "--model", "bank", "file"])
+    assert check.files == ["file"]
