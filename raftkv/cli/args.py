@@ -171,7 +171,11 @@ def _closest(word: str, names: Collection[str]) -> str:
     """Return the name that is most similar to a mistyped word, or "" if none is close."""
     from difflib import get_close_matches  # a correct command line never needs it
 
-    return next(iter(get_close_matches(word.lower(), names, n=1)), "")
+    word = word.lower()
+    # A longer or shorter form of a name is the likelier mistake: delete means del, not elect.
+    same_start = [name for name in names if name.startswith(word) or word.startswith(name)]
+    matches = get_close_matches(word, same_start, n=1) or get_close_matches(word, names, n=1)
+    return matches[0] if matches else ""
 
 
 class JsonParser(Parser):

@@ -46,7 +46,7 @@ def connect(
     """Return a client for ``urls``, or by default for the configured endpoints.
 
     ``slow`` marks a call that processes the whole store: its default timeout is minutes instead of seconds.
-    ``seconds`` caps both timeouts, whatever the flags say. Raises ConfigError for an invalid URL or duration.
+    ``seconds`` caps both timeouts, even given ones. Raises ConfigError for an invalid URL or duration.
     """
     from raftkv.client import SyncClient  # imported late: some subcommands never contact a member
 
