@@ -77,7 +77,7 @@ class Run:
         node, dice = self.chance.choice(VOTERS), self.chance.random()
         core = self.cores[node]
         if self.in_flight and dice < 0.7:
-            message = self.in_flight.pop(self.chance.randrange(len(self.busy_links)))
+            message = self.in_flight.pop(self.chance.randrange(len(self.in_flight)))
             node, core = message.target, self.cores[message.target]
             if dice < 0.68:
                 core.step(message)
