@@ -222,13 +222,17 @@ async def build(config: Config, log: EventLog, make_hooks: type[Hooks] = Hooks) 
         server.clients, server.metrics_listener = api.build_listeners(
             server.node, hooks.time, events, server.transport.traffic, endpoints, live=live
         )
-        try:
-            await server.transport.listen(config.listen_peer_urls)
-        except OSError as error:
-            urls = ",".join(config.listen_peer_urls)
-            raise ConfigError(f"--listen-peer-urls {urls}: {error.strerror or error}") from error
+        await listen_for_peers(server.transport, config.listen_peer_urls)
         server.resources = resources.pop_all()
     return server
+
+
+async def listen_for_peers(transport: PeerTransport, urls: Sequence[str]) -> None:
+    """Bind the peer port. Raises ConfigError if a URL cannot be bound."""
+    try:
+        await transport.listen(urls)
+    except OSError as error:
+        raise ConfigError(f"--listen-peer-urls {','.join(urls)}: {error.strerror or error}") from error
 
 
 def signed_tokens(config: Config, now: Callable[[], float]) -> JwtTokens | None:
