@@ -32,7 +32,7 @@ PROCESSES = dict.fromkeys(
 """Directories whose tests run clusters of real processes -> their group. A group runs on one worker."""
 
 LAST = ("differential", "test_docs.py", "release", "cli")
-"""Tests that start processes too, but tolerate load. They run last, a module at a time, to balance the workers."""
+"""Tests that start processes but tolerate load. They run last, a module at a time, to balance the workers."""
 
 _skip_reasons: dict[str, str] = {}
 

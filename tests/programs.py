@@ -19,7 +19,7 @@ SKIP_PREFIX = "needs the package "
 
 
 def require(package):
-    """Return the path of a package's program, or skip the test. Programs in the virtual environment do not count."""
+    """Return the path of a package's program, or skip the test. The virtual environment is not searched."""
     own = Path(sys.executable).parent
     path = os.pathsep.join(directory for directory in os.get_exec_path() if Path(directory) != own)
     for program in PACKAGES[package]:

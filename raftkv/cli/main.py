@@ -90,7 +90,9 @@ def _report(error: Exception, *, as_json: bool) -> int:
 
 def advice_for(error: Exception) -> str:
     """Return advice on what to do about an error, or "" if there is none to add."""
-    from raftkv.lab.cluster.errors import verb  # imported late: a command that succeeds may not need the lab
+    from raftkv.lab.cluster.errors import (
+        command_hint,  # imported late: a command that succeeds may not need the lab
+    )
 
     commands = {name: command_hint(words) for name, words in _SUGGESTED_COMMANDS.items()}
     match type(error).__name__:

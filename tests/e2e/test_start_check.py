@@ -9,7 +9,7 @@ import pytest
 from raftkv.errors import DataDiffers
 from raftkv.server.main import EventLog, build
 from tests.lab.faults.running import configs, running
-from tests.server.node.tasks.test_corruption import rot
+from tests.server.node.tasks.test_corruption import corrupt
 
 
 async def test_a_member_whose_data_went_wrong_does_not_serve(tmp_path: Path) -> None:
@@ -19,7 +19,7 @@ async def test_a_member_whose_data_went_wrong_does_not_serve(tmp_path: Path) -> 
         await members[2].stop()
         lines = io.StringIO()
         server = await build(settings[2], EventLog(settings[2], lines))
-        rot(server.node)
+        corrupt(server.node)
         async with asyncio.timeout(60):
             with pytest.raises(DataDiffers):
                 await server.run()

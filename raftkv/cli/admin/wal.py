@@ -10,19 +10,18 @@ from typing import Any
 from raftkv.cli.encoding import format_lease_id
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json
-from raftkv.errors import ConfigError, FormatTooNew, PeerProtocolError, StorageCorrupt
-from raftkv.raft import decode_configuration
+from raftkv.errors import ConfigError, StorageCorrupt
 from raftkv.raft.types import Entry, EntryKind
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
+from raftkv.server.node.entries import decode_entry, kind_name
 from raftkv.server.state.commands import (
     CheckpointLeases,
     ExpireLease,
     PublishMember,
     RaiseLevel,
     RecordStorage,
-    decode_command,
 )
 from raftkv.server.storage.disk import FileDisk, lock_holder
 from raftkv.server.storage.inspection import BatchFound, Inspection, inspect
@@ -222,31 +221,21 @@ def _snapshot_line(snapshot: dict[str, Any]) -> str:
 
 def describe_entry(entry: Entry) -> tuple[str, str]:
     """Return an entry's kind and a description of its content."""
-    match entry.kind:
-        case EntryKind.COMMAND:
-            return "command", _describe_command(entry.data)
-        case EntryKind.CONFIGURATION:
-            return "configuration", _describe_configuration(entry.data)
-        case EntryKind.NOOP:
-            return "no-op", "first entry of a leader's term"
-        case _:
-            return str(entry.kind), "unknown entry kind"
+    kind, decoded = kind_name(entry.kind), decode_entry(entry.kind, entry.data)
+    if decoded.command is not None:
+        return kind, _describe_request(decoded.command.request)
+    if decoded.configuration is not None:
+        groups = [(name, ids) for name, ids in decoded.configuration._asdict().items() if ids]
+        return kind, ", ".join(f"{name} {' '.join(f'{m:x}' for m in ids)}" for name, ids in groups)
+    if decoded.error is not None:
+        return (
+            kind,
+            decoded.error if entry.kind == EntryKind.COMMAND else f"not a configuration: {decoded.error}",
+        )
+    return kind, "first entry of a leader's term" if entry.kind == EntryKind.NOOP else "unknown entry kind"
 
 
-def _describe_configuration(data: bytes) -> str:
-    try:
-        configuration, _ = decode_configuration(data)
-    except (TypeError, ValueError) as error:
-        return f"not a configuration: {error}"
-    groups = configuration._asdict().items()
-    return ", ".join(f"{name} {' '.join(f'{m:x}' for m in group)}" for name, group in groups if group)
-
-
-def _describe_command(data: bytes) -> str:
-    try:
-        request: object = decode_command(data).request
-    except (FormatTooNew, PeerProtocolError) as error:
-        return str(error)
+def _describe_request(request: object) -> str:
     match request:
         case PutRequest():
             return f"put {_key(request.key)}, {len(request.value)} bytes"

@@ -14,7 +14,7 @@ from raftkv.raft.log import RaftLog
 from raftkv.raft.membership import ConfigurationHistory
 from raftkv.raft.messages import Heartbeat, Message
 from raftkv.raft.progress import Progress
-from raftkv.raft.types import Entry, IndexEntry, visible_at
+from raftkv.raft.types import Entry
 from raftkv.schema.kv import Compare, PutRequest
 from raftkv.server.node import writer
 from raftkv.server.node.loop import ReadyLoop
@@ -28,7 +28,7 @@ from raftkv.server.state.mvcc import range as scan
 from raftkv.server.state.mvcc import txn
 from raftkv.server.state.mvcc.range import RangeScan
 from raftkv.server.state.mvcc.slicing import Sliced
-from raftkv.server.state.mvcc.version_table import LATEST, newest_of
+from raftkv.server.state.mvcc.version_table import LATEST, IndexEntry, newest_of, visible_at
 from raftkv.server.state.mvcc.versions import MOD, VERSION, Version
 from raftkv.server.state.mvcc.write_txn import WriteTxn
 from raftkv.server.storage import recovery, wal

@@ -201,7 +201,7 @@ class Router:
 
 
 def _debug_endpoints(
-    node: Node, events: Listeners | None, live: LiveFrames | None
+    node: Node, events: EventBus | None, live: LiveFrames | None
 ) -> dict[str, EndpointHandler]:
     """Return the endpoints that ``--enable-raftkv-api`` turns on, by path."""
     endpoints = dict(DebugEndpoints(node).routes)

@@ -8,7 +8,7 @@ from raftkv.server.compaction_policy import policy_of
 from raftkv.server.node.node import BackgroundTask, Node
 from raftkv.server.node.tasks.compactor import compact_automatically
 from raftkv.server.node.tasks.publisher import publish
-from raftkv.server.state.watch.watchers import STEP
+from raftkv.server.state.watch.watchers import WATCH_STEP_SIZE
 
 
 def standard_tasks() -> list[BackgroundTask]:
@@ -36,10 +36,10 @@ async def _notify_watchers(node: Node) -> None:
         node.watchers_behind.clear()
         more = True
         while more:
-            with node.steps.timed("watch"):
+            with node.latency.timed("watch"):
                 more = node.watches.step()
-            if more and node.watches.live > STEP:
-                await node.slices.next()
+            if more and node.watches.synced > WATCH_STEP_SIZE:
+                await node.scheduler.next()
             else:
                 await asyncio.sleep(0)
 

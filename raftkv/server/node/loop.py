@@ -44,8 +44,7 @@ from raftkv.server.node.snapshots.snapshotter import Snapshotter
 from raftkv.server.node.transport import PeerAccess
 from raftkv.server.node.writer import Writer
 from raftkv.server.runtime.gc import freezing
-from raftkv.server.runtime.steps import Steps
-from raftkv.server.runtime.tally import Tally
+from raftkv.server.runtime.metrics import LoopLatency, Metrics
 from raftkv.server.state.commands import decode_command
 from raftkv.server.state.machine import Applied
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS, Sliced
@@ -98,8 +97,8 @@ class ReadyLoop:
         snapshotter: Snapshotter,
         installer: Installer,
         observer: Observer,
-        steps: Steps,
-        tally: Tally,
+        latency: LoopLatency,
+        metrics: Metrics,
         emit: Emit,
     ) -> None:
         self._config, self._core, self._machine = config, core, restored.machine
@@ -107,7 +106,7 @@ class ReadyLoop:
         self._proposals, self._waiters, self._barrier = proposals, waiters, barrier
         self._snapshotter, self._installer = snapshotter, installer
         self._wake, self._observer = wake, observer
-        self._steps, self._tally, self._emit = steps, tally, emit
+        self._latency, self._metrics, self._emit = latency, metrics, emit
         self._member_id = core.status().node_id
         self._now = asyncio.get_running_loop().time
         self._ticked_at = self._now()
@@ -145,7 +144,7 @@ class ReadyLoop:
                     begin = drained_at = self._now()
                     self._drain_inbox()
             self._check_leader_change()
-            self._steps.took("ready loop", self._now() - begin)
+            self._latency.took("ready loop", self._now() - begin)
 
     async def _handle_ready(self, ready: Ready) -> None:
         """Send a Ready's messages, queue its Write and its committed entries, and pass on its reads."""
@@ -173,7 +172,7 @@ class ReadyLoop:
         leader, term = self._core.leader, self._core.current_term
         if leader == self.leader and term == self.term:
             return
-        self._tally.leader_changes += leader not in (NO_NODE, self.leader)
+        self._metrics.leader_changes += leader not in (NO_NODE, self.leader)
         self.leader, self.term = leader, term
         self._observer.on_leader_change(leader, term)
         if leader != NO_NODE:
@@ -237,7 +236,7 @@ class ReadyLoop:
 
     def _apply_committed(self) -> None:
         """Apply committed entries in order, until none is left or ``slice_seconds`` have passed."""
-        begin, precise_begin = self._now(), self._tally.now()
+        begin, precise_begin = self._now(), self._metrics.now()
         applied: list[Entry] = []
         out_of_time = False
         while self._committed and not out_of_time:
@@ -250,11 +249,11 @@ class ReadyLoop:
             self._snapshotter.applied(applied)
         elif not out_of_time:
             return
-        seconds = self._tally.now() - precise_begin
-        self._tally.applies.observe(seconds)
+        seconds = self._metrics.now() - precise_begin
+        self._metrics.applies.observe(seconds)
         if out_of_time:
-            self._steps.took("apply", seconds)
-            self._tally.slow_applies += seconds > SLOW_APPLY_SECONDS
+            self._latency.took("apply", seconds)
+            self._metrics.slow_applies += seconds > SLOW_APPLY_SECONDS
 
     def _apply(self, entry: Entry) -> None:
         """Apply an entry and wake its waiter. A large command takes several calls, one per slice."""
@@ -324,8 +323,8 @@ class ReadyLoop:
             await asyncio.sleep(max(0.0, due - self._now()))
             late = self._now() - due
             is_leader = self.leader == self._member_id
-            self._steps.took("loop", late)
-            self._tally.late_heartbeats += late > interval and is_leader
+            self._latency.took("loop", late)
+            self._metrics.late_heartbeats += late > interval and is_leader
             due = self._now() + interval - min(late, interval)
             self._tick()
             self._observer.on_tick()

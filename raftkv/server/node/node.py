@@ -52,11 +52,10 @@ from raftkv.server.node.tasks.quota import Quota
 from raftkv.server.node.transfer import LeadershipTransfer
 from raftkv.server.node.transport import Introduction, PeerAccess, SnapshotChunk, Transport
 from raftkv.server.node.writer import Writer
-from raftkv.server.runtime.scheduler import Slices
-from raftkv.server.runtime.steps import BUCKETS, Steps
+from raftkv.server.runtime.metrics import LATENCY_BUCKETS_SECONDS, LoopLatency, Metrics
+from raftkv.server.runtime.scheduler import Scheduler
 from raftkv.server.runtime.streams import OpenStreams
-from raftkv.server.runtime.tally import Tally
-from raftkv.server.state.auth.store import MEMBER, NOBODY, Asker
+from raftkv.server.state.auth.store import ANONYMOUS, MEMBER, Principal
 from raftkv.server.state.membership import MemberChange, MemberInfo, encode_change
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS
 from raftkv.server.state.watch.watchers import Watches
@@ -119,9 +118,9 @@ class Node:
         self.watches = Watches(restored.machine)
         self.watchers_behind = asyncio.Event()
         self.streams = OpenStreams(config.election_timeout / 1000, config.max_streams)
-        self.slices = Slices(loop)
-        self.steps = Steps(loop.time, emit)
-        self.tally = Tally(stopwatch or loop.time)
+        self.scheduler = Scheduler(loop, config.max_pending_writes, config.request_timeout)
+        self.latency = LoopLatency(loop.time, emit)
+        self.metrics = Metrics(stopwatch or loop.time)
         last_index = core.status().log.last_index
         self.tokens = tokens or SimpleTokens(self.machine, config.auth_token_ttl, loop.time, last_index)
         self._wake = asyncio.Event()
@@ -175,8 +174,10 @@ class Node:
             "snapshot_index": status.snapshot.index if status.snapshot is not None else 0,
             "log_bytes": self.wal.log_bytes,
             "waiting": self.waiting,
-            "steps": dict(zip([*map(str, BUCKETS), "more"], self.steps.histogram, strict=True)),
-            "longest_step": {"name": self.steps.longest_name, "seconds": self.steps.longest},
+            "steps": dict(
+                zip([*map(str, LATENCY_BUCKETS_SECONDS), "more"], self.latency.histogram, strict=True)
+            ),
+            "longest_step": {"name": self.latency.longest_name, "seconds": self.latency.longest},
         }
 
     @property
@@ -189,7 +190,7 @@ class Node:
         """The number of proposals that this member has in flight."""
         return len(self._waiters)
 
-    async def propose(self, request: Any, caller: Asker = NOBODY) -> Any:
+    async def propose(self, request: Any, caller: Principal = ANONYMOUS) -> Any:
         """Replicate a request on behalf of ``caller`` and return the state machine's response.
 
         Waits for a leader up to the request timeout. Raises RequestError (rejected by the state machine);
@@ -205,24 +206,24 @@ class Node:
             await (self._check_permission_in_slices if is_large else self._check_permission)(request, caller)
         return await self._proposals.propose(request, caller)
 
-    async def _check_permission(self, request: Any, caller: Asker) -> None:
+    async def _check_permission(self, request: Any, caller: Principal) -> None:
         """Reject a request that would be denied when applied, so that such requests cannot fill the log.
 
         This member may be behind, so a denial is final only after a read barrier.
         """
         try:
-            self.machine.check_asker(request, caller)
+            self.machine.authorize(request, caller)
         except RequestError:
             await self.read_barrier()
-            self.machine.check_asker(request, caller)
+            self.machine.authorize(request, caller)
 
-    async def _check_permission_in_slices(self, request: Any, caller: Asker) -> None:
+    async def _check_permission_in_slices(self, request: Any, caller: Principal) -> None:
         """Check a large request in slices: it may need permission for every key of a large lease."""
         try:
-            await self.slices.run(self.machine.authorize_in_slices(request, caller, SLICE_KEYS))
+            await self.scheduler.run(self.machine.authorize_in_slices(request, caller, SLICE_KEYS))
         except RequestError:
             await self.read_barrier()
-            await self.slices.run(self.machine.authorize_in_slices(request, caller, SLICE_KEYS))
+            await self.scheduler.run(self.machine.authorize_in_slices(request, caller, SLICE_KEYS))
         if self._stopping:
             raise NodeStopped("the member is stopping")
 
@@ -249,7 +250,7 @@ class Node:
                 await self.forward_to_leader(ChangeMembers(kind, member.id, context))
             waiter.proposed = True
             members: list[MemberInfo] = await waiter.future
-            self.tally.promoted_learners += kind is ChangeKind.PROMOTE
+            self.metrics.promoted_learners += kind is ChangeKind.PROMOTE
             return members
         finally:
             self._membership.waiting -= 1
@@ -297,7 +298,7 @@ class Node:
                 self._wake.set()
             case KeepAlive(lease):
                 seconds = await self.lessor.keep_alive(lease)
-                self.tally.renewed_leases += seconds > 0
+                self.metrics.renewed_leases += seconds > 0
                 return seconds
             case TimeToLive(lease):
                 return await self.lessor.time_to_live(lease)
@@ -463,7 +464,7 @@ class Node:
         self._advance_cluster_version()
         self._waiters.stay_ahead_of(*self.machine.sessions.newest(self.member_id))
         self._peers.connect()  # disconnects a removed member once it knows of its removal
-        self._transfer.tick(has_room=self.wal.has_room, writing_for=self._writer.writing_for)
+        self._transfer.tick(has_room=self.wal.has_space, writing_for=self._writer.writing_for)
         self._waiters.expire()
         self._outbound.tick()
         self._barrier.tick()
@@ -490,14 +491,14 @@ class Node:
         config, core, loop, wake = self.config, self._core, self._loop, self._wake.set
         timeout = config.request_timeout
         self._outbound = Outbound(loop, self._transport.send, lambda: core.status().configuration.voters)
-        self._writer = Writer(self.wal, self._outbound.send, self._on_persisted, self.tally)
+        self._writer = Writer(self.wal, self._outbound.send, self._on_persisted, self.metrics)
         self._waiters = Waiters(identity.member_id, identity.boot, loop, timeout, identity.started)
         self._proposals = Proposals(
             loop,
             core,
             self.wal,
             self._waiters,
-            self.tally,
+            self.metrics,
             max_pending=config.max_pending_writes,
             max_bytes=config.max_uncommitted_bytes,
             retry_seconds=RETRY_TIMEOUTS * config.election_timeout / 1000,
@@ -547,7 +548,7 @@ class Node:
             self.config,
             self._loop,
             self.machine,
-            self.steps,
+            self.latency,
             leader_term=leader_proposals.leader_term,
             read_barrier=self.read_barrier,
             propose=leader_proposals.propose,
@@ -564,7 +565,7 @@ class Node:
             self.member_id,
             self.machine,
             self._transport,
-            self.steps,
+            self.latency,
             peers=lambda: list(self._peers.urls),
             is_leader=self.is_leader,
             propose=self.propose_internal,
@@ -580,7 +581,7 @@ class Node:
 
     def _wire_ready_loop(self, restored: Restored) -> None:
         """Create the Ready loop, and the parts that take and install snapshots for it."""
-        self.compactor = PhysicalCompactor(self.machine, self.steps)
+        self.compactor = PhysicalCompactor(self.machine, self.latency)
         self.snapshotter = Snapshotter(
             self.cluster_id,
             self.config.snapshot_count,
@@ -592,7 +593,7 @@ class Node:
             applied=lambda: self.ready_loop.applied,
             installing=lambda: self.installer.fetcher.is_fetching,
             wake=self._wake.set,
-            steps=self.steps,
+            latency=self.latency,
             emit=self._emit,
         )
         self.installer: Installer = Installer(
@@ -604,7 +605,7 @@ class Node:
             transport=self._transport,
             discard=self.compactor.discard,
             wake=self._wake.set,
-            steps=self.steps,
+            latency=self.latency,
             emit=self._emit,
         )
         self.ready_loop: ReadyLoop = ReadyLoop(
@@ -621,8 +622,8 @@ class Node:
             snapshotter=self.snapshotter,
             installer=self.installer,
             observer=self,
-            steps=self.steps,
-            tally=self.tally,
+            latency=self.latency,
+            metrics=self.metrics,
             emit=self._emit,
         )
 

@@ -56,7 +56,7 @@ class Writer:
         persisted: Callable[[int], None],
         metrics: Metrics | None = None,
     ) -> None:
-        """``send`` and ``persisted`` are called once a Write is durable; ``tally`` records the latency."""
+        """``send`` and ``persisted`` are called once a Write is durable; ``metrics`` records the latency."""
         self._wal = wal
         self._metrics = metrics
         self._send = send
@@ -79,7 +79,7 @@ class Writer:
 
         The other members commit entries without this disk, so nothing else bounds the queue of a leader.
         """
-        return not self._wal.has_room and self.waiting_bytes > MAX_UNWRITTEN_BYTES
+        return not self._wal.has_space and self.waiting_bytes > MAX_UNWRITTEN_BYTES
 
     def submit(self, write: Write, ref: SnapshotRef | None = None) -> None:
         """Queue a Write and return immediately. ``ref`` is the file of its snapshot, already durable."""

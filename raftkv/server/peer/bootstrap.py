@@ -97,7 +97,8 @@ async def discover_ids(config: Config, tls: Tls = None) -> JoinIds:
     level = max(response.level for response in responses)
     if level > SUPPORTED_LEVEL:
         raise ConfigError(
-            f"the cluster is at level {level}, and this version of raftkv understands levels up to {SUPPORTED_LEVEL}: "
+            f"the cluster is at level {level}, "
+            f"and this version of raftkv understands levels up to {SUPPORTED_LEVEL}: "
             f"start this member with the version of the others"
         )
     ids = [_ids_in(response, config) for response in responses]

@@ -33,7 +33,7 @@ from raftkv.server.api.http.gateway import Answer, JsonGateway
 from raftkv.server.api.limits import ConnectionLimits
 from raftkv.server.api.routes import DuplexRoute, Route, StreamRoute
 from raftkv.server.api.status import UNKNOWN_CODE, Status
-from raftkv.server.service.principal import asking
+from raftkv.server.auth.principal import acting_as
 
 PATHS: Final = frozenset(
     {"/v3/kv/range", "/v3/kv/put", "/v3/kv/deleterange", "/v3/kv/txn", "/v3/lease/keepalive"}
@@ -316,7 +316,7 @@ async def _answer_once(gateway: JsonGateway, route: DuplexRoute, options: CallOp
         caller, options = await routes.caller_of(options)
     except (RaftKvError, TimeoutError) as error:
         return Answer.failure(routes.calls.reject(error))
-    with routes.calls.begin(route.counts, options.headers, stream=True) as call, asking(caller):
+    with routes.calls.begin(route.counts, options.headers, stream=True) as call, acting_as(caller):
         try:
             message: object = json_decode.decode(route.request, body)
         except InvalidRequest as error:

@@ -13,7 +13,6 @@ from raftkv.schema.json_encode import quote
 from raftkv.server.api.http import replies
 from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.service.maintenance import CLUSTER_VERSION, ETCD_VERSION
 
 NOT_DECIDED = "not_decided"

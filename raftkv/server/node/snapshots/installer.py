@@ -119,7 +119,7 @@ class Installer:
         assert fetched is not None, f"no file was fetched for {write.snapshot}"
         message, ref, loader = fetched
         assert write.snapshot == message.snapshot == ref.snapshot, f"{ref} for {write.snapshot}"
-        self._machine.adopt(loader)
+        self._machine.restore(loader)
         self._discard(loader)
         self._snapshotter.replaced(ref)
         self._write_number = write.number
