@@ -140,8 +140,8 @@ def test_the_shell_reads_lines_without_readline(monkeypatch):
 @pytest.mark.parametrize(
     ("code", "reason"),
     [
-        ("while True: pass", "did not end"),
-        ("input()", "waits for something"),
+        ("while True: pass", "did not return"),
+        ("input()", "is blocked forever"),
         ("memory = b'x' * (80 << 20); print(flush=True); input()", "too much memory"),
     ],
 )

@@ -34,7 +34,7 @@ THESIS_SECTIONS = {
     "7": "5",
     "8": "6",
 }
-"""The corresponding thesis section for each section of the Raft paper (extended version)."""
+"""For each section of the Raft paper (extended version), the corresponding one in the thesis."""
 
 
 _PAPER_SECTIONS = {f"§{thesis}": f"§{paper}" for paper, thesis in THESIS_SECTIONS.items()} | {
