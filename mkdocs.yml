@@ -1,5 +1,5 @@
 # The documentation as a site: mkdocs build --strict (the packages: pip install --group docs, or raftkv[docs]).
-# A reader's browser asks nobody but the site itself: no fonts, scripts or counters from elsewhere.
+# The site loads no fonts, scripts or analytics from other hosts.
 site_name: raftkv
 site_description: A replicated key-value store in pure Python that speaks etcd's API
 docs_dir: docs
@@ -44,60 +44,46 @@ markdown_extensions:
   - pymdownx.superfences
   - pymdownx.highlight: {guess_lang: false}
 
-# "*" stands for any pages that fit: a new decision needs no line here.
+# "*" matches several pages, so a new decision record needs no line here.
 nav:
   - index.md
   - quick-start.md
-  - Concepts:
-      - architecture.md
-      - walk.md
-      - concepts/put.md
-      - concepts/range.md
-      - concepts/watch.md
-      - concepts/snapshot.md
-      - concepts/membership.md
-      - concepts/restart.md
-  - Using it:
-      - local-cluster.md*
-      - page.md*
-      - cli.md*
-      - commands.md
-      - reference.md
+  - glossary.md
+  - Guide:
+      - guide/overview.md
+      - guide/raft.md
+      - guide/node.md
+      - guide/storage.md
+      - guide/state-machine.md
+      - guide/put.md
+      - guide/reads-and-membership.md
+  - Course:
+      - course/student.md
+      - course/teacher.md
+      - course/lessons.md
+      - course/core-contract.md
+  - Use:
+      - local-cluster.md
+      - live-page.md
+      - cli.md
       - client.md
-      - api.md
-  - Teaching:
-      - learn.md
-      - classroom.md
-      - exercises.md
-      - core-contract.md
-  - Deployment:
+      - testing.md
+      - kubernetes.md
+  - Operate:
       - deployment/index.md
       - deployment/tls.md
       - deployment/backups.md
       - deployment/disaster-recovery.md
       - monitoring/index.md
-      - limits.md
-      - metrics.md
-  - Compatibility:
-      - compatibility.md
-      - compatibility-etcdctl.md
-      - compared-with-etcd.md
-      - kubernetes.md
-  - Formats:
-      - formats.md
-  - Correctness:
-      - simulator.md
-      - fuzzing.md
-      - attacks.md
-      - security-results.md
-      - history.md
-      - chaos.md
-      - chaos-results.md
-      - campaigns.md
-      - claims.md
-      - mutants.md
-      - found-bugs.md
-  - Speed:
-      - performance*.md
+  - Test lab:
+      - lab/simulator.md
+      - lab/chaos.md
+      - lab/histories.md
+      - lab/results.md
+      - lab/found-bugs.md
+  - Reference:
+      - reference/*.md
+  - Generated reports:
+      - reports/*.md
   - Decisions:
       - decisions/*.md

@@ -2,7 +2,7 @@
 
 ``TracedCore`` derives the trace events from a core's messages, writes and status. ``AdaptedCore`` adds what a
 real member needs and the core's ``parts`` do not list: forwarding of proposals and linearizable reads.
-docs/core-contract.md states what the core itself must do.
+docs/course/core-contract.md states what the core itself must do.
 """
 
 import inspect
@@ -46,7 +46,7 @@ METHOD_OF_PART = {
 
 NEEDS_PARTS = "needs a class attribute `parts`, a frozenset of Part (empty for plain Raft)"
 
-CONTRACT_PAGE = "see docs/core-contract.md"
+CONTRACT_PAGE = "see docs/course/core-contract.md"
 
 
 def missing_methods(core_class: type, parts: Collection[Part]) -> str:

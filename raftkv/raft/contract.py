@@ -9,7 +9,7 @@ messages and proposals, and after each one runs this loop::
         store(ready.write)            # later: core.persisted(write.number); send(write.after)
         apply(ready.committed)        # then:  core.applied(last index)
 
-docs/core-contract.md specifies what a core for basic Raft must do, including its constructor.
+docs/course/core-contract.md specifies what a core for basic Raft must do, including its constructor.
 
 **Storing.** Writes are stored in order and each one atomically, so a crash leaves a prefix of them. (Half of
 a Write could leave a commit index next to entries that it does not refer to.) The host may store several

@@ -4,7 +4,7 @@
 
 Each attack takes K rounds of S seconds, some take longer ones, and as long again for the comparison; all of
 them take some eight minutes. What is missed of the goals is told, and then the exit status is 1. ``--write``
-brings the figures to ``docs/attacks.md``.
+brings the figures to ``docs/reports/attacks.md``.
 """
 
 import argparse
@@ -29,7 +29,7 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=3, metavar="S", help="of a round (default: 3)")
     parser.add_argument("--rounds", type=int, default=2, metavar="K", help="of each attack (default: 2)")
     parser.add_argument("--json", action="store_true", help="print a line of JSON for each")
-    parser.add_argument("--write", action="store_true", help="bring the figures to docs/attacks.md")
+    parser.add_argument("--write", action="store_true", help="bring the figures to docs/reports/attacks.md")
     arguments = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the members end too
     if most_connections() < CONNECTIONS:

@@ -48,7 +48,7 @@ LATE_SECONDS: Final = 20.0
 BOUNDS: Final = ("max_unfinished_bytes", "max_stream_bytes", "max_uncommitted_bytes")
 CLIENTS_BYTES: Final[int] = sum(Config.__dataclass_fields__[name].default for name in BOUNDS)
 HELD_AT_MOST: Final = (CLIENTS_BYTES + MIN_SNAPSHOT_BYTES) // MIB
-"""MiB that clients can make a member hold beside its data; see ``docs/limits.md``."""
+"""MiB that clients can make a member hold beside its data; see ``docs/reference/limits.md``."""
 
 
 class Reached(NamedTuple):

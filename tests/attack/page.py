@@ -1,4 +1,4 @@
-"""``docs/attacks.md``: what each attack reached, and what honest clients kept."""
+"""``docs/reports/attacks.md``: what each attack reached, and what honest clients kept."""
 
 import re
 from pathlib import Path
@@ -7,7 +7,7 @@ from typing import Final
 from tests.attack.measure import Result
 
 ROOT = Path(__file__).parents[2]
-PAGE = ROOT / "docs/attacks.md"
+PAGE = ROOT / "docs/reports/attacks.md"
 LEAST_SHARE: Final = 0.4
 
 ATTACKS: Final = {

@@ -1,7 +1,7 @@
 """Regenerates the tables of mistakes in the teacher's guide: ``python -m tests.classroom.guide --write``.
 
 Each row links to a wrong answer in the tests. Its failure report and its sources are regenerated, and so is
-the list of all sources in docs/exercises.md.
+the list of all sources in docs/course/lessons.md.
 """
 
 import re
@@ -11,7 +11,7 @@ from raftkv.classroom.card import Card
 from tests.classroom.sources import sources_of, table
 from tests.classroom.test_exercises import HERE, check
 
-PAGE = HERE.parents[1] / "docs" / "classroom.md"
+PAGE = HERE.parents[1] / "docs" / "course" / "teacher.md"
 FIGURES = PAGE.with_name("exercises.md")
 
 SOURCES = re.compile(r"^\| known from \| wrong answers \|\n(?:\|.*\n)+", re.M)

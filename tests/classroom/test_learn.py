@@ -166,7 +166,7 @@ def test_learn_pdb_stops_in_the_students_method(workspace: Path) -> None:
         check=True,
     )
     assert "ex02_vote.py(10)grant_vote()" in done.stdout
-    assert "(Pdb) 3" in done.stdout and "vote_stays is violated: n2: voted for 1" in done.stdout
+    assert "(Pdb) 3" in done.stdout and "vote_stays is violated: n2: votedFor changed from 1" in done.stdout
 
 
 def test_learn_report_has_the_current_verdicts(workspace: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -10,7 +10,7 @@ from raftkv.cli.manual import FORMATS, Argument, sections
 from raftkv.cli.parser import build_parser
 from tests.cli.command import ROOT, Command
 
-PAGES = {"markdown": "docs/reference.md", "man": "docs/man/raftkv.1"}
+PAGES = {"markdown": "docs/reference/commands.md", "man": "docs/man/raftkv.1"}
 
 
 @pytest.mark.parametrize("form", PAGES)

@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.cli.sessions import lines_of
 from tests.differential.cases.etcdctl import DIFFERENT, LONG, NEWER, SESSIONS
 
-PAGE = Path(__file__).parents[2] / "docs" / "compatibility-etcdctl.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "compatibility.md"
 
 GROUPS = ("alarm", "auth", "check", "downgrade", "endpoint", "lease", "member", "role", "snapshot", "user")
 """Commands that have others below them."""

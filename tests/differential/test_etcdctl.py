@@ -113,5 +113,5 @@ def test_what_etcdctl_saves_is_a_backup(clusters: list[Cluster], tmp_path: Path)
 
 
 def test_the_page_is_current() -> None:
-    """docs/compatibility-etcdctl.md is what ``python -m tests.differential.commands --write`` writes."""
+    """docs/reference/compatibility.md is what ``python -m tests.differential.commands --write`` writes."""
     assert PAGE.read_text(encoding="utf-8") == page()

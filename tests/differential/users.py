@@ -2,7 +2,7 @@
 
 python -m tests.differential.users [--write]
 
-``--write`` brings it to ``docs/security-results.md``. The exit status is 1 if anything else differs.
+``--write`` brings it to ``docs/reports/security.md``. The exit status is 1 if anything else differs.
 """
 
 import argparse
@@ -106,7 +106,7 @@ def differences_of(found: dict[str, Compared]) -> Iterator[str]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.differential.users", description="Compare users.")
-    parser.add_argument("--write", action="store_true", help="bring it to docs/security-results.md")
+    parser.add_argument("--write", action="store_true", help="bring it to docs/reports/security.md")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)

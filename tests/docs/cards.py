@@ -1,4 +1,4 @@
-"""Draws cards for docs/exercises.md: ``python -m tests.docs.cards``; needs a browser, as tests/page does.
+"""Draws cards for docs/course/lessons.md: ``python -m tests.docs.cards``; needs a browser, as tests/page does.
 
 Each is what ``raftkv learn show`` writes for a wrong answer of the tests, without the drawing of its run.
 """

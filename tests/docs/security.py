@@ -1,10 +1,10 @@
-"""``docs/security-results.md``: what the commands about security found last. Each writes its own part."""
+"""``docs/reports/security.md``: what the commands about security found last. Each writes its own part."""
 
 import re
 from pathlib import Path
 from typing import Final
 
-PAGE = Path(__file__).parents[2] / "docs/security-results.md"
+PAGE = Path(__file__).parents[2] / "docs/reports/security.md"
 
 MATRIX, USERS, REQUESTS = "Who gets what", "Users and tokens, beside etcd", "Requests made from the document"
 COMMANDS: Final = {

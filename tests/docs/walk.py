@@ -1,4 +1,4 @@
-"""Puts pieces of the program into docs/walk.md: ``python -m tests.docs.walk --write``.
+"""Puts pieces of the program into docs/guide/put.md: ``python -m tests.docs.walk --write``.
 
 A comment ``<!-- shows FILE Class.function -->`` stands before each piece; what follows it, a link and a
 fence, is made anew.
@@ -11,7 +11,7 @@ import textwrap
 from pathlib import Path
 
 ROOT = Path(__file__).parent.parent.parent
-PAGE = ROOT / "docs" / "walk.md"
+PAGE = ROOT / "docs" / "guide" / "put.md"
 PIECE = re.compile(r"^<!-- shows (\S+) (\S+) -->\n(?:\n\[[^\n]*\n\n```py\n.*?^```\n)?", re.M | re.S)
 
 

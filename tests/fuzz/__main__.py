@@ -6,7 +6,7 @@
 Each decoder gets N inputs (10,000), or as many as fit into its time. One that fails is kept in
 ``tests/fuzz/regressions``, from where the default tests take it again, and the exit status is 1.
 ``--corpus`` keeps the inputs that reached new code, and goes on from those that an earlier run kept there.
-``--write`` adds the figures to those in ``docs/fuzzing.md``, and ``--fill`` takes only as many inputs as
+``--write`` adds the figures to those in ``docs/reports/fuzzing.md``, and ``--fill`` takes only as many inputs as
 these lack of N: so a million comes together in several sittings.
 """
 
@@ -26,14 +26,14 @@ def main() -> int:
         "targets", nargs="+", choices=[*TARGETS, "all"], metavar="TARGET", help=f"{', '.join(TARGETS)} or all"
     )
     parser.add_argument("--inputs", type=int, default=10_000, metavar="N", help="for each; 0: no limit")
-    parser.add_argument("--fill", action="store_true", help="N counts those that docs/fuzzing.md has")
+    parser.add_argument("--fill", action="store_true", help="N counts those that docs/reports/fuzzing.md has")
     parser.add_argument("--time", type=int, default=0, metavar="SECONDS", help="for each; 0: no limit")
     parser.add_argument("--jobs", type=int, default=1, metavar="N", help="decoders at a time")
     parser.add_argument(
         "--corpus", type=Path, metavar="FOLDER", help="keep inputs there, and go on from them"
     )
     parser.add_argument("--json", action="store_true", help="print a line of JSON for each")
-    parser.add_argument("--write", action="store_true", help="add the figures to docs/fuzzing.md")
+    parser.add_argument("--write", action="store_true", help="add the figures to docs/reports/fuzzing.md")
     arguments = parser.parse_args()
     if not arguments.inputs and (arguments.fill or not arguments.time):
         parser.error("--inputs needs a limit, or --time without --fill")

@@ -37,7 +37,7 @@ _COVERED = re.compile(r"\bcov: (\d+)")
 class Limits(NamedTuple):
     """How many inputs a decoder gets, and for how many seconds; 0: no limit.
 
-    With ``fill`` those count that ``docs/fuzzing.md`` has for the same sources.
+    With ``fill`` those count that ``docs/reports/fuzzing.md`` has for the same sources.
     """
 
     inputs: int

@@ -1,4 +1,4 @@
-"""``docs/fuzzing.md``: what was fuzzed for how long, and what that found."""
+"""``docs/reports/fuzzing.md``: what was fuzzed for how long, and what that found."""
 
 import re
 import tomllib
@@ -8,7 +8,7 @@ from typing import NamedTuple
 from tests.fuzz.catalogue import TARGETS
 
 ROOT = Path(__file__).parents[2]
-PAGE = ROOT / "docs/fuzzing.md"
+PAGE = ROOT / "docs/reports/fuzzing.md"
 FINDINGS = Path(__file__).parent / "findings.toml"
 
 HEAD = """\

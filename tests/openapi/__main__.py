@@ -4,7 +4,7 @@
 
 N is 50,000 by default, spread over all operations. An answer that is not as the document says ends it with an
 error that has the request, and so does a member that has ended or takes too much memory. ``--write`` brings
-the figures to ``docs/security-results.md``.
+the figures to ``docs/reports/security.md``.
 """
 
 import argparse
@@ -35,7 +35,7 @@ def main() -> int:
     parser.add_argument("--requests", type=int, default=50_000, metavar="N")
     parser.add_argument("--seed", type=int, default=0, metavar="N")
     parser.add_argument("--json", action="store_true")
-    parser.add_argument("--write", action="store_true", help="bring the figures to docs/security-results.md")
+    parser.add_argument("--write", action="store_true", help="bring the figures to docs/reports/security.md")
     arguments = parser.parse_args()
     begin = perf_counter()
     statuses = asyncio.run(with_a_member(lambda url: ask_everything(url, arguments.requests, arguments.seed)))

@@ -1,4 +1,4 @@
-"""Generates docs/claims.md from the tests: ``python -m tests.raft.claims --write``.
+"""Generates docs/reports/claims.md from the tests: ``python -m tests.raft.claims --write``.
 
 The page lists the tested statements of the thesis by section, and the catalogue of bugs with the test that
 catches each. Without ``--write``, the command exits with status 1 if the page is out of date.
@@ -17,7 +17,7 @@ from tests.raft import test_paper, test_paper_leadership, test_paper_membership,
 from tests.raft.mutants import CATALOGUE
 
 MODULES = (test_paper, test_paper_leadership, test_paper_membership, test_paper_snapshots)
-PAGE = Path(__file__).parents[2] / "docs" / "claims.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reports" / "claims.md"
 SENTENCE = re.compile(r"(?P<where>(?:§|Figure|No section)[^:]*): (?P<says>.+)", re.S)
 NUMBER = re.compile(r"§(\d+(?:\.\d+)*)")
 

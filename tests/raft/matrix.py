@@ -1,7 +1,7 @@
 """Prints which tests catch which mutant of the core: ``python -m tests.raft.matrix [NAME ...]``.
 
 Each mutant of ``tests.raft.mutants`` runs against the claims (the property tests in ``test_paper*.py``), the
-scripted scenarios and random schedules. The claim that docs/claims.md names for it is listed first. Mutants
+scripted scenarios and random schedules. The claim that docs/reports/claims.md names for it is listed first. Mutants
 outside the core follow, each with the test that catches it. The exit status is 1 if a mutant survives.
 
 ``--claims`` inverts the table: for each claim, it lists the mutants and the faulty overrides of

@@ -1,4 +1,4 @@
-"""docs/claims.md is current, and the tests that it lists do catch their bugs."""
+"""docs/reports/claims.md is current, and the tests that it lists do catch their bugs."""
 
 from collections.abc import Callable, Iterator
 from itertools import product
@@ -35,7 +35,7 @@ def check(name: str, core: type[Raft]) -> None:
 
 
 def test_the_page_is_current() -> None:
-    """docs/claims.md is what ``python -m tests.raft.claims --write`` writes."""
+    """docs/reports/claims.md is what ``python -m tests.raft.claims --write`` writes."""
     assert PAGE.read_text(encoding="utf-8") == page()
 
 

@@ -239,7 +239,10 @@ FLAGS = (
         "record-core", "(none)", "record every call to the core in this new file, for `sim replay --record`"
     ),
     Flag(
-        "chaos", "false", "enable the fault-injection API (see docs/api.md); for tests only", implied="true"
+        "chaos",
+        "false",
+        "enable the fault-injection API (see docs/reference/api.md); for tests only",
+        implied="true",
     ),
     Flag("chaos-token-file", "(none)", "file with the token for --chaos; must be readable only by its owner"),
     Flag("log-level", "info", "debug, info, warning or error"),

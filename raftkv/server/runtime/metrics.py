@@ -23,7 +23,7 @@ WARN_INTERVAL_SECONDS = 1.0
 
 
 class Limit(NamedTuple):
-    """A limit on clients (see docs/limits.md). ``name`` is both its flag and its metrics label.
+    """A limit on clients (see docs/reference/limits.md). ``name`` is both its flag and its metrics label.
 
     ``refusals`` are the errors that report it. There are none if the limit closes a connection or applies
     backpressure instead.

@@ -1,6 +1,6 @@
 """The WAL's binary format: segment headers, batches and records. No I/O.
 
-All integers are unsigned and little-endian. ``docs/formats.md`` specifies the format.
+All integers are unsigned and little-endian. ``docs/reference/formats.md`` specifies the format.
 
 A segment is a header followed by batches. A batch is the result of one write: a 64-byte header and then
 records. The header's checksum covers the checksum of the records and that of the previous header. This chain

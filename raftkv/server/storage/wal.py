@@ -10,7 +10,7 @@ series of preallocated segment files, to which checksummed batches are appended.
 
 Only ``open`` reads the WAL; a running member keeps its entries in memory. To compact the log, the host
 registers a snapshot with ``register_snapshots`` and deletes the segments that it covers with ``release``.
-``docs/formats.md`` specifies the format.
+``docs/reference/formats.md`` specifies the format.
 """
 
 from collections.abc import Sequence

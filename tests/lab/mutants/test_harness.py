@@ -1,4 +1,4 @@
-"""Mutants of the simulator itself (rows H in docs/mutants.md), and the tests that catch them."""
+"""Mutants of the simulator itself (rows H in docs/reports/mutants.md), and the tests that catch them."""
 
 from collections import Counter
 from collections.abc import Iterator

@@ -17,7 +17,7 @@ from raftkv.lab.sim.search.generate import generate_scenario, profile_named
 from raftkv.raft.core import Raft
 from raftkv.raft.quorum import majority
 
-PAGE = Path(__file__).parents[3] / "docs" / "mutants.md"
+PAGE = Path(__file__).parents[3] / "docs" / "reports" / "mutants.md"
 
 QUICK = ("E2", "E11", "L9", "L10", "L11", "K1", "T7", "Z4", "Z5")
 """Mutants that the first few seeds catch within seconds."""
@@ -134,7 +134,9 @@ def test_saved_results_are_read_back_into_the_page(tmp_path: Path) -> None:
 
 def test_page_has_every_mutant_and_new_results_change_only_their_rows() -> None:
     kept = PAGE.read_text(encoding="utf-8")
-    assert report.page({}, kept) == kept, "raftkv sim mutants --read /dev/null --table docs/mutants.md"
+    assert report.page({}, kept) == kept, (
+        "raftkv sim mutants --read /dev/null --table docs/reports/mutants.md"
+    )
     rows = {line.split(" | ")[0].removeprefix("| ") for line in kept.splitlines()}
     assert rows >= {*BY_ID, *(row.id for row in report.HARNESS)}
     updated = report.page({"E1": MutantResults("E1", [_found(0, 21, "rule vote_stays")])}, kept)

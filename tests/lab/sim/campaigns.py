@@ -1,6 +1,6 @@
 """Long campaign: ``python -m tests.lab.sim.campaigns [--seeds N] [--minutes M] [--jobs N]``.
 
-Continues from the last seed that docs/campaigns.md records for the current sources, until the page has
+Continues from the last seed that docs/lab/results.md records for the current sources, until the page has
 ``--seeds`` runs or the time is up. The page is updated after every 200 seeds. A failed run is listed there
 and does not stop the campaign, but makes the exit code 1.
 """
@@ -16,7 +16,7 @@ from typing import NamedTuple
 from raftkv.lab.sim.search.campaign import Job, Totals, local_executor, run_seed, run_seeds
 from tests.sources import digest
 
-PAGE = Path(__file__).parents[3] / "docs" / "campaigns.md"
+PAGE = Path(__file__).parents[3] / "docs" / "lab" / "results.md"
 FIRST = 10_000_000
 """The first seed. No other campaign on the page used seeds from this range."""
 

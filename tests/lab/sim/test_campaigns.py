@@ -1,4 +1,4 @@
-"""The results table in docs/campaigns.md."""
+"""The results table in docs/lab/results.md."""
 
 from raftkv.lab.sim.search.campaign import Totals
 from tests.lab.sim.campaigns import PAGE, Row, rows_of, with_row

@@ -37,7 +37,7 @@ from raftkv.trace import (
     VoteCast,
 )
 
-PAGE = Path(__file__).parents[3] / "docs" / "simulator.md"
+PAGE = Path(__file__).parents[3] / "docs" / "lab" / "simulator.md"
 SNAPSHOT = Snapshot(5, 1, Configuration((1, 2, 3)))
 
 
@@ -281,7 +281,7 @@ def test_every_mark_has_a_description() -> None:
 
 
 def rows(heading: str) -> dict[str, str]:
-    """Return the first and last cell of each row of the table under ``heading`` in docs/simulator.md."""
+    """Return the first and last cell of each row of the table under ``heading`` in docs/lab/simulator.md."""
     table = PAGE.read_text(encoding="utf-8").partition(heading)[2].partition("\n\n")[0]
     cells = [line.strip("| ").split(" | ") for line in table.strip().splitlines()[1:]]
     return {row[0]: row[-1] for row in cells}

@@ -1,7 +1,7 @@
 """Authorization matrix: every call and endpoint, by every kind of caller, compared with the intended result.
 
 ``python -m tests.server.api.auth_matrix`` prints the table, with a reason for each cell that does not apply.
-``--write`` also updates its summary in ``docs/security-results.md``.
+``--write`` also updates its summary in ``docs/reports/security.md``.
 
 ``NEEDS`` must come from etcd's source and not from what raftkv does, or the table would confirm a missing
 check. It follows etcd at commit c34dc7ee (``v3_server.go``, ``apply/auth.go`` and ``api/v3rpc`` in
@@ -476,7 +476,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         prog="python -m tests.server.api.auth_matrix", description="Print the authorization matrix."
     )
-    parser.add_argument("--write", action="store_true", help="write a summary to docs/security-results.md")
+    parser.add_argument("--write", action="store_true", help="write a summary to docs/reports/security.md")
     arguments = parser.parse_args()
     found = asyncio.run(table())
     sys.stdout.write("\n".join(lines(found)) + "\n")

@@ -1,4 +1,4 @@
-"""The tables in docs/compatibility.md match the routes and the declared messages."""
+"""The tables in docs/reference/compatibility.md match the routes and the declared messages."""
 
 import dataclasses
 import re
@@ -16,7 +16,7 @@ from raftkv.server.api.routes import Routes
 from tests.server.api.http.client import call
 from tests.server.service.fake_node import FakeNode
 
-PAGE = Path(__file__).parents[3] / "docs" / "compatibility.md"
+PAGE = Path(__file__).parents[3] / "docs" / "reference" / "compatibility.md"
 MODULES = (auth, cluster, election, kv, lease, lock, maintenance, watch)
 NOT_FOR_CLIENTS = {"LeaseCheckpoint", "LeaseCheckpointRequest", "LeaseCheckpointResponse"}
 """Messages that occur only in the Raft log."""

@@ -136,7 +136,7 @@ def test_client_can_keep_half_of_all_streams(most: int, kept: int) -> None:
 
 def rows() -> dict[str, list[str]]:
     """Return the documentation's table of limits, keyed by its first column without backticks."""
-    text = (ROOT / "docs/limits.md").read_text(encoding="utf-8")
+    text = (ROOT / "docs/reference/limits.md").read_text(encoding="utf-8")
     lines = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| `")]
     return {cells[0].strip("`").removeprefix("--"): cells for cells in lines}
 

@@ -1,6 +1,6 @@
 """``/metrics``: every etcd metric that raftkv has a value for, with etcd's types, labels and buckets.
 
-docs/metrics.md lists the metrics whose meaning differs from etcd's, and those that are missing.
+docs/reference/metrics.md lists the metrics whose meaning differs from etcd's, and those that are missing.
 """
 
 import math
