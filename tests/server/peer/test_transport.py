@@ -365,7 +365,9 @@ async def test_head_of_line_blocking_mutant_is_caught(
         await test_blocked_peer_delays_no_other_and_takes_bounded_memory()
 
 
-async def test_stalled_stream_is_closed_and_reopened() -> None:
+async def test_stalled_stream_is_closed_and_reopened(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The sender's own check, without Linux's TCP_USER_TIMEOUT, which would race it to close the stream."""
+    monkeypatch.setattr("raftkv.server.peer.sender._TCP_USER_TIMEOUT", None)
     one = Member(1)
     async with running(one), raw_peer(3, reads=False) as blocked:
         one.transport.set_peers({3: [blocked.url]})
