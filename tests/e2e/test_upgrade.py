@@ -30,8 +30,8 @@ TAIL_ENTRIES = 50
 
 CURRENT = (sys.executable, "-m", "tests.e2e.member", str(1 << 20), str(TAIL_ENTRIES), "serve")
 RELEASED_MAIN = f"""
-import raftkv.cli.main, raftkv.server.node.snapshots.retention
-raftkv.server.node.snapshots.retention.TAIL_ENTRIES = {TAIL_ENTRIES}
+import raftkv.cli.main, raftkv.node.log_tail
+raftkv.node.log_tail.TAIL_ENTRIES = {TAIL_ENTRIES}
 raise SystemExit(raftkv.cli.main.main())
 """
 RELEASED = (sys.executable, "-c", RELEASED_MAIN, "serve")

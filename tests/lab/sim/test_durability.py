@@ -55,7 +55,7 @@ def test_a_node_that_sends_before_it_saves_is_caught() -> None:
 def test_vote_saved_ahead_of_entries_on_a_full_disk_counts(monkeypatch: pytest.MonkeyPatch) -> None:
     """The vote is sent before the core learns that it is durable, which waits for the earlier entries."""
     gone_ahead = []
-    go_ahead = Writer._go_ahead
+    go_ahead = Writer._write_ahead
 
     async def noting(self: Writer) -> None:
         before = self._wal.hard_state.term
@@ -63,7 +63,7 @@ def test_vote_saved_ahead_of_entries_on_a_full_disk_counts(monkeypatch: pytest.M
         if self._wal.hard_state.term > before:
             gone_ahead.append(self)
 
-    monkeypatch.setattr(Writer, "_go_ahead", noting)
+    monkeypatch.setattr(Writer, "_write_ahead", noting)
     puts = "\n".join(
         f"at {2.2 + 0.01 * number:.2f} c{number + 1} via n{number % 3 + 1} put k1 {'v' * 900}{number}"
         for number in range(60)

@@ -103,12 +103,12 @@ class FakeNode:
             asyncio.get_running_loop(),
             self.machine,
             self.latency,
-            leads_in=lambda: self.term,
-            confirmed=self.read_barrier,
+            leader_term=lambda: self.term,
+            read_barrier=self.read_barrier,
             propose=self.proposed.append,
             propose_and_wait=self.propose,
         )
-        expiry.lead(self.term)
+        expiry.promote(self.term)
         return expiry
 
     async def forward_to_leader_with_retry(self, question: RpcRequest) -> Any:
@@ -125,7 +125,7 @@ class FakeNode:
         return 1000 + len(self.machine.leases)
 
     async def leases_by_deadline(self) -> list[int]:
-        return await self.expiry.in_order()
+        return await self.expiry.by_deadline()
 
     @property
     def applied_index(self) -> int:

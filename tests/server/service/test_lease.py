@@ -174,7 +174,7 @@ async def test_many_leases_are_listed_in_slices(
     monkeypatch.setattr(lease_module, "LIST_SLICE_LEASES", 2)
     for number in range(1, 8):
         await lease.grant(LeaseGrantRequest(60, number))
-    node.expiry.lead(0)  # a follower does not sort them, which would yield too
+    node.expiry.promote(0)  # a follower does not sort them, which would yield too
     asked = asyncio.create_task(lease.leases(LeaseLeasesRequest()))
     for _ in range(3):
         await asyncio.sleep(0)
