@@ -247,7 +247,7 @@ def test_member_that_lost_its_data_is_not_restarted(command: Command, ports: str
     for words in (("up",), ("restart", "n2")):
         refused = command(*words)
         assert refused.returncode == Exit.FAILED
-        assert "the data of n2 is gone" in refused.stderr
+        assert "the data of n2 is missing" in refused.stderr
     command("restart", "n1")
     command("restart", "n3")
     assert command("remove", "n2").returncode == Exit.OK
