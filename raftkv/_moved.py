@@ -25,6 +25,7 @@ MOVED = {
     "raftkv.node": "raftkv.server.node",
     "raftkv.node.config": "raftkv.server.config",
     "raftkv.raft.invariants": "raftkv.lab.invariants.rules",
+    "raftkv.raft.ledger": "raftkv.lab.invariants.ledger",
     "raftkv.raft.record_file": "raftkv.lab.replay.file",
     "raftkv.raft.recorded": "raftkv.lab.replay.recorder",
     "raftkv.service": "raftkv.server.service",
