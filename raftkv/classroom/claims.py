@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from raftkv.lab.invariants.rules import RULES, Rule
+from raftkv.lab.invariants.rules import PAPER_SECTIONS, RULES, THESIS_SECTIONS, Rule
 
 
 class Claim(NamedTuple):
@@ -19,43 +19,11 @@ class Claim(NamedTuple):
     text: str
 
 
-THESIS_SECTIONS = {
-    "5": "3",
-    "5.1": "3.3",
-    "5.2": "3.4",
-    "5.3": "3.5",
-    "5.4": "3.6",
-    "5.4.1": "3.6.1",
-    "5.4.2": "3.6.2",
-    "5.4.3": "3.6.3",
-    "5.5": "3.7",
-    "5.6": "3.9",
-    "6": "4",
-    "7": "5",
-    "8": "6",
-}
-"""For each section of the Raft paper (extended version), the corresponding one in the thesis."""
-
-
-_PAPER_SECTIONS = {f"§{thesis}": f"§{paper}" for paper, thesis in THESIS_SECTIONS.items()} | {
-    "§3.8": "Figure 2",
-    "§4.2.1": "§6",
-    "§4.2.2": "§6",
-    "§4.2.3": "§6",
-    "§5.1": "§7",
-    "§6.3": "§8",
-    "§6.4": "§8",
-    "figure 3.1": "Figure 2",
-    "figure 3.6": "Figure 7",
-}
-"""The place in the paper for a section or figure of the thesis. Some topics are only in the thesis."""
-
-
 def cite(section: str) -> str:
     """Expand a ``Claim.section`` for display: ``§3.4`` becomes ``paper §5.2, thesis §3.4``."""
 
     def both(found: re.Match[str]) -> str:
-        paper, thesis = _PAPER_SECTIONS.get(found[0]), f"thesis {found[0].capitalize()}"
+        paper, thesis = PAPER_SECTIONS.get(found[0]), f"thesis {found[0].capitalize()}"
         return f"paper {paper}, {thesis}" if paper else thesis
 
     return re.sub(r"(§|figure )[\d.]+", both, section)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from raftkv.classroom.answer import load
 from raftkv.classroom.card import Card, parts_of, text
-from raftkv.classroom.claims import CLAIMS, NO_BREAKPOINT, THESIS_SECTIONS, Claim, cite, claims_in
+from raftkv.classroom.claims import CLAIMS, NO_BREAKPOINT, Claim, cite, claims_in
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Effort, Lesson, lessons
 from raftkv.classroom.isolate import verdict
@@ -21,6 +21,7 @@ from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_table, print_verdict
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.invariants.rules import THESIS_SECTIONS
 
 POLL_SECONDS = 0.1
 """Interval at which ``--watch`` checks whether the file has changed."""

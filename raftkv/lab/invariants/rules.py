@@ -58,20 +58,36 @@ from raftkv.text.values import plain
 
 Check = Callable[[Step, Ledger], str | None]
 
-PAPER_SECTIONS = {
-    "figure 3.1": "Figure 2",
-    "§3.3": "§5.1",
-    "§3.4": "§5.2",
-    "§3.5": "§5.3",
-    "§3.6.1": "§5.4.1",
-    "§3.6.2": "§5.4.2",
-    "§3.6.3": "§5.4.3",
-    "§3.8": "Figure 2",
-    "§4.2.2": "§6",
-    "§5.1": "§7",
-    "§6.4": "§8",
+THESIS_SECTIONS = {
+    "5": "3",
+    "5.1": "3.3",
+    "5.2": "3.4",
+    "5.3": "3.5",
+    "5.4": "3.6",
+    "5.4.1": "3.6.1",
+    "5.4.2": "3.6.2",
+    "5.4.3": "3.6.3",
+    "5.5": "3.7",
+    "5.6": "3.9",
+    "6": "4",
+    "7": "5",
+    "8": "6",
 }
-"""The place in the paper for a section of the thesis. Some topics, such as PreVote, are not in the paper."""
+"""For each section of the Raft paper (extended version), the corresponding one in the thesis."""
+
+
+PAPER_SECTIONS = {f"§{thesis}": f"§{paper}" for paper, thesis in THESIS_SECTIONS.items()} | {
+    "§3.8": "Figure 2",
+    "§4.2.1": "§6",
+    "§4.2.2": "§6",
+    "§4.2.3": "§6",
+    "§5.1": "§7",
+    "§6.3": "§8",
+    "§6.4": "§8",
+    "figure 3.1": "Figure 2",
+    "figure 3.6": "Figure 7",
+}
+"""The place in the paper for a section or figure of the thesis. Some topics are only in the thesis."""
 
 
 class Rule(NamedTuple):
