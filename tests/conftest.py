@@ -27,9 +27,13 @@ ALLOWED_SKIP = "git does not have commit"
 """The only reason to skip a test in CI: the upgrade tests run the release, which a shallow clone lacks."""
 
 PROCESSES = dict.fromkeys(
-    ("lab/chaos", "e2e", "lab/faults", "lab/cluster", "testing", "page"), "processes"
-) | {"client": "client", "openapi": "processes"}
-"""Directories whose tests run clusters of real processes -> their group. A group runs on one worker."""
+    (
+        *("lab/chaos", "e2e", "lab/faults", "lab/cluster", "testing", "page"),
+        *("tools/openapi", "tools/test_killing.py", "tools/test_full_disk.py"),
+    ),
+    "processes",
+) | {"client": "client"}
+"""Suites whose tests run clusters of real processes -> their group. A group runs on one worker."""
 
 LAST = ("differential", "test_docs.py", "release", "cli")
 """Tests that start processes but tolerate load. They run last, a module at a time, to balance the workers."""
@@ -74,9 +78,9 @@ def pytest_collection_modifyitems(config, items):
 
 
 def suite_of(item):
-    """Return a test's directory (two levels in ``lab``), or its file if it is directly in ``tests``."""
+    """Return a test's directory (two levels in ``lab`` and ``tools``), or its file if that is higher up."""
     parts = Path(os.path.relpath(item.path, TESTS)).parts
-    return "/".join(parts[:2]) if parts[0] == "lab" else parts[0]
+    return "/".join(parts[:2]) if parts[0] in ("lab", "tools") else parts[0]
 
 
 def group_of(item):

@@ -9,7 +9,7 @@ from cyclonedx.validation.json import JsonStrictValidator
 
 from raftkv.cli import sbom
 from raftkv.cli.main import main
-from tests.lock import pinned
+from tests.tools.lock import pinned
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ MATRIX, USERS, REQUESTS = "Who gets what", "Users and tokens, beside etcd", "Req
 COMMANDS: Final = {
     MATRIX: "tests.server.api.auth_matrix",
     USERS: "tests.differential.users",
-    REQUESTS: "tests.openapi",
+    REQUESTS: "tests.tools.openapi",
 }
 """The parts in their order, and what writes each of them with ``--write``."""
 

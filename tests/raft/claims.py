@@ -269,8 +269,8 @@ PREFACE = """\
 `python -m tests.raft.claims --write` generates this page from the tests. Section numbers refer to D. Ongaro,
 *Consensus: Bridging Theory and Practice* (2014). A test is skipped for a core that lacks its parts.
 
-`python -m tests.raft.matrix` injects each known bug into the core and prints the tests that fail.
-`python -m tests.raft.matrix --claims` prints, for each test, the faulty variants of the core that fail it.
+`python -m tests.tools.matrix` injects each known bug into the core and prints the tests that fail.
+`python -m tests.tools.matrix --claims` prints, for each test, the faulty variants of the core that fail it.
 """
 
 

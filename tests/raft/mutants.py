@@ -3,7 +3,7 @@
 The ids are those of ``raftkv.lab.mutants``: E elections, L log and commitment, R reads, S snapshots and
 M membership. Most classes are derived from that catalogue. The few that are written out here are variants for
 a bare core, where the catalogue's mutant patches more than the class or combines several bugs.
-``python -m tests.raft.matrix`` prints which test catches which mutant; none may survive.
+``python -m tests.tools.matrix`` prints which test catches which mutant; none may survive.
 """
 
 from raftkv.lab.mutants.catalogue import mutant_named

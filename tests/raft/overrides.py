@@ -1,7 +1,7 @@
 """Model-written faulty variants of the core, which show that every test in ``test_paper*.py`` can fail.
 
 Each variant breaks one method of ``Raft`` in a small way: it does nothing, always returns true or false,
-omits one effect, or is off by one. ``python -m tests.raft.matrix --claims`` prints which variants fail which
+omits one effect, or is off by one. ``python -m tests.tools.matrix --claims`` prints which variants fail which
 test. A test that none of them fails proves nothing.
 
 Bugs known from real implementations are in the mutant catalogue, and are not repeated here.

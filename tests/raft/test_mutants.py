@@ -1,14 +1,14 @@
 """Every mutant of the core is caught by a scripted scenario, a random schedule or a claim.
 
-``python -m tests.raft.matrix`` prints which test catches which mutant.
+``python -m tests.tools.matrix`` prints which test catches which mutant.
 """
 
 import pytest
 
 from raftkv.raft.core import Raft
 from tests.raft.claims import ELSEWHERE
-from tests.raft.matrix import SEEDS, failing_claims, failing_schedule, failing_stories, main
 from tests.raft.mutants import CATALOGUE, FURTHER, L1
+from tests.tools.matrix import SEEDS, failing_claims, failing_schedule, failing_stories, main
 
 FIRST = 20
 """Random schedules to try before the claims. They take about as long as all claims together."""
@@ -40,9 +40,9 @@ def test_full_table_lists_mutants_outside_the_core(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A survivor makes the exit status 1."""
-    monkeypatch.setattr("tests.raft.matrix.CATALOGUE", {"L1": L1})
-    monkeypatch.setattr("tests.raft.matrix.FURTHER", {})
-    monkeypatch.setattr("tests.raft.matrix.found_by", lambda name: [])
+    monkeypatch.setattr("tests.tools.matrix.CATALOGUE", {"L1": L1})
+    monkeypatch.setattr("tests.tools.matrix.FURTHER", {})
+    monkeypatch.setattr("tests.tools.matrix.found_by", lambda name: [])
     assert main([]) == 1
     printed = capsys.readouterr().out
     assert "found by 0: NONE" in printed and printed.endswith("survivors: 1\n")

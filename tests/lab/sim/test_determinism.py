@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from raftkv.lab.sim.network import SimNetwork
-from tests.lab.sim.digests import compare, differences, digest_of, digests_elsewhere
 from tests.lab.sim.pythons import (
     BrokenPython,
     Python,
@@ -20,6 +19,7 @@ from tests.lab.sim.pythons import (
     versions,
     with_packages,
 )
+from tests.tools.digests import compare, differences, digest_of, digests_elsewhere
 
 
 def test_digests_are_equal_across_processes_and_python_versions(

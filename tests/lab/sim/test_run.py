@@ -23,7 +23,7 @@ from raftkv.lab.workloads.kv_messages import filled
 from raftkv.raft import ReadState, Snapshot
 from raftkv.raft.core import Raft
 from raftkv.server.state.machine import Machine
-from tests.lab.sim.digests import scenario_of
+from tests.tools.digests import scenario_of
 
 REQUESTS = [("put", "k1", "a"), ("get", "k1"), ("put", "k2", "b"), ("scan", "k1", "k2")]
 

@@ -1,1 +1,0 @@
-"""All that decodes what others wrote, fuzzed, guided by coverage: ``python -m tests.fuzz``."""

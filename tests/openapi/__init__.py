@@ -1,1 +1,0 @@
-"""Requests made from ``/openapi.json``, and answers held against it: ``python -m tests.openapi``."""

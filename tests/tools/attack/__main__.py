@@ -1,0 +1,58 @@
+"""Attack the leader of three members, and see what honest clients of it keep.
+
+    python -m tests.tools.attack [ATTACK ...|all] [--seconds S] [--rounds K] [--json] [--write]
+
+Each attack takes K rounds of S seconds, some take longer ones, and as long again for the comparison; all of
+them take some eight minutes. What is missed of the goals is told, and then the exit status is 1. ``--write``
+brings the figures to ``docs/reports/attacks.md``.
+"""
+
+import argparse
+import json
+import signal
+import sys
+
+from tests.tools.attack.measure import CONNECTIONS, Result, measure, most_connections
+from tests.tools.attack.page import ATTACKS, missed, write_page
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.tools.attack", description="Attack a cluster.")
+    parser.add_argument(
+        "attacks",
+        nargs="*",
+        default=["all"],
+        choices=[*ATTACKS, "all"],
+        metavar="ATTACK",
+        help=f"{', '.join(ATTACKS)} or all",
+    )
+    parser.add_argument("--seconds", type=float, default=3, metavar="S", help="of a round (default: 3)")
+    parser.add_argument("--rounds", type=int, default=2, metavar="K", help="of each attack (default: 2)")
+    parser.add_argument("--json", action="store_true", help="print a line of JSON for each")
+    parser.add_argument("--write", action="store_true", help="bring the figures to docs/reports/attacks.md")
+    arguments = parser.parse_args()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the members end too
+    if most_connections() < CONNECTIONS:
+        sys.stderr.write(f"no more than {most_connections()} connections: so few files may be open here\n")
+    failed = 0
+    for name in ATTACKS if "all" in arguments.attacks else dict.fromkeys(arguments.attacks):
+        result = measure(name, arguments.rounds, arguments.seconds)
+        sys.stdout.write((json.dumps(result._asdict()) if arguments.json else told(result)) + "\n")
+        sys.stdout.flush()
+        failed += bool(missed(result))
+        if arguments.write:
+            write_page(result)
+    return int(failed > 0)
+
+
+def told(result: Result) -> str:
+    """Return a result as a line, and what it misses below."""
+    line = (
+        f"{result.attack:<10} {result.rate:>9,.0f}/s with {result.core:.2f} of a core  honest share "
+        f"{result.share:.0%} ({result.answers:,}/s)  {result.memory} of {result.bound} MiB"
+    )
+    return "\n  ".join([line, *missed(result)])
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,213 @@
+"""Attacks on the leader of three members, and what honest clients of it get meanwhile.
+
+Attack and comparison take turns: after each round of an attack, a process that does nothing runs for as long
+beside the same honest clients, and uses as much processor time as the attacker did.
+"""
+
+import asyncio
+import json
+import sys
+import tempfile
+from asyncio.subprocess import PIPE
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from resource import RLIMIT_NOFILE, getrlimit
+from statistics import median
+from typing import Final, NamedTuple
+
+from raftkv.lab.cluster import ClusterView, LocalCluster, free_ports
+from raftkv.server.config import Config
+from raftkv.server.node.snapshots.retention import MIN_SNAPSHOT_BYTES
+from tests.tools.attack.honest import Connection, Served, post, serve_honestly, text
+
+MIB: Final = 1 << 20
+SHARE: Final = 0.5
+CONNECTIONS: Final = 2000
+OWN_FILES: Final = 100
+KEYS: Final = {"ranges": 200_000, "txns": 20_000}
+"""How many keys there are for an attack that reads all of them."""
+
+VALUE: Final = b"v" * 500
+WRITERS: Final = 32
+PUTS: Final = 16
+"""Of a txn that fills a member: those with more wait for each other."""
+
+LONG: Final = {"watches": 10.0, "ranges": 10.0}
+"""Seconds of a round, at least, of attacks that take so long to become what they are."""
+
+WARM_SECONDS: Final = 1.0
+LEAST_CORE: Final = 0.02
+"""Some attackers have to wait for the member nearly all the time."""
+
+PREPARING_SECONDS: Final = 180.0
+LATE_SECONDS: Final = 20.0
+
+
+BOUNDS: Final = ("max_unfinished_bytes", "max_stream_bytes", "max_uncommitted_bytes")
+CLIENTS_BYTES: Final[int] = sum(Config.__dataclass_fields__[name].default for name in BOUNDS)
+HELD_AT_MOST: Final = (CLIENTS_BYTES + MIN_SNAPSHOT_BYTES) // MIB
+"""MiB that clients can make a member hold beside its data; see ``docs/reference/limits.md``."""
+
+
+class Reached(NamedTuple):
+    """What an attacker reached: what it sent, in how many seconds, with which part of a core."""
+
+    done: int
+    seconds: float
+    core: float
+
+
+class Round(NamedTuple):
+    """An attack, and what honest clients got beside it and beside a process that does nothing."""
+
+    reached: Reached
+    attacked: Served
+    idle: Served
+
+
+class Result(NamedTuple):
+    """What came of an attack. Memory in MiB: the most that a member had, and what it may have.
+
+    ``rate``: what the attacker sent a second; ``share``: what honest clients kept, the median of the rounds.
+    ``errors``: what they were told beside the attack, and ``idle_errors`` else, by text.
+    """
+
+    attack: str
+    rate: float
+    core: float
+    leader_stayed: bool
+    memory: int
+    bound: int
+    share: float
+    answers: float
+    errors: dict[str, int]
+    idle_errors: dict[str, int]
+    seconds: float
+    connections: int
+
+
+def most_connections() -> int:
+    """Return how many connections an attacker can hold open here."""
+    return min(CONNECTIONS, getrlimit(RLIMIT_NOFILE)[1] - OWN_FILES)
+
+
+def measure(name: str, rounds: int, seconds: float) -> Result:
+    """Attack the leader of a new cluster."""
+    with tempfile.TemporaryDirectory() as folder, running(Path(folder)) as cluster:
+        before = cluster.wait_healthy()
+        leader = cluster.layout.member(before.leader)
+        if name in KEYS:
+            asyncio.run(fill(leader.client_port, KEYS[name]))
+        pids = [process.pid for process in cluster.processes()]
+        bound = max(memory(pid, "VmRSS") for pid in pids) + HELD_AT_MOST
+        found = asyncio.run(take_turns(name, leader.client_port, rounds, seconds))
+        most = max(memory(pid, "VmHWM") for pid in pids)
+        after = cluster.look()
+    stayed = after.leader == before.leader and _term(after) == _term(before)
+    return summary(name, found, leader_stayed=stayed, memory=most, bound=bound)
+
+
+def _term(view: ClusterView) -> int:
+    return max(member.term for member in view.members)
+
+
+@contextmanager
+def running(folder: Path) -> Iterator[LocalCluster]:
+    """Run three members on free ports of loopback until the end of the block."""
+    cluster = LocalCluster.open_or_create(folder / "cluster", 3, free_ports(6))
+    cluster.up()
+    try:
+        yield cluster
+    finally:
+        cluster.down()
+
+
+async def fill(port: int, count: int) -> None:
+    """Write keys for who reads them all, half a kilobyte each."""
+    turns = iter(range(0, count, PUTS))
+
+    async def write() -> None:
+        _, connection = await asyncio.get_running_loop().create_connection(Connection, "127.0.0.1", port)
+        for first in turns:
+            keys = range(first, min(first + PUTS, count))
+            puts = [{"requestPut": {"key": text(b"key/%06d" % key), "value": text(VALUE)}} for key in keys]
+            status = await connection.ask(post("/v3/kv/txn", json.dumps({"success": puts}).encode()))
+            assert status == 200, status
+        connection.transport.abort()
+
+    async with asyncio.TaskGroup() as group:
+        for _ in range(WRITERS):
+            group.create_task(write())
+
+
+def memory(pid: int | None, field: str) -> int:
+    """Return a member's memory in MiB: ``VmRSS`` what it has, ``VmHWM`` the most it had."""
+    if pid is None:
+        raise AssertionError("a member has ended")
+    status = Path(f"/proc/{pid}/status").read_text(encoding="ascii")
+    return int(status.partition(f"{field}:")[2].split()[0]) // 1024
+
+
+async def take_turns(name: str, port: int, rounds: int, seconds: float) -> list[Round]:
+    """Attack, and compare, again and again."""
+    usual = await serve_honestly(port, WARM_SECONDS)
+    seconds = max(seconds, LONG.get(name, 0.0))
+    found = []
+    for _ in range(rounds):
+        reached, attacked = await beside(name, port, SHARE, seconds)
+        await serve_honestly(port, WARM_SECONDS)  # the member ends what the attack has left
+        _, idle = await beside("nothing", port, max(reached.core, LEAST_CORE), seconds)
+        if idle.rate < usual.rate / 2:  # the attack has left so much to do that this is no comparison
+            idle = usual._replace(errors=idle.errors)
+        found.append(Round(reached, attacked, idle))
+    return found
+
+
+async def beside(name: str, port: int, share: float, seconds: float) -> tuple[Reached, Served]:
+    """Serve honest clients while another process attacks with a share of a core."""
+    command = (
+        "-m",
+        "tests.tools.attack.attacks",
+        name,
+        str(port),
+        str(seconds),
+        str(share),
+        str(most_connections()),
+    )
+    process = await asyncio.create_subprocess_exec(sys.executable, *command, stdin=PIPE, stdout=PIPE)
+    assert process.stdin is not None
+    assert process.stdout is not None
+    try:
+        async with asyncio.timeout(PREPARING_SECONDS):
+            await process.stdout.readline()
+        process.stdin.write(b"begin\n")
+        served = await serve_honestly(port, seconds)
+        async with asyncio.timeout(LATE_SECONDS):
+            told, _ = await process.communicate()
+    finally:
+        if process.returncode is None:
+            process.kill()
+            await process.wait()
+    return Reached(**json.loads(told)), served
+
+
+def summary(name: str, found: Sequence[Round], *, leader_stayed: bool, memory: int, bound: int) -> Result:
+    """Return what the rounds come to."""
+    errors = sum((one.attacked.errors for one in found), Counter[str]())
+    idle_errors = sum((one.idle.errors for one in found), Counter[str]())
+    return Result(
+        name,
+        rate=round(sum(one.reached.done for one in found) / sum(one.reached.seconds for one in found), 1),
+        core=round(median(one.reached.core for one in found), 2),
+        leader_stayed=leader_stayed,
+        memory=memory,
+        bound=bound,
+        share=round(median(one.attacked.rate / one.idle.rate for one in found), 2),
+        answers=round(median(one.attacked.rate for one in found)),
+        errors=dict(errors),
+        idle_errors=dict(idle_errors),
+        seconds=round(sum(one.attacked.seconds for one in found), 1),
+        connections=most_connections(),
+    )

@@ -1,0 +1,1 @@
+"""All that decodes what others wrote, fuzzed, guided by coverage: ``python -m tests.tools.fuzz``."""

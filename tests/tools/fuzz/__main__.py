@@ -1,0 +1,61 @@
+"""Fuzz one decoder or all of them; atheris has to be there (``pip install --group fuzz``).
+
+    python -m tests.tools.fuzz TARGET ...|all [--inputs N] [--fill] [--time SECONDS] [--jobs N]
+                         [--corpus FOLDER] [--json] [--write]
+
+Each decoder gets N inputs (10,000), or as many as fit into its time. One that fails is kept in
+``tests/tools/fuzz/regressions``, from where the default tests take it again, and the exit status is 1.
+``--corpus`` keeps the inputs that reached new code, and goes on from those that an earlier run kept there.
+``--write`` adds the figures to those in ``docs/reports/fuzzing.md``, and ``--fill`` takes only as many inputs as
+these lack of N: so a million comes together in several sittings.
+"""
+
+import argparse
+import json
+import sys
+from pathlib import Path
+
+from tests.tools.fuzz.campaign import Limits, Result, fuzz
+from tests.tools.fuzz.catalogue import TARGETS
+from tests.tools.fuzz.page import write_page
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.tools.fuzz", description="Fuzz raftkv's decoders.")
+    parser.add_argument(
+        "targets", nargs="+", choices=[*TARGETS, "all"], metavar="TARGET", help=f"{', '.join(TARGETS)} or all"
+    )
+    parser.add_argument("--inputs", type=int, default=10_000, metavar="N", help="for each; 0: no limit")
+    parser.add_argument("--fill", action="store_true", help="N counts those that docs/reports/fuzzing.md has")
+    parser.add_argument("--time", type=int, default=0, metavar="SECONDS", help="for each; 0: no limit")
+    parser.add_argument("--jobs", type=int, default=1, metavar="N", help="decoders at a time")
+    parser.add_argument(
+        "--corpus", type=Path, metavar="FOLDER", help="keep inputs there, and go on from them"
+    )
+    parser.add_argument("--json", action="store_true", help="print a line of JSON for each")
+    parser.add_argument("--write", action="store_true", help="add the figures to docs/reports/fuzzing.md")
+    arguments = parser.parse_args()
+    if not arguments.inputs and (arguments.fill or not arguments.time):
+        parser.error("--inputs needs a limit, or --time without --fill")
+    names = TARGETS if "all" in arguments.targets else dict.fromkeys(arguments.targets)
+    failed = 0
+    limits = Limits(arguments.inputs, arguments.time, arguments.fill)
+    for result in fuzz(map(TARGETS.__getitem__, names), limits, arguments.jobs, arguments.corpus):
+        sys.stdout.write((json.dumps(result._asdict()) if arguments.json else told(result)) + "\n")
+        sys.stdout.flush()
+        failed += bool(result.why)
+        if arguments.write and result.inputs:
+            write_page(result)
+    return int(failed > 0)
+
+
+def told(result: Result) -> str:
+    """Return a result as a line, and a finding with its reason below."""
+    line = (
+        f"{result.target:<14} {result.inputs:>9,} inputs  {result.seconds:>7.1f} s  {result.peak_mib:>4} MiB"
+    )
+    return f"{line}  FAILED: {result.finding}\n{result.why}" if result.why else f"{line}  ok"
+
+
+if __name__ == "__main__":
+    sys.exit(main())

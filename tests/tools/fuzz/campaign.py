@@ -1,0 +1,199 @@
+"""Fuzzing decoders for a number of inputs or for some time, each in a process of its own.
+
+The processes are forks. libFuzzer ends each of them, with an error after an input that fails.
+"""
+
+import os
+import re
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from hashlib import sha256
+from pathlib import Path
+from resource import RLIMIT_CPU, setrlimit
+from signal import SIG_DFL, SIG_IGN, SIGINT, SIGTERM, SIGUSR1, signal
+from tempfile import TemporaryDirectory
+from traceback import print_exc
+from typing import NamedTuple
+
+import atheris
+
+from tests.sources import digest
+from tests.tools.fuzz.catalogue import REGRESSIONS, regressions
+from tests.tools.fuzz.page import ROOT, Result, counted
+from tests.tools.fuzz.target import Target, measured
+from tests.tools.fuzz.tracing import files_of, guiding, trace
+
+MOST_MIB = 1024
+"""Memory of the whole process, what libFuzzer keeps included."""
+
+HUNG_SECONDS = 60
+"""An input that takes longer hangs. Much less is too much already, see ``target.measured``."""
+
+_COUNT = re.compile(r"^(?:stat::number_of_executed_units: *|#)(\d+)", re.MULTILINE)
+_PEAK = re.compile(r"^stat::peak_rss_mb: *(\d+)", re.MULTILINE)
+_COVERED = re.compile(r"\bcov: (\d+)")
+
+
+class Limits(NamedTuple):
+    """How many inputs a decoder gets, and for how many seconds; 0: no limit.
+
+    With ``fill`` those count that ``docs/reports/fuzzing.md`` has for the same sources.
+    """
+
+    inputs: int
+    seconds: int
+    fill: bool = False
+
+
+class _Process:
+    """A fork that fuzzes one decoder, with the files that it begins with, and those that it leaves."""
+
+    def __init__(self, target: Target, limits: Limits, corpus: Path | None) -> None:
+        self.target = target
+        self._folder = TemporaryDirectory(prefix="raftkv-fuzz-")
+        self._path = Path(self._folder.name)
+        (self._path / "found").mkdir()
+        self._corpus = (corpus or self._path / "corpus") / target.name
+        self._corpus.mkdir(parents=True, exist_ok=True)
+        sys.stdout.flush()
+        self.pid = os.fork()
+        if not self.pid:
+            self._run(limits)
+
+    def _run(self, limits: Limits) -> None:
+        signal(SIGTERM, SIG_DFL)
+        signal(SIGINT, SIG_IGN)  # from a terminal it comes here too: ``fuzz`` sees to it
+        log = os.open(self._path / "log", os.O_CREAT | os.O_WRONLY)
+        for stream in (1, 2):
+            os.dup2(log, stream)
+        status = 1  # libFuzzer ends the process by itself
+        try:
+            with self.target.around():
+                examples = [*self.target.seeds(), *(path.read_bytes() for path in regressions(self.target))]
+                files = files_of(self.target.check, examples)
+                sources = digest(files)
+                (self._path / "sources").write_text(sources)
+                inputs = limits.inputs - (counted(self.target.name, sources) if limits.fill else 0)
+                if limits.fill and inputs <= 0:
+                    status = 0
+                    return
+                for example in examples:
+                    (self._corpus / sha256(example).hexdigest()).write_bytes(example)
+                trace(files)
+                check = guiding(keeping(measured(self.target.check), self._path / "found"))
+                atheris.Setup([sys.argv[0], *self._options(inputs, limits.seconds)], check)
+                atheris.Fuzz()
+        except Exception:
+            print_exc()
+            raise
+        finally:
+            os._exit(status)
+
+    def _options(self, inputs: int, seconds: int) -> list[str]:
+        """Return what libFuzzer is told; the folder of inputs comes last."""
+        words = self._path / "words"
+        words.write_text("".join(map(_quoted, self.target.words)) or "# none\n")
+        options = {
+            "runs": inputs or -1,
+            "max_total_time": seconds,
+            "max_len": self.target.longest,
+            "timeout": HUNG_SECONDS,
+            "rss_limit_mb": MOST_MIB,
+            "print_final_stats": 1,
+            "artifact_prefix": f"{self._path}/found/",
+            "dict": words,
+        }
+        return [*(f"-{name}={value}" for name, value in options.items()), str(self._corpus)]
+
+    def result(self, status: int, seconds: float) -> Result:
+        """Return what came of it, now that it has ended after so much processor time."""
+        text = (self._path / "log").read_text("utf-8", "replace")
+        inputs, covered, peak = (
+            int((pattern.findall(text) or ["0"])[-1]) for pattern in (_COUNT, _COVERED, _PEAK)
+        )
+        sources = self._path / "sources"
+        of = sources.read_text() if sources.exists() else ""
+        result = Result(self.target.name, of, inputs, round(seconds, 1), covered, peak)
+        ended = status in (0, SIGUSR1)  # by the signal where libFuzzer is not there yet
+        if not ended and not self._stood_still():
+            result = result._replace(finding=_kept(self.target, self._path / "found"), why=_reason(text))
+        self._folder.cleanup()
+        return result
+
+    def _stood_still(self) -> bool:
+        """Whether only the clock went on: an input that seemed to hang is done when it is tried again."""
+        hung = next((self._path / "found").glob("timeout-*"), None)
+        if hung is None:
+            return False
+        pid = os.fork()
+        if not pid:
+            try:
+                setrlimit(RLIMIT_CPU, (HUNG_SECONDS, HUNG_SECONDS))
+                with self.target.around():
+                    measured(self.target.check)(hung.read_bytes())
+                os._exit(0)
+            finally:
+                os._exit(1)
+        return os.waitpid(pid, 0)[1] == 0
+
+
+def fuzz(
+    targets: Iterable[Target], limits: Limits, jobs: int, corpus: Path | None = None
+) -> Iterator[Result]:
+    """Yield what came of each decoder, ``jobs`` at a time. An input that fails is kept as a regression.
+
+    ``corpus`` is a folder for the inputs that reached new code; what is there already is gone on with. After
+    an interrupt all come to their end, and what they have done counts.
+    """
+    waiting, running = list(targets), dict[int, _Process]()
+
+    def end(*_: object) -> None:
+        waiting.clear()
+        for pid in running:
+            os.kill(pid, SIGUSR1)  # libFuzzer ends after the input that it is at
+
+    for number in (SIGINT, SIGTERM):
+        signal(number, end)
+    while waiting or running:
+        while waiting and len(running) < jobs:
+            process = _Process(waiting.pop(0), limits, corpus)
+            running[process.pid] = process
+        pid, status, usage = os.wait4(-1, 0)
+        yield running.pop(pid).result(status, usage.ru_utime + usage.ru_stime)
+
+
+def keeping(check: Callable[[bytes], object], folder: Path) -> Callable[[bytes], None]:
+    """Return a check that keeps an input that fails. libFuzzer does that only where it ends the process."""
+
+    def check_keeping(data: bytes) -> None:
+        try:
+            check(data)
+        except BaseException:
+            (folder / "failed").write_bytes(data)
+            raise
+
+    return check_keeping
+
+
+def _quoted(word: bytes) -> str:
+    """Return a line of libFuzzer's dictionary."""
+    return '"' + "".join(f"\\x{byte:02x}" for byte in word) + '"\n'
+
+
+def _kept(target: Target, found: Path) -> str:
+    """Keep the input that failed among the regressions; return its file, "" if there is none."""
+    for path in found.iterdir():
+        data = path.read_bytes()
+        kept = REGRESSIONS / target.name / sha256(data).hexdigest()[:12]
+        kept.parent.mkdir(parents=True, exist_ok=True)
+        kept.write_bytes(data)
+        return str(kept.relative_to(ROOT))
+    return ""
+
+
+def _reason(text: str) -> str:
+    """Return the end of a traceback, or of whatever else the process said."""
+    _, raised, trace = text.partition("Uncaught Python exception")
+    lines = [line for line in (trace if raised else text).splitlines() if line.strip()]
+    ends = next((at for at, line in enumerate(lines) if line.startswith("==")), len(lines))
+    return "\n".join(lines[max(0, ends - 8) : ends] if raised else lines[-8:])

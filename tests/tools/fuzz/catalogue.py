@@ -1,0 +1,19 @@
+"""All decoders that are fuzzed, and the inputs that were once too much for one of them."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from tests.tools.fuzz import clients, files, peers
+from tests.tools.fuzz.target import Target
+
+TARGETS: dict[str, Target] = {
+    target.name: target for target in (*clients.TARGETS, *peers.TARGETS, *files.TARGETS)
+}
+
+REGRESSIONS = Path(__file__).parent / "regressions"
+"""A folder for each target, in it an input a file."""
+
+
+def regressions(target: Target) -> Iterator[Path]:
+    """Yield the files of the inputs on which this decoder once failed."""
+    yield from sorted((REGRESSIONS / target.name).glob("*"))

@@ -1,0 +1,35 @@
+"""The page about fuzzing: runs add up."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.tools.fuzz import page
+from tests.tools.fuzz.catalogue import REGRESSIONS
+from tests.tools.fuzz.page import PAGE, Result, Row, rows_of, write_page
+
+
+def test_runs_add_up_until_the_sources_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(page, "PAGE", tmp_path / "page.md")
+    for result in (
+        Result("json", "0a", 1_000, 30.0, 70, 90),
+        Result("wal", "0a", 5, 6.0, 7, 8),
+        Result("json", "0a", 500, 30.0, 60, 95),
+        Result("wal", "0b", 4_000, 12.0, 6, 7),
+        Result("wal", "0c", 3, 6.0, 6, 7),
+    ):
+        write_page(result)
+    rows = rows_of((tmp_path / "page.md").read_text(encoding="utf-8"))
+    assert rows == {
+        "json": Row("json", 1_500, 60.0, 70, 95, 0, "0a"),
+        "wal": Row("wal", 3, 6.0, 6, 7, 4_005, "0c"),
+    }
+
+
+def test_the_page_is_as_its_command_writes_it() -> None:
+    text = PAGE.read_text(encoding="utf-8")
+    assert text == page.page(rows_of(text)), "python -m tests.tools.fuzz TARGET --write"
+
+
+def test_every_file_of_a_finding_belongs_to_a_decoder() -> None:
+    assert {path.name for path in REGRESSIONS.iterdir()} <= set(page.TARGETS)

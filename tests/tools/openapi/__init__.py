@@ -1,0 +1,1 @@
+"""Requests made from ``/openapi.json``, and answers held against it: ``python -m tests.tools.openapi``."""

@@ -1,0 +1,64 @@
+"""Ask a member of its own for everything that ``/openapi.json`` describes.
+
+    python -m tests.tools.openapi [--requests N] [--seed N] [--json] [--write]
+
+N is 50,000 by default, spread over all operations. An answer that is not as the document says ends it with an
+error that has the request, and so does a member that has ended or takes too much memory. ``--write`` brings
+the figures to ``docs/reports/security.md``.
+"""
+
+import argparse
+import asyncio
+import json
+import sys
+from time import perf_counter
+
+from tests.docs.security import REQUESTS, write_part
+from tests.tools.openapi.member import with_a_member
+from tests.tools.openapi.requests import MOST_MIB, ask_everything
+
+PART = """\
+Schemathesis makes requests for all that `/openapi.json` describes, half of them as the document says and half
+not, and holds the answers against it. A run fails at the first one that has another status, type or content
+than the document says, or is an error that raftkv has no words for; and if the member ends, leads no more or
+takes more than {most} MiB.
+
+**{requests:,} requests in {seconds:,.0f} s, 0 failures** (`--requests {wanted} --seed {seed}`).
+
+| status | answers |
+|---|---|
+"""
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.tools.openapi", description="Ask for everything.")
+    parser.add_argument("--requests", type=int, default=50_000, metavar="N")
+    parser.add_argument("--seed", type=int, default=0, metavar="N")
+    parser.add_argument("--json", action="store_true")
+    parser.add_argument("--write", action="store_true", help="bring the figures to docs/reports/security.md")
+    arguments = parser.parse_args()
+    begin = perf_counter()
+    statuses = asyncio.run(with_a_member(lambda url: ask_everything(url, arguments.requests, arguments.seed)))
+    seconds = round(perf_counter() - begin, 1)
+    told = {"requests": statuses.total(), "seconds": seconds, "statuses": dict(sorted(statuses.items()))}
+    line = (
+        json.dumps(told)
+        if arguments.json
+        else f"{told['requests']:,} requests in {seconds} s: {told['statuses']}"
+    )
+    sys.stdout.write(f"{line}\n")
+    if arguments.write:
+        text = PART.format(
+            most=MOST_MIB,
+            requests=statuses.total(),
+            seconds=seconds,
+            wanted=arguments.requests,
+            seed=arguments.seed,
+        )
+        rows = (f"| {status} | {count:,} |\n" for status, count in sorted(statuses.items()))
+        write_part(REQUESTS, text + "".join(rows))
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

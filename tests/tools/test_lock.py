@@ -1,0 +1,27 @@
+"""The lock file fits the project."""
+
+import re
+import tomllib
+
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+from tests.tools.lock import EXTRAS, LOCK, ROOT, pinned
+
+
+def test_the_lock_file_fits_the_project() -> None:
+    """If it does not: ``python -m tests.tools.lock``."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+    optional = project["project"]["optional-dependencies"]
+    texts = (*project["project"]["dependencies"], *(text for extra in EXTRAS for text in optional[extra]))
+    for text in (*texts, *project["build-system"]["requires"]):
+        wanted = Requirement(text)
+        assert pinned()[canonicalize_name(wanted.name)] in wanted.specifier, text
+
+
+def test_everything_in_it_has_a_hash_and_no_address() -> None:
+    text = LOCK.read_text(encoding="utf-8")
+    assert "://" not in text
+    pins = re.split(r"^(?=\S+==)", text, flags=re.MULTILINE)[1:]
+    assert len(pins) == len(pinned())
+    assert all(re.search(r"--hash=sha256:[0-9a-f]{64}$", pin, re.MULTILINE) for pin in pins)
