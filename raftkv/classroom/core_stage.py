@@ -4,22 +4,15 @@ It accepts the commands of ``raftkv.lab.rafttest.script`` and also ``settle``, w
 requires the cluster to elect a leader and make progress. Every invariant is checked after every step.
 """
 
-from collections.abc import Callable
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from raftkv.classroom.claims import CLAIMS
-from raftkv.classroom.claims import Claim
-from raftkv.classroom.claims import NO_EXCEPTION
-from raftkv.classroom.claims import PROGRESS
-from raftkv.classroom.claims import claim_of
+
+from raftkv.classroom.claims import CLAIMS, NO_EXCEPTION, PROGRESS, Claim, claim_of
 from raftkv.classroom.script import Broken
 from raftkv.classroom.shrink import Script
-from raftkv.lab.invariants.rules import Observer
-from raftkv.lab.invariants.rules import RuleViolated
-from raftkv.lab.rafttest.cluster import CoreMaker
-from raftkv.lab.rafttest.cluster import Impossible
-from raftkv.lab.rafttest.cluster import parts_of
+from raftkv.lab.invariants.rules import Observer, RuleViolated
+from raftkv.lab.rafttest.cluster import CoreMaker, Impossible, parts_of
 from raftkv.lab.rafttest.schedules import Schedule
 
 SETTLE = "settle"
