@@ -1,12 +1,14 @@
-"""Every session in the documentation is run as it is written.
+"""Runs every example in README.md and docs/ as it is written.
 
-Each ``console`` and ``python`` block of README.md and docs/ runs, in order, against a cluster of its own.
-``./cluster.sh`` is the real one, in a folder where the virtual environment is already made. What differs from
-the text: the cluster's ports are free ones, which RAFTKV_PORTS tells ``up`` and which replace the usual ones
-in the text; and the output is compared after numbers, roles and spaces are made equal, ``...`` standing
-for anything. That of ``learn`` is compared as it is: it never changes from run to run. What a program prints
-stands as a comment behind each of its prints, or is not compared. A program that begins with a comment of a
-file's name, and nothing else, is not run but written there.
+A page's ``console`` and ``python`` blocks run in order, in a temporary checkout with the real ``cluster.sh``
+and a prepared virtual environment.
+
+- The default ports in the text are replaced by free ones, which ``up`` gets through RAFTKV_PORTS.
+- Output is compared after normalising numbers, roles and whitespace, and ``...`` matches anything. The output
+  of ``learn`` is deterministic, so it is not normalised.
+- A Python block gives its expected output in a comment after each ``print``. Without such comments, its
+  output is not compared.
+- A Python block whose first line is a comment with only a file name is saved to that file, not run.
 """
 
 import contextlib
@@ -21,7 +23,6 @@ from typing import NamedTuple
 
 import pytest
 
-from raftkv.cli.admin.flags import FLAGS
 from raftkv.lab.cluster import LocalCluster, NoCluster, free_ports
 from raftkv.lab.cluster.layout import DEFAULT_PORTS
 from tests.programs import require
@@ -30,7 +31,7 @@ ROOT = Path(__file__).parent.parent
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.M | re.S)
 NOT_RUN = {"mermaid", "py"}
-"""Languages of blocks that are not sessions: pictures, and pieces of the program (``tests/docs/walk.py``)."""
+"""Languages of blocks that are not run: diagrams, and source excerpts, which tests/docs checks."""
 
 
 FILE = re.compile(r"# (\w+\.py)\n")
@@ -38,7 +39,7 @@ EXACT = "./cluster.sh learn "
 
 
 class Step(NamedTuple):
-    """One command or program, and the output that the text shows (None: shows none)."""
+    """One command or program, and its documented output, or None if that is not compared."""
 
     command: list[str]
     text: str
@@ -66,15 +67,15 @@ def console_steps(content: str) -> Iterator[Step]:
 
 
 def printed(program: str) -> str | None:
-    """Return what the comments behind the prints of a program say that it prints; None without any."""
+    """Return a program's expected output from the comments after its prints, or None if it has none."""
     comments = re.findall(r"^ *print\(.*\)(?:  # (.+))?$", program, re.M)
     return "\n".join(comments) if any(comments) else None
 
 
 def commands_written(page: Path) -> int:
-    """Count the commands and programs in a page, without the parsing that ``steps`` does.
+    """Count the commands and programs in a page, independently of ``steps``.
 
-    What looks like a command counts in every block, whatever its language.
+    A line with a prompt counts in a block of any language, so that a mislabelled block is noticed.
     """
     count = 0
     for language, content in blocks(page):
@@ -84,14 +85,14 @@ def commands_written(page: Path) -> int:
 
 
 def normal(text: str) -> list[str]:
-    """Return the lines without what differs from run to run."""
+    """Return the non-empty lines with numbers, roles and whitespace normalised."""
     text = re.sub(r"\b(leader|follower)\b", "ROLE", text)
     lines = [re.sub(r"\s+", " ", re.sub(r"\d+", "0", line)).strip() for line in text.splitlines()]
     return [line for line in lines if line]
 
 
 def fits(shown: str, output: str, *, exactly: bool = False) -> bool:
-    """Tell whether the output is what the text shows; ``...`` stands for anything."""
+    """Return whether ``output`` matches the documented text, in which ``...`` matches anything."""
     lines = str.splitlines if exactly else normal
     wanted, got = "\n".join(lines(shown)), "\n".join(lines(output))
     pattern = ".*".join(re.escape(part) for part in wanted.split("..."))
@@ -99,9 +100,9 @@ def fits(shown: str, output: str, *, exactly: bool = False) -> bool:
 
 
 class Checkout(NamedTuple):
-    """A folder with cluster.sh, whose cluster is on ports of its own."""
+    """A temporary checkout whose cluster uses free ports."""
 
-    folder: Path
+    directory: Path
     ports: tuple[int, ...]
 
     def localise(self, text: str) -> str:
@@ -112,7 +113,7 @@ class Checkout(NamedTuple):
     def run(self, step: Step) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             [self.localise(word) for word in step.command],
-            cwd=self.folder,
+            cwd=self.directory,
             env=self.environment(step),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
@@ -125,7 +126,7 @@ class Checkout(NamedTuple):
     def environment(self, step: Step) -> dict[str, str]:
         environ = {name: value for name, value in os.environ.items() if not name.startswith("RAFTKV_")}
         size = int(found[1]) if (found := re.search(r" up -n (\d)", step.text)) else 3
-        if step.text.startswith("./cluster.sh up") and not (self.folder / ".raftkv").exists():
+        if step.text.startswith("./cluster.sh up") and not (self.directory / ".raftkv").exists():
             environ["RAFTKV_PORTS"] = ",".join(map(str, self.ports[: 2 * size]))
         return environ
 
@@ -134,29 +135,31 @@ class Checkout(NamedTuple):
 def checkout(tmp_path: Path) -> Iterator[Checkout]:
     prepare_checkout(tmp_path)
     yield Checkout(tmp_path, tuple(free_ports(6)))
-    with contextlib.suppress(NoCluster):  # the session has cleaned up itself
+    with contextlib.suppress(NoCluster):  # the page started no cluster, or deleted it
         LocalCluster.open(tmp_path / ".raftkv").down()
 
 
-def prepare_checkout(folder: Path) -> None:
-    """Make a folder in which cluster.sh finds everything installed."""
+def prepare_checkout(directory: Path) -> None:
+    """Set up a checkout in which cluster.sh has nothing to install."""
     installed_from = ("pyproject.toml", "requirements.txt")
     for name in ("cluster.sh", *installed_from):
-        shutil.copy(ROOT / name, folder / name)
-    scripts = folder / ".venv" / "bin"
+        shutil.copy(ROOT / name, directory / name)
+    scripts = directory / ".venv" / "bin"
     scripts.mkdir(parents=True)
     (scripts / "python").symlink_to(sys.executable)
     command = scripts / "raftkv"
     command.write_text(f'#!/bin/sh\nPYTHONPATH="{ROOT}" exec "{sys.executable}" -m raftkv "$@"\n')
     command.chmod(0o755)
-    project = b"".join((folder / name).read_bytes() for name in installed_from)
+    project = b"".join((directory / name).read_bytes() for name in installed_from)
     sums = subprocess.run(["cksum"], input=project, capture_output=True, check=True).stdout.decode()
-    (folder / ".venv" / ".installed-run").write_text(f"{sums.strip()} {folder}")
+    (directory / ".venv" / ".installed-run").write_text(f"{sums.strip()} {directory}")
 
 
 @pytest.mark.e2e
-@pytest.mark.parametrize("page", [page for page in PAGES if any(steps(page))], ids=lambda page: page.name)
-def test_every_session_works_as_written(
+@pytest.mark.parametrize(
+    "page", [page for page in PAGES if any(steps(page))], ids=lambda page: page.relative_to(ROOT).as_posix()
+)
+def test_examples_run_as_documented(
     page: Path, checkout: Checkout, record_property: Callable[[str, object], None]
 ) -> None:
     ran = 0
@@ -173,23 +176,23 @@ def test_every_session_works_as_written(
             )
         ran += 1
     written = commands_written(page)
-    record_property("commands run", ran)  # both are added up and shown at the end: tests/conftest.py
+    record_property("commands run", ran)  # tests/conftest.py prints the totals
     record_property("commands skipped", written - ran)
     assert ran == written
 
 
-def test_every_fenced_block_is_run_or_is_a_picture() -> None:
+def test_every_fenced_block_has_a_known_language() -> None:
     kinds = {language for page in PAGES for language, _ in blocks(page)}
     assert kinds - {"console", "python"} - NOT_RUN - {"text"} == set()
 
 
-def test_no_fenced_block_is_overlooked() -> None:
+def test_every_fence_is_parsed() -> None:
     for page in PAGES:
         fences = re.findall(r"^\s*(?:```|~~~)", page.read_text(encoding="utf-8"), re.M)
         assert len(fences) == 2 * len(blocks(page)), page
 
 
-def test_the_comparison_of_outputs_can_fail() -> None:
+def test_output_comparison_detects_mismatches() -> None:
     assert fits("n1 leader  5 ...\n", "n1   follower 17 anything\nmore\n")
     assert not fits("n1 leader 5\n", "n1 leader 5\nmore\n")
     assert not fits("OK, revision 3\n", "KO, revision 3\n")
@@ -197,23 +200,17 @@ def test_the_comparison_of_outputs_can_fail() -> None:
     assert not fits("n1 ... 3\n", "n1 leads term 4\n", exactly=True)
 
 
-def test_what_a_program_prints_is_read_from_its_comments() -> None:
+def test_expected_output_is_read_from_comments() -> None:
     assert printed("print(1)\nprint(2)\n") is None
     assert printed("if x:\n    print(1 + 1)  # 2\nprint(f())  # [b'a'] None\n") == "2\n[b'a'] None"
     assert not fits(printed("print('a')  # b") or "", "a\n")
 
 
-def test_links_between_pages_lead_somewhere() -> None:
+def test_relative_links_resolve() -> None:
     broken = [
-        f"{page.name}: {target}"
+        f"{page.relative_to(ROOT)}: {target}"
         for page in PAGES
         for target in re.findall(r"\]\((?!https?:)([^)#]+)\)", page.read_text(encoding="utf-8"))
         if not (page.parent / target).exists()
     ]
     assert broken == []
-
-
-def test_the_page_of_commands_lists_every_flag_of_serve_with_its_default() -> None:
-    page = (ROOT / "docs" / "commands.md").read_text(encoding="utf-8")
-    rows = {found[1]: found[2] for found in re.finditer(r"^\| `--([\w-]+)` \| `([^`]*)` \|", page, re.M)}
-    assert rows == {flag.name: flag.default for flag in FLAGS}

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes the data folder of this host's member from a backup. On every host, with the same file, while no member runs:
+# Restores this host's data directory from a backup. Stop all members, then run it on every host with the same file:
 #   sudo -u raftkv ./restore.sh FILE [--bump-revision N --mark-compacted]
 set -eu
 set -a

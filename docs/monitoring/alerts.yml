@@ -1,5 +1,5 @@
-# Alerts for Prometheus, for each cluster whose job has a name that begins with "raftkv" (see prometheus.yml).
-# critical: writes are refused, or one more failure stops them. warning: it will not go well for long.
+# Prometheus alerting rules for every cluster whose job name starts with "raftkv" (see prometheus.yml).
+# critical: writes fail, or one more failure will stop them. warning: the cluster works but needs attention.
 groups:
   - name: raftkv
     rules:
@@ -8,8 +8,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: no member knows a leader, so nothing can be written"
-          action: "Start members until a majority runs; look whether they reach each other's peer ports."
+          summary: "{{ $labels.job }}: no member has a leader, so all writes fail"
+          action: "Start a majority of the members, and check that they can reach each other's peer ports."
 
       - alert: RaftkvMajorityAtRisk
         expr: |
@@ -18,31 +18,31 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: only {{ $value }} members answer; one more failure stops all writes"
-          action: "Start the members that are down, or replace them."
+          summary: "{{ $labels.job }}: only {{ $value }} members are up; the cluster cannot tolerate another failure"
+          action: "Start or replace the members that are down."
 
       - alert: RaftkvAlarm
         expr: max by (job, server_id, alarm_type) (etcd_debugging_server_alarms{job=~"raftkv.*"}) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: alarm {{ $labels.alarm_type }} for member {{ $labels.server_id }}; writes are refused"
-          action: "NOSPACE: delete, compact, defragment, then raftkv alarm disarm."
+          summary: "{{ $labels.job }}: alarm {{ $labels.alarm_type }} is active for member {{ $labels.server_id }}; writes are refused"
+          action: "NOSPACE: delete keys, compact and defragment. CORRUPT: replace the member. Then run raftkv alarm disarm."
 
       - alert: RaftkvMemberDown
         expr: up{job=~"raftkv.*"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.instance }} does not answer"
-          action: "Look into its log; start it again, or remove it and add another one."
+          summary: "{{ $labels.job }}: {{ $labels.instance }} is down"
+          action: "Check its log, then restart or replace it."
 
       - alert: RaftkvMemberCutOff
         expr: etcd_server_has_leader{job=~"raftkv.*"} == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.instance }} runs and knows no leader"
-          action: "Look whether it reaches the others' peer ports, and they its own."
+          summary: "{{ $labels.job }}: {{ $labels.instance }} is up but has no leader"
+          action: "Check the connections between its peer port and the other members', in both directions."
 
       - alert: RaftkvMemberBehind
         expr: |
@@ -53,23 +53,23 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.job }}: {{ $labels.instance }} lacks {{ printf "%.0f" $value }} entries, two minutes of writes or more'
-          action: "Compare its disk, processor and network with the others'."
+          summary: '{{ $labels.job }}: {{ $labels.instance }} is {{ printf "%.0f" $value }} entries behind, at least two minutes of writes'
+          action: "Compare its disk, CPU and network with those of the other members."
 
       - alert: RaftkvManyElections
         expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~"raftkv.*"}[15m])) > 3
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.job }}: {{ printf "%.0f" $value }} changes of the leader in 15 minutes'
-          action: "Slow disks, busy machines or lost packets; --election-timeout has to be ten round trips at least."
+          summary: '{{ $labels.job }}: {{ printf "%.0f" $value }} leader changes in 15 minutes'
+          action: "Look for slow disks, overloaded hosts or packet loss. --election-timeout must be at least ten round trips."
 
       - alert: RaftkvWritesTimeOut
         expr: sum by (job) (rate(etcd_server_proposals_failed_total{job=~"raftkv.*"}[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value | humanize }} writes a second time out; whether they happened is unknown"
-          action: "Look at the times of the disks and at the elections."
+          summary: "{{ $labels.job }}: {{ $value | humanize }} writes per second time out with an unknown outcome"
+          action: "Check the fsync latency and the number of leader changes."
 
       - alert: RaftkvCallsFail
         expr: |
@@ -79,8 +79,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of all calls fail through no fault of the client"
-          action: "The dashboard shows which calls, and with which codes."
+          summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of requests fail with server-side errors"
+          action: "The dashboard shows the failing methods and their status codes."
 
       - alert: RaftkvSlowDisk
         expr: |
@@ -89,8 +89,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: one write in a hundred takes the disk of {{ $labels.instance }} {{ $value | humanizeDuration }}"
-          action: "Give the log a disk of its own, or a faster one."
+          summary: "{{ $labels.job }}: the 99th percentile of WAL fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          action: "Move the data directory to a dedicated or faster disk."
 
       - alert: RaftkvSlowNetwork
         expr: |
@@ -99,8 +99,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: others answer {{ $labels.instance }} after {{ $value | humanizeDuration }}"
-          action: "Every write waits for one such round trip."
+          summary: "{{ $labels.job }}: the 99th percentile of the round-trip time from {{ $labels.instance }} to its peers is {{ $value | humanizeDuration }}"
+          action: "Check the network between the members. Every write waits for a round trip."
 
       - alert: RaftkvEventLoopHeld
         expr: |
@@ -109,8 +109,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: steps of {{ $labels.instance }} take {{ $value | humanizeDuration }}, and nothing else goes on meanwhile"
-          action: "Its log names the steps: a busy machine, or deletes and txns over very many keys."
+          summary: "{{ $labels.job }}: the event loop of {{ $labels.instance }} is blocked for {{ $value | humanizeDuration }} at a time (99.9th percentile)"
+          action: "Its log names the slow steps. Look for an overloaded host, or for deletes and txns over very many keys."
 
       - alert: RaftkvDataNearQuota
         expr: |
@@ -119,16 +119,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota; at 100 % writes are refused"
-          action: "Compact and defragment, or raise --quota-backend-bytes where there is memory."
+          summary: "{{ $labels.job }}: {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota; writes are refused at 100%"
+          action: "Compact and defragment, or raise --quota-backend-bytes if the hosts have enough memory."
 
       - alert: RaftkvFewFilesLeft
         expr: process_open_fds{job=~"raftkv.*"} / process_max_fds{job=~"raftkv.*"} > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.instance }} has {{ $value | humanizePercentage }} of its files open; then it takes no more clients"
-          action: "Raise LimitNOFILE, or look for clients that leave connections open."
+          summary: "{{ $labels.job }}: {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors and will soon refuse clients"
+          action: "Raise LimitNOFILE, or look for clients that leak connections."
 
       - alert: RaftkvNoBackup
         expr: |
@@ -137,5 +137,5 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: nobody has taken a backup for a day"
-          action: "Look at the timer that runs raftkv snapshot save."
+          summary: "{{ $labels.job }}: no backup has been taken for 26 hours"
+          action: "Check the timer that runs raftkv snapshot save."

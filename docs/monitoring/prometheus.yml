@@ -1,5 +1,5 @@
-# A part of Prometheus' own configuration: which members to ask, and which rules to look at.
-# The name of the job is that of the cluster; the rules want one that begins with "raftkv".
+# Merge this into your Prometheus configuration. It scrapes the members and loads the alerting rules.
+# Use one job per cluster. The rules match job names that start with "raftkv".
 scrape_configs:
   - job_name: raftkv
     scrape_interval: 15s

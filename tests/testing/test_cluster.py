@@ -36,7 +36,7 @@ os.kill(os.getpid(), signal.SIGKILL)
 
 @pytest.mark.e2e
 def test_documented_fixture_works_in_an_external_test_suite(tmp_path: Path) -> None:
-    example = blocks(ROOT / "docs" / "local-cluster.md")[-1][1]
+    example = blocks(ROOT / "docs" / "testing.md")[-1][1]
     assert "raftkv_cluster" in example
     (tmp_path / "test_mine.py").write_text(f"{example}{FAILS}")
     plugins = ["-p", "raftkv.testing.plugin", "-p", "pytest_asyncio.plugin"]

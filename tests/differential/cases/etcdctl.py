@@ -238,6 +238,6 @@ NEWER = ("auth status", "watch foo --rev=@1 --progress-notify")
 """How lines begin that etcdctl 3.4 does not understand."""
 
 DIFFERENT: dict[str, str] = {
-    "snapshot status FOLDER/backup": "it opens a file of bbolt; `raftkv snapshot status` reads raftkv's",
+    "snapshot status FOLDER/backup": "it expects a bbolt file, so use `raftkv snapshot status`",
 }
 """Line -> why raftkv has another answer."""
