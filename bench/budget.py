@@ -1,16 +1,16 @@
-"""Where the time of a put goes: microseconds of processor time by part, at the leader and at a follower.
+"""CPU time of a put, in microseconds by component, at the leader and at a follower.
 
-    .venv/bin/python bench/budget.py [--kind KIND] [--seconds S] [--flames FOLDER] [--folder DIR]
+    .venv/bin/python bench/budget.py [--kind KIND] [--seconds S] [--flames DIR] [--folder DIR]
 
-Three members; 64 connections ask the leader. In a first load the system's own accounting says what each
-thread of a member takes for a request. In a second one py-spy looks 100 times a second at what the threads
-do: that slows them down, so its samples only divide what the first load measured. ``--flames`` draws a third
-one. The floor, from the same run: aiohttp with an empty answer, and a plain loop of synced writes.
+The cluster has three members, and 64 connections send requests to the leader. In a first run, the kernel's
+accounting gives each thread's CPU time per request. In a second run, py-spy samples the threads 100 times a
+second. That slows them down, so the samples only apportion the first run's total. ``--flames`` adds a third
+run for flame graphs. Two baselines are measured too: aiohttp with an empty response, and a plain fsync loop.
 
-py-spy takes a thread that waits for a processor for one that runs, and most begin to wait in the event loop.
-So "event loop" has too large a share where the last row is not small beside the one above it.
+py-spy counts a thread that waits for a CPU as running, and most such waits begin in the event loop. So "event
+loop" is overstated unless the last row is small compared with the total.
 
-Needs Linux. Exit codes: 0 measured; 1 the run says nothing; 2 wrk or py-spy is missing.
+Needs Linux. Exit codes: 0 measured; 1 the run is invalid; 2 wrk or py-spy is missing.
 """
 
 import argparse
@@ -37,9 +37,9 @@ from raftkv.client import SyncClient
 from raftkv.errors import RaftKvError
 
 PY_SPY = shutil.which("py-spy", path=f"{Path(sys.executable).parent}{os.pathsep}{os.environ.get('PATH', '')}")
-MISSING = "py-spy, which samples the members, is missing: pip install py-spy"
+MISSING = "the profiler py-spy is missing: pip install py-spy"
 ROLES = ("leader", "follower")
-ALL, WAITED = "**all**", "besides: waiting for a processor"
+ALL, WAITED = "**all**", "in addition: waiting for a CPU"
 
 PARTS = {
     "HTTP parse": r"raftkv/server/api/|aiohttp/web_",
@@ -54,20 +54,21 @@ PARTS = {
     "reply": r"schema/json_encode|http/replies|^_encode .*http/gateway|^FastPathConnection\._send ",
     "event loop": r"raftkv/server",
 }
-"""The parts, and the frames ("function (file:line)") with which they begin; of several that fit, the last.
+"""Component -> pattern of the stack frames ("function (file:line)") that enter it; the last match wins.
 
-What fits none, such as a codec or a library, belongs to the part that called it."""
+A frame that matches no pattern, such as a codec's or a library's, belongs to its caller's component.
+"""
 
 
 class Used(NamedTuple):
-    """Seconds for which a thread had a processor, and for which it waited for one."""
+    """Seconds that a thread ran on a CPU, and seconds that it waited for one."""
 
     ran: float
     waited: float
 
 
 def threads(pid: int) -> dict[int, Used]:
-    """Return what each thread of a process has used so far, by its number."""
+    """Return the times of each thread of a process, by thread id."""
     found = {}
     for task in Path(f"/proc/{pid}/task").iterdir():
         ran, waited, _ = (task / "schedstat").read_text(encoding="ascii").split()
@@ -76,7 +77,7 @@ def threads(pid: int) -> dict[int, Used]:
 
 
 def part_of(stack: Sequence[str]) -> str:
-    """Return the part that began last."""
+    """Return the component of the innermost frame that matches one."""
     for frame in reversed(stack):
         for part, begins in reversed(PARTS.items()):
             if re.search(begins, frame):
@@ -85,7 +86,7 @@ def part_of(stack: Sequence[str]) -> str:
 
 
 def shares(samples: Path) -> dict[int, Counter[str]]:
-    """Return how often each thread was seen in each part. Lines: "thread (NUMBER): NAME;FRAME;... COUNT"."""
+    """Count each thread's samples by component. A line is "thread (NUMBER): NAME;FRAME;... COUNT"."""
     found: dict[int, Counter[str]] = {}
     for line in samples.read_text(encoding="utf-8").splitlines():
         stack, _, count = line.rpartition(" ")
@@ -98,7 +99,7 @@ def shares(samples: Path) -> dict[int, Counter[str]]:
 def budget(
     before: Mapping[int, Used], after: Mapping[int, Used], requests: float, seen: Mapping[int, Counter[str]]
 ) -> dict[str, float]:
-    """Return the rows of a member: what each thread took, divided among the parts that it was seen in."""
+    """Return a member's rows: each thread's CPU time, divided among components by its samples."""
     rows = dict.fromkeys([*PARTS, "other", ALL, WAITED], 0.0)
     for thread, used in after.items():
         start = before.get(thread, Used(0.0, 0.0))
@@ -115,14 +116,14 @@ def budget(
 
 
 def ask(url: str, kind: str, seconds: int) -> float:
-    """Ask one server as fast as it answers; return how many requests it answered."""
+    """Load one server to saturation and return the number of completed requests."""
     load = generator.load([url], kind, CONNECTIONS, seconds, value=VALUE_BYTES, keys=KEYS, seed=1)
     return load.rate * seconds
 
 
 @contextmanager
 def sampling(pid: int, seconds: int, file: Path, options: Sequence[str]) -> Iterator[None]:
-    """Let py-spy look at a process from now on, and write what it saw. Raises BenchError."""
+    """Sample a process with py-spy during the block. Raises BenchError if py-spy fails."""
     command = [str(PY_SPY), "record", "--function", "--rate", "100", "--duration", str(seconds), *options]
     command += ["--pid", str(pid), "--output", str(file)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as spy:
@@ -136,7 +137,7 @@ def sampling(pid: int, seconds: int, file: Path, options: Sequence[str]) -> Iter
 
 
 def name_picture(file: Path, title: str) -> None:
-    """Give a flame graph a title instead of py-spy's command line, which names folders of this machine."""
+    """Replace a flame graph's default title, py-spy's command line, which contains local paths."""
     text = file.read_text(encoding="utf-8")
     file.write_text(re.sub(r'(?<= id="title")([^>]*>)[^<]*', rf"\1{title}", text), encoding="utf-8")
 
@@ -162,7 +163,7 @@ def measure(folder: Path, kind: str, seconds: int, flames: Path | None) -> list[
                     stack.enter_context(sampling(pid, seconds, file, options))
                 ask(leader, kind, seconds + 1)
         if urls(cluster)[0] != leader:
-            raise BenchError("another member leads now")
+            raise BenchError("the leader changed during the run")
     for role, picture in zip(ROLES, pictures, strict=False):
         name_picture(picture, f"{NAMES[kind]}, {CONNECTIONS} connections: the {role}")
     return [
@@ -185,16 +186,18 @@ def parse_arguments() -> argparse.Namespace:
     summary = (__doc__ or "").partition("\n")[0]
     parser = argparse.ArgumentParser(description=summary, allow_abbrev=False)
     parser.add_argument("--kind", choices=NAMES, default="put", help="of request (default: put)")
-    parser.add_argument("--seconds", type=int, default=20, metavar="S", help="of each load (default: 20)")
-    parser.add_argument("--flames", type=Path, metavar="FOLDER", help="draw flame graphs there")
     parser.add_argument(
-        "--folder", type=Path, default=Path.cwd(), metavar="DIR", help="on the disk to use (default: here)"
+        "--seconds", type=int, default=20, metavar="S", help="duration of each run (default: 20)"
+    )
+    parser.add_argument("--flames", type=Path, metavar="FOLDER", help="write flame graphs to this directory")
+    parser.add_argument(
+        "--folder", type=Path, default=Path.cwd(), metavar="DIR", help="directory for the data (default: .)"
     )
     arguments = parser.parse_args()
     if arguments.flames is not None and not arguments.flames.is_dir():
-        parser.error(f"--flames {arguments.flames}: there is no such folder")
+        parser.error(f"--flames {arguments.flames}: no such directory")
     if arguments.seconds < 1:
-        parser.error("--seconds has to be at least 1")
+        parser.error("--seconds must be at least 1")
     for program, missing in ((shutil.which("wrk"), generator.MISSING), (PY_SPY, MISSING)):
         if program is None:
             parser.error(missing)
@@ -212,10 +215,10 @@ def main() -> int:
         print(f"budget.py: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
-        print("budget.py: interrupted; the cluster is ended and its folder removed", file=sys.stderr)
+        print("budget.py: interrupted; the cluster was stopped and its data removed", file=sys.stderr)
         return 130
     print("\n".join(table(arguments.kind, members)))
-    print(f"\nThe floor: {empty:.0f} µs for an empty answer of aiohttp; a write is synced in {sync:.0f} µs.")
+    print(f"\nBaselines: {empty:.0f} µs for an empty aiohttp response, {sync:.0f} µs for an fsync.")
     return 0
 
 

@@ -1,11 +1,11 @@
-"""How fast the linearizability checker is.
+"""Speed of the linearizability checker.
 
     .venv/bin/python bench/checkers.py [--histories N] [--json]
 
-Processor time of one core. The recorded sets are those in tests/lab/checkers/histories: the time of the check
-alone and of reading the files. The made histories are of a store that is right and of one that once answered
-wrongly: with revisions, 1,200 operations of 10 clients each, as a simulated run of 30 seconds has them;
-without, 1,700 appends and gets of 50 clients, which can only be searched.
+Times are CPU time on one core. For the recorded histories in tests/lab/checkers/histories, checking and
+reading are timed separately. Generated histories come in pairs, one valid and one with a stale read. Those
+with revisions have 1,200 operations by 10 clients, like a simulated run of 30 seconds. Those without have
+1,700 appends and gets by 50 clients, and need the full search.
 """
 
 import argparse
@@ -29,7 +29,7 @@ Figures = dict[str, float]
 
 
 def measure_recorded(folder: str) -> Figures:
-    """Check every history of a folder; a wrong verdict ends the program."""
+    """Check every history in a directory; exit if a verdict is wrong."""
     reading = checking = 0.0
     count = files = steps = 0
     for known in json.loads((HISTORIES / folder / "verdicts.json").read_text(encoding="utf-8")):
@@ -52,7 +52,7 @@ def measure_recorded(folder: str) -> Figures:
 
 
 class Store:
-    """Answers requests one at a time."""
+    """A sequential store that produces the results for generated histories."""
 
     def __init__(self, model: Model) -> None:
         self.model = model
@@ -71,7 +71,7 @@ class Store:
         return held if request[0] == "get" else None
 
     def draw(self, chance: random.Random, number: int) -> tuple[Any, ...]:
-        """Draw a request with a value of its own."""
+        """Generate a random request whose value is unique."""
         key, kind = f"k{chance.randrange(KEYS)}", chance.random()
         if kind < 0.45:
             return ("get", key)
@@ -89,7 +89,7 @@ class Store:
 def make(
     seed: int, model: Model, unknown: float, clients: int = CLIENTS, count: int = OPERATIONS
 ) -> list[Operation]:
-    """Make a right history: each client waits for an answer, then starts the next operation."""
+    """Generate a linearizable history in which each client has one operation in flight at a time."""
     chance, store, history = random.Random(seed), Store(model), []
     calls = {client: chance.random() for client in range(clients)}
     moments = sorted((calls[client] + chance.random(), client) for client in calls)
@@ -111,7 +111,7 @@ def make(
 
 
 def make_wrong(history: list[Operation], chance: random.Random) -> list[Operation]:
-    """Give one read the answer that another read of its key got much earlier."""
+    """Make one read stale by giving it the result of a much earlier read of the same key."""
     reads = [
         place for place, one in enumerate(history) if one.input[0] == "get" and one.outcome is Outcome.OK
     ]
@@ -152,7 +152,7 @@ def measure(count: int) -> Figures:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument(
-        "--histories", type=int, default=30, help="made histories of a kind (default %(default)s)"
+        "--histories", type=int, default=30, help="generated histories of each kind (default %(default)s)"
     )
     parser.add_argument("--json", action="store_true", help="print the figures as one JSON object")
     options = parser.parse_args()

@@ -1,15 +1,15 @@
-"""raftkv beside a real etcd: the same requests over HTTP, from the same generator, in turns.
+"""Compares raftkv with etcd over HTTP, with the same requests from the same load generator.
 
     .venv/bin/python bench/compare.py [--rounds K] [--seconds S] [--only TEXT] [--goals] [--json FILE]
                                       [--plot FILE] [--folder DIR]
 
-Three members of each run at once, on free ports and on the same disk, with the same time-outs and the same
-keys. Each kind of work is given to one and then to the other, K times in turns, S seconds each; what counts
-is the median over the rounds of the *ratio* within a round, for the machine's own speed changes. Work that is
-"spread" goes to all three members, all other to the leader. The generator is wrk, one process a member asked;
-what it takes of a core is in the table, and below it what a plain loop of synced writes does on that disk.
+Both clusters have three members and run side by side, with the same disk, timeouts and keys. Each workload
+runs against one and then the other for S seconds, in K rounds. The machine's speed varies, so the result is
+the median of the per-round *ratios*. A "spread" workload goes to all three members, any other to the leader.
+The generator is wrk, one process per target member. The table includes its CPU use, and is followed by the
+rate of a plain fsync loop on the same disk.
 
-Exit codes: 0 measured, also where a figure misses its goal; 1 the run says nothing; 2 wrk is missing.
+Exit codes: 0 measured, even if a goal is missed; 1 the run is invalid; 2 wrk is missing.
 """
 
 import argparse
@@ -45,7 +45,7 @@ COMPACTION_SECONDS = 300
 
 
 class Goal(NamedTuple):
-    """What raftkv is to have of etcd's figure in a ``Load``: at most so much of a latency, else at least."""
+    """A bound on the ratio to etcd for a field of ``Load``: a maximum for latencies, else a minimum."""
 
     figure: str
     ratio: float
@@ -55,7 +55,7 @@ class Goal(NamedTuple):
 
 
 class Work(NamedTuple):
-    """One row: a kind of request (see requests.lua), and how it is asked."""
+    """One row of the table: a kind of request (see requests.lua) and how it is sent."""
 
     kind: str
     connections: int
@@ -103,7 +103,7 @@ WORKS = (
 
 
 class Row(NamedTuple):
-    """What one kind of work measured, a ``Load`` a round for each system."""
+    """The results of one workload: a ``Load`` per round for each system."""
 
     work: Work
     loads: dict[System, list[Load]]
@@ -116,7 +116,7 @@ class Row(NamedTuple):
         )
 
     def spread(self, figure: str) -> tuple[float, float]:
-        """Return the least and the greatest of these ratios."""
+        """Return the smallest and the largest per-round ratio."""
         ratios = [
             getattr(ours, figure) / getattr(theirs, figure)
             for ours, theirs in zip(self.loads["raftkv"], self.loads["etcd"], strict=True)
@@ -125,7 +125,7 @@ class Row(NamedTuple):
 
 
 def measure(folder: Path, works: Sequence[Work], rounds: int, seconds: int) -> tuple[list[Row], list[float]]:
-    """Return the rows, and the synced writes a second that a plain loop did before each round."""
+    """Return the rows, and the rate of a plain fsync loop before each round."""
     rows = [Row(work, {system: [] for system in SYSTEMS}) for work in works]
     disk: list[float] = []
     with ExitStack() as stack:
@@ -134,7 +134,7 @@ def measure(folder: Path, works: Sequence[Work], rounds: int, seconds: int) -> t
             load_keys(cluster.leader().url, 0, KEYS)
             cluster.leader().post("/v3/lease/grant", {"ID": LEASE, "TTL": 3600})
             ask(cluster, Work("put", 64), WARM_UP_SECONDS, 0)
-        # Large values last of all: they are what ranges would bring, and snapshots of them go on for a while.
+        # Large values come last: ranges would return them, and their snapshots take a while.
         for large, number in product((False, True), range(rounds)):
             if large and any(work.value >= LARGE for work in works):
                 for cluster in clusters.values():
@@ -143,7 +143,7 @@ def measure(folder: Path, works: Sequence[Work], rounds: int, seconds: int) -> t
             for place, row in enumerate(rows):
                 if (row.work.value >= LARGE) is not large:
                     continue
-                # who comes first changes, lest one always finds the machine as the other left it
+                # Alternate the order, so that neither system always runs in the other's aftermath.
                 for system in SYSTEMS if (place + number) % 2 else reversed(SYSTEMS):
                     seed = 1000 * (number + 1) + 10 * place
                     row.loads[system].append(ask(clusters[system], row.work, seconds, seed))
@@ -152,7 +152,7 @@ def measure(folder: Path, works: Sequence[Work], rounds: int, seconds: int) -> t
 
 
 def forget_history(cluster: Cluster) -> None:
-    """Compact to the present: the large values of six rounds are more than the quota of 2 GB allows."""
+    """Compact to the current revision: six rounds of large values would exceed the 2 GB quota."""
     leader = cluster.leader()
     revision = leader.status()["header"]["revision"]
     leader.post("/v3/kv/compaction", {"revision": revision, "physical": True}, timeout=COMPACTION_SECONDS)
@@ -173,7 +173,7 @@ def latest(row: Row) -> str:
 
 
 def markdown(rows: Sequence[Row], disk: Sequence[float]) -> Iterator[str]:
-    """Yield the lines of a table, and what the goals are about."""
+    """Yield the lines of the table, followed by the goals."""
     columns = ("work, connections", "etcd /s", "raftkv /s", "ratio", "(rounds)")
     columns += ("p50 ms", "ratio", "p99 ms", "ratio", "wrk")
     yield f"| {' | '.join(columns)} |"
@@ -200,7 +200,7 @@ def markdown(rows: Sequence[Row], disk: Sequence[float]) -> Iterator[str]:
         yield f"| {' | '.join(cells)} |"
     yield ""
     rates = ", ".join(f"{rate:,.0f}" for rate in disk)
-    yield f"A plain loop of synced writes, before each round: {rates} a second."
+    yield f"Plain fsync loop before each round: {rates} per second."
     yield versions()
     yield ""
     for row in rows:
@@ -214,7 +214,7 @@ def markdown(rows: Sequence[Row], disk: Sequence[float]) -> Iterator[str]:
 
 
 def versions() -> str:
-    """Say what was measured."""
+    """Return the versions of the measured software."""
     words = ["git", "-C", str(ROOT), "describe", "--always", "--dirty"]
     commit = subprocess.run(words, capture_output=True, text=True, check=False).stdout.strip() or "unknown"
     others = ", ".join(f"{name} {version(name)}" for name in ("aiohttp", "uvloop"))
@@ -245,17 +245,19 @@ def parse_arguments() -> argparse.Namespace:
     summary = (__doc__ or "").partition("\n")[0]
     parser = argparse.ArgumentParser(description=summary, allow_abbrev=False)
     parser.add_argument("--rounds", type=int, default=3, metavar="K", help="default: 3")
-    parser.add_argument("--seconds", type=int, default=5, metavar="S", help="of each load (default: 5)")
-    parser.add_argument("--only", default="", metavar="TEXT", help="work whose name has this in it")
-    parser.add_argument("--goals", action="store_true", help="only work that has a goal")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write all figures there")
+    parser.add_argument(
+        "--seconds", type=int, default=5, metavar="S", help="duration of each run (default: 5)"
+    )
+    parser.add_argument("--only", default="", metavar="TEXT", help="only workloads whose name contains TEXT")
+    parser.add_argument("--goals", action="store_true", help="only workloads that have a goal")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="write all results to this file")
     parser.add_argument("--plot", type=Path, metavar="FILE", help="draw the ratios (needs matplotlib)")
     parser.add_argument(
-        "--folder", type=Path, default=Path.cwd(), metavar="DIR", help="on the disk to use (default: here)"
+        "--folder", type=Path, default=Path.cwd(), metavar="DIR", help="directory for the data (default: .)"
     )
     arguments = parser.parse_args()
     if arguments.rounds < 1 or arguments.seconds < 1:
-        parser.error("--rounds and --seconds have to be at least 1")
+        parser.error("--rounds and --seconds must be at least 1")
     if shutil.which("wrk") is None:
         parser.error(generator.MISSING)
     if arguments.plot is not None and find_spec("matplotlib") is None:
@@ -277,7 +279,7 @@ def main() -> int:
         print(f"compare.py: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
-        print("compare.py: interrupted; all members are ended and their data is removed", file=sys.stderr)
+        print("compare.py: interrupted; all members were stopped and their data removed", file=sys.stderr)
         return 130
     print("\n".join(markdown(rows, disk)))
     result = figures(rows, disk)

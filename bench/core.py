@@ -1,16 +1,14 @@
-"""The consensus core alone: three members in one process, every message through the real codec.
+"""Throughput of the consensus core: three members in one process, with the real message codec.
 
     python bench/core.py [--entries 20000] [--size 256] [--batches 16 64] [--lengths 1000 100000 1000000]
                          [--runs 3] [--json] [--profile] [--recorded]
 
-A batch of commands is proposed to the leader; then messages are encoded, carried, decoded and stepped until
-nothing is under way, so that all three members have committed and applied it. Disks are instant: a Write
-is acknowledged at once, and none of its cost is in the figures. There are no sockets, no tasks and
-no state machine either. The figure of a row is the median of its runs.
+A batch of commands is proposed to the leader. Messages are then encoded, decoded and stepped until none is in
+flight, when all three members have committed and applied the batch. Disk writes are acknowledged immediately
+and cost nothing. There are no sockets, tasks or state machine. Each row is the median of its runs.
 
-``--lengths`` are entries already in the log when the measurement begins: cost per entry must not depend on
-it. ``--profile`` shows where the time goes, in a run of its own. ``--recorded`` puts the recorder around
-each core, to see what it costs.
+``--lengths`` gives the number of entries already in the log; the cost per entry must not depend on it.
+``--profile`` adds a profiled run. ``--recorded`` wraps each core in the recorder, to measure its overhead.
 """
 
 import argparse
@@ -35,11 +33,11 @@ from raftkv.trace import Recorder
 
 VOTERS = (1, 2, 3)
 GOAL = 20_000
-"""Entries a second the core is to reach, with batches of 16 and of 64."""
+"""Entries per second that the core should reach, with batches of 16 and of 64."""
 
 
 class Row(NamedTuple):
-    """One measurement: ``entries_per_second`` is the median of the runs, the others their range."""
+    """One measurement: the median, slowest and fastest rate of its runs."""
 
     batch: int
     log_length: int
@@ -69,7 +67,7 @@ class Cluster:
         self.leader = self.elect()
 
     def elect(self) -> Consensus:
-        """Let member 1 win an election, and everything before the measurement be applied."""
+        """Elect member 1, and apply all entries that precede the measurement."""
         self.settle()
         leader = self.cores[1]
         while leader.status().role is not Role.LEADER:
@@ -78,7 +76,7 @@ class Cluster:
         return leader
 
     def settle(self) -> None:
-        """Carry out effects and messages until there are no more."""
+        """Handle output and deliver messages until the cluster is idle."""
         for node in VOTERS:
             self.carry_out(node)
         while self.busy_links:
@@ -91,7 +89,7 @@ class Cluster:
                 self.carry_out(node)
 
     def carry_out(self, node: int) -> None:
-        """Do what a host does with the effects of one member; its disk is instant."""
+        """Run one member's Ready loop, with a disk that takes no time."""
         core = self.cores[node]
         while (ready := core.ready()) is not None:
             self.send(ready.messages)
@@ -103,7 +101,7 @@ class Cluster:
                 core.applied(self.applied[node])
 
     def send(self, messages: tuple[Message, ...]) -> None:
-        """Put messages under way as bytes."""
+        """Encode messages and queue them for delivery."""
         self.busy_links += [encode_message(message) for message in messages]
 
 
@@ -116,7 +114,7 @@ def run(cluster: Cluster, entries: int, batch: int, size: int) -> float:
         for _ in range(batch):
             cluster.leader.propose(data)
         cluster.settle()
-    cluster.leader.tick()  # the last commit index reaches the others with a heartbeat at the latest
+    cluster.leader.tick()  # the heartbeat carries the final commit index to the followers
     cluster.settle()
     seconds = perf_counter() - began
     last = first + entries // batch * batch
@@ -132,7 +130,7 @@ def measure(
     for length in lengths:
         cluster = Cluster(length, recorded=recorded)
         gc.collect()
-        gc.freeze()  # the entries made beforehand are not garbage of the measurement
+        gc.freeze()  # keep the prepared entries out of garbage collections
         for batch in batches:
             run(cluster, entries // 10, batch, size)
             done = entries // batch * batch
@@ -161,7 +159,7 @@ def table(rows: list[Row]) -> str:
 
 
 def profile(batch: int, entries: int, size: int) -> None:
-    """Print where the time of a run goes, by own time."""
+    """Print a profile of one run, sorted by internal time."""
     cluster = Cluster(1000)
     gc.collect()
     profiler = cProfile.Profile()
@@ -175,15 +173,15 @@ def profile(batch: int, entries: int, size: int) -> None:
 def main() -> int:
     """Measure and print; the exit status is 1 when the goal is missed."""
     parser = argparse.ArgumentParser(description="Measure the consensus core alone.")
-    parser.add_argument("--entries", type=int, default=20_000, help="entries a run (default %(default)s)")
-    parser.add_argument("--size", type=int, default=256, help="bytes of a command (default %(default)s)")
+    parser.add_argument("--entries", type=int, default=20_000, help="entries per run (default %(default)s)")
+    parser.add_argument("--size", type=int, default=256, help="bytes per command (default %(default)s)")
     parser.add_argument("--batches", type=int, nargs="+", default=[16, 64], help="default 16 64")
     parser.add_argument(
         "--lengths", type=int, nargs="+", default=[1_000, 100_000, 1_000_000], help="default 1k, 100k and 1M"
     )
     parser.add_argument("--runs", type=int, default=3, help="default %(default)s")
     parser.add_argument("--json", action="store_true", help="print JSON instead of the table")
-    parser.add_argument("--profile", action="store_true", help="show where the time goes as well")
+    parser.add_argument("--profile", action="store_true", help="also print a profile")
     parser.add_argument("--recorded", action="store_true", help="record every call of every core")
     options = parser.parse_args()
     rows = measure(

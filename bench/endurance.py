@@ -1,22 +1,20 @@
-"""How a cluster writes for ten minutes and more: the cost of a put at the end, and the longest wait of one.
+"""Endurance test: whether puts get slower in ten minutes of writing, and the worst latency.
 
     .venv/bin/python bench/endurance.py [--rounds R] [--minutes M] [--connections C] [--alone]
                                         [--json FILE] [--folder DIR]
 
-Three members of raftkv and three of etcd, the same keys written over and over as fast as they are answered, a
-minute the one and a minute the other, so that both see the same changes of the machine's own speed. Both keep
-a minute of history: what they store stops growing after that, what they have written does not. With M
-minutes each, the last one is compared with the first; a minute more than ten comes after ten minutes of
-writing. Beside the rates stands the processor time that all members together took for a put: it shows a cost
-that grows also where the machine is busy with other things. ``--alone`` leaves etcd out.
+Three members of raftkv and three of etcd overwrite the same keys at full speed. They alternate by the minute,
+so that changes in the machine's speed affect both. Both keep one minute of history, so their stores stop
+growing. The last of M minutes is compared with the first; with the default of 11, it follows ten minutes of
+writing. The members' total CPU time per put is reported too, because it reveals a growing cost even on a busy
+machine. ``--alone`` omits etcd.
 
-A shared machine may be twice as fast in one minute as in another. So all of it can be done in several rounds,
-each with new clusters: the median of their shares counts then, and the longest request of any. And two more
-figures are told that the machine's speed does not go into. One is the members' processor time over the
-generator's, whose work for a put is always the same. For the other raftkv's cluster goes on writing after the
-last round, at the same time as a new one does for its first minute. That is done three times, and the last
-counts: until then the old one has, with half of the processor, to dump and remove history that it wrote with
-all of it.
+A shared machine's speed may double from one minute to the next. With several rounds, each on new clusters,
+the result is the median ratio and the worst latency of any round. Two more figures do not depend on the
+machine's speed. One is the members' CPU time relative to the load generator's, whose work per put is
+constant. For the other, the old raftkv cluster keeps writing at the same time as a new one. This is done
+three times and the last counts: until then the old cluster, with half the CPU, must snapshot and compact
+history that it wrote with all of it.
 
 Exit codes: as for ``compare.py``.
 """
@@ -44,19 +42,19 @@ KEYS = 10_000
 MINUTE = 60
 FLAGS = ("--auto-compaction-mode", "periodic", "--auto-compaction-retention", "1m")
 BESIDE_NEW = 3
-"""Minutes beside a new cluster each; a version is kept for up to two."""
+"""Minutes that the old cluster runs beside a new one. A version is retained for up to two."""
 
 LEAST_SHARE = 0.95
-"""Of the first minute's rate in the last one."""
+"""Goal for the last minute's rate, as a fraction of the first minute's."""
 
 LONGEST_MS, LONGEST_RATIO = 250.0, 1.2
-"""A request may take so long, or so many times what etcd's longest took."""
+"""Goal for the worst latency: this many milliseconds, or this multiple of etcd's worst."""
 
 
 class Minute(NamedTuple):
-    """What the generator saw, and the microseconds of processor time that the members took for a put.
+    """The load generator's results for one minute, and the members' CPU microseconds per put.
 
-    ``stolen``: the share of the minute in which the host gave this machine's processors to others.
+    ``stolen`` is the fraction of the minute that the hypervisor gave to other machines (steal time).
     """
 
     load: Load
@@ -65,7 +63,7 @@ class Minute(NamedTuple):
 
     @property
     def relative_cost(self) -> float:
-        """The members' processor time, in multiples of the generator's."""
+        """The members' CPU time as a multiple of the load generator's."""
         return self.cost * self.load.rate / 1e6 / self.load.generator
 
 
@@ -80,13 +78,13 @@ class Pair(NamedTuple):
 
 
 def measure(folder: Path, options: argparse.Namespace) -> tuple[list[Minutes], Pair]:
-    """Return the minutes of each round, and raftkv after the last one beside a new cluster."""
+    """Return the minutes of each round, and the comparison of the last raftkv cluster with a new one."""
     systems = SYSTEMS[1:] if options.alone else SYSTEMS
     rounds: list[Minutes] = []
     with ExitStack() as stack:
         for number in range(1, options.rounds + 1):
             print(f"round {number} of {options.rounds}", file=sys.stderr, flush=True)
-            stack.close()  # the clusters of the round before
+            stack.close()  # stop the previous round's clusters
             clusters: dict[System, Cluster] = {
                 system: stack.enter_context(running(system, folder / system, MEMBERS, FLAGS))
                 for system in systems
@@ -99,7 +97,7 @@ def measure(folder: Path, options: argparse.Namespace) -> tuple[list[Minutes], P
 
 
 def one_round(clusters: dict[System, Cluster], minutes: int, connections: int) -> Minutes:
-    """Return what each of the new clusters did in each of its minutes."""
+    """Load the clusters in alternate minutes and return the results of each minute."""
     found: Minutes = {system: [] for system in clusters}
     for cluster in clusters.values():
         load_keys(cluster.leader().url, 0, KEYS)
@@ -119,7 +117,7 @@ def one_round(clusters: dict[System, Cluster], minutes: int, connections: int) -
 
 
 def beside_new(old: Cluster, folder: Path, connections: int, seed: int) -> Pair:
-    """Write for a minute, and at the same time to a cluster that is made for that."""
+    """Write to the old cluster and to a new one simultaneously, for a minute."""
     with running("raftkv", folder, MEMBERS, FLAGS) as new, ThreadPoolExecutor(1) as thread:
         load_keys(new.leader().url, 0, KEYS)
         other = thread.submit(one_minute, old, connections, seed)
@@ -139,7 +137,7 @@ def one_minute(cluster: Cluster, connections: int, seed: int) -> Minute:
 
 
 def figures_of_round(found: Minutes) -> dict[str, Any]:
-    """Return the minutes in numbers, the last one's share of the first's rate, and the longest request."""
+    """Return one round's figures per minute, its ratio of last to first rate, and its worst latency."""
     return {
         "rates": {system: [minute.load.rate for minute in done] for system, done in found.items()},
         "microseconds": {system: [minute.cost for minute in done] for system, done in found.items()},
@@ -151,7 +149,7 @@ def figures_of_round(found: Minutes) -> dict[str, Any]:
 
 
 def figures(measured: Sequence[Minutes], pair: Pair) -> dict[str, Any]:
-    """Return what counts: the median of the rounds' shares, and the longest request of any, in ms."""
+    """Return the overall result: the median ratio of the rounds, and the worst latency in ms."""
     rounds = [figures_of_round(found) for found in measured]
     share = {system: median(one["last_to_first"][system] for one in rounds) for system in measured[0]}
     longest = {system: max(one["longest_ms"][system] for one in rounds) for system in measured[0]}
@@ -189,7 +187,7 @@ def table(measured: Minutes) -> str:
 
 
 def report(measured: Sequence[Minutes], found: dict[str, Any]) -> str:
-    """Return a table for each round, and what the goals are about."""
+    """Return a table for each round, followed by the goals."""
     each = ", ".join(f"{one['last_to_first']['raftkv']:.3f}" for one in found["rounds"])
     shares = ", ".join(f"{share:.3f} x for {system}" for system, share in found["last_to_first"].items())
     longest = ", ".join(f"{ms:.0f} ms of {system}" for system, ms in found["longest_ms"].items())
@@ -210,17 +208,19 @@ def report(measured: Sequence[Minutes], found: dict[str, Any]) -> str:
 def main(argv: Sequence[str] | None = None) -> int:
     summary = (__doc__ or "").partition("\n")[0]
     parser = argparse.ArgumentParser(description=summary, allow_abbrev=False)
-    parser.add_argument("--rounds", type=int, default=1, metavar="R", help="whose median counts (default: 1)")
-    parser.add_argument("--minutes", type=int, default=11, metavar="M", help="of each system (default: 11)")
+    parser.add_argument("--rounds", type=int, default=1, metavar="R", help="number of rounds (default: 1)")
+    parser.add_argument("--minutes", type=int, default=11, metavar="M", help="per system (default: 11)")
     parser.add_argument("--connections", type=int, default=64, metavar="C", help="default: 64")
     parser.add_argument("--alone", action="store_true", help="without etcd")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write all figures there")
-    parser.add_argument("--folder", type=Path, default=Path.cwd(), metavar="DIR", help="on the disk to use")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="write all results to this file")
+    parser.add_argument(
+        "--folder", type=Path, default=Path.cwd(), metavar="DIR", help="directory for the data"
+    )
     arguments = parser.parse_args(argv)
     if arguments.minutes < 2:
-        parser.error("--minutes has to be at least 2")
+        parser.error("--minutes must be at least 2")
     if arguments.rounds < 1:
-        parser.error("--rounds has to be at least 1")
+        parser.error("--rounds must be at least 1")
     if shutil.which("wrk") is None:
         parser.error(generator.MISSING)
     try:
@@ -230,7 +230,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         print(f"endurance.py: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
-        print("endurance.py: interrupted; all members are ended and their data is removed", file=sys.stderr)
+        print("endurance.py: interrupted; all members were stopped and their data removed", file=sys.stderr)
         return 130
     found = figures(measured, pair)
     print(report(measured, found))

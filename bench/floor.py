@@ -1,4 +1,4 @@
-"""What an HTTP server in Python takes for a request before it does anything: aiohttp with an empty answer."""
+"""Baseline for the cost of an HTTP request in Python: aiohttp sending an empty response."""
 
 import asyncio
 import multiprocessing
@@ -22,13 +22,13 @@ async def serve(told: Connection) -> None:
 
 
 def run(told: Connection) -> None:
-    """Serve in this process until it is ended, on the event loop that members have."""
+    """Serve until killed, on the same kind of event loop as a member."""
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         runner.run(serve(told))
 
 
 def empty_answer(ask: Callable[[str], float]) -> float:
-    """Return the microseconds of processor time a request; ``ask`` sends some to a URL, and says how many."""
+    """Return the CPU microseconds per request. ``ask`` loads a URL and returns its request count."""
     here, there = multiprocessing.Pipe()
     process = multiprocessing.get_context("spawn").Process(target=run, args=(there,))
     process.start()

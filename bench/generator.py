@@ -1,4 +1,4 @@
-"""The load generator wrk, run as a process for each member that is asked, and what it measured."""
+"""Runs the load generator wrk, one process per target member, and parses its results."""
 
 import json
 import resource
@@ -11,11 +11,11 @@ from typing import NamedTuple
 from systems import BenchError
 
 SCRIPT = Path(__file__).with_name("requests.lua")
-MISSING = "wrk, which makes the load, is missing; on Debian and Ubuntu: apt install wrk"
+MISSING = "the load generator wrk is missing; on Debian and Ubuntu: apt install wrk"
 
 
 class Load(NamedTuple):
-    """Requests a second, latencies in milliseconds, and the generator's use of a core (1.0: all of it)."""
+    """Requests per second, latencies in milliseconds, and the generator's CPU use (1.0 is one core)."""
 
     rate: float
     p50: float
@@ -35,9 +35,9 @@ def load(
     seed: int,
     strict: bool = True,
 ) -> Load:
-    """Send requests of one ``kind`` (see requests.lua), the connections shared by the members at ``urls``.
+    """Send requests of one ``kind`` (see requests.lua), dividing the connections among ``urls``.
 
-    Raises BenchError when one of them failed; if not ``strict``, those that were refused don't count.
+    Raises BenchError if a request fails. Without ``strict``, refused requests are only left out of the count.
     """
     each, more = divmod(connections, len(urls))
     before = _used()
@@ -53,7 +53,7 @@ def load(
     if any(result["failed"] for result in results) or (strict and refused):
         raise BenchError(f"{kind}: requests failed: {results}")
     took = max(result["microseconds"] for result in results) / 1e6
-    # Of several processes the slowest: percentiles can't be added up.
+    # Percentiles cannot be combined, so report those of the slowest process.
     p50, p99, worst = (max(result[name] for result in results) / 1000 for name in ("p50", "p99", "max"))
     answered = sum(result["requests"] for result in results) - refused
     return Load(answered / took, p50, p99, worst, (_used() - before) / took)
@@ -63,7 +63,7 @@ def load(
 def running_wrk(
     script: Path, url: str, connections: int, seconds: float, arguments: Sequence[object]
 ) -> Iterator["subprocess.Popen[str]"]:
-    """Run wrk; ended with the block."""
+    """Start wrk, and kill it when the block exits."""
     command = ["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "-s", str(script), url, "--"]
     with subprocess.Popen(
         [*command, *map(str, arguments)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
@@ -85,6 +85,6 @@ def wrk_result(process: "subprocess.Popen[str]") -> dict[str, int]:
 
 
 def _used() -> float:
-    """Return the seconds of processor that children took which have ended."""
+    """Return the CPU seconds used by child processes that have exited."""
     children = resource.getrusage(resource.RUSAGE_CHILDREN)
     return children.ru_utime + children.ru_stime

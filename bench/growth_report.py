@@ -1,4 +1,4 @@
-"""The figures of growth.py as text, and what they are held against."""
+"""Formats the results of growth.py and compares them with their goals."""
 
 from collections.abc import Iterator
 from statistics import median
@@ -22,13 +22,13 @@ class Goal(NamedTuple):
         return self.value >= self.limit if self.at_least else self.value <= self.limit
 
     def text(self) -> str:
-        """One line."""
+        """Return the goal as a line of the report."""
         limit = f"{'at least' if self.at_least else 'at most'} {self.limit:g}"
         return f"{self.what}: {self.value:.2f}, goal {limit}: {'met' if self.met else 'MISSED'}"
 
 
 def goals(result: dict[str, Any]) -> list[dict[str, Any]]:
-    """Return every figure that has a goal, as far as it was measured."""
+    """Return the goals of the parts that were measured."""
     return [{**goal._asdict(), "met": goal.met, "text": goal.text()} for goal in _goals(result)]
 
 
@@ -56,7 +56,7 @@ def _goals(result: dict[str, Any]) -> Iterator[Goal]:
 
 
 def throughput_ratio(rows: list[dict[str, Any]]) -> float:
-    """Return puts a second at the largest size against the smallest, the median of the rounds."""
+    """Return the median ratio of the put rate at the largest size to that at the smallest."""
     large: list[float] = rows[-1]["puts_per_second"]
     small: list[float] = rows[0]["puts_per_second"]
     return median(many / few for many, few in zip(large, small, strict=True))
@@ -70,7 +70,7 @@ def markdown(result: dict[str, Any]) -> str:
             parts.append("\n".join(section(result[name])))
     parts.append("\n".join(f"- {goal['text']}" for goal in result["goals"]))
     loads = [f"{ran['machine_load_before']:.1f} before {part}" for part, ran in result["ran"].items()]
-    parts.append(f"Load average of the machine: {', '.join(loads)} (the last minute's: what ran besides).")
+    parts.append(f"One-minute load average: {', '.join(loads)}.")
     return "\n\n".join(parts) + "\n"
 
 
@@ -108,7 +108,7 @@ def sizes(part: dict[str, Any]) -> Iterator[str]:
 def snapshot(part: dict[str, Any]) -> Iterator[str]:
     ours, theirs = part["raftkv"], part["etcd"]
     yield from header("puts at a steady rate", "p99 ms", "worst ms", "puts")
-    for what, prefix in (("no snapshot under way", "usual"), ("while a snapshot is taken", "during")):
+    for what, prefix in (("no snapshot in progress", "usual"), ("while a snapshot is taken", "during")):
         yield row(
             what,
             f"{ours[prefix + '_p99_ms']:.2f}",

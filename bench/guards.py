@@ -1,13 +1,13 @@
-"""What TLS and users cost: the same puts on a cluster with the one, with the other, and with none, in turns.
+"""Overhead of TLS and of authentication: the same puts on clusters with either one and with neither.
 
     .venv/bin/python bench/guards.py [--rounds K] [--seconds S] [--json] [--folder DIR]
 
-All clusters have three members and run all the time. wrk makes the load at all members, over connections
-that stay open; what counts is the median over the rounds of the ratio within a round. The processor's time is
-that of the members. New connections are made one after the other, each with one read. Where there are users,
-all is asked with a token of one who is allowed it by a role.
+All clusters have three members and run side by side. wrk loads all members over persistent connections, one
+cluster at a time; the result is the median of the per-round ratios. CPU time is that of the members. New
+connections are opened sequentially, for one read each. With authentication, requests carry the token of a
+user whose role permits them.
 
-Exit codes: 0 measured; 1 the run says nothing; 2 wrk is missing.
+Exit codes: 0 measured; 1 the run is invalid; 2 wrk is missing.
 """
 
 import argparse
@@ -36,7 +36,7 @@ PASSWORD = "of no worth"
 
 
 class Round(NamedTuple):
-    """What one cluster did in one round."""
+    """One cluster's results in one round."""
 
     puts: float
     cpu_microseconds: float
@@ -50,14 +50,14 @@ class Guarded(NamedTuple):
 
 
 def start(folder: Path, guard: str) -> Guarded:
-    """Start a cluster behind a guard: "TLS", "users" or "nothing"."""
+    """Start a cluster with the given protection: "TLS", "users" or "nothing"."""
     cluster = LocalCluster.open_or_create(folder, MEMBERS, free_ports(2 * MEMBERS), tls=guard == "TLS")
     cluster.up()
     return Guarded(cluster, let_in_users(cluster) if guard == "users" else "")
 
 
 def let_in_users(cluster: LocalCluster) -> str:
-    """Ask for tokens from now on; return one of a user who may read and write everything by a role."""
+    """Enable authentication; return the token of a user whose role may read and write all keys."""
     client = SyncClient(urls(cluster)[:1])
     everything = {"permType": "READWRITE", "key": "AA==", "range_end": "AA=="}
     for path, request in (
@@ -75,7 +75,7 @@ def let_in_users(cluster: LocalCluster) -> str:
 
 
 def used(cluster: LocalCluster) -> float:
-    """Return the seconds of processor time that all members have used."""
+    """Return the total CPU seconds that the members have used."""
     return sum(cpu_seconds(process.pid) for process in cluster.processes() if process.pid is not None)
 
 
@@ -86,16 +86,16 @@ def puts(guarded: Guarded, connections: int, seconds: int, tag: str) -> Round:
         "puts", urls(cluster)[: min(connections, MEMBERS)], connections, seconds, tag, token=token
     )
     if not load.acknowledged:
-        raise BenchError(f"no put was answered in {seconds} s")
+        raise BenchError(f"no put completed in {seconds} s")
     return Round(load.rate, (used(cluster) - before) / load.acknowledged * 1e6)
 
 
 def connect(guarded: Guarded) -> float:
-    """Return the milliseconds that a read takes with a connection of its own."""
+    """Return the milliseconds per read when each read opens a new connection."""
     member = guarded.cluster.layout.members[0]
     login = ("alice", PASSWORD) if guarded.token else None
     client = SyncClient([member.client_url], tls=member.tls, login=login)
-    client.get(b"key", serializable=True)  # to log in is another matter
+    client.get(b"key", serializable=True)  # log in before the timing starts
     begin = time.perf_counter()
     for _ in range(NEW_CONNECTIONS):
         client.get(b"key", serializable=True)
@@ -103,7 +103,7 @@ def connect(guarded: Guarded) -> float:
 
 
 def row(name: str, rounds: Sequence[Sequence[float]]) -> dict[str, object]:
-    """Return the median without a guard, and for each guard the median of the ratios to it."""
+    """Return the unprotected cluster's median, and the median ratio to it of each other cluster."""
     ratios = {
         guard: round(median(values[place] / values[0] for values in rounds), 2)
         for place, guard in enumerate(GUARDS)
@@ -127,18 +127,20 @@ def measure(folder: Path, rounds: int, seconds: int) -> list[dict[str, object]]:
             name = f"{connections} connections" if connections > 1 else "1 connection"
             rows.append(row(f"puts a second, {name}", [[one.puts for one in values] for values in found]))
             times = [[one.cpu_microseconds for one in values] for values in found]
-            rows.append(row(f"processor time of a put, {name}, µs", times))
+            rows.append(row(f"CPU time of a put, {name}, µs", times))
         reads = [[connect(cluster) for cluster in clusters] for _ in range(rounds)]
         rows.append(row("a read with a connection of its own, ms", reads))
     return rows
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Measure what TLS and users cost.")
+    parser = argparse.ArgumentParser(description="Measure the overhead of TLS and of authentication.")
     parser.add_argument("--rounds", type=int, default=5, metavar="K", help="rounds (default: 5)")
-    parser.add_argument("--seconds", type=int, default=4, metavar="S", help="of each load (default: 4)")
+    parser.add_argument(
+        "--seconds", type=int, default=4, metavar="S", help="duration of each run (default: 4)"
+    )
     parser.add_argument("--json", action="store_true", help="print JSON")
-    parser.add_argument("--folder", type=Path, default=Path(), metavar="DIR", help="on the disk to be used")
+    parser.add_argument("--folder", type=Path, default=Path(), metavar="DIR", help="directory for the data")
     arguments = parser.parse_args()
     if shutil.which("wrk") is None:
         print(MISSING, file=sys.stderr)

@@ -1,14 +1,16 @@
-"""The ordered key index against sortedcontainers, and what the store built on it costs.
+"""Compares the ordered key index with sortedcontainers, and measures the store built on it.
 
     .venv/bin/python bench/key_index.py [--keys N] [--json]
 
-First part: raftkv's blocked list and two ways to use sortedcontainers (needed for this bench only, and left
-out where it is not installed) hold N keys and do the same work. Second part: raftkv's ``Store`` with N keys
-and values of 256 bytes does what it must do in one step when an entry is applied, and what it does in slices.
-Each candidate runs in a process of its own, so that memory can be told apart. Averages are of wall time;
-"longest" is processor time, so that other programs on the machine don't pass for a long step. The first part
-runs with the garbage collector off, the second both with the thresholds that a member sets and without it.
-The decision that rests on these figures: docs/decisions/002-key-index.md.
+In the first part, raftkv's blocked list and two uses of sortedcontainers (omitted if it is not installed)
+hold N keys and do the same operations. In the second, ``Store`` holds N keys with 256-byte values, and both
+its atomic and its sliced operations are timed.
+
+Each candidate runs in its own process, so that its memory can be measured. Averages are wall time. "Longest"
+is CPU time, so that other programs cannot inflate it. The first part runs without the garbage collector; the
+second runs with a member's thresholds, and again without the collector.
+
+docs/decisions/002-key-index.md is based on these figures.
 """
 
 import argparse
@@ -60,7 +62,7 @@ Figures = dict[str, float]
 
 
 class Index(Protocol):
-    """What the store asks of its index."""
+    """The operations that the store needs from its index."""
 
     def add(self, key: bytes, value: int) -> None: ...
     def get(self, key: bytes) -> int | None: ...
@@ -71,7 +73,7 @@ class Index(Protocol):
 
 
 class SortedListAndDict:
-    """A dict for the values, a SortedList for the order; ranges the quickest way its documentation offers."""
+    """A dict for the values and a SortedList for the order, using its fastest documented range query."""
 
     def __init__(self, items: Iterable[tuple[bytes, int]] = ()) -> None:
         from sortedcontainers import SortedList
@@ -104,7 +106,7 @@ class SortedListAndDict:
 
 
 class SortedDictAlone(SortedListAndDict):
-    """The same by sortedcontainers' own union of the two."""
+    """The same operations on a SortedDict, which combines the two."""
 
     def __init__(self, items: Iterable[tuple[bytes, int]] = ()) -> None:
         from sortedcontainers import SortedDict
@@ -126,7 +128,7 @@ CANDIDATES: dict[str, Callable[..., Index]] = {
 
 
 def numbered(count: int) -> list[bytes]:
-    """Return ascending keys of 16 bytes, as an application with a prefix and a number has them."""
+    """Return ascending 16-byte keys that consist of a prefix and a number."""
     return [b"app/%012d" % (number * 7) for number in range(count)]
 
 
@@ -144,7 +146,7 @@ def each(work: Callable[[Any], object], arguments: Sequence[Any]) -> float:
 
 
 def longest(work: Callable[[Any], object], arguments: Sequence[Any]) -> float:
-    """Return the microseconds of processor time of the slowest call."""
+    """Return the CPU microseconds of the slowest call."""
     clock, most = time.thread_time, 0.0
     for argument in arguments:
         start = clock()
@@ -217,7 +219,7 @@ def measure_store(count: int, thresholds: tuple[int, int, int]) -> Figures:
 
 
 def fresh_put(key: bytes) -> PutRequest:
-    """Return a put whose key and value are objects of their own, as one decoded from the log has them."""
+    """Return a put with newly allocated key and value, like one decoded from the log."""
     return PutRequest(b"".join((key[:4], key[4:])), bytes(VALUE_BYTES))
 
 
@@ -234,7 +236,7 @@ def measure_puts(store: Store, keys: list[bytes]) -> Figures:
 
 
 def longest_slice(scan: RangeScan) -> float:
-    """Return the milliseconds of processor time of the longest slice of 1,000 keys."""
+    """Return the CPU milliseconds of the longest slice of 1,000 keys."""
     most, done = 0.0, False
     with scan:
         while not done:
@@ -259,7 +261,7 @@ def milliseconds(work: Callable[[Any], object], argument: object) -> float:
 
 
 def measure_atomic(store: Store) -> Figures:
-    """Measure what can't be sliced, because an entry is applied as a whole."""
+    """Measure reads inside transactions, applied here in a single step."""
     write = RequestOp(request_put=PutRequest(b"other", b"v"))
     compare = Compare(CompareResult.GREATER, CompareTarget.VERSION, EVERYTHING[0], range_end=EVERYTHING[1])
     reads = {
@@ -278,7 +280,7 @@ def measure_atomic(store: Store) -> Figures:
 
 
 def measure_deletion(store: Store, keys: list[bytes]) -> Figures:
-    """Delete everything, put it anew, delete it without prev_kv, and remove what all that left behind."""
+    """Time deleting all keys with and without prev_kv, and the compaction that follows."""
     everything = DeleteRangeRequest(*EVERYTHING)
     figures = {
         "deleterange of everything with prev_kv, ms": milliseconds(
@@ -305,7 +307,7 @@ def in_own_process(work: Callable[..., Figures], *arguments: object) -> Figures:
 
 
 def table(columns: dict[str, Figures]) -> str:
-    """Return a Markdown table: a row a figure, a column a candidate."""
+    """Return a Markdown table with a row per figure and a column per candidate."""
     lines = ["| | " + " | ".join(columns) + " |", "|---|" + "---|" * len(columns)]
     for name in next(iter(columns.values())):
         lines.append(f"| {name} | " + " | ".join(f"{one[name]:,.2f}" for one in columns.values()) + " |")

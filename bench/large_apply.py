@@ -1,13 +1,12 @@
-"""Whether one command that deletes many keys blocks a member or moves the leadership.
+"""Checks that one command that deletes many keys neither blocks a member nor changes the leader.
 
     .venv/bin/python bench/large_apply.py [--keys N] [--cases delete,txn,revoke] [--directory DIR]
 
 Each case starts three members with default timeouts, fills them with N keys of 16-byte values and sends one
 command to the leader. A follower has a watch on all the keys, and a lease of two seconds is kept alive at the
 leader. Then the history is compacted. The longest step is the most CPU time that any member spent in one
-iteration of its event loop, from the command to the end of the compaction, garbage collections included.
-
-The exit code is 1 if the term changed, the short lease expired, or a step took more than 100 ms.
+iteration of its event loop, from the command to the end of the compaction, garbage collections included. The
+exit code is 1 if the term changed, the short lease expired, or a step took more than 100 ms.
 """
 
 import argparse

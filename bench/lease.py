@@ -1,11 +1,10 @@
-"""What many leases cost: granted, kept alive, and ending all at once.
+"""Cost of granting, renewing and expiring many leases.
 
     .venv/bin/python bench/lease.py [--leases N] [--ending E] [--members M] [--json]
 
-N leases are granted to a cluster of raftkv over the JSON gateway and each is kept alive once, with 64
-connections. Then E leases with a key each are granted that end at the same moment, while another process
-puts 100 times a second; reported are the longest step that held the leader's event loop meanwhile, by its
-own count, the slowest put, and how long after their time the last key was gone.
+64 connections grant N leases over the JSON gateway and renew each once. Then E leases with one key each
+expire together, while another process puts 100 times a second. The report gives the longest step of the
+leader's event loop (by its own counters), the slowest put, and how late the last key was deleted.
 """
 
 import argparse
@@ -38,7 +37,7 @@ PATIENCE_SECONDS = 120.0
 
 
 async def send_all(member: Member, path: str, bodies: Iterable[str]) -> float:
-    """Send every request, some at a time; return the seconds it took. Raises BenchError."""
+    """Send all requests over concurrent connections and return the seconds taken. Raises BenchError."""
     parts = urlsplit(member.url)
     host, port = str(parts.hostname), int(parts.port or 0)
     waiting = iter(bodies)
@@ -83,18 +82,18 @@ def keys_left(member: Member) -> int:
 
 
 def ending(member: Member, count: int) -> dict[str, Any]:
-    """Let ``count`` leases end at once under a steady load; return what that cost."""
+    """Let ``count`` leases expire together under a fixed-rate load, and return the measurements."""
     timed(member, "/v3/lease/grant", grant(FIRST_ENDING, count, SHORT_TTL))
     timed(member, "/v3/kv/put", attach(FIRST_ENDING, count))
     timed(member, "/v3/lease/keepalive", keep(FIRST_ENDING, count))
     kept_at = time.monotonic()
     if keys_left(member) != count:
-        raise BenchError("leases ended before the measurement began: grant fewer with --ending")
+        raise BenchError("leases expired before the measurement began: grant fewer with --ending")
     before = member.counters()["steps"]
     with background_load(member.url, KEYS, PUT_RATE) as load:
         while keys_left(member):
             if time.monotonic() - kept_at > SHORT_TTL + PATIENCE_SECONDS:
-                raise BenchError(f"{keys_left(member)} keys are there long after their leases' end")
+                raise BenchError(f"{keys_left(member)} keys remain long after their leases expired")
             time.sleep(0.05)
         gone_at = time.monotonic()
         puts = load.stop()
@@ -138,8 +137,8 @@ def print_result(result: dict[str, Any]) -> None:
     print(f"{result['members']} members, {result['leases']} leases")
     print(f"  granted {result['grants_per_second']:.0f} a second, {result['bytes_each']:.0f} bytes each")
     print(f"  kept alive {result['keepalives_per_second']:.0f} a second")
-    print(f"{end['leases']} leases ending at once, with a key each")
-    print(f"  the last key went {end['late_seconds']:.2f} s after its time")
+    print(f"{end['leases']} leases expiring together, with one key each")
+    print(f"  last key deleted {end['late_seconds']:.2f} s after its deadline")
     print(f"  slowest put meanwhile {end['slowest_put_ms']:.1f} ms, {end['failed_puts']} failed")
     print(f"  steps above {STEP_GOAL_MS:.0f} ms meanwhile: {over}, goal 0: {'MISSED' if over else 'met'}")
     print(f"  longest step since the start: {1000 * longest['seconds']:.1f} ms ({longest['name']})")

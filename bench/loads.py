@@ -1,4 +1,4 @@
-"""Loads on a member, made by processes of their own, and what they measured."""
+"""Runs ``steady.py`` as a subprocess to load a member, and collects its measurements."""
 
 import json
 import signal
@@ -22,9 +22,9 @@ QUIET_SECONDS = 2.0
 
 
 class Samples(NamedTuple):
-    """Puts: when each was due (monotonic seconds) and how many milliseconds later it was answered.
+    """The due time (monotonic seconds) and the latency (milliseconds) of each put.
 
-    ``failed``: puts without an answer 200. ``behind``: by how many seconds the load itself was late at most.
+    ``failed`` counts puts without status 200. ``behind`` is the generator's own worst delay, in seconds.
     """
 
     puts: list[tuple[float, float]]
@@ -40,18 +40,18 @@ class Samples(NamedTuple):
         return min(due for due, _ in self.puts)
 
     def where(self, chosen: Callable[[float], bool]) -> "Samples":
-        """Return the puts whose due moment is chosen."""
+        """Return the puts whose due time satisfies ``chosen``."""
         return self._replace(puts=[put for put in self.puts if chosen(put[0])])
 
     def quantile(self, share: float) -> float:
-        """Milliseconds within which this share of the puts was answered."""
+        """Return a latency quantile in milliseconds."""
         if not self.puts:
             raise BenchError("no put was measured")
         ordered = sorted(latency for _, latency in self.puts)
         return ordered[min(len(ordered) - 1, int(share * len(ordered)))]
 
     def worst(self) -> float:
-        """Milliseconds of the put that waited longest."""
+        """Return the highest latency in milliseconds."""
         return max(latency for _, latency in self.puts)
 
 
@@ -77,19 +77,19 @@ def steady_puts(url: str, keys: int, rate: float, seconds: float) -> Samples:
 
 
 class BackgroundLoad:
-    """A steady load under way."""
+    """A running fixed-rate load."""
 
     def __init__(self, process: "subprocess.Popen[str]", out: Path) -> None:
         self._process = process
         self._out = out
 
     def stop(self) -> Samples:
-        """End the load and return what it measured."""
+        """Stop the load and return its samples."""
         self._process.send_signal(signal.SIGTERM)
         return self.result()
 
     def result(self) -> Samples:
-        """Wait for the end."""
+        """Wait for the load to finish and return its samples."""
         _, errors = self._process.communicate()
         if self._process.returncode:
             raise BenchError(f"the load failed: {errors.strip() or self._process.returncode}")
@@ -102,9 +102,9 @@ class BackgroundLoad:
 def background_load(
     url: str, keys: int, rate: float, seconds: float = 0, *, stamp: bool = False
 ) -> Iterator[BackgroundLoad]:
-    """Keep putting at ``rate``, for ``seconds`` or until ``stop``; ended with the block.
+    """Put at ``rate`` for ``seconds``, until ``stop`` is called, or until the block exits.
 
-    ``stamp``: values begin with the time of their put, see ``steady.py``.
+    With ``stamp``, each value begins with its send time; see ``steady.py``.
     """
     command = [sys.executable, str(STEADY), url, "--keys", str(keys), "--rate", str(rate)]
     command += ["--seconds", str(seconds), "--connections", str(CONNECTIONS)]
@@ -119,14 +119,14 @@ def background_load(
 
 
 class Window(NamedTuple):
-    """A snapshot, seen from outside: monotonic seconds."""
+    """The interval in which a snapshot was being written, in monotonic seconds."""
 
     begin: float
     end: float
 
 
 class SnapshotWatch:
-    """Notes when the members' snapshots are written, by looking for unfinished files in their folders."""
+    """Records when members write snapshots, by polling their data directories for unfinished files."""
 
     def __init__(self, data_folders: Sequence[Path]) -> None:
         self.windows: list[Window] = []
@@ -147,7 +147,7 @@ class SnapshotWatch:
         self.windows += [Window(begin, now) for begin in self._begun.values()]
 
     def wait_quiet(self, seconds: float = QUIET_SECONDS) -> None:
-        """Return when no member has written a snapshot for so long."""
+        """Wait until no member has been writing a snapshot for ``seconds``."""
         while time.monotonic() - self._quiet_since < seconds:
             time.sleep(0.1)
 

@@ -1,13 +1,12 @@
-"""How long the checkers take for histories as long as those of an hour under load.
+"""Speed of the checkers on histories the size of an hour under load.
 
     .venv/bin/python bench/long_histories.py [--transactions N] [--operations N] [--json]
 
-Processor time of one core, of the check alone and of reading the history from its file. The list-append
-transactions are of 10 clients on 10 lists at a time, each list with 64 elements in the end, on a store that
-is right, on one that is but a snapshot store (it loses no update, but has write skew), and on the right one
-with one stale read; 2 % are never answered. The operations on the multi-version store are those of
-bench/checkers.py, with the same share of unknown outcomes. Sought: 10,000 transactions in 2 s, 100,000
-operations in 5 s.
+Times are CPU time on one core, for checking and for parsing. In the list-append histories, 10 clients work on
+10 lists at a time, each growing to 64 elements, and 2 % of transactions are indeterminate. There are three: a
+serializable one, one with snapshot isolation (no lost updates, but write skew), and the first with one stale
+read. The MVCC history is that of bench/checkers.py, also 2 % indeterminate. The goals are 10,000 transactions
+in 2 s and 100,000 operations in 5 s.
 """
 
 import argparse
@@ -43,7 +42,7 @@ Figures = dict[str, float]
 
 
 class ListStore:
-    """Lists with transactions on them; a list that is long enough makes room for a new one."""
+    """A transactional store of lists. A list that reaches ``LENGTH`` is retired for a new one."""
 
     def __init__(self, chance: random.Random) -> None:
         self.lists: Lists = {}
@@ -51,7 +50,7 @@ class ListStore:
         self._keys = list(range(LISTS))
 
     def draw(self, element: int) -> tuple[Any, ...]:
-        """Draw the steps of a transaction; its elements count up from ``element``."""
+        """Generate the steps of a transaction; its elements count up from ``element``."""
         steps = []
         for number in range(self._chance.randint(1, 4)):
             place = self._chance.randrange(LISTS)
@@ -65,7 +64,7 @@ class ListStore:
         return tuple(steps)
 
     def do(self, steps: tuple[Any, ...], view: Lists) -> tuple[Any, ...] | None:
-        """Do a transaction that sees ``view``; None if another one has appended to its lists since."""
+        """Run a transaction on the snapshot ``view``; return None on a write conflict."""
         if any(name == "append" and view.get(key) != self.lists.get(key) for name, key, _ in steps):
             return None
         told, view = [], dict(view)
@@ -77,7 +76,7 @@ class ListStore:
 
 
 def make_transactions(count: int, *, snapshots: bool) -> list[Operation]:
-    """Make the transactions of a store; with ``snapshots`` each sees the state at its start."""
+    """Generate a history. With ``snapshots``, each transaction reads the state as of its start."""
     chance = random.Random(count)
     store, moments, process = ListStore(chance), [], CLIENTS
     free = dict.fromkeys(range(CLIENTS), 0.0)
@@ -107,7 +106,7 @@ def make_transactions(count: int, *, snapshots: bool) -> list[Operation]:
 
 
 def with_stale_read(history: list[Operation]) -> list[Operation]:
-    """Let the first read in the last quarter that saw more than two elements miss the last two."""
+    """Drop the last two elements from one read in the last quarter of the history."""
     for place in range(len(history) * 3 // 4, len(history)):
         told: Any = history[place].output or ()
         for number, (name, key, elements) in enumerate(told):

@@ -1,21 +1,21 @@
-"""Two replicated stores in Node and Python that promise less, beside etcd and raftkv: for scale.
+"""Compares raftkv and etcd with two replicated stores that give weaker guarantees.
 
     .venv/bin/python bench/others.py [--rounds K] [--seconds S] [--antietcd FILE] [--folder DIR]
 
-Three members of each run at once on this machine, and get each load in turns; a figure is the median over the
-rounds. All load goes to the leader.
+All clusters have three members and run side by side. Each workload goes to each leader in turn, and a figure
+is the median over the rounds.
 
-- antietcd (Node, `npm install antietcd`) speaks a part of etcd's JSON API and is asked as the first two are.
-  It keeps all data in memory and writes the whole of it to disk every half second, as its README proposes:
-  an acknowledged put can be lost when the machines stop. Puts that it refuses, as it does when busy, don't
-  count. It neither replicates nor writes a put that changes nothing, so each put here has another value.
-  Its README calls reads linearizable with ``--stale_read 0``, which it gets.
-- PySyncObj (Python, `pip install pysyncobj`) has no server: its ``ReplDict`` is set from within the process
-  of its leader, so there is no HTTP in its figures. Its journal is not synced. A read looks into the dict of
-  the own process, whoever leads: nothing to compare with a request.
+- antietcd (Node, `npm install antietcd`) implements part of etcd's JSON API and gets the same requests. It
+  keeps its data in memory and writes all of it to disk every half second, as its README suggests, so a power
+  failure can lose an acknowledged put. Puts that it refuses when busy are not counted. It skips puts that
+  change nothing, so every put here has a new value. It runs with ``--stale_read 0``, which makes reads
+  linearizable according to its README.
+- PySyncObj (Python, `pip install pysyncobj`) has no server. Its ``ReplDict`` is written from inside the
+  leader's process, so its figures include no HTTP. Its journal is not fsynced. A read is a local dict lookup
+  on any member, and is not measured.
 
-What is not installed gets no column. Exit codes: 0 measured, also where one of them could not do some of the
-work; 1 the run says nothing; 2 wrk is missing.
+A store that is not installed gets no column. Exit codes: 0 measured, even if a store could not run some
+workload; 1 the run is invalid; 2 wrk is missing.
 """
 
 import argparse
@@ -57,7 +57,7 @@ PROMISES = {
 
 
 class Work(NamedTuple):
-    """One row: a kind of request (see requests.lua), and how many are under way at a time."""
+    """One row of the table: a kind of request (see requests.lua), and how many are in flight."""
 
     kind: str
     at_once: int
@@ -71,13 +71,13 @@ NAMES = {"fresh": "put", "range": "range of a key"}
 WORKS = (*(Work("fresh", at_once) for at_once in (1, 16, 64, 256)), Work("range", 64))
 
 Ask = Callable[[Work, int], float]
-"""Gives a store this work for so many seconds; returns how much was done a second. Raises BenchError."""
+"""Runs a workload on a store for some seconds and returns requests per second. Raises BenchError."""
 
 
 def over_http(leader: Callable[[], str], *, strict: bool = True) -> Ask:
-    """Fill the store whose ``leader`` is at that URL, and return how to ask it.
+    """Fill the store whose leader's URL ``leader`` returns, and return a function that loads it.
 
-    If not ``strict``, it may refuse requests: they don't count, and filling goes on until all keys are there.
+    Without ``strict``, refused requests are not counted, and filling is retried until it succeeds.
     """
     deadline = time.monotonic() + START_SECONDS
     while True:
@@ -87,7 +87,7 @@ def over_http(leader: Callable[[], str], *, strict: bool = True) -> Ask:
         except BenchError:
             if strict or time.monotonic() > deadline:
                 raise
-    seeds = count(1)  # the same for all, and another for each load: values that are there are no work
+    seeds = count(1)  # a new seed for each run, because antietcd skips unchanged values
 
     def ask(work: Work, seconds: int) -> float:
         return generator.load(
@@ -110,7 +110,7 @@ def leader_url(cluster: Cluster) -> str:
 
 @contextmanager
 def processes(commands: Sequence[Sequence[str]]) -> Iterator[list["subprocess.Popen[str]"]]:
-    """Run these until the end of the block."""
+    """Run the commands, and kill them when the block exits."""
     with ExitStack() as stack:
         started = []
         for command in commands:
@@ -133,7 +133,7 @@ def antietcd(program: Path, folder: Path) -> Iterator[Ask]:
     urls = [f"http://127.0.0.1:{port}" for port in ports]
     cluster = ",".join(f"n{number}={url}" for number, url in enumerate(urls))
     flags = ["--ip", "127.0.0.1", "--cluster_key", "bench", "--cluster", cluster]
-    # With its own time-out for followers, a second, a slow moment of the machine brings elections.
+    # With the default replication timeout of one second, a busy machine causes elections.
     flags += ["--persist_interval", "500", "--stale_read", "0", "--replication_timeout", "10000"]
     commands = [
         [
@@ -153,11 +153,11 @@ def antietcd_leader(urls: Sequence[str]) -> str:
             if leads_antietcd(url):
                 return url
         time.sleep(0.2)
-    raise BenchError("antietcd has no leader that all follow")
+    raise BenchError("antietcd elected no leader that all members follow")
 
 
 def leads_antietcd(url: str) -> bool:
-    """Whether this member leads all others."""
+    """Return whether this member is the leader and all members follow it."""
     request = urllib.request.Request(
         url + "/v3/maintenance/status", b"{}", {"Content-Type": "application/json"}
     )
@@ -185,7 +185,7 @@ def pysyncobj(folder: Path) -> Iterator[Ask]:
 
         def ask(work: Work, seconds: int) -> float:
             if work.kind != "fresh":
-                raise BenchError("a read is no request: it looks into a dict of the own process")
+                raise BenchError("reads are local dict lookups and are not measured")
             assert leader.stdin is not None
             leader.stdin.write(f"{work.at_once} {KEYS} {seconds}\n")
             leader.stdin.flush()
@@ -198,17 +198,17 @@ def line_of(process: "subprocess.Popen[str]") -> str:
     assert process.stdout is not None
     if line := process.stdout.readline().strip():
         return line
-    raise BenchError(f"PySyncObj ended with {process.wait()}")
+    raise BenchError(f"PySyncObj exited with code {process.wait()}")
 
 
 def measure(stores: dict[str, Ask], rounds: int, seconds: int) -> dict[tuple[Work, str], list[float]]:
-    """Return what each store did of each work a second, in the rounds in which it could do it."""
+    """Return the rate of each workload on each store, for the rounds in which it succeeded."""
     rates: dict[tuple[Work, str], list[float]] = {key: [] for key in product(WORKS, stores)}
     for ask in stores.values():
-        with suppress(BenchError):  # who can't do it fails again below
+        with suppress(BenchError):  # a failing store is reported below
             ask(Work("fresh", 64), WARM_UP_SECONDS)
     for number, work in product(range(rounds), WORKS):
-        # who comes first changes, lest one always finds the machine as the other left it
+        # Alternate the order, so that no store always runs in another's aftermath.
         for name in stores if number % 2 else reversed(stores):
             try:
                 rates[work, name].append(stores[name](work, seconds))
@@ -237,7 +237,9 @@ def parse_arguments() -> argparse.Namespace:
     summary = (__doc__ or "").partition("\n")[0]
     parser = argparse.ArgumentParser(description=summary, allow_abbrev=False)
     parser.add_argument("--rounds", type=int, default=3, metavar="K", help="default: 3")
-    parser.add_argument("--seconds", type=int, default=5, metavar="S", help="of each load (default: 5)")
+    parser.add_argument(
+        "--seconds", type=int, default=5, metavar="S", help="duration of each run (default: 5)"
+    )
     parser.add_argument(
         "--antietcd",
         type=Path,
@@ -246,11 +248,11 @@ def parse_arguments() -> argparse.Namespace:
         help="its program (default: %(default)s)",
     )
     parser.add_argument(
-        "--folder", type=Path, default=Path.cwd(), metavar="DIR", help="on the disk to use (default: here)"
+        "--folder", type=Path, default=Path.cwd(), metavar="DIR", help="directory for the data (default: .)"
     )
     arguments = parser.parse_args()
     if arguments.rounds < 1 or arguments.seconds < 1:
-        parser.error("--rounds and --seconds have to be at least 1")
+        parser.error("--rounds and --seconds must be at least 1")
     if shutil.which("wrk") is None:
         parser.error(generator.MISSING)
     return arguments
@@ -275,18 +277,18 @@ def main() -> int:
                 stores["antietcd"] = stack.enter_context(antietcd(arguments.antietcd, folder))
             else:
                 missing.append(
-                    "antietcd is not here: install Node, then `npm install antietcd` (or --antietcd FILE)"
+                    "antietcd is not installed: install Node, then `npm install antietcd` (or --antietcd FILE)"
                 )
             if find_spec("pysyncobj"):
                 stores["PySyncObj"] = stack.enter_context(pysyncobj(folder))
             else:
-                missing.append("PySyncObj is not here: `pip install pysyncobj`")
+                missing.append("PySyncObj is not installed: `pip install pysyncobj`")
             rates = measure(stores, arguments.rounds, arguments.seconds)
     except (BenchError, OSError) as error:
         print(f"others.py: {error}", file=sys.stderr)
         return 1
     print("\n".join(markdown(rates, list(stores), arguments.rounds)))
-    print(f"\nA plain loop of synced writes, before: {disk:,.0f} a second.", *missing, sep="\n")
+    print(f"\nPlain fsync loop before the run: {disk:,.0f} per second.", *missing, sep="\n")
     return 0
 
 

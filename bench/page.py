@@ -1,11 +1,10 @@
-"""What the live page costs the members, and how soon it shows a new leader.
+"""CPU cost of the live page, and how soon it shows a new leader.
 
     .venv/bin/python bench/page.py [--nodes N] [--seconds S] [--kills K]
 
-A cluster on free ports of this machine, in a temporary folder, is looked at by a real browser (``chromium``).
-Printed are each member's share of a core without the page and with it, while nothing else happens and while a
-client puts ten keys a second; and after each SIGKILL of the leader the time until another one is elected, by
-its own log, and from then on until the page shows it.
+Opens the page of a temporary local cluster in ``chromium``. Prints each member's CPU use without the page,
+with the page idle, and with the page putting ten keys a second. Then it kills the leader repeatedly, and
+prints the time until the election (from the new leader's log) and from then until the page shows it.
 """
 
 import argparse
@@ -39,7 +38,7 @@ SHOWN = """(killed) => new Promise((done) => {
 
 @contextmanager
 def cluster_of(nodes: int) -> Iterator[LocalCluster]:
-    """Run a cluster, and leave nothing of it."""
+    """Run a temporary cluster for the duration of the block."""
     with tempfile.TemporaryDirectory() as folder:
         cluster = LocalCluster.open_or_create(Path(folder) / "cluster", nodes, free_ports(2 * nodes))
         cluster.up()
@@ -50,7 +49,7 @@ def cluster_of(nodes: int) -> Iterator[LocalCluster]:
 
 
 def shares(cluster: LocalCluster, seconds: float) -> list[float]:
-    """Return each member's share of a core in per cent, measured for ``seconds``."""
+    """Return each member's CPU use in percent of a core, measured over ``seconds``."""
     time.sleep(SETTLE_SECONDS)
     pids = [process.pid for process in cluster.processes() if process.pid is not None]
     begun, before = time.perf_counter(), [cpu_seconds(pid) for pid in pids]
@@ -60,12 +59,12 @@ def shares(cluster: LocalCluster, seconds: float) -> list[float]:
 
 
 def told(what: str, found: list[float]) -> None:
-    """Print the shares of all members."""
+    """Print the CPU use of all members."""
     print(f"{what:32}", "  ".join(f"{share:5.2f} %" for share in found))
 
 
 def after_kill(cluster: LocalCluster, page: Page) -> tuple[float, float]:
-    """Kill the leader; return the seconds until another one led, and then until the page showed it."""
+    """Kill the leader; return the seconds until the election, and from then until the page showed it."""
     leader = cluster.wait_healthy().leader
     page.wait_for_function("() => / say: n\\d leads/.test(document.getElementById('opinions').textContent)")
     begun = time.time()
@@ -96,7 +95,7 @@ def main() -> int:
         browser = playwright.chromium.launch(executable_path=program)
         page = browser.new_page(viewport={"width": 1280, "height": 800})
         page.goto(cluster.layout.members[0].client_url)
-        told("a page that looks", shares(cluster, arguments.seconds))
+        told("an idle page", shares(cluster, arguments.seconds))
         page.get_by_role("button", name="stress").click()
         told("a page that puts 10 keys/s", shares(cluster, arguments.seconds))
         page.get_by_role("button", name="stress").click()

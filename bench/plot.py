@@ -1,8 +1,8 @@
-"""Draws what growth.py measured at each number of keys, or the ratios that compare.py measured.
+"""Plots the results of growth.py (by number of keys) or of compare.py (ratios to etcd).
 
     python bench/plot.py FIGURES.json PICTURE.png
 
-Needs matplotlib, which nothing else here does: pip install matplotlib.
+Only this script needs matplotlib: pip install matplotlib.
 """
 
 import json

@@ -1,4 +1,4 @@
--- What wrk sends: puts of 256-byte values, each under a key of its own.
+-- wrk script: puts of 256-byte values, each to a new key.
 --   wrk ... -s put.lua URL -- TAG [TOKEN]      TAG: four base64 characters that no other wrk process uses
 -- Prints one line of JSON at the end; times are in microseconds.
 

@@ -1,16 +1,15 @@
-"""How many puts a second a fresh cluster of three takes, and how long one put takes.
+"""Put throughput and latency of a new three-member cluster.
 
     .venv/bin/python bench/put.py [--seconds N] [--json]
     .venv/bin/python bench/put.py --idle [--json]
 
-The cluster runs on free ports of this machine, in a folder below ``--folder``, whose disk is the one that is
-measured; both are gone at the end, whatever ends the run. wrk makes the load. The figures mean something only
-for writes that are on disk, so the run fails unless the members' own counters show one fsync for each batch
-of their logs, and every committed entry durable on two of the three. A plain fsync loop on the same disk,
-before the cluster starts, says what that disk can do.
+The cluster runs on free local ports, in a temporary directory below ``--folder``, and is removed however the
+run ends. wrk generates the load. The figures are only meaningful for durable writes, so the run fails unless
+the members' counters show one fsync per WAL batch and every committed entry durable on a majority. A plain
+fsync loop on the same disk, run first, gives a baseline.
 
-Exit codes: 0 measured, also where a figure misses its goal; 1 the writes were not as safe as claimed, or a
-request failed; 2 wrk is missing, or the folder can't be used.
+Exit codes: 0 measured, even if a goal is missed; 1 a write was not durable or a request failed; 2 wrk is
+missing or the directory is unusable.
 """
 
 import argparse
@@ -53,7 +52,7 @@ IDLE_RSS_GOAL_MB = 60.0
 
 
 class Load(NamedTuple):
-    """What wrk measured. Latencies in milliseconds; ``acknowledged`` puts took ``seconds``."""
+    """The results of one wrk run: ``acknowledged`` puts in ``seconds``, with latencies in milliseconds."""
 
     name: str
     connections: int
@@ -64,19 +63,19 @@ class Load(NamedTuple):
 
     @property
     def rate(self) -> float:
-        """Puts a second."""
+        """Puts per second."""
         return self.acknowledged / self.seconds
 
 
 class DiskLoop(NamedTuple):
-    """A plain loop of small writes, each synced: syncs a second, and the median in milliseconds."""
+    """The results of a plain fsync loop: syncs per second, and their median in milliseconds."""
 
     rate: float
     p50: float
 
 
 class MemberUse(NamedTuple):
-    """An idle member: its share of one core in per cent, and its resident memory in MB (10^6 bytes)."""
+    """An idle member's CPU use in percent of a core, and its resident memory in MB (10^6 bytes)."""
 
     name: str
     cpu: float
@@ -117,7 +116,7 @@ def urls(cluster: LocalCluster) -> list[str]:
 def put_load(
     name: str, endpoints: Sequence[str], connections: int, seconds: int, tag: str, *, token: str = ""
 ) -> Load:
-    """Run one wrk for each endpoint, all at once, with the connections divided between them."""
+    """Run one wrk per endpoint concurrently, dividing the connections among them."""
     each, more = divmod(connections, len(endpoints))
     shares = [each + (place < more) for place in range(len(endpoints))]
     with ExitStack() as stack:
@@ -136,20 +135,20 @@ def put_load(
         connections,
         sum(result["requests"] for result in results),
         max(result["microseconds"] for result in results) / 1e6,
-        # Of several processes the slowest: percentiles can't be added up.
+        # Percentiles cannot be combined, so report those of the slowest process.
         max(result["p50"] for result in results) / 1000,
         max(result["p99"] for result in results) / 1000,
     )
 
 
 def fsync_loop(folder: Path) -> DiskLoop:
-    """Write as a log does (in place, into a file that has its size) and sync after each write.
+    """Write into a preallocated file as the WAL does, with an fsync after each write.
 
-    Raises BenchError for a folder in memory, where a synced write costs nothing.
+    Raises BenchError on an in-memory file system, where fsync costs nothing.
     """
     kind = subprocess.run(["stat", "-f", "-c", "%T", folder], capture_output=True, text=True, check=False)
     if kind.stdout.strip() in ("tmpfs", "ramfs"):
-        raise BenchError(f"{folder} is in memory; choose a folder on a disk")
+        raise BenchError(f"{folder} is in memory; choose a directory on a disk")
     data = os.urandom(512)
     times: list[float] = []
     with (folder / "loop").open("wb", buffering=0) as file:
@@ -171,7 +170,7 @@ def sync(descriptor: int) -> None:
         os.fdatasync(descriptor)
 
 
-# ---------------------------------------------------------------- proof
+# ---------------------------------------------------------------- durability checks
 
 
 def counters(endpoints: Sequence[str]) -> list[dict[str, Any]]:
@@ -197,7 +196,7 @@ def check_durable(
 
 
 def check_kept(url: str, acknowledged: int) -> None:
-    """Raise BenchError when the store holds fewer keys than puts were acknowledged; each had its own."""
+    """Raise BenchError if the store has fewer keys than acknowledged puts; each put used a new key."""
     everything = {"key": "AA==", "range_end": "AA==", "count_only": True}
     count = int(SyncClient([url]).post_json("/v3/kv/range", everything).get("count", 0))
     if count < acknowledged:
@@ -256,7 +255,7 @@ def measure_idle(folder: Path) -> dict[str, Any]:
             for name, pid in processes
         ]
         if len(cluster.processes()) != len(uses):
-            raise BenchError("a member ended while it was idle")
+            raise BenchError("a member exited while idle")
     return {
         "seconds": passed,
         "members": [use._asdict() for use in uses],
@@ -317,7 +316,7 @@ def parse_arguments() -> argparse.Namespace:
     summary = (__doc__ or "").partition("\n")[0]
     parser = argparse.ArgumentParser(description=summary, allow_abbrev=False)
     parser.add_argument(
-        "--seconds", type=int, default=10, metavar="N", help="time of each load (default: 10)"
+        "--seconds", type=int, default=10, metavar="N", help="duration of each run (default: 10)"
     )
     parser.add_argument("--idle", action="store_true", help="measure an idle cluster instead")
     parser.add_argument("--json", action="store_true", help="print JSON")
@@ -326,13 +325,13 @@ def parse_arguments() -> argparse.Namespace:
         type=Path,
         default=Path.cwd(),
         metavar="DIR",
-        help="where the cluster's folder is made, on the disk to measure (default: the current folder)",
+        help="directory for the data, on the disk to measure (default: .)",
     )
     arguments = parser.parse_args()
     if arguments.seconds < 1:
-        parser.error("--seconds has to be at least 1")
+        parser.error("--seconds must be at least 1")
     if not arguments.folder.is_dir():
-        parser.error(f"--folder {arguments.folder}: there is no such folder")
+        parser.error(f"--folder {arguments.folder}: no such directory")
     if not arguments.idle and shutil.which("wrk") is None:
         parser.error(MISSING)
     return arguments
@@ -350,7 +349,7 @@ def main() -> int:
         print(f"put.py: {error}", file=sys.stderr)
         return 2
     except KeyboardInterrupt:
-        print("put.py: interrupted; the cluster is ended and its folder removed", file=sys.stderr)
+        print("put.py: interrupted; the cluster was stopped and its data removed", file=sys.stderr)
         return 130
     if arguments.json:
         print(json.dumps(result, indent=2))

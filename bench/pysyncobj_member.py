@@ -1,10 +1,9 @@
-"""One member of a PySyncObj cluster that shares a dict, and sets keys of it when it is told to.
+"""A member of a PySyncObj cluster with a replicated dict, driven by ``others.py``.
 
     python bench/pysyncobj_member.py JOURNAL OWN_ADDRESS ADDRESS...
 
-Prints the leader's address once there is one. Then it reads lines "AT_ONCE KEYS SECONDS", keeps so many
-sets of so many keys under way for so long, and prints how many a second were acknowledged. Runs until it is
-killed.
+Prints the leader's address once one is elected. For each input line "IN_FLIGHT KEYS SECONDS", it writes to
+the dict with that concurrency and prints the acknowledged writes per second. Runs until killed.
 """
 
 import sys
@@ -18,7 +17,7 @@ POLL_SECONDS = 0.05
 
 
 def sets(data: ReplDict, at_once: int, keys: int, seconds: int) -> float:
-    """Keep so many sets under way, each started by the answer to one before; return sets a second."""
+    """Keep a fixed number of writes in flight, and return the acknowledged writes per second."""
     acknowledged, started, end = 0, 0, time.monotonic() + seconds
 
     def start() -> None:

@@ -1,4 +1,4 @@
--- What wrk sends: one kind of request over and over, on keys that are there.
+-- wrk script: repeats one kind of request on existing keys.
 --   wrk ... -s requests.lua URL -- KIND VALUE_BYTES KEYS SEED
 -- KIND: put, fresh (a put of another value each time), range, serializable, range100, serializable100, txn
 -- (compare-and-swap of the value, which holds), mixed (a put in ten requests, the others linearizable ranges),

@@ -1,13 +1,13 @@
-"""raftkv beside a real etcd over gRPC: the same calls, from the same generator, in turns.
+"""Compares raftkv with etcd over gRPC, with the same calls from the same load generator.
 
     .venv/bin/python bench/rpc.py [--rounds K] [--seconds S] [--json FILE] [--folder DIR]
 
-Three members of each run at once; each work is given to the leader of one and then of the other, K times in
-turns, S seconds each. What counts is the median over the rounds of the ratio within a round. The generator is
-h2load, one connection for each call that is under way; "one connection" has all calls on a single one, as
-etcd's own client does. h2load does not look at gRPC's status, so what was put is counted afterwards.
+Both clusters have three members and run side by side. Each workload goes to one leader and then the other for
+S seconds, in K rounds; the result is the median of the per-round ratios. The generator is h2load, with one
+connection per call in flight. "One connection" multiplexes all calls, as etcd's client does. h2load ignores
+the gRPC status, so the puts are counted in the store afterwards.
 
-Exit codes: 0 measured, also where a figure misses its goal; 1 the run says nothing; 2 h2load is missing.
+Exit codes: 0 measured, even if a goal is missed; 1 the run is invalid; 2 h2load is missing.
 """
 
 import argparse
@@ -31,7 +31,7 @@ from raftkv.schema.kv import PutRequest, RangeRequest
 SYSTEMS: tuple[System, ...] = ("etcd", "raftkv")
 MEMBERS = 3
 KEY = b"key"
-MISSING = "h2load, which makes the load, is missing; on Debian and Ubuntu: apt install nghttp2-client"
+MISSING = "the load generator h2load is missing; on Debian and Ubuntu: apt install nghttp2-client"
 HEADERS = ("content-type: application/grpc", "te: trailers")
 MESSAGES = {"Put": PutRequest(KEY, b"v" * 256), "Range": RangeRequest(KEY)}
 _FINISHED = re.compile(r"finished in [^,]*, ([\d.]+) req/s")
@@ -39,7 +39,7 @@ _REQUESTS = re.compile(r"requests: \d+ total, \d+ started, (\d+) done, (\d+) suc
 
 
 class Work(NamedTuple):
-    """One row: a method of the KV service, calls under way, connections, and the least of etcd's rate."""
+    """One row: a KV method, calls in flight, connections, and the goal as a fraction of etcd's rate."""
 
     method: str
     calls: int
@@ -64,14 +64,14 @@ WORKS = (
 
 
 class Load(NamedTuple):
-    """Calls a second, and the median latency in milliseconds."""
+    """Calls per second, and the median latency in milliseconds."""
 
     rate: float
     p50: float
 
 
 def ask(member: Member, work: Work, seconds: int, folder: Path) -> Load:
-    """Let h2load call one method. Raises BenchError when calls failed."""
+    """Load one method with h2load. Raises BenchError if calls fail."""
     data = protobuf.encode(MESSAGES[work.method])
     body, log = folder / "body", folder / "log"
     body.write_bytes(b"\0" + len(data).to_bytes(4) + data)
@@ -97,7 +97,7 @@ def ask(member: Member, work: Work, seconds: int, folder: Path) -> Load:
     if rate is None or requests is None or int(requests[3]):
         raise BenchError(f"h2load failed:\n{output}")
     if work.method == "Put" and version_of(member) - before < int(requests[2]):
-        raise BenchError(f"{requests[2]} puts were answered, but fewer were done")
+        raise BenchError(f"{requests[2]} puts were acknowledged, but fewer were applied")
     latencies = [int(line.split("\t")[2]) / 1000 for line in log.read_text("ascii").splitlines()]
     return Load(float(rate[1]), quantiles(latencies, n=2)[0])
 
@@ -109,7 +109,7 @@ def version_of(member: Member) -> int:
 
 
 def measure(folder: Path, rounds: int, seconds: int) -> dict[Work, dict[System, list[Load]]]:
-    """Return a load a round for each work and system."""
+    """Return a ``Load`` per round for each workload and system."""
     loads: dict[Work, dict[System, list[Load]]] = {work: {"etcd": [], "raftkv": []} for work in WORKS}
     with ExitStack() as stack:
         clusters: dict[System, Cluster] = {
@@ -132,7 +132,7 @@ def ratio(loads: dict[System, list[Load]], figure: str) -> float:
 
 def markdown(measured: dict[Work, dict[System, list[Load]]]) -> Iterator[str]:
     """Yield the lines of a table."""
-    yield "| call, under way | etcd /s | raftkv /s | ratio | goal | etcd p50 ms | raftkv p50 ms | ratio |"
+    yield "| call, in flight | etcd /s | raftkv /s | ratio | goal | etcd p50 ms | raftkv p50 ms | ratio |"
     yield f"| --- |{' ---: |' * 7}"
     for work, loads in measured.items():
         rates = [median(load.rate for load in loads[system]) for system in SYSTEMS]
@@ -151,9 +151,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Measure and print."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0], allow_abbrev=False)
     parser.add_argument("--rounds", type=int, default=3, metavar="K", help="default: 3")
-    parser.add_argument("--seconds", type=int, default=5, metavar="S", help="of each load (default: 5)")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write all figures there")
-    parser.add_argument("--folder", type=Path, default=Path.cwd(), metavar="DIR", help="on the disk to use")
+    parser.add_argument(
+        "--seconds", type=int, default=5, metavar="S", help="duration of each run (default: 5)"
+    )
+    parser.add_argument("--json", type=Path, metavar="FILE", help="write all results to this file")
+    parser.add_argument(
+        "--folder", type=Path, default=Path.cwd(), metavar="DIR", help="directory for the data"
+    )
     options = parser.parse_args(arguments)
     if shutil.which("h2load") is None:
         parser.error(MISSING)

@@ -1,12 +1,12 @@
-"""How many simulated runs a second one core does, and what the checks cost.
+"""Speed of the simulator on one core, and the cost of its checks.
 
 ::
 
-    python bench/sim.py 0..20                 seconds of this process for a seed, operations, share of faults
-    python bench/sim.py 0..20 --ablation      also without the rules of Raft, and without clients
+    python bench/sim.py 0..20                 CPU seconds per seed, operations, share of time with a fault
+    python bench/sim.py 0..20 --ablation      also without Raft's invariants, and without clients
 
-Each seed is run ``--repeat`` times and the fastest counts: what other processes take from a shared machine
-is not ours. A run has all checks on; ``--ablation`` is the only way to leave one out, and only here.
+Each seed runs ``--repeat`` times and the fastest counts, to filter out noise from other processes. Simulated
+runs always have all checks on; only ``--ablation`` turns one off.
 """
 
 import argparse
@@ -24,7 +24,7 @@ from raftkv.lab.sim.tracer import NO_TRACER, Tracer
 
 
 class Measured(NamedTuple):
-    """Averages a seed: seconds of this process, completed operations, seconds with a fault, messages."""
+    """Averages per seed: CPU seconds, completed operations, seconds with a fault, and messages."""
 
     seconds: float
     completed: float
@@ -34,7 +34,7 @@ class Measured(NamedTuple):
 
 
 class NoRules(Tracer):
-    """Lets the ledger follow every step, and asks no rule."""
+    """A tracer whose observer records every step but checks no invariant."""
 
     def observer(self, clock: Callable[[], float]) -> TimedObserver:
         """See ``Tracer``."""
@@ -85,7 +85,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     scenarios = [generate_scenario(seed, profile) for seed in range(begin, end)]
     sys.stdout.write(line("all checks", measure(scenarios, options.repeat)))
     if options.ablation:
-        sys.stdout.write(line("no rule asked", measure(scenarios, options.repeat, NoRules())))
+        sys.stdout.write(line("no invariants", measure(scenarios, options.repeat, NoRules())))
         idle = [replace(scenario, operations=()) for scenario in scenarios]
         sys.stdout.write(line("no clients", measure(idle, options.repeat)))
     return 0

@@ -1,12 +1,11 @@
-"""What a snapshot of many keys costs: the cut, each slice of the dump, the file, and loading it.
+"""Cost of a large snapshot: taking the view, each slice of the dump, the file, and loading it.
 
     .venv/bin/python bench/snapshot.py [--keys N] [--versions V] [--compact] [--directory DIR] [--json]
 
-One process builds a store of N keys with V versions each and values of 256 bytes in random order of keys,
-cuts it and writes the snapshot file; a second one reads the file as a member does at its start. The first
-runs with the garbage collector as a member sets it, the second without, as a start does, and then with it, as
-a member that receives a snapshot while it runs. "Longest" is processor time, so that other programs on the
-machine don't pass for a long step; totals are wall time.
+One process builds a store of N keys in random order, with V versions of 256 bytes each, and writes a snapshot
+with a member's garbage collector settings. Another loads it without the collector, as at startup, and a third
+with it, as a running member that receives a snapshot. "Longest" is CPU time, so that other programs cannot
+inflate it; totals are wall time.
 """
 
 import argparse
@@ -42,7 +41,7 @@ Figures = dict[str, float]
 
 
 class Steps:
-    """Runs steps and remembers how long the longest took, in seconds of processor time."""
+    """Times steps, and keeps their count, total and maximum in CPU seconds."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -60,7 +59,7 @@ class Steps:
 
 
 def resident_bytes() -> int:
-    """Return the memory in use now where /proc tells it, the most there was elsewhere."""
+    """Return the current resident memory, or the peak on systems without /proc."""
     try:
         with open("/proc/self/statm", encoding="ascii") as file:  # noqa: PTH123 - no file
             return int(file.read().split()[1]) * resource.getpagesize()
@@ -175,7 +174,7 @@ def main() -> None:
         "--versions", type=int, default=1, help="how many versions each (default %(default)s)"
     )
     parser.add_argument("--compact", action="store_true", help="compact to the newest revision first")
-    parser.add_argument("--directory", help="where the file is written (default: a new folder)")
+    parser.add_argument("--directory", help="directory for the file (default: a temporary one)")
     parser.add_argument("--json", action="store_true", help="print the figures as one JSON object")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(dir=options.directory) as directory:

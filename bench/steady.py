@@ -1,17 +1,16 @@
-"""Puts over plain HTTP at a steady rate, or as fast as they are answered; every answer's time is kept.
+"""Load generator that sends puts over HTTP at a fixed rate and records every latency.
 
     python bench/steady.py URL --keys N [--rate R] [--seconds S] [--connections C] [--stamp] --out FILE
     python bench/steady.py URL --keys N --load [--first M] --out FILE
 
-The load is *open*: requests are due at fixed moments, and a latency counts from the moment at which the
-request was due, not from the one at which a connection was free for it. So a stall of the server shows as
-many late requests, as its clients would see it. Where this program itself was late, the moment at which it
-came to the request counts as due; how late that was at most is reported as "behind".
+The load is *open-loop*: requests are due at fixed times, and latency counts from the due time, not from when
+a connection became free. A server stall therefore shows as many slow requests, as clients would see it. If
+the generator itself is late, the due time moves with it, and its worst delay is reported as "behind".
 
-With ``--stamp`` a value begins with the moment at which its put was sent, in nanoseconds, for those who
-watch. ``--load`` writes every key once instead, in txns of 128 puts. It runs in a process of its own, so
-that its garbage collector and its event loop are not those of what is measured. Moments are seconds of the
-system's monotonic clock, which all processes of a machine share.
+With ``--stamp``, each value begins with its send time in nanoseconds, so that watchers can measure lag.
+``--load`` instead writes every key once, in transactions of 128 puts. The generator is a separate process, so
+that it shares no garbage collector or event loop with the server. Times come from the system-wide monotonic
+clock.
 """
 
 import argparse
@@ -31,7 +30,7 @@ from urllib.parse import urlsplit
 import uvloop
 
 VALUE = "QUJD" * 85 + "QQ=="
-"""256 bytes."""
+"""A 256-byte value in base64."""
 
 TXN_PUTS = 128
 LOAD_CONNECTIONS = 8
@@ -40,7 +39,7 @@ DRAIN_SECONDS = 60.0
 
 
 STAMP_BYTES = 24
-"""A stamp is that many digits: 32 bytes in base64, without padding."""
+"""Digits in a timestamp; in base64 they take 32 characters, without padding."""
 
 
 def stamped() -> str:
@@ -49,7 +48,7 @@ def stamped() -> str:
 
 
 def key_of(number: int) -> str:
-    """Return key ``number`` as base64: 12 bytes, in an order that is not that of the numbers."""
+    """Return key ``number`` as base64: 12 bytes, scattered so that keys do not sort by number."""
     return f"{number * STRIDE % PRIME:016x}"
 
 
@@ -68,7 +67,7 @@ def request(host: str, path: str, body: str) -> bytes:
 
 
 class Connection(asyncio.Protocol):
-    """One keep-alive connection: a request, its answer, the next request."""
+    """A keep-alive connection with one request in flight at a time."""
 
     def __init__(self) -> None:
         self._transport: asyncio.Transport
@@ -79,7 +78,7 @@ class Connection(asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)
 
     def send(self, data: bytes) -> "asyncio.Future[bool]":
-        """Send a request; the future is True once it was answered with 200."""
+        """Send a request; the future's result is whether the status was 200."""
         self._waiter = asyncio.get_running_loop().create_future()
         if self._transport.is_closing():
             self._waiter.set_result(False)
@@ -108,7 +107,7 @@ class Connection(asyncio.Protocol):
 
 
 def is_complete(head: bytes, body: bytes) -> bool:
-    """Tell whether all of an answer is there."""
+    """Return whether the whole response has arrived."""
     if b"transfer-encoding: chunked" in head:
         return body.endswith(b"0\r\n\r\n")
     length = head.partition(b"content-length:")[2].partition(b"\r\n")[0]
@@ -116,7 +115,7 @@ def is_complete(head: bytes, body: bytes) -> bool:
 
 
 class Steady:
-    """Puts on existing keys, one at each due moment, over a fixed number of connections."""
+    """Overwrites existing keys at a fixed rate, over a fixed number of connections."""
 
     def __init__(self, url: str, keys: int, *, stamp: bool = False) -> None:
         parts = urlsplit(url)
@@ -139,7 +138,7 @@ class Steady:
             self._free.append(connection)
 
     async def run(self, rate: float, seconds: float) -> None:
-        """Send ``rate`` puts a second for ``seconds``, 0 = until ``stopping``; wait for the answers."""
+        """Send ``rate`` puts per second for ``seconds`` (0: until ``stopping``), then await the responses."""
         begin, count = monotonic(), 0
         while not self.stopping.is_set() and (not seconds or count < rate * seconds):
             due = begin + count / rate
@@ -150,7 +149,7 @@ class Steady:
             self._send()
             count += 1
         deadline = monotonic() + DRAIN_SECONDS
-        while (self._under_way or self._due) and monotonic() < deadline:  # noqa: ASYNC110 - has an end
+        while (self._under_way or self._due) and monotonic() < deadline:  # noqa: ASYNC110 - bounded
             await asyncio.sleep(0.01)
         self.failed += self._under_way + len(self._due)
         for connection in self._free:
@@ -206,10 +205,10 @@ async def steady(arguments: argparse.Namespace) -> dict[str, Any]:
 def main() -> int:
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("url", help="a member's client URL")
-    parser.add_argument("--keys", type=int, required=True, help="how many keys there are, or are to be")
+    parser.add_argument("--keys", type=int, required=True, help="number of keys")
     parser.add_argument("--first", type=int, default=0, help="with --load: the first key to write")
     parser.add_argument("--load", action="store_true", help="write every key once, fast")
-    parser.add_argument("--stamp", action="store_true", help="let values tell when their put was sent")
+    parser.add_argument("--stamp", action="store_true", help="begin each value with its send time")
     parser.add_argument("--rate", type=float, default=1000.0, help="puts a second (default %(default)s)")
     parser.add_argument("--seconds", type=float, default=10.0, help="0: until SIGTERM (default %(default)s)")
     parser.add_argument("--connections", type=int, default=64, help="default %(default)s")

@@ -1,7 +1,7 @@
-"""raftkv and a real etcd as processes on free ports of this machine, started, killed and looked at alike.
+"""Starts, kills and inspects local raftkv and etcd clusters through one interface.
 
-Both get the same flags as far as they go, the same folder and the same time-outs (their defaults). What is
-said here of a member is read from outside: its pid, /proc, and its client port.
+Both get the same flags where possible, the same directory and their default timeouts. Members are observed
+only from outside: through the pid, /proc and the client port.
 """
 
 import json
@@ -32,7 +32,7 @@ System = Literal["raftkv", "etcd"]
 
 
 class BenchError(Exception):
-    """The run says nothing, for the reason given."""
+    """The run is invalid, for the reason given."""
 
 
 class Memory(NamedTuple):
@@ -43,7 +43,7 @@ class Memory(NamedTuple):
 
 
 class Member:
-    """One member of a cluster, whether its process runs or not."""
+    """One member of a cluster, running or not."""
 
     def __init__(self, system: System, name: str, folder: Path) -> None:
         self.system: System = system
@@ -57,21 +57,21 @@ class Member:
 
     @property
     def data(self) -> Path:
-        """Its data folder."""
+        """The data directory."""
         return self.folder / "data"
 
     @property
     def log(self) -> Path:
-        """What it printed."""
+        """The file with the member's output."""
         return self.folder / "log"
 
     @property
     def runs(self) -> bool:
-        """Whether its process is there."""
+        """Whether the process is running."""
         return self._process is not None and self._process.is_running
 
     def start(self, cluster: Sequence[MemberConfig], flags: Sequence[str]) -> None:
-        """Start the process; it is not yet ready."""
+        """Start the process, without waiting until it is ready."""
         self.folder.mkdir(parents=True, exist_ok=True)
         level = "error" if self.system == "etcd" else "info"
         command = [*self._program(), *self.config.flags(cluster), "--log-level", level, *flags]
@@ -79,12 +79,12 @@ class Member:
         self._process = MemberChild(name, command, self.log, environment(), own_group=True)
 
     def kill(self) -> None:
-        """End the process as a crash would."""
+        """Kill the process without letting it shut down."""
         if self._process is not None:
             self._process.crash()
 
     def check_runs(self) -> None:
-        """Raise BenchError with the end of the log if the process has ended."""
+        """Raise BenchError with the tail of the log if the process has exited."""
         assert self._process is not None
         try:
             self._process.check_running()
@@ -101,7 +101,7 @@ class Member:
         return Memory(kilobytes["VmRSS"] * 1024 / 1e6, kilobytes["RssAnon"] * 1024 / 1e6)
 
     def cpu_seconds(self) -> float:
-        """Return the processor time that the process has used so far."""
+        """Return the CPU time that the process has used so far."""
         assert self._process is not None
         return cpu_seconds(self._process.pid)
 
@@ -115,17 +115,17 @@ class Member:
             return answer
 
     def counters(self) -> dict[str, Any]:
-        """Return what a raftkv member counted since it started."""
+        """Return a raftkv member's counters."""
         with urllib.request.urlopen(self.url + "/raftkv/v1/counters", timeout=10) as reply:
             answer: dict[str, Any] = json.load(reply)
             return answer
 
     def status(self) -> dict[str, Any]:
-        """Return its own view of the cluster."""
+        """Return the member's response to a Status request."""
         return self.post("/v3/maintenance/status", {})
 
     def can_read(self) -> bool:
-        """Whether it answers a linearizable read right now."""
+        """Return whether a linearizable read succeeds."""
         try:
             self.post("/v3/kv/range", {"key": "AA==", "range_end": "AA==", "limit": "1"}, timeout=2)
         except (OSError, ValueError):
@@ -143,9 +143,9 @@ class Member:
         return time.perf_counter() - begin
 
     def collector_pauses(self) -> dict[str, float]:
-        """Return how often the garbage collector of a raftkv member ran, and its longest pause in ms.
+        """Return the count and the longest pause in ms of a raftkv member's garbage collections.
 
-        Counts the starts before as well; the youngest generation only from a millisecond on.
+        Includes earlier starts of the member. Collections of generation 0 count only from one millisecond.
         """
         lines = [line.split() for line in self._pauses.read_text(encoding="ascii").splitlines()]
         found: dict[str, float] = {}
@@ -171,7 +171,7 @@ class Member:
 
 
 class Cluster:
-    """Some members of one system that belong together."""
+    """A cluster of raftkv or of etcd."""
 
     def __init__(self, system: System, folder: Path, size: int, flags: Sequence[str] = ()) -> None:
         self.system: System = system
@@ -179,7 +179,7 @@ class Cluster:
         self._flags = flags
 
     def start(self, *members: Member) -> None:
-        """Start these members, by default all that don't run."""
+        """Start these members, by default all that are not running."""
         cluster = [member.config for member in self.members]
         for member in members or [member for member in self.members if not member.runs]:
             member.start(cluster, self._flags)
@@ -191,7 +191,7 @@ class Cluster:
                 member.wait_readable()
 
     def leader(self) -> Member:
-        """Return the member that leads."""
+        """Wait for a leader and return it."""
         deadline = time.perf_counter() + START_SECONDS
         while time.perf_counter() < deadline:
             for member in self.members:
@@ -200,28 +200,28 @@ class Cluster:
                     if status.get("leader", "0") == status["header"]["member_id"] != "0":
                         return member
             time.sleep(0.1)
-        raise BenchError(f"{self.system}: nobody leads")
+        raise BenchError(f"{self.system}: no leader was elected")
 
     def kill(self) -> None:
-        """End all processes."""
+        """Kill all members."""
         for member in self.members:
             member.kill()
 
 
 def cpu_seconds(pid: int) -> float:
-    """Return the processor time that a process has used, in its own code and in the system's."""
+    """Return the user and system CPU time of a process."""
     fields = Path(f"/proc/{pid}/stat").read_text(encoding="ascii").rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def ticks() -> tuple[int, int]:
-    """Return the ticks in which this machine waited for its host's processors (*steal*), and all ticks."""
+    """Return this machine's steal time and its total CPU time, in clock ticks."""
     counts = [int(word) for word in Path("/proc/stat").read_text(encoding="ascii").split()[1:9]]
     return counts[-1], sum(counts)
 
 
 def unwind_on_signals() -> None:
-    """Let a signal raise KeyboardInterrupt, so that members end with the run; a second one is ignored."""
+    """Turn termination signals into KeyboardInterrupt, so that cleanup runs; ignore a second signal."""
     ending = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
     def interrupt(number: int, frame: object) -> None:
@@ -237,7 +237,7 @@ def unwind_on_signals() -> None:
 def running(
     system: System, folder: Path, size: int, flags: Sequence[str] = (), but: Sequence[int] = ()
 ) -> Iterator[Cluster]:
-    """Run a cluster that serves; ``but``: places of members that are not started. Killed with the block."""
+    """Run a cluster during the block. ``but`` lists the indexes of members not to start."""
     cluster = Cluster(system, folder, size, flags)
     try:
         cluster.start(*(member for place, member in enumerate(cluster.members) if place not in but))

@@ -1,13 +1,12 @@
-"""How fast a log is read at a start: entries a second, from a file in the page cache.
+"""Speed of WAL replay at startup, in entries per second, with the file in the page cache.
 
     python bench/wal_replay.py [--entries 400000] [--size 256] [--batches 1 16 64] [--runs 3]
                                [--json] [--profile]
 
-A log of ``--entries`` commands is written through the real code, ``--batches`` of them to a save, and
-opened again: every checksum verified, every entry decoded and in memory. With one entry to a save most
-of the time is spent on batch headers. The figure of a row is the median of its runs. Syncs are left out
-while the log is made, because only its content matters here. ``--profile`` shows where the time goes, in a
-run of its own.
+Writes a WAL of ``--entries`` commands, ``--batches`` per batch, and reopens it, which verifies every checksum
+and decodes every entry. With one entry per batch, most of the time goes to batch headers. Each row is the
+median of its runs. The WAL is written without fsync, because only its content matters. ``--profile`` prints a
+profile instead.
 """
 
 import argparse
@@ -30,11 +29,11 @@ from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.wal import Wal
 
 GOAL = 200_000
-"""Entries a second that reading is to reach."""
+"""Entries per second that replay should reach."""
 
 
 class Row(NamedTuple):
-    """One measurement: ``entries_per_second`` is the median of the runs, the others their range."""
+    """One measurement: the median, slowest and fastest rate of its runs."""
 
     batch: int
     size: int
@@ -58,7 +57,7 @@ async def make_log(directory: str, entries: int, size: int, batch: int) -> None:
 
 async def open_log(directory: str, entries: int, profile: cProfile.Profile | None = None) -> float:
     disk = FileDisk()
-    gc.disable()  # as at a start
+    gc.disable()  # as at startup
     if profile is not None:
         profile.enable()
     begin = perf_counter()
@@ -92,7 +91,7 @@ async def profile(entries: int, size: int, batch: int) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description="How fast a log is read at a start.")
+    parser = argparse.ArgumentParser(description="Measure the speed of WAL replay at startup.")
     parser.add_argument("--entries", type=int, default=400_000)
     parser.add_argument("--size", type=int, default=256)
     parser.add_argument("--batches", type=int, nargs="+", default=[1, 16, 64])

@@ -1,15 +1,15 @@
-"""How fast changes reach many watchers, beside a real etcd, and what a watcher that sees nothing costs.
+"""Watch fan-out compared with etcd, and the memory of an idle watch.
 
     .venv/bin/python bench/watch.py [--watchers N] [--rate R] [--seconds S] [--members M] [--rounds K]
     .venv/bin/python bench/watch.py --idle [--watchers N] [--json]
 
-The first: K rounds in turn with raftkv and etcd, a fresh cluster each; N streams on one member watch all
-keys over the JSON gateway, and another process puts at R a second on the same member. Reported are events
-a second over all watchers, the lag of an event from the sending of its put to its reading (p50, p99), and
-the ratios of the medians over the rounds. A round counts only if every watcher got exactly one event a put.
+The first form alternates between new raftkv and etcd clusters for K rounds. N streams on one member watch all
+keys over the JSON gateway, while another process sends it R puts per second. The report gives total events
+per second, the lag from sending a put to reading its event (p50, p99), and the ratios of the medians. A round
+is valid only if every watcher got exactly one event per put.
 
-The second: the memory of one raftkv member before and with N idle watches, 100 on a stream, as clients that
-share a stream make them, and then one on a stream, as plain HTTP clients do.
+The second form measures one raftkv member's memory before and with N idle watches: 100 per stream, as
+multiplexing clients create them, and one per stream, as plain HTTP clients do.
 """
 
 import argparse
@@ -38,7 +38,7 @@ SYSTEMS: tuple[System, ...] = ("raftkv", "etcd")
 
 
 class Round(NamedTuple):
-    """One round. Lags in milliseconds; ``events`` a second over all watchers."""
+    """The results of one round. Lags are in milliseconds; events are summed over all watchers."""
 
     system: str
     puts: int
@@ -56,7 +56,7 @@ class Watching:
         self._out = out
 
     def stop(self) -> dict[str, Any]:
-        """End the process; return what it saw."""
+        """Stop the process and return its results."""
         self._process.send_signal(signal.SIGTERM)
         _, errors = self._process.communicate(timeout=60)
         if self._process.returncode:
@@ -67,7 +67,7 @@ class Watching:
 
 @contextmanager
 def watching(member: Member, watchers: int, folder: Path, each: int = 1) -> Iterator[Watching]:
-    """Watch all keys from now on, with ``each`` watches on a stream; ended with the block."""
+    """Watch all keys during the block, with ``each`` watches per stream."""
     out = folder / "watchers"
     command = [sys.executable, str(WATCHERS), member.url, "--watchers", str(watchers), "--each", str(each)]
     command += ["--out", str(out)]
@@ -159,9 +159,9 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0], allow_abbrev=False)
     parser.add_argument("--watchers", type=int, help="streams (default: 100; 10,000 with --idle)")
     parser.add_argument("--rate", type=float, default=1000.0, help="puts a second (default %(default)s)")
-    parser.add_argument("--seconds", type=float, default=10.0, help="of each round (default %(default)s)")
-    parser.add_argument("--members", type=int, default=1, help="of each cluster (default %(default)s)")
-    parser.add_argument("--rounds", type=int, default=3, help="of each system (default %(default)s)")
+    parser.add_argument("--seconds", type=float, default=10.0, help="per round (default %(default)s)")
+    parser.add_argument("--members", type=int, default=1, help="per cluster (default %(default)s)")
+    parser.add_argument("--rounds", type=int, default=3, help="per system (default %(default)s)")
     parser.add_argument("--idle", action="store_true", help="measure the memory of idle watches instead")
     parser.add_argument("--json", action="store_true", help="print JSON")
     arguments = parser.parse_args()

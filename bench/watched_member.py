@@ -1,11 +1,10 @@
-"""``raftkv`` whose garbage collector's pauses are written down, one line each: generation, milliseconds.
+"""Runs ``raftkv`` and logs each garbage collection as a line: generation, milliseconds.
 
     python bench/watched_member.py FILE serve --name ...
 
-The milliseconds are those of the processor: what else the machine did meanwhile does not count. Collections
-of the youngest generation that took less than one are left out.
-
-With ``BENCH_TIME_LOOP=1`` it also writes "loop" and the milliseconds of each long event-loop iteration.
+Times are CPU time, so other load on the machine does not count. Collections of generation 0 below one
+millisecond are omitted. With ``BENCH_TIME_LOOP=1``, each long event-loop iteration is logged too, as "loop"
+and its milliseconds.
 """
 
 import asyncio
@@ -25,7 +24,7 @@ PROBE_SECONDS = 0.001
 
 
 class Pauses:
-    """Writes down how long the collector holds everything up."""
+    """A ``gc`` callback that logs the duration of collections."""
 
     def __init__(self, file: TextIO) -> None:
         self._file = file

@@ -1,13 +1,14 @@
-"""Many watchers over plain HTTP: what arrives at each, and how late.
+"""Opens many watches over HTTP, and measures the events that each receives and their lag.
 
     python bench/watchers.py URL --watchers N [--each K] [--sampled M] --out FILE
 
-Opens streams with K watches each (1) on all keys until there are N watches, prints "ready" when all are
-created, and reads until SIGTERM and then until nothing comes any more. Events are only counted; the values of
-the first M streams are looked at, which ``steady.py --stamp`` fills with the time of their put. It runs in a
-process of its own and does as little as it can, so that the server and not the reading is what is measured.
-The result: events of each stream, the lags of the sampled ones in seconds, and the moments of the first and
-the last event.
+Opens N watches on all keys, K per stream (default 1), and prints "ready" once all are created. It reads until
+SIGTERM, and then until the streams are quiet. Events are only counted, except on the first M streams, where
+the timestamps written by ``steady.py --stamp`` are decoded. It does as little as possible, so that the server
+is the bottleneck.
+
+The result has each stream's event count, the sampled lags in seconds, and the times of the first and last
+event.
 """
 
 import argparse
@@ -48,7 +49,7 @@ class Stream:
         self._rest = b""
 
     def read(self, lags: "array[float]") -> None:
-        """Take in what is there; raises ConnectionError at the end of the stream."""
+        """Process the available data. Raises ConnectionError at the end of the stream."""
         data = self.socket.recv(READ_BYTES)
         if not data:
             raise ConnectionError("the server ended a stream")
@@ -57,7 +58,7 @@ class Stream:
             self.created = self._rest.count(b'"created":true') == self._watches
             return
         data = self._rest + data
-        # an event's name may be cut in two by the end of what was read
+        # The data may end in the middle of an event, so keep the last partial line.
         end = data.rfind(b"\n") + 1
         self._rest, data = data[end:], data[:end]
         self.events += data.count(EVENT)
@@ -93,7 +94,7 @@ def watch(url: str, watchers: int, each: int, sampled: int) -> dict[str, object]
                 last = monotonic()
                 first = first or last
         if waiting and monotonic() > deadline:
-            raise SystemExit(f"watchers.py: {waiting} of {len(streams)} streams were not begun by {url}")
+            raise SystemExit(f"watchers.py: {url} did not create {waiting} of {len(streams)} streams")
     events = [stream.events for stream in streams]
     return {"events": events, "lags": lags.tolist(), "first": first, "last": last}
 
@@ -103,7 +104,9 @@ def main() -> int:
     parser.add_argument("url", help="a member's client URL")
     parser.add_argument("--watchers", type=int, required=True, help="how many watches")
     parser.add_argument("--each", type=int, default=1, help="watches on a stream (default %(default)s)")
-    parser.add_argument("--sampled", type=int, default=5, help="whose lags are kept (default %(default)s)")
+    parser.add_argument(
+        "--sampled", type=int, default=5, help="streams that record lag (default %(default)s)"
+    )
     parser.add_argument("--out", type=Path, required=True, help="a file for the result")
     arguments = parser.parse_args()
     gc.disable()

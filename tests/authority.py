@@ -1,4 +1,4 @@
-"""Certificates for tests, made by others (trustme): a root, an authority below it, and what that signs."""
+"""Test certificates, generated independently of raftkv with trustme."""
 
 import ssl
 from datetime import UTC, datetime, timedelta
@@ -18,7 +18,7 @@ from raftkv.tls.contexts import Files, client_context
 
 
 class Authority:
-    """A chain of two; ``folder`` gets its files. Only the root is trusted."""
+    """A root CA and an intermediate CA, with their files in ``folder``. Only the root is trusted."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -28,7 +28,7 @@ class Authority:
         root.cert_pem.write_to_path(self.path)
 
     def issue(self, name: str, *hosts: str, days: float = 1.0, file: str = "") -> Files:
-        """Write a certificate with the CN ``name``, good for ``hosts`` until in ``days``, and its key."""
+        """Write a certificate with the CN ``name``, valid for ``hosts`` and for ``days``, and its key."""
         now = datetime.now(UTC)
         issued = self._signer.issue_cert(
             *(hosts or ("nowhere.example",)),
@@ -42,7 +42,7 @@ class Authority:
         return Files(str(certificate), str(key), self.path)
 
     def revoke(self, *revoked: Files, days: float = 1.0) -> str:
-        """Write a list of the certificates that are good no more, good for ``days``; return its path."""
+        """Write a certificate revocation list that is valid for ``days``; return its path."""
         signer = load_pem_x509_certificate(self._signer.cert_pem.bytes())
         key = load_pem_private_key(self._signer.private_key_pem.bytes(), None)
         assert isinstance(key, EllipticCurvePrivateKey)
@@ -58,7 +58,7 @@ class Authority:
         return str(path)
 
     def calling(self, files: Files | None = None, *protocols: str) -> ssl.SSLContext:
-        """Return what a client needs that trusts this authority, and shows a certificate if it has one."""
+        """Return a client context that trusts this CA and presents the given certificate, if any."""
         context = client_context(files or Files(authorities=self.path))
         if protocols:
             context.set_alpn_protocols(protocols)

@@ -1,10 +1,9 @@
-"""Ends what a process of tests has started when that process is gone, whatever ended it.
+"""Watchdog that kills the processes started by tests once the test process has exited or been killed.
 
     python tests/guardian.py PID
 
-Tests start members in many ways, also as a user does, who wants them to outlive the command and its shell.
-All of them inherit the environment of the process that runs the tests, so that is where it leaves its mark,
-and where the guardian looks for it. It needs Linux for that.
+Tests start members in many ways, including detached, as a user does. All of them inherit the test process's
+environment, so it sets a marker variable there, and the watchdog looks for that in /proc. This needs Linux.
 """
 
 import os
@@ -24,12 +23,12 @@ PAUSE_SECONDS = 0.05
 
 @contextmanager
 def watching() -> Iterator[None]:
-    """Let no process that is started in the body outlive it, nor this process."""
+    """Kill the processes started in the block when it exits, or when this process dies."""
     if not Path("/proc/self/environ").exists():
         yield
         return
     pid = str(os.getpid())
-    os.environ.pop(MARK, None)  # of who runs these tests in a test; a guardian must not be ended itself
+    os.environ.pop(MARK, None)  # set by an outer test run; the watchdog must not inherit it
     command, nothing = [sys.executable, "-I", "-S", __file__, pid], subprocess.DEVNULL
     guardian = subprocess.Popen(command, stdin=nothing, stdout=nothing, start_new_session=True)
     os.environ[MARK] = pid
@@ -43,23 +42,23 @@ def watching() -> Iterator[None]:
 
 
 def main(pid: int) -> None:
-    """Wait until the process is gone, and end all that has its mark."""
+    """Wait until the process has exited, then kill all processes with its marker."""
     while os.getppid() == pid:
         time.sleep(PAUSE_SECONDS)
     end_all(str(pid))
 
 
 def end_all(pid: str) -> None:
-    """Kill every process that has the mark of ``pid``, until there is none."""
+    """Kill processes with the marker of ``pid`` until none is left."""
     mark = f"{MARK}={pid}".encode()
     while sum(end(int(path.name), mark) for path in Path("/proc").iterdir() if path.name.isdigit()):
-        time.sleep(PAUSE_SECONDS)  # they are no children of this process, and may just have started others
+        time.sleep(PAUSE_SECONDS)  # they cannot be waited for, and may just have started others
 
 
 def end(pid: int, mark: bytes) -> bool:
-    """Kill a process if it has the mark."""
+    """Kill a process if it has the marker; return whether it was killed."""
     try:
-        process = os.pidfd_open(pid)  # first, so that the pid can't go to another one in between
+        process = os.pidfd_open(pid)  # opened first, so that a reused pid cannot be hit
     except (AttributeError, OSError):  # gone, or Python or the kernel has no pidfd
         process = None
     try:

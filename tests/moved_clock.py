@@ -1,11 +1,11 @@
-"""An event loop whose clock is moved by tests, so that nothing depends on how fast this machine is."""
+"""An event loop with a virtual clock, so that tests do not depend on the machine's speed."""
 
 import asyncio
 from typing import Any
 
 
 class Clock(asyncio.SelectorEventLoop):
-    """A loop whose time passes only while something works, or while all wait."""
+    """An event loop whose time advances only when a test sets ``now`` or all tasks are waiting."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -1,8 +1,8 @@
-"""How much work a put is, counted and not timed: function calls, batches, messages.
+"""The cost of a request, counted in function calls and WAL batches rather than timed.
 
 Three members run in this process, clients talk to one of them over sockets, and ``sys.setprofile`` counts
-every call of a function, also of those in C. The bounds are a fifth above what is counted today; whoever
-makes a put dearer than that has to say so here.
+every function call, including C functions. The bounds are a fifth above the measured counts. A change that
+costs more has to raise them.
 """
 
 import asyncio
@@ -27,13 +27,13 @@ CLIENTS = 16
 ROUNDS = 20
 
 ALONE = 1_720
-"""Calls of all members together for a put that comes alone."""
+"""Bound on the calls of all members per put, with a single client."""
 
 AMONG_OTHERS = 705
-"""The same for one of many."""
+"""The same with concurrent clients."""
 
 RANGE, TXN, KEEPALIVE = 345, 1_040, 435
-"""The same for a range of one key, for a txn that swaps a value, and for a keepalive of a lease."""
+"""The same for a single-key range, a compare-and-swap txn and a lease keepalive."""
 
 
 def config_of(folder: Path, names: dict[str, str], name: str) -> Config:
@@ -46,7 +46,7 @@ def config_of(folder: Path, names: dict[str, str], name: str) -> Config:
         "listen_peer_urls": names[name],
         "initial_advertise_peer_urls": names[name],
         "initial_cluster": ",".join(f"{member}={url}" for member, url in names.items()),
-        "heartbeat_interval": "500",  # calls of the clock are not what is counted
+        "heartbeat_interval": "500",  # slow ticks, so that they add few calls
         "election_timeout": "2500",
     }
     return Config.from_flags(flags)
@@ -82,7 +82,7 @@ async def _end(server: Server, task: "asyncio.Task[None]") -> None:
 
 
 class Calls:
-    """Counts the calls of this thread while it is entered."""
+    """A context manager that counts this thread's function calls."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -102,7 +102,7 @@ PUT = b'{"key":"YQ==","value":"%s"}' % (b"QUJD" * 85)
 
 
 async def puts(leader: Server, count: int, request: bytes = encode("/v3/kv/put", PUT)) -> None:
-    """Put so often on one connection, one after the other, or ask for something else."""
+    """Send ``count`` requests (puts by default) sequentially on one connection."""
     port = int(leader.config.listen_client_urls[0].rpartition(":")[2])
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     for _ in range(count):
@@ -128,11 +128,11 @@ def tell(capsys: pytest.CaptureFixture[str]) -> Callable[[str], None]:
 
 @pytest.fixture
 async def thrifty(leader: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
-    """The leader, with a follower that stays spare however slow this machine is."""
+    """The leader, with replication to one follower deferred however slow this machine is."""
     async with asyncio.timeout(60):
         while not all(member.client_urls for member in leader.node.members()):
             await asyncio.sleep(0.05)
-    # Followers that have just published themselves count as ones with clients, for a heartbeat and two races.
+    # A follower that has just published itself counts as having clients, for a heartbeat and two races.
     for _ in range(2):
         await puts(leader, 1)
         await asyncio.sleep(1.1 * leader.config.heartbeat_interval / 1000)
@@ -141,7 +141,9 @@ async def thrifty(leader: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
     return leader
 
 
-async def test_a_put_alone_is_not_more_work_than_it_was(thrifty: Server, tell: Callable[[str], None]) -> None:
+async def test_calls_per_put_with_a_single_client_are_bounded(
+    thrifty: Server, tell: Callable[[str], None]
+) -> None:
     await puts(thrifty, PUTS)
     with Calls() as calls:
         await puts(thrifty, PUTS)
@@ -149,14 +151,14 @@ async def test_a_put_alone_is_not_more_work_than_it_was(thrifty: Server, tell: C
     assert calls.count / PUTS < ALONE
 
 
-async def test_a_put_alone_costs_one_follower_a_sync(cluster: list[Server], thrifty: Server) -> None:
+async def test_sequential_put_is_fsynced_by_only_one_follower(cluster: list[Server], thrifty: Server) -> None:
     followers = [server.node.wal.counters for server in cluster if server is not thrifty]
     before = sum(counters.batches for counters in followers)
     await puts(thrifty, PUTS)
     assert PUTS <= sum(counters.batches for counters in followers) - before < 1.5 * PUTS
 
 
-async def test_many_puts_share_their_work(leader: Server, tell: Callable[[str], None]) -> None:
+async def test_concurrent_puts_are_batched(leader: Server, tell: Callable[[str], None]) -> None:
     await puts(leader, PUTS)
     batches = leader.node.wal.counters.batches
     with Calls() as calls:
@@ -182,7 +184,7 @@ async def test_many_puts_share_their_work(leader: Server, tell: Callable[[str], 
     ],
     ids=["range", "txn", "keepalive"],
 )
-async def test_other_calls_are_not_more_work_either(
+async def test_calls_per_range_txn_and_keepalive_are_bounded(
     path: str, body: bytes, most: int, leader: Server, tell: Callable[[str], None]
 ) -> None:
     await puts(leader, 1)

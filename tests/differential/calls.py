@@ -1,4 +1,4 @@
-"""Requests, written shortly: keys and values are plain text here and base64 on the wire."""
+"""Shorthand for requests. Keys and values are plain text here, and base64 on the wire."""
 
 import base64
 import json
@@ -7,7 +7,7 @@ from typing import Any
 from tests.differential.steps import Call
 
 ALL = "\0"
-"""As a range_end: every key from the first one on."""
+"""As a range_end, selects every key from the range's start onward."""
 
 BYTES = {"key", "range_end", "value", "name"}
 ZERO_ENDED = {"range_end"}
@@ -18,12 +18,12 @@ def b64(text: str | bytes) -> str:
 
 
 def call(path: str, body: Any = None, **more: Any) -> Call:
-    """A POST of ``body`` in JSON as it is."""
+    """Return a POST of ``body``, serialized as JSON with no base64 encoding."""
     return Call(f"/v3/{path}", "{}" if body is None else json.dumps(body), **more)
 
 
 def raw(path: str, body: str | bytes, **more: Any) -> Call:
-    """A POST of ``body`` as it is written."""
+    """Return a POST with exactly this body."""
     return Call(f"/v3/{path}", body, **more)
 
 
@@ -32,7 +32,7 @@ def get(path: str, method: str = "GET", **more: Any) -> Call:
 
 
 def coded(fields: dict[str, Any]) -> dict[str, Any]:
-    """Write the members that hold bytes in base64; ``key_`` is left as it is and named ``key``."""
+    """Encode the byte fields in base64. A field ``key_`` is renamed to ``key`` and not encoded."""
     return {
         name.rstrip("_"): b64(value) if name in BYTES and isinstance(value, str | bytes) else value
         for name, value in fields.items()

@@ -1,4 +1,4 @@
-"""The pair that most cases share, and the sum of what was the same."""
+"""The etcd and raftkv members that most cases share, and the summary of the run."""
 
 from collections.abc import Iterator
 
@@ -10,7 +10,7 @@ from tests.differential.systems import Pair, pair
 
 @pytest.fixture(scope="session")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    """A member of a real etcd and one of raftkv that are asked the same."""
+    """One member of etcd and one of raftkv, which get the same requests."""
     with pair(tmp_path_factory.mktemp("differential") / "shared") as both:
         yield both
 
@@ -18,6 +18,6 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     if TALLY.cases:
         terminalreporter.write_line(
-            f"against etcd 3.5.1: same {TALLY.same} of {TALLY.cases}, "
-            f"of these {TALLY.known} apart from a difference that is documented"
+            f"compared with etcd 3.5.1: {TALLY.same} of {TALLY.cases} cases match, "
+            f"{TALLY.known} of them with a documented difference"
         )

@@ -1,4 +1,4 @@
-"""Runs cases against two members of etcd: what differs there is no question to ask raftkv.
+"""Runs cases against two members of etcd, to find cases that etcd itself does not answer repeatably.
 
 python -m tests.differential.judge [MODULE ...]
 """

@@ -1,4 +1,4 @@
-"""The list of what is to be the same (``lines.toml``), and which tests prove what of it."""
+"""The checklist of etcd's behaviour (``lines.toml``), and which of its lines the tests cover."""
 
 import tomllib
 from importlib import import_module
@@ -18,11 +18,11 @@ TESTS = (
     "test_sockets",
     "test_sequences",
 )
-"""Modules of tests that are no table of cases; each names what it proves in ``LINES``."""
+"""Test modules that are not tables of cases. Each lists the lines that it covers in ``LINES``."""
 
 
 def listed() -> dict[str, str]:
-    """Return every line with its words."""
+    """Return every line's id and description."""
     sections_ = tomllib.loads(FILE.read_text(encoding="utf-8"))
     return {
         line: words
@@ -33,13 +33,13 @@ def listed() -> dict[str, str]:
 
 
 def excused() -> dict[str, str]:
-    """Return the lines that no test proves, with the reason."""
+    """Return the lines that no test covers, with the reason."""
     found: dict[str, str] = tomllib.loads(FILE.read_text(encoding="utf-8"))[NOT_COVERED]
     return found
 
 
 def proved() -> set[str]:
-    """Return the lines that the tests name."""
+    """Return the lines that the tests cover."""
     named = [one.lines for _, one in sections.named(sections.ALL)]
     named += [import_module(f"tests.differential.{name}").LINES for name in TESTS]
     return {line for lines in named for line in lines.split()} | set(crashes.CASES)

@@ -1,7 +1,7 @@
-"""What may differ between two systems that answer alike, each with its reason. Nothing else may.
+"""Normalises the parts of a response that may differ between the systems, each with its reason.
 
-Everything else is compared as it comes, byte for byte: the ids of cluster and member too, since both members
-are started with the same advertised URLs and ids follow from these.
+Everything else is compared byte for byte. That includes the cluster and member ids, which derive from the
+advertised URLs that both members share.
 """
 
 import re
@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 
 class Rule(NamedTuple):
-    """A part of a body that is replaced before bodies are compared."""
+    """A substitution applied to response bodies before they are compared."""
 
     pattern: str
     replacement: str | Callable[[re.Match[str]], str]
@@ -64,7 +64,7 @@ MEMBERS_REASON = (
 
 
 def in_order(text: str) -> str:
-    """Sort lists of members by what follows the id."""
+    """Sort member lists, ignoring the ids."""
     return _MEMBERS.sub(_in_order, text)
 
 
@@ -96,7 +96,7 @@ REFUSED_REASON = "a stream that is refused is one short reply: etcd sends it in 
 
 
 def headers(pairs: list[tuple[str, str]], size: int | None, method: str = "POST") -> tuple[str, ...]:
-    """Return the header lines, sorted; ``size``: bytes of the body, None for a stream."""
+    """Return the normalised header lines, sorted. ``size`` is the body's length, or None for a stream."""
     kept = [(name, value) for name, value in pairs if name.lower() not in HEADERS]
     lengths = [value for name, value in pairs if name.lower() == "content-length"]
     if method == "HEAD":
@@ -117,7 +117,7 @@ def stream_headers(status: int, pairs: list[tuple[str, str]]) -> tuple[str, ...]
 
 
 def body(text: str, base: int, saved: Mapping[str, str]) -> str:
-    """Return a reply's body as it is compared; ``base``: the revision that others are told relative to."""
+    """Return a normalised response body, with revisions relative to ``base``."""
     for rule in BODY:
         text = re.sub(rule.pattern, rule.replacement, text)
     text = in_order(text) if saved else text

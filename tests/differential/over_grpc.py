@@ -1,6 +1,6 @@
-"""The same requests over gRPC: what is written as JSON goes as protobuf, and answers come back as JSON.
+"""Sends the cases over gRPC, converting requests from JSON to protobuf and responses back.
 
-The client is gRPC's own (grpcio), and knows nothing of either server.
+The client is grpcio, which is independent of both servers.
 """
 
 import json
@@ -31,13 +31,13 @@ REQUESTS = {
     "/v3/watch": "WatchRequest",
 }
 ERROR = 400
-"""Stands for every code of gRPC that is none of success; which one it is is in the body."""
+"""The HTTP status that stands for any gRPC error; the actual code is in the body."""
 
 
 class OverGrpc(System):
-    """A system that runs already, asked over gRPC."""
+    """An already running system, accessed over gRPC."""
 
-    def __init__(self, system: System) -> None:  # its process is another one's
+    def __init__(self, system: System) -> None:  # the wrapped system owns the process
         self.known = system.known
         self.place = system.place
         self._channel = grpc.insecure_channel(system.place.client_url.removeprefix("http://"))
@@ -46,7 +46,7 @@ class OverGrpc(System):
         self._channel.close()
 
     def ask(self, call: Call) -> tuple[int, list[tuple[str, str]], bytes]:
-        """Make a call with one response."""
+        """Make a unary call."""
         request, response, method = _how(call.path)
         data = protobuf.encode(json_decode.decode(request, _bytes(call.body)))
         try:
@@ -56,7 +56,7 @@ class OverGrpc(System):
         return 200, [], json_encode.encode(protobuf.decode(response, answer, len(answer)))
 
     def open(self, call: Call) -> "GrpcStream":
-        """Begin a call with many requests and responses."""
+        """Start a streaming call."""
         request, response, method = _how(call.path)
         values = JsonSplitter()
         values.feed(_bytes(call.body) + b"\n")
@@ -65,7 +65,7 @@ class OverGrpc(System):
 
 
 class GrpcStream(Stream):
-    """A call whose responses come little by little, each as a line of JSON."""
+    """A streaming call whose responses are read as lines of JSON."""
 
     def __init__(self, method: Any, requests: Iterator[bytes], response: type) -> None:
         self._response = response

@@ -1,4 +1,4 @@
-"""What two systems answered, side by side, and how many cases were the same."""
+"""Describes the first difference between two systems' responses, and counts the matching cases."""
 
 from collections.abc import Sequence
 
@@ -7,11 +7,11 @@ from tests.differential.systems import Seen
 
 SHOWN = 500
 AROUND = 60
-"""Characters of a long request or reply that are shown, and of what was the same before."""
+"""Characters shown from before a difference; ``SHOWN`` limits those after it."""
 
 
 class Tally:
-    """How many cases ran, and how many of them were answered alike."""
+    """Counts of the cases run, of those that matched, and of those with a documented difference."""
 
     def __init__(self) -> None:
         self.cases = 0
@@ -23,7 +23,7 @@ TALLY = Tally()
 
 
 def differences(case: Case, etcd: Sequence[Seen | None], raftkv: Sequence[Seen | None]) -> str:
-    """Return the first step that was not answered as it has to be, in words; empty if there is none."""
+    """Describe the first step with an unexpected response, or return "" if all are as expected."""
     wanted = dict(case.ours)
     for number, (step, theirs, ours) in enumerate(zip(case.steps, etcd, raftkv, strict=True)):
         if number in wanted:
@@ -31,14 +31,14 @@ def differences(case: Case, etcd: Sequence[Seen | None], raftkv: Sequence[Seen |
             if wanted[number] not in told:
                 return _told(case, step, number, wanted[number], told)
             if theirs == ours:
-                return f"{case.lines}, step {number}: no longer differs, take the mark off"
+                return f"{case.lines}, step {number}: no longer differs; remove it from the case's `ours`"
         elif theirs != ours:
             return _told(case, step, number, theirs, ours)
     return ""
 
 
 def first_difference(one: str, other: str) -> int:
-    """Return how many characters are the same from the start."""
+    """Return the length of the common prefix."""
     pairs = enumerate(zip(one, other, strict=False))
     return next((place for place, (a, b) in pairs if a != b), min(len(one), len(other)))
 

@@ -1,4 +1,4 @@
-"""The cases by section, each module with a list ``CASES``."""
+"""The modules of cases, each of which has a list ``CASES``."""
 
 from collections.abc import Iterator
 from importlib import import_module

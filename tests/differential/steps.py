@@ -1,31 +1,31 @@
-"""What a case is made of: requests as data, with marks for what is only known when it runs.
+"""The steps of a case: requests as data, with placeholders for values known only at run time.
 
-In a path, a body or a header ``@{r}`` stands for the revision of the store when the case began, ``@{r+2}``
-for one two later, and ``@{NAME}`` for what an earlier step saved (``@{member}``: the member's id).
+In a path, body or header, ``@{r}`` stands for the store's revision when the case began, ``@{r+2}`` for two
+revisions later, and ``@{NAME}`` for a value that an earlier step saved (``@{member}`` is the member's id).
 """
 
 from typing import Any, NamedTuple
 
 SHARED = "shared"
-"""One pair of single members for all such cases; each case begins without keys."""
+"""The case runs on a pair of members shared with other cases, and starts without keys."""
 
 FRESH = "fresh"
-"""A pair of its own, whose store is empty and was never compacted."""
+"""The case runs on its own pair of members, with an empty store that was never compacted."""
 
 
 class Call(NamedTuple):
-    """One request, and its whole reply."""
+    """Send a request and read its whole response."""
 
     path: str
     body: str | bytes = ""
     method: str = "POST"
     headers: tuple[tuple[str, str], ...] = ()
     saves: tuple[tuple[str, str], ...] = ()
-    """Name -> member of the reply's JSON (the first so called) whose value is kept under that name."""
+    """Pairs of a name and a JSON field. The field's first value in the response is saved under the name."""
 
 
 class Open(NamedTuple):
-    """Begin a request as ``stream`` on a connection of its own and read ``lines`` of the reply."""
+    """Open a stream with this name on a new connection, and read ``lines`` lines of it."""
 
     stream: str
     call: Call
@@ -34,7 +34,7 @@ class Open(NamedTuple):
 
 
 class Read(NamedTuple):
-    """Read ``lines`` more of a stream; ``any_order``: etcd does not say in which order they come."""
+    """Read ``lines`` more lines of a stream. ``any_order`` is for lines whose order etcd leaves open."""
 
     stream: str
     lines: int = 1
@@ -42,7 +42,7 @@ class Read(NamedTuple):
 
 
 class ReadUntil(NamedTuple):
-    """Read lines of a stream up to the one whose normalised text has ``text``."""
+    """Read a stream up to the first normalised line that contains ``text``."""
 
     stream: str
     text: str
@@ -55,19 +55,22 @@ class End(NamedTuple):
 
 
 class Quiet(NamedTuple):
-    """See that nothing comes on a stream; only what comes too early is noticed, nothing that is slow."""
+    """Check that a stream is silent. This detects an early response, but not a slow one."""
 
     stream: str
 
 
 class Drop(NamedTuple):
-    """Close the connection of a stream, as a client that goes away."""
+    """Close a stream's connection from the client's side."""
 
     stream: str
 
 
 class Until(NamedTuple):
-    """Repeat a request until its normalised reply has (``absent``: lacks) ``text``; only that one counts."""
+    """Repeat a request until its normalised response contains ``text`` (or lacks it, with ``absent``).
+
+    Only the last response is compared.
+    """
 
     call: Call
     text: str
@@ -75,28 +78,28 @@ class Until(NamedTuple):
 
 
 class Restart(NamedTuple):
-    """Stop the member and start it again on its data (on a pair of its own only)."""
+    """Restart the member with its data. Only for ``FRESH`` cases."""
 
 
 Step = Call | Open | Read | ReadUntil | End | Quiet | Drop | Until | Restart
 
 
 class Case(NamedTuple):
-    """Some requests in order, and what of ``lines.toml`` they prove."""
+    """A sequence of steps, and the lines of ``lines.toml`` that it covers."""
 
     lines: str
-    """Names of lines, with a space between two."""
+    """Ids of the lines, separated by spaces."""
 
     steps: tuple[Step, ...]
     where: str = SHARED
     flags: tuple[tuple[str, str], ...] = ()
-    """Flags of both members, for a pair of its own."""
+    """Flags for both members of a ``FRESH`` case."""
 
     differs: str = ""
-    """Why raftkv answers otherwise on purpose, at the steps that ``ours`` names."""
+    """The reason why raftkv deliberately differs at the steps listed in ``ours``."""
 
     ours: tuple[tuple[int, str], ...] = ()
-    """Number of a step, from 0 on, and a part of raftkv's normalised "STATUS BODY" there."""
+    """Pairs of a step's index and a text expected in raftkv's normalised "STATUS BODY" there."""
 
 
 def case(lines: str, *steps: Step, **more: Any) -> Case:

@@ -1,6 +1,6 @@
-"""What members of a cluster answer, told so that two clusters can be compared.
+"""Records the responses of a multi-member scenario, so that two clusters can be compared.
 
-Ids and URLs follow from ports, which differ: each member's are told by its name.
+Ids and URLs depend on the ports, so they are replaced by member names.
 """
 
 import json
@@ -22,7 +22,7 @@ NEW = "http://127.0.0.1:1"
 
 
 Told = tuple[str, int, str]
-"""Who was asked what; status; body."""
+"""The member and the request's path; the status; the body."""
 
 
 def urls_of(place: Place) -> dict[str, str]:
@@ -30,7 +30,7 @@ def urls_of(place: Place) -> dict[str, str]:
 
 
 class Story:
-    """Asks the members of one cluster, and writes down what they answer."""
+    """Sends requests to the members of one cluster, and records the responses."""
 
     def __init__(self, places: Sequence[Place]) -> None:
         self._members = {place.name: System((), place, urls_of(place)) for place in places}
@@ -39,7 +39,7 @@ class Story:
         self.told: list[Told] = []
 
     def learn_ids(self) -> dict[str, str]:
-        """Return the id of each member that has a name, and tell ids by names from now on."""
+        """Return the id of each named member, and from now on record names in place of ids."""
         first = next(iter(self._members.values()))
         listed = json.loads(first.ask(LIST)[2])["members"]
         ids = {member["name"]: member["ID"] for member in listed if "name" in member}
@@ -47,11 +47,11 @@ class Story:
         return ids
 
     def ask(self, name: str, request: Call) -> None:
-        """Ask a member; the answer is a part of the story."""
+        """Send a request to a member and record the response."""
         self.told.append(self._asked(name, request))
 
     def ask_until(self, name: str, request: Call, status: int) -> None:
-        """Ask until the status is this one; only that answer is a part of the story."""
+        """Repeat a request until it gets this status, and record only that response."""
 
         def answered() -> bool:
             last = self._asked(name, request)
@@ -70,7 +70,7 @@ class Story:
         return f"{name} {request.path}", status, text
 
     def peek(self, name: str, request: Call) -> Any:
-        """Ask a member; the answer is no part of the story."""
+        """Send a request to a member without recording the response."""
         return json.loads(self._members[name].ask(request)[2])
 
     def until(self, name: str, request: Call, holds: Callable[[Any], bool]) -> None:
@@ -82,7 +82,7 @@ class Story:
 
 
 def by_role(told: Sequence[Told], roles: dict[str, str]) -> list[Told]:
-    """Tell members by what they are in the story, since who is elected first is chance."""
+    """Replace member names by their roles in the scenario, because the first leader is random."""
 
     def renamed(text: str) -> str:
         return re.sub(r"\bn[123]\b", lambda match: roles[match[0]], text)
@@ -91,10 +91,10 @@ def by_role(told: Sequence[Told], roles: dict[str, str]) -> list[Told]:
 
 
 def check_alike(story: Callable[[Sequence[str], Path], list[Told]], folder: Path) -> None:
-    """Let both systems tell the story, one after the other; fail at the first answer that differs."""
+    """Run a scenario on etcd and then on raftkv; fail at the first response that differs."""
     TALLY.cases += 1
     wanted = story(ETCD, folder / "etcd")
     got = story(RAFTKV, folder / "raftkv")
     for theirs, ours in zip(wanted, got, strict=True):
-        assert ours == theirs, f"raftkv tells {ours}, etcd {theirs}"
+        assert ours == theirs, f"raftkv returned {ours}, etcd {theirs}"
     TALLY.same += 1

@@ -1,4 +1,4 @@
-"""Two members as processes, one of a real etcd and one of raftkv, and requests to them."""
+"""Runs one member of etcd and one of raftkv as processes, and executes cases on them."""
 
 import http.client
 import json
@@ -30,7 +30,7 @@ from tests.differential.steps import (
 from tests.e2e.members import ETCD, RAFTKV, Place, running, wait_healthy
 
 SECONDS = 15.0
-"""Longest wait for a reply or a line of one."""
+"""Timeout for a response, or for one line of a stream."""
 
 QUIET_SECONDS = 0.3
 POLL_SECONDS = 0.02
@@ -38,11 +38,11 @@ MARK = re.compile(r"@\{(\w+)([+-]\d+)?\}")
 
 
 LEASING = ("/v3/lease/grant", "/v3/lock/", "/v3/election/")
-"""What leaves leases behind."""
+"""Paths of the requests that leave leases behind."""
 
 
 class Seen(NamedTuple):
-    """A reply, or a part of one, as it is compared."""
+    """A normalised response, or part of a stream."""
 
     status: int
     headers: tuple[str, ...]
@@ -50,12 +50,12 @@ class Seen(NamedTuple):
 
 
 class System:
-    """One member that runs, and a connection to it."""
+    """A running member, and a connection to it."""
 
     def __init__(self, program: Sequence[str], place: Place, flags: dict[str, str]) -> None:
         self.place = place
         self.known = {"peer": flags["initial_advertise_peer_urls"], "client": flags["advertise_client_urls"]}
-        """Name -> value that a mark may stand for, the same on both systems."""
+        """Placeholder name -> its value, which is the same on both systems."""
         self._program = program
         self._flags = flags
         self._process = ExitStack()
@@ -78,11 +78,11 @@ class System:
         return http.client.HTTPConnection(host, timeout=SECONDS)
 
     def open(self, call: Call) -> "Stream":
-        """Send a request whose reply comes little by little, on a connection of its own."""
+        """Open a stream on a new connection."""
         return Stream(self.connection(), call)
 
     def ask(self, call: Call) -> tuple[int, list[tuple[str, str]], bytes]:
-        """Send a request on the connection that is kept; a server may have closed it meanwhile."""
+        """Send a request on the keep-alive connection, reconnecting if the server has closed it."""
         connection = self._idle or self.connection()
         self._idle = None
         try:
@@ -111,13 +111,13 @@ def send(connection: http.client.HTTPConnection, call: Call) -> None:
 
 
 def chunked(body: bytes) -> bytes:
-    """Return a body in two chunks; sent at once, since etcd loses what comes after its first reply."""
+    """Encode a body as two chunks, to be sent together: etcd drops input after its first response."""
     halves = (body[: len(body) // 2], body[len(body) // 2 :])
     return b"".join(b"%x\r\n%s\r\n" % (len(half), half) for half in halves) + b"0\r\n\r\n"
 
 
 class Pair(NamedTuple):
-    """The judge and the judged."""
+    """The reference system and the system under test."""
 
     etcd: System
     raftkv: System
@@ -127,13 +127,13 @@ class Pair(NamedTuple):
 def pair(
     folder: Path, programs: Sequence[Sequence[str]] = (ETCD, RAFTKV), flags: Sequence[tuple[str, str]] = ()
 ) -> Iterator[Pair]:
-    """Run a member of each, with an empty store and the same advertised URLs; stopped with the block."""
+    """Run a member of each system during the block, with empty stores and the same advertised URLs."""
     advertised = Place.free(folder)
     same = {
         "advertise_client_urls": advertised.client_url,
         "initial_advertise_peer_urls": advertised.peer_url,
         "initial_cluster": f"{advertised.name}={advertised.peer_url}",
-        "cors": "*",  # where only this cluster's own pages may ask by default
+        "cors": "*",  # by default raftkv allows only its own origins
         **dict(flags),
     }
     systems = []
@@ -149,7 +149,7 @@ def pair(
 
 
 class Run:
-    """One case on one system: sends its steps and writes down what came."""
+    """Executes the steps of one case on one system."""
 
     def __init__(self, system: System, *, fresh: bool) -> None:
         self._system = system
@@ -166,7 +166,7 @@ class Run:
         return int(found[1])
 
     def take(self, step: Step) -> Seen | None:
-        """Do one step; None for one that has nothing to compare."""
+        """Execute one step; return its response, or None if it has nothing to compare."""
         match step:
             case Call():
                 return self._call(step)
@@ -192,7 +192,7 @@ class Run:
         return None
 
     def close(self, *, leases: bool = False) -> None:
-        """End what was begun; ``leases``: all leases too."""
+        """Close all streams and, with ``leases``, revoke all leases."""
         for stream in self._streams.values():
             stream.close()
         if leases:
@@ -201,7 +201,7 @@ class Run:
                 self._system.ask(call("lease/revoke", {"ID": lease["ID"]}))
 
     def filled(self, call: Call) -> Call:
-        """Put values in for the marks."""
+        """Substitute values for the placeholders."""
         headers = tuple((name, self._fill(value)) for name, value in call.headers)
         body = self._fill(call.body) if isinstance(call.body, str) else call.body
         return call._replace(path=self._fill(call.path), body=body, headers=headers)
@@ -230,7 +230,7 @@ class Run:
             seen = self._call(step.call)
             if (step.text in seen.body) is not step.absent:
                 return seen
-            time.sleep(POLL_SECONDS)  # what comes true does so in another process
+            time.sleep(POLL_SECONDS)  # poll: the change happens in another process
         raise AssertionError(f"{step} never came true: {seen}")
 
     def _read(self, name: str, lines: int, *, any_order: bool) -> Seen:
@@ -258,7 +258,7 @@ class Run:
 
 
 class Stream:
-    """A request whose reply comes little by little."""
+    """A request with a streamed response."""
 
     def __init__(self, connection: http.client.HTTPConnection, call: Call) -> None:
         self._connection = connection
@@ -267,7 +267,7 @@ class Stream:
 
     @property
     def reply(self) -> http.client.HTTPResponse:
-        """The reply, whose head may come with its first line only."""
+        """The response. Its headers may not arrive before its first line."""
         if self._reply is None:
             self._reply = self._connection.getresponse()
         return self._reply
@@ -281,7 +281,7 @@ class Stream:
         return normalise.stream_headers(self.status, self.reply.getheaders())
 
     def check_quiet(self) -> None:
-        """Raise AssertionError if a byte has come, or comes soon."""
+        """Raise AssertionError if any data arrives within ``QUIET_SECONDS``."""
         assert self._connection.sock is not None
         waiting, _, _ = select([self._connection.sock], [], [], QUIET_SECONDS)
         assert not waiting
@@ -297,7 +297,7 @@ class Stream:
 
 
 def transcript(system: System, case: Case) -> list[Seen | None]:
-    """Run a case on a system and return what was seen, a place for each step."""
+    """Run a case on a system and return the result of each step."""
     run = Run(system, fresh=case.where != SHARED)
     try:
         return [run.take(step) for step in case.steps]
@@ -308,6 +308,6 @@ def transcript(system: System, case: Case) -> list[Seen | None]:
 
 
 def transcripts(where: Pair, case: Case) -> list[list[Seen | None]]:
-    """Run a case on both, side by side: some wait for time-outs."""
+    """Run a case on both systems concurrently, because some cases wait for timeouts."""
     with ThreadPoolExecutor(len(where)) as both:
         return list(both.map(lambda system: transcript(system, case), where))

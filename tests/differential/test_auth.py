@@ -1,4 +1,4 @@
-"""Users, roles and tokens: the same calls to a real etcd and to raftkv, one after the other."""
+"""Users, roles and tokens behave the same on etcd and on raftkv."""
 
 from pathlib import Path
 
@@ -16,7 +16,7 @@ LINES = auth.LINES
 @pytest.mark.parametrize(
     "name", ["management", "rights", "edges of rights", "changes meanwhile", "signed tokens", "every call"]
 )
-def test_both_answer_alike(name: str, tmp_path: Path) -> None:
+def test_auth_case_matches_etcd(name: str, tmp_path: Path) -> None:
     one = auth.cases(tmp_path)[name]
     with pair(tmp_path / "pair", flags=one.flags) as both:
         found = differences(one, *transcripts(both, one))

@@ -1,4 +1,4 @@
-"""A backup's stream: its content is each system's own, its shape is not."""
+"""A backup stream has the same shape on both systems, although its content differs."""
 
 import base64
 import hashlib
@@ -19,7 +19,7 @@ BLOB_BYTES = 32 * 1024
 
 
 def facts(system: System) -> dict[str, Any]:
-    """What is the same of any backup."""
+    """Return the properties of a backup stream that do not depend on its content."""
     for number in range(4):
         system.ask(put(f"k{number}", "v" * 20_000))
     status, headers, body = system.ask(call("maintenance/snapshot"))
@@ -40,7 +40,7 @@ def facts(system: System) -> dict[str, Any]:
     }
 
 
-def test_a_backup_comes_in_pieces_and_ends_with_their_hash(shared: Pair) -> None:
+def test_backup_is_streamed_in_chunks_and_ends_with_their_hash(shared: Pair) -> None:
     TALLY.cases += 1
     wanted = facts(shared.etcd)
     assert facts(shared.raftkv) == wanted

@@ -1,4 +1,4 @@
-"""Each case on a real etcd and on raftkv: the same answers."""
+"""Every case gets the same responses from etcd and from raftkv."""
 
 from pathlib import Path
 
@@ -15,12 +15,12 @@ CASES = dict(sections.named(sections.ALL))
 
 
 @pytest.mark.parametrize("name", [name for name, one in CASES.items() if one.where == SHARED])
-def test_both_answer_alike(name: str, shared: Pair) -> None:
+def test_case_matches_etcd(name: str, shared: Pair) -> None:
     check(shared, CASES[name])
 
 
 @pytest.mark.parametrize("name", [name for name, one in CASES.items() if one.where != SHARED])
-def test_both_answer_alike_from_their_start_on(name: str, tmp_path: Path) -> None:
+def test_case_on_fresh_members_matches_etcd(name: str, tmp_path: Path) -> None:
     with pair(tmp_path / "pair", flags=CASES[name].flags) as fresh:
         check(fresh, CASES[name])
 

@@ -1,4 +1,4 @@
-"""Clusters of three, of a real etcd and of raftkv: the same story told by both."""
+"""Scenarios with three members get the same responses from etcd and from raftkv."""
 
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -54,7 +54,7 @@ def story_of_three(program: Sequence[str], folder: Path) -> list[Told]:
 
 
 def story_of_leases(program: Sequence[str], folder: Path) -> list[Told]:
-    """Any member grants, keeps alive and revokes; a new leader gives all seconds again."""
+    """Any member grants, renews and revokes leases, and a new leader resets their TTLs."""
     folder.mkdir()
     places = [Place.free(folder, name) for name in ("n1", "n2", "n3")]
     with ExitStack() as stack:
@@ -72,7 +72,7 @@ def story_of_leases(program: Sequence[str], folder: Path) -> list[Told]:
             story.ask(name, grant(lease, 60))
             story.ask(name, put(f"k{lease}", "1", lease=lease))
         for name in (before, *others):
-            story.peek(name, everything())  # so that its revision is the newest one
+            story.peek(name, everything())  # a linearizable read brings the member up to date
             story.ask(name, keep('{"ID":"7"}{"ID":"8"}{"ID":"9"}{"ID":"10"}'))
         story.until(others[0], left(7), lambda found: int(found["TTL"]) < 58)
         story.ask(before, move(ids[others[0]]))
@@ -88,9 +88,9 @@ def story_of_leases(program: Sequence[str], folder: Path) -> list[Told]:
         return by_role(story.told, dict(zip((before, *others), ("OLD", "NEXT", "THIRD"), strict=True)))
 
 
-def test_three_members_tell_the_same_story_of_leases(tmp_path: Path) -> None:
+def test_leases_across_three_members_match_etcd(tmp_path: Path) -> None:
     check_alike(story_of_leases, tmp_path)
 
 
-def test_three_members_tell_the_same_story(tmp_path: Path) -> None:
+def test_leadership_transfer_and_member_removal_match_etcd(tmp_path: Path) -> None:
     check_alike(story_of_three, tmp_path)

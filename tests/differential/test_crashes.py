@@ -1,4 +1,4 @@
-"""What stops a real etcd is refused by raftkv."""
+"""raftkv refuses the requests that crash etcd."""
 
 import json
 
@@ -20,7 +20,7 @@ INPUTS = [
 
 
 @pytest.mark.parametrize(("request_", "text"), INPUTS)
-def test_it_is_refused_and_the_member_goes_on(shared: Pair, request_: Call, text: str) -> None:
+def test_request_is_refused_and_the_member_keeps_serving(shared: Pair, request_: Call, text: str) -> None:
     run = Run(shared.raftkv, fresh=False)
     assert run.take(STATUS)
     members = run.take(LIST)

@@ -1,4 +1,4 @@
-"""Real etcdctls with three members of a real etcd and of raftkv: the same output, errors and exit codes."""
+"""etcdctl has the same output, errors and exit codes against three members of etcd and of raftkv."""
 
 import subprocess
 from collections.abc import Callable, Iterator
@@ -26,7 +26,7 @@ CLIENTS: dict[str, Callable[[], Path]] = {"3.5.1": lambda: PINNED, "3.4": instal
 
 
 LEFT_OUT = [(name, "3.4") for name in ("get", "formats of leases", "usage")]
-"""What says little more about raftkv when an older client does it too."""
+"""Sessions that would add little if they also ran with the older client."""
 
 
 @pytest.fixture(scope="module")
@@ -44,11 +44,11 @@ def clusters(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Cluster]
     ("name", "version"),
     [(name, version) for name in SESSIONS for version in CLIENTS if (name, version) not in LEFT_OUT],
 )
-def test_a_session_goes_the_same_way(name: str, version: str, clusters: list[Cluster]) -> None:
+def test_session_matches_etcd(name: str, version: str, clusters: list[Cluster]) -> None:
     check_alike(lines_of(SESSIONS[name]), version, clusters)
 
 
-def test_what_takes_a_minute_goes_the_same_way(clusters: list[Cluster], long: bool) -> None:
+def test_long_sessions_match_etcd(clusters: list[Cluster], long: bool) -> None:
     for session in LONG.values() if long else ():
         check_alike(lines_of(session), "3.5.1", clusters)
 
@@ -74,7 +74,7 @@ def check_alike(lines: list[str], version: str, clusters: list[Cluster]) -> None
 
 
 def mirrored(etcdctl: Path, source: Cluster, destination: Cluster) -> tuple[int, bytes]:
-    """Copy a prefix of a cluster to another one, and what changes meanwhile; return how that ended."""
+    """Mirror a prefix while it changes; return the exit code and output of make-mirror."""
     begin([source, destination])
     for number in range(3):
         put(source.places[0], b"a/%d" % number, b"old")
@@ -96,14 +96,14 @@ def mirrored(etcdctl: Path, source: Cluster, destination: Cluster) -> tuple[int,
 
 
 @pytest.mark.parametrize("version", CLIENTS)
-def test_a_mirror_is_kept_in_both_directions(version: str, clusters: list[Cluster]) -> None:
+def test_make_mirror_works_in_both_directions(version: str, clusters: list[Cluster]) -> None:
     etcd, raftkv = clusters
     wanted = mirrored(CLIENTS[version](), etcd, etcd)
     assert mirrored(CLIENTS[version](), etcd, raftkv) == wanted
     assert mirrored(CLIENTS[version](), raftkv, etcd) == wanted
 
 
-def test_what_etcdctl_saves_is_a_backup(clusters: list[Cluster], tmp_path: Path) -> None:
+def test_snapshot_saved_by_etcdctl_is_a_valid_backup(clusters: list[Cluster], tmp_path: Path) -> None:
     member = clusters[1].places[0]
     put(member, b"saved", b"1")
     command = [str(PINNED), "--endpoints", member.client_url, "snapshot", "save", str(tmp_path / "backup")]

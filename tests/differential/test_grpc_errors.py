@@ -1,4 +1,4 @@
-"""What is no proper call of gRPC is answered by raftkv as by a real etcd, code and text."""
+"""Invalid gRPC calls get the same code and message from etcd and from raftkv."""
 
 from typing import Any, NamedTuple
 
@@ -17,7 +17,7 @@ PUT, WATCH = "/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"
 
 
 class Odd(NamedTuple):
-    """One call, and what gRPC's client is told about it."""
+    """An unusual call, with options for the gRPC client."""
 
     method: str
     data: bytes = b""
@@ -51,7 +51,7 @@ CALLS = [
 
 
 def told(address: str, odd: Odd) -> tuple[str, str]:
-    """Return the code and the text with which a call ends."""
+    """Return the status code and message of a call."""
     with grpc.insecure_channel(address) as channel:
         try:
             channel.unary_unary(odd.method)(odd.data, timeout=SECONDS, **odd.options)
@@ -61,6 +61,6 @@ def told(address: str, odd: Odd) -> tuple[str, str]:
 
 
 @pytest.mark.parametrize("odd", CALLS, ids=lambda odd: f"{odd.method}-{odd.data[:6].hex()}")
-def test_an_odd_call_is_answered_alike(shared: Pair, odd: Odd) -> None:
+def test_unusual_call_matches_etcd(shared: Pair, odd: Odd) -> None:
     etcd, raftkv = (told(system.place.client_url.removeprefix("http://"), odd) for system in shared)
     assert raftkv == etcd

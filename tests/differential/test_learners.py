@@ -1,4 +1,4 @@
-"""Learners, of a real etcd and of raftkv: the same story told by both."""
+"""A scenario with a learner gets the same responses from etcd and from raftkv."""
 
 import json
 from collections.abc import Sequence
@@ -50,7 +50,7 @@ def story_of_a_learner(program: Sequence[str], folder: Path) -> list[Told]:
 
 
 def answer(story: Story, request: Call) -> bytes:
-    """What the learner answers; empty while it does not serve yet."""
+    """Return the learner's response, or b"" while it is not serving yet."""
     try:
         return json.dumps(story.peek("n2", request)).encode()
     except OSError:
@@ -58,7 +58,7 @@ def answer(story: Story, request: Call) -> bytes:
 
 
 def joins_with(program: Sequence[str], place: Place, cluster: Sequence[Place]) -> int:
-    """Start a member with a list of members that is not the cluster's; return its exit code."""
+    """Start a member with a wrong member list, and return its exit code."""
     with running(program, place, cluster, initial_cluster_state="existing") as process:
         return process.wait(SECONDS)
 
@@ -80,5 +80,5 @@ LEARNERS = [
 ]
 
 
-def test_a_learner_tells_the_same_story(tmp_path: Path) -> None:
+def test_learner_matches_etcd(tmp_path: Path) -> None:
     check_alike(story_of_a_learner, tmp_path)

@@ -1,15 +1,15 @@
-"""The list of what is to be the same is complete and true."""
+"""The checklist in ``lines.toml`` agrees with the cases."""
 
 from tests.differential import lines
 
 LEAST_SHARE = 0.9
 
 
-def test_a_case_names_lines_that_are_listed() -> None:
+def test_cases_refer_only_to_listed_lines() -> None:
     assert lines.proved() - set(lines.listed()) == set()
 
 
-def test_each_line_has_a_case_or_a_reason_why_not() -> None:
+def test_each_line_has_a_case_or_an_excuse() -> None:
     proved, excused = lines.proved(), lines.excused()
     assert set(lines.listed()) - proved == set(excused)
     assert all(excused.values())

@@ -1,4 +1,4 @@
-"""Pages whose content is each system's own: that they are there, and of the same type."""
+"""Endpoints with system-specific content exist on both systems and have the same content type."""
 
 import json
 
@@ -15,7 +15,7 @@ LINES = "2.6.vars"
 
 
 def head(system: System, path: str) -> tuple[int, tuple[str, ...]]:
-    """The status and the headers but for those of the length."""
+    """Return the status and the headers, without those about the body's length."""
     status, headers, body = system.ask(get(path))
     kept = [
         (name, value)

@@ -1,4 +1,4 @@
-"""A difference that is not listed fails; what is listed does not hide more than it says."""
+"""The comparison reports every unlisted difference, and normalisation hides no more than it should."""
 
 import pytest
 
@@ -22,13 +22,13 @@ SEEN = Seen(200, ("Content-Type: application/json",), '{"header":{"revision":"r+
         None,
     ],
 )
-def test_any_difference_is_told(other: Seen | None) -> None:
+def test_any_difference_is_reported(other: Seen | None) -> None:
     one = case("4.1.start", CALL, CALL)
     assert differences(one, [SEEN, SEEN], [SEEN, SEEN]) == ""
     assert "step 1" in differences(one, [SEEN, SEEN], [SEEN, other])
 
 
-def test_a_difference_that_is_documented_is_the_one_that_was_written_down() -> None:
+def test_documented_difference_must_match_exactly() -> None:
     one = case("4.1.start", CALL, differs="why", ours=((0, "400 x"),))
     assert differences(one, [SEEN], [Seen(400, (), "x")]) == ""
     assert differences(one, [SEEN], [Seen(400, (), "y")])
@@ -36,7 +36,7 @@ def test_a_difference_that_is_documented_is_the_one_that_was_written_down() -> N
     assert "no longer differs" in differences(one, [Seen(400, (), "x")], [Seen(400, (), "x")])
 
 
-def test_revisions_are_told_from_where_the_case_began() -> None:
+def test_revisions_are_relative_to_the_start_of_the_case() -> None:
     text = '{"revision":"12","create_revision":"11","compact_revision":"-1","version":"12","x":12}'
     assert normalise.body(text, 11, {}) == (
         '{"revision":"r+1","create_revision":"r+0","compact_revision":"-1","version":"12","x":12}'
@@ -44,14 +44,14 @@ def test_revisions_are_told_from_where_the_case_began() -> None:
     assert normalise.body(text, 0, {}) == text
 
 
-def test_a_saved_id_is_told_by_its_name_wherever_it_stands_alone() -> None:
+def test_saved_id_is_replaced_only_as_a_whole_token() -> None:
     saved = {"lease": "71"}
     assert normalise.body('{"ID":"71","TTL":"710","lease":"71"}', 5, saved) == (
         '{"ID":"<lease>","TTL":"710","lease":"<lease>"}'
     )
 
 
-def test_only_the_length_of_a_short_body_is_told() -> None:
+def test_framing_headers_are_compared_only_for_short_bodies() -> None:
     assert normalise.headers([("Content-Length", "3"), ("Date", "x"), ("B", "1")], 3) == (
         "B: 1",
         "Content-Length: of the body",

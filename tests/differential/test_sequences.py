@@ -1,4 +1,4 @@
-"""Sequences that Hypothesis makes up, sent to a real etcd and to raftkv; it shrinks the first difference."""
+"""Hypothesis sends generated request sequences to etcd and to raftkv, and shrinks any difference."""
 
 import re
 from typing import Any, ClassVar
@@ -31,7 +31,7 @@ USUALLY_NONE = st.sampled_from([0, 0, 0]) | REVISIONS
 
 
 def message(**fields: st.SearchStrategy[Any]) -> st.SearchStrategy[dict[str, Any]]:
-    """A message in JSON; zero values are left out."""
+    """Return a strategy for JSON messages that omit zero values."""
 
     def written(found: dict[str, Any]) -> dict[str, Any]:
         return coded({name: value for name, value in found.items() if value})
@@ -90,7 +90,7 @@ TXNS = txns_of(st.recursive(OPS, nested, max_leaves=5))
 
 
 class BothAlike(RuleBasedStateMachine):
-    """Every request is answered alike by both."""
+    """A state machine that checks that both systems respond alike to every request."""
 
     pair: ClassVar[Pair]
 
@@ -98,7 +98,7 @@ class BothAlike(RuleBasedStateMachine):
         super().__init__()
         self.runs = [Run(system, fresh=False) for system in self.pair]
         self.compacted = -1
-        """The last compact revision, counted from where the example began."""
+        """The last compact revision, relative to the start of the example."""
         self.watched: str | None = None
         """The first key of the watch that is open."""
 
@@ -155,22 +155,22 @@ class BothAlike(RuleBasedStateMachine):
     @precondition(lambda self: self.watched is not None)
     @rule()
     def look(self) -> None:
-        """Read all events up to one that is made now."""
+        """Write a key, and read all events up to its own."""
         assert self.watched is not None
         self.same(ReadUntil("live", f'"mod_revision":"r+{self.put_one(self.watched)}"'))
 
     @rule(key=KEYS, range_end=WATCH_ENDS, start=st.integers(1, 12), prev_kv=BOOLS)
     def watch_history(self, key: str, range_end: str | None, start: int, prev_kv: bool) -> None:
-        """Watch from a revision of the past on, up to an event that is made now."""
+        """Write a key, and watch from a past revision up to its event."""
         newest = self.put_one(key)
-        # whether a deletion at the compact revision itself is still there is a matter of time in etcd
+        # In etcd, timing decides whether a deletion at exactly the compact revision is still visible.
         start = min(start + (start == self.compacted), newest)
         request = create(key, range_end, prev_kv=prev_kv, start_revision=f"@{{r+{start}}}")
         self.same(Open("history", watching(request), 2))
         self.same(Drop("history"))
 
     def put_one(self, key: str) -> int:
-        """Write a key; return the revision, counted from where the example began."""
+        """Write a key; return its revision relative to the start of the example."""
         answer = self.send("kv/put", coded({"key": key}))
         assert answer is not None
         found = re.search(r'"revision":"r\+(\d+)"', answer.body)
@@ -186,11 +186,11 @@ class BothAlike(RuleBasedStateMachine):
             run.close(leases=True)
 
 
-def test_made_up_sequences_are_answered_alike(shared: Pair, long: bool) -> None:
+def test_generated_sequences_match_etcd(shared: Pair, long: bool) -> None:
     check(shared, long=long)
 
 
-def test_they_are_over_grpc_too(shared: Pair, long: bool) -> None:
+def test_generated_sequences_match_etcd_over_grpc(shared: Pair, long: bool) -> None:
     both = Pair(*map(OverGrpc, shared))
     try:
         check(both, long=long)

@@ -1,4 +1,4 @@
-"""Streams over a WebSocket: both ways at once, a message a request and a message a reply."""
+"""Bidirectional streams over a WebSocket, with one message per request and per response."""
 
 import json
 from typing import Any, TypeAlias
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.e2e
 
 LINES = "2.4.websocket"
 Story: TypeAlias = list[dict[str, Any] | Call | int]
-"""What is sent, what is done meanwhile, and how many messages are then waited for."""
+"""A dict is a message to send, a Call is a separate request, and an int counts messages to receive."""
 
 WATCH: Story = [
     create("a"),
@@ -47,7 +47,7 @@ KEEP_ALIVE: Story = [grant(7), {"ID": 7}, 1, {"ID": 9}, {"ID": "7"}, 2, revoke(7
 
 
 async def told(run: Run, url: str, story: Story) -> list[str]:
-    """Play a story over a socket and return the messages that came."""
+    """Run a script over a WebSocket and return the messages received."""
     seen: list[str] = []
     async with aiohttp.ClientSession() as session, session.ws_connect(url) as socket:
         for step in story:
@@ -65,8 +65,8 @@ async def told(run: Run, url: str, story: Story) -> list[str]:
     [("/v3/watch", WATCH), ("/v3/lease/keepalive", KEEP_ALIVE)],
     ids=["watch", "keepalive"],
 )
-async def test_both_tell_the_same_over_a_socket(shared: Pair, path: str, story: Story) -> None:
-    """An observed election is not among them: etcd reads its one request to an end that never comes."""
+async def test_websocket_stream_matches_etcd(shared: Pair, path: str, story: Story) -> None:
+    """Observing an election is not tested, because etcd waits forever for the end of that request."""
     TALLY.cases += 1
     etcd, raftkv = [await told(Run(one, fresh=False), one.place.client_url + path, story) for one in shared]
     assert raftkv == etcd

@@ -1,8 +1,8 @@
-"""Users and tokens beside a real etcd: how many answers are the same, and which are not on purpose.
+"""Compares authentication with etcd's, and reports the matching responses and deliberate differences.
 
 python -m tests.differential.users [--write]
 
-``--write`` brings it to ``docs/reports/security.md``. The exit status is 1 if anything else differs.
+``--write`` updates ``docs/reports/security.md``. The exit status is 1 if there is any other difference.
 """
 
 import argparse
@@ -40,7 +40,7 @@ Those are refused here as by later versions of etcd, where 3.5.1 lets somebody t
 
 
 class Different(NamedTuple):
-    """An answer that is not etcd's, on purpose."""
+    """A response that deliberately differs from etcd's."""
 
     who: str
     theirs: str
@@ -48,14 +48,14 @@ class Different(NamedTuple):
 
 
 class Compared(NamedTuple):
-    """What came of a case: how many answers there were, and what was asked where they differ on purpose."""
+    """The result of a case: its number of responses, and the deliberate differences with their requests."""
 
     answers: int
     different: list[tuple[Different, str]]
 
 
 def compared(one: Case, folder: Path) -> Compared:
-    """Run a case on both. Raises AssertionError for a difference that nobody has listed."""
+    """Run a case on both systems. Raises AssertionError for an unlisted difference."""
     with pair(folder, flags=one.flags) as both:
         theirs, ours = transcripts(both, one)
     if found := differences(one, theirs, ours):
@@ -68,7 +68,7 @@ def compared(one: Case, folder: Path) -> Compared:
 
 
 def asked_by(step: Step) -> tuple[str, str]:
-    """Return who asks, and what."""
+    """Return the caller and the request of a step."""
     if isinstance(step, Read):
         return "a user who is gone", f"{step.stream}, still open"
     call = step.call if isinstance(step, Open) else step
@@ -77,7 +77,7 @@ def asked_by(step: Step) -> tuple[str, str]:
 
 
 def told(seen: Seen | None) -> str:
-    """Return an answer in short: its error, if it has one."""
+    """Summarise a response by its error, if it has one."""
     assert seen is not None
     if '"canceled":true' in seen.body:
         number = re.search(r'"watch_id":"(-?\d+)"', seen.body)
@@ -87,7 +87,7 @@ def told(seen: Seen | None) -> str:
 
 
 def part(found: dict[str, Compared]) -> str:
-    """Return what the page says."""
+    """Return the section of the report."""
     rows = [(name, one.answers, len(one.different)) for name, one in found.items()]
     rows.append(("all", sum(row[1] for row in rows), sum(row[2] for row in rows)))
     counts = "".join(f"| {name} | {all_} | {all_ - other} | {other} |\n" for name, all_, other in rows)
@@ -106,7 +106,7 @@ def differences_of(found: dict[str, Compared]) -> Iterator[str]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.differential.users", description="Compare users.")
-    parser.add_argument("--write", action="store_true", help="bring it to docs/reports/security.md")
+    parser.add_argument("--write", action="store_true", help="update docs/reports/security.md")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)

@@ -1,4 +1,4 @@
-"""The documentation as a site: it is built without a warning, and asks nobody else."""
+"""The documentation site: it builds without warnings and loads nothing from other hosts."""
 
 import importlib.util
 import os
@@ -17,15 +17,15 @@ hooks = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(hooks)
 
 ASKED = re.compile(r"<(?:script|link|img|iframe|source)\b[^>]*?(?:src|href)=[\"']?(?:https?:)?//[^>]*>")
-"""What a browser fetches by itself, from elsewhere."""
+"""Matches a tag that makes a browser fetch from another host."""
 
 
-def test_the_site_is_built_without_a_warning_and_asks_nobody_else(tmp_path: Path) -> None:
+def test_site_builds_without_warnings_or_external_resources(tmp_path: Path) -> None:
     site = tmp_path / "site"
     done = subprocess.run(
         [sys.executable, "-m", "mkdocs", "build", "--strict", "--quiet", "--site-dir", str(site)],
         cwd=ROOT,
-        env=os.environ | {"NO_MKDOCS_2_WARNING": "1"},  # it speaks of its own end, not of the site
+        env=os.environ | {"NO_MKDOCS_2_WARNING": "1"},  # a notice about MkDocs itself
         capture_output=True,
         text=True,
         timeout=120,
@@ -34,7 +34,7 @@ def test_the_site_is_built_without_a_warning_and_asks_nobody_else(tmp_path: Path
     assert (done.returncode, done.stderr) == (0, ""), done.stderr
     pages = {path: path.read_text(encoding="utf-8") for path in site.rglob("*.html")}
     sources = [path for path in (ROOT / "docs").rglob("*.md") if "theme" not in path.parts]
-    assert len(pages) == len(sources) + 1  # and the one for what is not there
+    assert len(pages) == len(sources) + 1  # plus the 404 page
     for path, text in pages.items():
         assert not ASKED.search(text), path
         assert 'class="mermaid"' not in text, path
@@ -44,13 +44,13 @@ def test_the_site_is_built_without_a_warning_and_asks_nobody_else(tmp_path: Path
         assert (site / name).is_file()
 
 
-def test_what_would_ask_others_is_noticed() -> None:
+def test_external_resources_are_detected() -> None:
     assert ASKED.search('<script async src="https://example.com/x.js"></script>')
     assert ASKED.search("<link rel=stylesheet href=//fonts.example.com/css>")
     assert not ASKED.search('<a href="https://example.com/">there</a><script src="assets/x.js"></script>')
 
 
-def test_a_diagram_is_drawn_with_all_that_it_says() -> None:
+def test_diagram_shows_all_its_labels() -> None:
     text = "sequenceDiagram\nparticipant A as one & all\nparticipant B\n"
     text += "A->>B: to\nB-->>A: back\nB->>B: itself\nNote over A,B: both <know>\n"
     drawing = hooks.draw(text)
@@ -64,12 +64,12 @@ def test_a_diagram_is_drawn_with_all_that_it_says() -> None:
 
 
 @pytest.mark.parametrize("line", ["A=>B: x", "loop for ever", "A->>C: nobody"])
-def test_a_diagram_that_is_not_understood_is_refused(line: str) -> None:
+def test_unsupported_diagram_syntax_is_refused(line: str) -> None:
     with pytest.raises(ValueError, match=r"."):
         hooks.parse(f"sequenceDiagram\nparticipant A\nparticipant B\n{line}")
 
 
-def test_a_pattern_in_the_navigation_stands_for_the_pages_that_fit(tmp_path: Path) -> None:
+def test_navigation_patterns_expand_to_the_matching_pages(tmp_path: Path) -> None:
     for name in ("b.md", "a.md", "cli.md", "client.md"):
         (tmp_path / name).touch()
     given = ["b.md", {"More": ["?.md*", "page.md*", {"Title": "client.md"}]}, "cli.md*"]

@@ -1,6 +1,6 @@
-"""What a kube-apiserver asks of etcd, and nothing else: docs/kubernetes.md has it in words.
+"""A model of the etcd requests that kube-apiserver makes, as described in docs/kubernetes.md.
 
-Written after the behaviour of its storage layer; values are bytes here, objects there.
+It follows the behaviour of Kubernetes' storage layer, with bytes in place of objects.
 """
 
 import asyncio
@@ -12,10 +12,10 @@ from tests.e2e.grpc_api import Client, message
 REGISTRY = b"/registry/"
 COMPACT_KEY = b"compact_rev_key"
 PAGE = 500
-"""Objects that a reflector of Kubernetes asks for at a time."""
+"""Objects per page when a Kubernetes reflector lists a resource."""
 
 LEADER = ("hasleader", "true")
-"""Metadata of a watch that is to end when its member has no leader."""
+"""Metadata that makes a watch end when its member has no leader."""
 
 LEASE_REUSE_SECONDS, LEASE_REUSE_PART, LEASE_OBJECTS = 60, 0.05, 1000
 
@@ -35,7 +35,7 @@ class Listed(NamedTuple):
 
 
 class Write(NamedTuple):
-    """What came of a conditional write: its revision, and if it was not done what is there (or None)."""
+    """The result of a conditional write. If it was not ``done``, ``other`` is the current object or None."""
 
     revision: int
     other: Object | None = None
@@ -43,7 +43,7 @@ class Write(NamedTuple):
 
 
 def prefix_of(resource: str) -> bytes:
-    """Return what the keys of a resource begin with."""
+    """Return the key prefix of a resource."""
     return REGISTRY + resource.encode() + b"/"
 
 
@@ -53,7 +53,7 @@ def end_of(prefix: bytes) -> bytes:
 
 
 class Storage:
-    """One resource in one API server, with the connection that it has for itself."""
+    """The storage of one resource in one API server, with its own connection."""
 
     def __init__(self, client: Client, prefix: bytes) -> None:
         self.client = client
@@ -70,7 +70,7 @@ class Storage:
         return int(reply.count)
 
     async def page(self, limit: int, revision: int = 0, after: bytes = b"") -> Any:
-        """Read a page; the next one begins behind the last key, at the revision of the first one."""
+        """Read the page that starts after the key ``after``, at the given revision."""
         start = after + b"\0" if after else self.prefix
         return await self.client.call(
             "Range", key=start, range_end=end_of(self.prefix), limit=limit, revision=revision
@@ -88,7 +88,7 @@ class Storage:
             reply = await self.page(limit, revision, reply.kvs[-1].key)
 
     async def create(self, key: bytes, value: bytes, lease: int = 0) -> Write:
-        """Write an object that is not there yet."""
+        """Write an object if it does not exist."""
         return await self._write(key, 0, {"request_put": {"key": key, "value": value, "lease": lease}})
 
     async def update(self, key: bytes, value: bytes, seen: Object, lease: int = 0) -> Write:
@@ -126,7 +126,7 @@ def object_of(pair: Any) -> Object:
 
 
 class Leases:
-    """The lease in use: objects that are to live equally long share one, for a while."""
+    """Lease manager: objects with similar TTLs share a lease for a while."""
 
     def __init__(self, client: Client, now: Callable[[], float]) -> None:
         self.granted: list[int] = []
@@ -151,18 +151,18 @@ class Leases:
 
 
 class Compactor:
-    """One API server's; the version of one key is the clock that all of them share."""
+    """The compactor of one API server. All compactors coordinate through the version of one key."""
 
     def __init__(self, client: Client) -> None:
         self.revision = 0
-        """Where the next round compacts to."""
+        """The revision that the next round compacts to."""
         self._client = client
         self._version = 0
 
     async def round(self) -> int:
-        """Let history before the last round's revision go.
+        """Compact to the revision of the previous round.
 
-        Returns the revision compacted to; 0 if another API server was quicker, or at the first round.
+        Returns that revision, or 0 in the first round or if another API server won this round.
         """
         before = self.revision
         put = {"request_put": {"key": COMPACT_KEY, "value": b"%d" % before}}
@@ -183,11 +183,11 @@ class Compactor:
 
 
 class TooOld(Exception):
-    """The history that a watch should begin with is gone: list again."""
+    """The watch's start revision has been compacted, so the caller must list again."""
 
 
 async def watch(client: Client, prefix: bytes, revision: int, take: Callable[[Any], Awaitable[None]]) -> None:
-    """Give ``take`` each reply about what comes after ``revision``. Raises TooOld, or what gRPC raises."""
+    """Pass each watch response after ``revision`` to ``take``. Raises TooOld or a gRPC error."""
     stream = client.watch(LEADER)
     create = {
         "key": prefix,
@@ -206,7 +206,7 @@ async def watch(client: Client, prefix: bytes, revision: int, take: Callable[[An
 
 
 def changes(reply: Any) -> Iterator[tuple[bytes, Object | None, int, Object | None]]:
-    """Yield key, object now (None: deleted), revision and object before for each event of a reply."""
+    """Yield each event's key, new object (None if deleted), revision and previous object."""
     for event in reply.events:
         now = None if event.type else object_of(event.kv)
         before = object_of(event.prev_kv) if event.HasField("prev_kv") else None

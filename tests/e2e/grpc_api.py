@@ -1,6 +1,6 @@
-"""etcd's gRPC API for tests: a client without opinions.
+"""A thin gRPC client for etcd's API.
 
-Google's protobuf library packs and reads the messages, and grpcio sends them: neither knows raftkv.
+It uses Google's protobuf library and grpcio, so it shares no codec with raftkv.
 """
 
 import asyncio
@@ -21,13 +21,13 @@ CALLS = {
     "LeaseTimeToLive": ("etcdserverpb.Lease", "LeaseTimeToLiveRequest", "LeaseTimeToLiveResponse"),
     "Status": ("etcdserverpb.Maintenance", "StatusRequest", "StatusResponse"),
 }
-"""Calls of one request and one reply: their service, and their messages."""
+"""Unary call -> its service, request type and response type."""
 
 REPEATED = ("Range", "LeaseGrant", "Status")
-"""Calls that do no harm when they are made twice."""
+"""Calls that are safe to retry."""
 
 SECONDS = 60.0
-"""Longest time that they are repeated."""
+"""Timeout of a call, including retries."""
 
 OPTIONS = (
     ("grpc.use_local_subchannel_pool", 1),  # a connection for each client, even to the same member
@@ -41,10 +41,10 @@ def message(name: str, **fields: Any) -> Any:
 
 
 class Client:
-    """One connection, to the first of some members that is there; in a running event loop.
+    """A connection to the first reachable member. Must be created in a running event loop.
 
-    ``repeats``: reads that fail are made again, as by etcd's own client. That hides what a member does
-    wrong, so it is for runs in which members are killed.
+    With ``repeats``, failed reads are retried, as etcd's client does. That can hide a member's errors, so use
+    it only in runs that kill members.
     """
 
     def __init__(self, *urls: str, repeats: bool = False) -> None:
@@ -75,7 +75,7 @@ class Client:
                 except grpc.aio.AioRpcError as error:
                     if name not in self._repeated or error.code() is not grpc.StatusCode.UNAVAILABLE:
                         raise
-                await asyncio.sleep(0.05)  # nobody tells when a member is there again
+                await asyncio.sleep(0.05)  # poll until a member is available
 
     def watch(self, *metadata: tuple[str, str]) -> Any:
         """Open a stream of watches: ``write`` requests, ``read`` replies, ``cancel``."""

@@ -1,4 +1,4 @@
-"""``raftkv`` that takes a member for healthy once it has been connected for a moment, not for five seconds.
+"""Runs ``raftkv`` with peers counted as healthy after 0.1 s of connection instead of 5 s.
 
 python -m tests.e2e.hasty serve --name ...
 """

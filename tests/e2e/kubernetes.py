@@ -1,11 +1,11 @@
-"""Many API servers of a Kubernetes on one cluster have to see every change, once and in order.
+"""Soak test: simulated Kubernetes API servers must see every change, once and in order.
 
     python -m tests.e2e.kubernetes [--system raftkv|etcd] [--objects 10000] [--servers 5] [--resources 10]
         [--kills 0]
 
-Controllers create, update and delete objects through API servers whose watches are cut again and again and
-go on at another member, some of them after a new list, while history is compacted. What every watch said is
-compared with what the writers were told. Exit code 0 when it is the same. See docs/kubernetes.md.
+Controllers create, update and delete objects through the API servers while history is compacted. The watches
+are repeatedly disconnected and resume at another member, some after a new list. Every watch's events are
+compared with the acknowledged writes, and the exit code is 0 if they match. See docs/kubernetes.md.
 """
 
 import argparse
@@ -32,22 +32,22 @@ from tests.e2e.watch_caches import Cache, Ledger
 SYSTEMS = {"raftkv": raftkv, "etcd": etcd}
 PROGRESS = ("--experimental-watch-progress-notify-interval", "1s")
 CONTROLLERS = 32
-"""Writes under way at a time."""
+"""Number of concurrent writers."""
 
 VALUE_BYTES = 1000
 TTL = 3600
-"""Seconds that an object of the first resource lives, as events do in Kubernetes."""
+"""TTL in seconds of the first resource's objects, which expire like Kubernetes events."""
 
 CUTS = 2
-"""How often each watch is cut."""
+"""Number of times that each watch is disconnected."""
 
 COMPACTIONS = 6
 SECONDS = 60.0
-"""Longest wait for the last change, when no more are made."""
+"""Timeout for the watches to catch up after the last write."""
 
 
 class ApiServer:
-    """A cache and a storage for each resource, a lease for what is to expire, and a compactor."""
+    """A simulated API server: a cache and a storage per resource, a lease manager and a compactor."""
 
     def __init__(self, urls: list[str], resources: list[str], ledger: Ledger, *, repeats: bool) -> None:
         self._client = Client(*urls, repeats=repeats)
@@ -57,7 +57,7 @@ class ApiServer:
         self.compactor = Compactor(self._client)
 
     async def revoke(self, lease: int) -> int:
-        """End a lease; returns the revision at which its objects are gone."""
+        """Revoke a lease; return the revision that deleted its objects."""
         reply = await self._client.call("LeaseRevoke", ID=lease)
         return int(reply.header.revision)
 
@@ -66,7 +66,7 @@ class ApiServer:
 
 
 class Size(NamedTuple):
-    """How large a run is, and what chance does in it."""
+    """The size of a run, its seed, and the number of leaders to kill."""
 
     objects: int
     servers: int = 5
@@ -76,7 +76,7 @@ class Size(NamedTuple):
 
 
 class Soak:
-    """One run, in one event loop: controllers work, watches are cut, history goes, and all is compared."""
+    """One run in one event loop: writes, disconnections and compactions, then the comparison."""
 
     def __init__(self, urls: list[str], size: Size, kill: Callable[[], None]) -> None:
         self.ledger = Ledger()
@@ -95,7 +95,7 @@ class Soak:
         self._numbers = iter(range(size.objects))
 
     async def run(self) -> list[str]:
-        """Return what was seen otherwise than it was written; nothing is well. Raises what a cache raises."""
+        """Return the differences between the watches and the writes. A cache's errors propagate."""
         try:
             async with asyncio.TaskGroup() as group:
                 watching = [group.create_task(cache.run()) for cache in self.caches]
@@ -104,9 +104,9 @@ class Soak:
                     for _ in range(CONTROLLERS):
                         controllers.create_task(self._control())
                 self.counts["ms"] = int(1000 * (monotonic() - began))
-                if not self._size.kills:  # of a write whose outcome is unknown the lease is, too
+                if not self._size.kills:  # an indeterminate write leaves its key's lease unknown
                     await self._expire()
-                with contextlib.suppress(TimeoutError):  # the comparison tells what is missing
+                with contextlib.suppress(TimeoutError):  # the comparison reports what is missing
                     async with asyncio.timeout(SECONDS):
                         await self._settle()
                 for task in watching:
@@ -117,7 +117,7 @@ class Soak:
                 await server.close()
 
     async def _control(self) -> None:
-        """Take objects, one after the other: create each, and meddle with others that are new too."""
+        """Run one controller: create objects, and update or delete recently created ones."""
         for number in self._numbers:
             key, place = self._key(number)
             server = self._rng.choice(self._servers)
@@ -125,14 +125,14 @@ class Soak:
             value = self._value()
             created = server.storages[place].create(key, value, lease)
             written = await self._written(key, value, lease, created)
-            assert written is None or written.done, f"{key!r} is there already: {written}"
+            assert written is None or written.done, f"{key!r} already exists: {written}"
             await self._change(self._recent(number), delete=False)
             if number % 4 == 0:
                 await self._change(self._recent(number), delete=True)
             await self._disturb(number)
 
     def _key(self, number: int) -> tuple[bytes, int]:
-        """Return an object's key, and the place of its resource."""
+        """Return an object's key and the index of its resource."""
         place = number % len(self._servers[0].storages)
         return self._servers[0].storages[place].prefix + b"default/object-%06d" % number, place
 
@@ -146,7 +146,7 @@ class Soak:
         return await server.leases.lease(TTL) if place == 0 else 0
 
     async def _change(self, number: int, *, delete: bool) -> None:
-        """Begin with what an API server's cache has, which may be old; the store says what is there now."""
+        """Update or delete an object, starting from a possibly stale cached copy and retrying conflicts."""
         key, place = self._key(number)
         server = self._rng.choice(self._servers)
         storage = server.storages[place]
@@ -164,7 +164,7 @@ class Soak:
     async def _written(
         self, key: bytes, value: bytes | None, lease: int, write: Awaitable[Write]
     ) -> Write | None:
-        """Note what comes of a write; None: the member is gone that could tell whether it happened."""
+        """Await a write and record it. Returns None if its outcome is unknown."""
         try:
             written = await write
         except grpc.aio.AioRpcError as error:
@@ -178,7 +178,7 @@ class Soak:
         return written
 
     async def _disturb(self, number: int) -> None:
-        """Cut the watches whose turn it is, every other time for a new list; compact when it is time."""
+        """Do the disconnections, compactions and kills that are due. Every second disconnection relists."""
         for turn in self._due(number, CUTS * len(self.caches)):
             cache = self.caches[turn % len(self.caches)]
             if turn // len(self.caches) % 2:
@@ -194,11 +194,11 @@ class Soak:
                 await asyncio.to_thread(self._kill)
 
     def _due(self, number: int, times: int) -> range:
-        """Return which of ``times`` things, spread evenly over the run, belong to an object."""
+        """Return which of ``times`` events, spread evenly over the run, are due at this object."""
         return range(times * number // self._size.objects, times * (number + 1) // self._size.objects)
 
     async def _expire(self) -> None:
-        """End the leases: all objects of one go at the same revision."""
+        """Revoke the leases. All objects of a lease are deleted in one revision."""
         for server in self._servers:
             for lease in server.leases.granted:
                 revision = await server.revoke(lease)
@@ -206,7 +206,7 @@ class Soak:
                     self.ledger.note(revision, key, None)
 
     async def _settle(self) -> None:
-        """Wait until every cache knows all up to now, if its resource is quiet by a word of progress."""
+        """Wait until every cache has reached the current revision, by events or progress notifications."""
         now = (await self._servers[0].storages[0].page(1)).header.revision
         for cache in self.caches:
             await cache.reach(now)
@@ -224,26 +224,26 @@ class Soak:
                         yield f"{storage.prefix.decode()}: {found}"
                 there, seen = await server.storages[place].count(), len(server.caches[place].objects)
                 if there != seen:
-                    yield f"{storage.prefix.decode()}: {there} are there, {seen} seen"
+                    yield f"{storage.prefix.decode()}: {there} objects stored, {seen} cached"
 
     def summary(self) -> str:
-        """Say what the run was made of."""
+        """Return the statistics of the run."""
         counts = sum((cache.counts for cache in self.caches), self.counts)
         seconds = counts["ms"] / 1000
         changes = len(self.ledger.changes)
         return (
             f"{self._size.objects} objects, {len(self.caches)} watchers: {changes} changes "
-            f"in {seconds:.1f} s ({changes / seconds:.0f}/s), {counts['changes']} told to watchers; "
+            f"in {seconds:.1f} s ({changes / seconds:.0f}/s), {counts['changes']} watch events; "
             f"conflicts {counts['conflicts']}, lists {counts['lists']}, watches {counts['watches']}, "
-            f"words of progress {counts['progress']}, "
-            f"compactions {counts['compactions']}, lists begun anew for them {counts['too old']}; "
+            f"progress notifications {counts['progress']}, "
+            f"compactions {counts['compactions']}, relists after compaction {counts['too old']}; "
             f"leaders killed {self._size.kills}, watches lost {counts['lost']}, "
             f"writes of unknown outcome {counts['unknown']}"
         )
 
 
 async def compact(server: ApiServer) -> int:
-    """Do a server's round; one that fails is followed by the next, as in Kubernetes."""
+    """Run a server's compaction round. As in Kubernetes, a failed round is not retried."""
     try:
         return await server.compactor.round()
     except grpc.aio.AioRpcError as error:
@@ -253,7 +253,7 @@ async def compact(server: ApiServer) -> int:
 
 
 def soak(system: str, folder: Path, size: Size) -> tuple[list[str], str]:
-    """Run on a system of its own; returns what was wrong, and what was done."""
+    """Run the soak test on a new cluster; return the differences and the statistics."""
 
     def kill() -> None:
         cluster = LocalCluster.open(folder / "cluster")
@@ -274,10 +274,10 @@ def main() -> int:
     parser.add_argument("--system", choices=list(SYSTEMS), default="raftkv", help="(default %(default)s)")
     parser.add_argument("--objects", type=int, default=10_000, help="(default %(default)s)")
     parser.add_argument("--servers", type=int, default=5, help="API servers (default %(default)s)")
-    parser.add_argument("--resources", type=int, default=10, help="watches of each (default %(default)s)")
-    parser.add_argument("--seed", type=int, default=1, help="what chance does (default %(default)s)")
+    parser.add_argument("--resources", type=int, default=10, help="watches per server (default %(default)s)")
+    parser.add_argument("--seed", type=int, default=1, help="random seed (default %(default)s)")
     parser.add_argument(
-        "--kills", type=int, default=0, help="leaders killed, of raftkv (default %(default)s)"
+        "--kills", type=int, default=0, help="leaders to kill, raftkv only (default %(default)s)"
     )
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="raftkv-kubernetes-") as folder:

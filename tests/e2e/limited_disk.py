@@ -1,4 +1,4 @@
-"""The real disk, but with only so much room: what does not fit is refused as a full file system does it."""
+"""A real disk with a simulated capacity, which refuses writes as a full file system does."""
 
 from pathlib import Path
 from typing import Any
@@ -10,7 +10,7 @@ BLOCK = 4096
 
 
 class Volume:
-    """A folder and the bytes that may be allocated below it; None: any number."""
+    """A directory and its capacity in bytes; None means unlimited."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -22,7 +22,7 @@ class Volume:
         return sum(path.stat().st_blocks * 512 for path in self.folder.rglob("*") if path.is_file())
 
     def require(self, path: str, end: int) -> None:
-        """Raise NoSpace unless the file at ``path`` may reach up to ``end``."""
+        """Raise NoSpace unless the file at ``path`` can grow to ``end`` bytes."""
         if self.capacity is None:
             return
         more = -(-end // BLOCK) * BLOCK - Path(path).stat().st_blocks * 512
@@ -31,7 +31,7 @@ class Volume:
             raise NoSpace(f"{path}: no space left on device")
 
     def disk(self) -> "LimitedDisk":
-        """Return a disk whose files all count."""
+        """Return a disk whose files count against this volume."""
         return LimitedDisk(FileDisk(), self)
 
 
@@ -106,7 +106,7 @@ class LimitedFile:
         await self._file.close()
 
     def _require(self, end: int) -> None:
-        if Path(self._path).exists():  # else it has got another name, and its room already
+        if Path(self._path).exists():  # otherwise it was renamed, and its space is already allocated
             self._volume.require(self._path, end)
 
 

@@ -1,8 +1,9 @@
-"""``raftkv serve`` with a small log, so that a short run goes through much of its life.
+"""Runs ``raftkv serve`` with a small WAL, so that a short run rotates and releases segments.
 
     python -m tests.e2e.member SEGMENT_BYTES TAIL_ENTRIES serve --name ...
 
-SEGMENT_BYTES: size of the log's segments. TAIL_ENTRIES: what of the log a snapshot leaves for followers.
+SEGMENT_BYTES is the size of a WAL segment. TAIL_ENTRIES is the number of entries kept for followers after a
+snapshot.
 """
 
 import sys
@@ -14,7 +15,7 @@ from raftkv.server.storage.wal import Wal
 
 
 def use_small_segments(size: int) -> None:
-    """Make ``size`` bytes the default of every log that this process opens or makes."""
+    """Set the default segment size of every WAL that this process creates or opens."""
     for method in (Wal.create, Wal.open):
         defaults: dict[str, Any] = method.__func__.__kwdefaults__  # type: ignore[attr-defined]
         assert "segment_bytes" in defaults

@@ -1,4 +1,4 @@
-"""One member as a process, of raftkv or of a real etcd: both take the same flags."""
+"""Runs a member of raftkv or of etcd as a process; both take the same flags."""
 
 import base64
 import json
@@ -19,7 +19,7 @@ ETCD = (launcher.bundled_etcd() or "etcd",)
 
 
 class Place(NamedTuple):
-    """Where one member is to be found."""
+    """A member's name, URLs and data directory."""
 
     name: str
     client_url: str
@@ -28,20 +28,20 @@ class Place(NamedTuple):
 
     @classmethod
     def free(cls, folder: Path, name: str = "n1") -> "Place":
-        """A member's place on free ports, its data in ``folder/NAME``."""
+        """Choose free ports, with the data directory ``folder/NAME``."""
         config = MemberConfig.on_free_ports(name, folder / name)
         return cls(name, config.client_url, config.peer_url, config.data)
 
 
 class Answer(NamedTuple):
-    """An answer of the gateway: status and JSON."""
+    """The status and JSON body of a gateway response."""
 
     status: int
     body: Any
 
 
 def flags_of(place: Place, cluster: Sequence[Place], **more: str) -> list[str]:
-    """The flags of one member of ``cluster``; underscores in names stand for dashes."""
+    """Return the flags of one member of ``cluster``; underscores in ``more`` become dashes."""
     flags = {
         "heartbeat-interval": "50",
         "election-timeout": "250",
@@ -58,9 +58,9 @@ def flags_of(place: Place, cluster: Sequence[Place], **more: str) -> list[str]:
 def running(
     program: Sequence[str], place: Place, cluster: Sequence[Place], *, code: Path | None = None, **more: str
 ) -> Iterator[MemberChild]:
-    """Run a member; it is told to stop at the end, and ended if it does not.
+    """Run a member during the block; then stop it, or kill it if it does not stop.
 
-    ``code``: the checkout of raftkv that runs, if not this one.
+    ``code`` is the raftkv checkout to run, by default this one.
     """
     process = MemberChild(
         place.name,
@@ -82,7 +82,7 @@ def post(place: Place, path: str, body: Mapping[str, Any]) -> Answer:
 
 
 def get(place: Place, path: str) -> Answer:
-    """Read a page of one member."""
+    """Send a GET request to one member."""
     return _ask(urllib.request.Request(place.client_url + path))
 
 
@@ -96,13 +96,13 @@ def _ask(request: urllib.request.Request) -> Answer:
 
 
 def wait_healthy(*places: Place) -> None:
-    """Wait until every member can serve, whatever alarms there are."""
+    """Wait until every member can serve, ignoring alarms."""
     for place in places:
         assert wait_until(lambda place=place: is_healthy(place.client_url), SECONDS), place  # type: ignore[misc]
 
 
 def text(data: bytes) -> str:
-    """Bytes as the gateway takes them."""
+    """Encode bytes as base64 for the JSON gateway."""
     return base64.b64encode(data).decode()
 
 
@@ -112,6 +112,6 @@ def put(place: Place, key: bytes, value: bytes) -> Answer:
 
 
 def revision_of(answer: Answer) -> int:
-    """The revision in an answer's header."""
+    """Return the revision in a successful response's header."""
     assert answer.status == 200, answer
     return int(answer.body["header"]["revision"])

@@ -1,8 +1,7 @@
-"""A Patroni node without its PostgreSQL: the loop that decides who leads, with Patroni's own etcd v3 code.
+"""Patroni's leader election loop, using its own etcd v3 code but no PostgreSQL.
 
-Started as ``python patroni_node.py NAME TTL HOST:PORT ...``. Each line of its output is one round: when
-it began and ended, by the clock that all processes share, and what it came to: ``leads``, ``follows NAME``,
-``nobody``, ``fails``.
+Run as ``python patroni_node.py NAME TTL HOST:PORT ...``. Each round prints a line with its start and end on
+the monotonic clock, and its result: ``leads``, ``follows NAME``, ``nobody`` or ``fails``.
 """
 
 import logging
@@ -36,12 +35,12 @@ def main(name: str, ttl: int, hosts: list[str]) -> None:
         seen = step(node, name)
         sys.stdout.write(f"{before:.3f} {time.monotonic():.3f} {seen}\n")
         sys.stdout.flush()
-        # returns early when the leader's key changes, which a watch in the background tells
+        # Returns early when Patroni's background watch sees the leader key change.
         node.watch(None, LOOP_SECONDS)
 
 
 def step(node: Etcd3, name: str) -> str:
-    """Do one round, as Patroni does; return what it came to."""
+    """Run one round as Patroni does, and return its result."""
     try:
         node.touch_member({"role": "replica", "state": "running", "conn_url": f"postgres://{name}"})
         cluster = node.get_cluster()

@@ -1,4 +1,4 @@
-"""Three real members on this machine, killed and started by the test that owns them."""
+"""A cluster of real processes that a test starts and kills individually."""
 
 import os
 import shutil
@@ -20,7 +20,7 @@ MIB = 1 << 20
 
 
 class Member:
-    """One member: its folder, its ports, its process."""
+    """One member's directory, ports and process."""
 
     def __init__(self, name: str, folder: Path) -> None:
         self.name = name
@@ -55,12 +55,12 @@ class Member:
         return launcher.log_excerpt(self.log)
 
     def events(self, name: str) -> int:
-        """How often an event was logged."""
+        """Count the logged events with this name."""
         return self.log.read_text(encoding="utf-8", errors="replace").count(f'"event": "{name}"')
 
 
 class Processes:
-    """A cluster whose members end with it; sizes of its logs as ``tests.e2e.member`` takes them."""
+    """A cluster of ``tests.e2e.member`` processes, with the given WAL segment and tail sizes."""
 
     def __init__(
         self, folder: Path, flags: Iterable[str], segment_bytes: int, tail_entries: int, size: int = 3
@@ -71,7 +71,7 @@ class Processes:
         self._small = (str(segment_bytes), str(tail_entries))
 
     def start(self, member: Member) -> None:
-        """Start a member; it is not yet ready."""
+        """Start a member, without waiting until it is ready."""
         assert not member.runs
         member.folder.mkdir(parents=True, exist_ok=True)
         member.process = MemberChild(
@@ -87,7 +87,7 @@ class Processes:
         ]
 
     def kill(self, members: Iterable[Member]) -> None:
-        """SIGKILL to all of them at once; a member that had ended by itself is a failure."""
+        """Send SIGKILL to these members together; fail if one has already exited."""
         chosen = list(members)
         for member in chosen:
             self.check_runs(member)
@@ -98,12 +98,12 @@ class Processes:
             member.process.wait()
 
     def check_runs(self, member: Member) -> None:
-        """Raise AssertionError when the process is gone although nobody killed it."""
+        """Raise AssertionError if the process has exited."""
         assert member.process is not None
-        assert member.runs, f"ended by itself with {member.process.poll()}; {member.last_words()}"
+        assert member.runs, f"exited unexpectedly with {member.process.poll()}; {member.last_words()}"
 
     def end(self) -> None:
-        """Kill whatever runs."""
+        """Kill all running members."""
         for member in self.members:
             if member.process is not None:
                 member.process.crash()

@@ -1,4 +1,4 @@
-"""Users on three members: what one is told all know, over restarts and snapshots, and etcdctl can log in."""
+"""Users are replicated and survive restarts and snapshots, and etcdctl can log in."""
 
 import json
 import subprocess
@@ -26,7 +26,7 @@ def etcdctl(place: Place, *words: str, user: str = "") -> str:
 
 
 def put_as(token: str, place: Place, number: int) -> None:
-    """Write b, with a token that another member gave out."""
+    """Write the key b with a token that another member issued."""
     body = {"key": text(b"b"), "value": text(b"%d" % number)}
     request = urllib.request.Request(
         f"{place.client_url}/v3/kv/put", json.dumps(body).encode(), {"Authorization": token}
@@ -35,7 +35,7 @@ def put_as(token: str, place: Place, number: int) -> None:
         assert reply.status == 200
 
 
-def test_users_hold_on_all_members_over_restarts_and_snapshots(tmp_path: Path) -> None:
+def test_users_reach_all_members_and_survive_restarts_and_snapshots(tmp_path: Path) -> None:
     places = [Place.free(tmp_path, f"n{number}") for number in (1, 2, 3)]
     one, two, three = places
     with ExitStack() as stack:
@@ -58,7 +58,7 @@ def test_users_hold_on_all_members_over_restarts_and_snapshots(tmp_path: Path) -
         assert "permission denied" in etcdctl(two, "put", "a", "2", user="ann:a")
         assert "invalid user ID or password" in etcdctl(two, "get", "a", user="ann:b")
         token = post(one, "/v3/auth/authenticate", {"name": "root", "password": "r"}).body["token"]
-        for number in range(30):  # so that the third member can only get a snapshot
+        for number in range(30):  # enough that the third member needs a snapshot
             put_as(token, two, number)
         with running(RAFTKV, three, places, **FLAGS):
             wait_healthy(three)

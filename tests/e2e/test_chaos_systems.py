@@ -1,4 +1,4 @@
-"""Real processes behind proxies: what the harness does to them happens, and nothing is left of them."""
+"""The chaos harness on real processes: its faults take effect, and it cleans up afterwards."""
 
 import asyncio
 import signal
@@ -32,7 +32,7 @@ SECONDS = 60
 
 @pytest.fixture(params=["raftkv", "etcd"])
 async def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Cluster]:
-    """A cluster that runs, of which nothing is left afterwards."""
+    """A running cluster. Teardown checks that no process, port or data directory remains."""
     system = make_system(request.param, 3, tmp_path)
     assert isinstance(system, Cluster)
     await system.start()
@@ -73,7 +73,7 @@ async def put(cluster: Cluster, key: str) -> int:
 
 
 async def happened(cluster: Cluster, fault: Fault, seed: int = 1) -> dict[str, float]:
-    """Let a fault happen for a moment; return its effects."""
+    """Inject a fault briefly and return its effects."""
     async with asyncio.timeout(SECONDS):
         await fault.begin(cluster, Random(seed))
         await asyncio.sleep(0.3)
@@ -81,7 +81,7 @@ async def happened(cluster: Cluster, fault: Fault, seed: int = 1) -> dict[str, f
     return dict(effects)
 
 
-async def test_a_leader_without_the_others_is_replaced_and_follows_in_the_end(cluster: Cluster) -> None:
+async def test_isolated_leader_is_replaced_and_rejoins_as_follower(cluster: Cluster) -> None:
     await put(cluster, "before")
     old = await targets.leader_of(cluster)
     fault = Partition("partition-leader", leader_alone)
@@ -94,7 +94,7 @@ async def test_a_leader_without_the_others_is_replaced_and_follows_in_the_end(cl
     assert await put(cluster, "after") == 3
 
 
-async def test_processes_are_killed_stopped_and_restarted(cluster: Cluster) -> None:
+async def test_processes_are_killed_paused_and_restarted(cluster: Cluster) -> None:
     kill = Kill("kill-all", targets.everyone)
     await kill.begin(cluster, Random(1))
     for node in cluster.by_name.values():
@@ -110,7 +110,7 @@ async def test_processes_are_killed_stopped_and_restarted(cluster: Cluster) -> N
     assert await put(cluster, "key") == 2
 
 
-async def test_members_are_replaced_and_grown_and_keep_the_data(cluster: Cluster) -> None:
+async def test_replaced_and_promoted_members_have_the_data(cluster: Cluster) -> None:
     await put(cluster, "key")
     before = cluster.nodes
     assert await happened(cluster, Replace()) == {"members changed": 2}
@@ -127,7 +127,7 @@ async def test_members_are_replaced_and_grown_and_keep_the_data(cluster: Cluster
     await whole(cluster)
 
 
-async def test_what_operators_do_happens(cluster: Cluster) -> None:
+async def test_compaction_snapshot_and_transfer_take_effect(cluster: Cluster) -> None:
     cluster.safe_revision = lambda: 5
     for number in range(6):
         await put(cluster, f"{number}")
@@ -139,7 +139,7 @@ async def test_what_operators_do_happens(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("cluster", ["raftkv"], indirect=True)
-async def test_disks_fail_are_slow_and_full_and_logs_torn(cluster: Cluster) -> None:
+async def test_torn_slow_full_and_failing_disks_take_effect(cluster: Cluster) -> None:
     assert await happened(cluster, TornKill(targets.the_leader)) == {"torn tails truncated": 1}
     await whole(cluster)
     slow = SlowDisk(targets.everyone)
@@ -149,14 +149,14 @@ async def test_disks_fail_are_slow_and_full_and_logs_torn(cluster: Cluster) -> N
     assert (await happened(cluster, FullDisk(targets.the_leader)))["writes refused"] >= 1
     failing = FailingDisk(targets.the_leader)
     await failing.begin(cluster, Random(1))
-    with suppress(OutcomeUnknown):  # the member that was asked may be the one that ends by it
+    with suppress(OutcomeUnknown):  # the request may go to the member whose fsync fails
         await put(cluster, "failing")
     assert dict(await failing.end()) == {"nodes stopped by a failed fsync": 1}
     await whole(cluster)
 
 
 @pytest.mark.parametrize("cluster", ["raftkv"], indirect=True)
-async def test_a_schedule_ends_with_all_nodes_and_one_that_ended_by_itself_is_named(cluster: Cluster) -> None:
+async def test_crashed_nodes_are_reported_and_a_schedule_ends_with_all_nodes_up(cluster: Cluster) -> None:
     node = cluster.node("n2")
     assert node.process is not None
     node.process.send(signal.SIGKILL)
@@ -166,7 +166,7 @@ async def test_a_schedule_ends_with_all_nodes_and_one_that_ended_by_itself_is_na
     assert other.process is not None
     other.process.send(signal.SIGKILL)
     assert await cluster.wait_exited("n3", SECONDS)
-    assert await cluster.end(["n3"]) == 0, "a kill that comes too late does not hide it"
+    assert await cluster.end(["n3"]) == 0, "killing a crashed node must not hide the crash"
     assert [name for name, _ in cluster.crashes] == ["n2", "n3"]
     cluster.crashes.clear()
     clock = asyncio.get_running_loop().time
@@ -186,7 +186,7 @@ async def test_an_external_system_is_left_alone(cluster: Cluster, tmp_path: Path
     await external.start()
     try:
         roles = ["follower", "follower", "leader"]
-        async with asyncio.timeout(SECONDS):  # the cluster has a leader, whom not all may follow yet
+        async with asyncio.timeout(SECONDS):  # not all nodes may know the leader yet
             while sorted(one.role for one in await external.poll()) != roles:
                 await asyncio.sleep(0.05)
         async with Client([external.client_url("e1")], timeout=SECONDS) as client:

@@ -1,4 +1,4 @@
-"""The Python client and a cluster whose leader is killed again and again."""
+"""The Python client against a cluster whose leader is killed repeatedly."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
@@ -32,16 +32,16 @@ async def client(cluster: LocalCluster) -> AsyncIterator[Client]:
 
 
 async def kill_the_leader(cluster: LocalCluster) -> None:
-    """Kill the leader, and start it again when another one leads."""
+    """Kill the leader, and restart it once another member leads."""
     view = await asyncio.to_thread(cluster.wait_healthy)
     await asyncio.to_thread(cluster.kill, view.leader)
     while (await asyncio.to_thread(cluster.look)).leader in ("", view.leader):
-        await asyncio.sleep(0.05)  # members elect in their own processes
+        await asyncio.sleep(0.05)  # poll: the election happens in other processes
     await asyncio.to_thread(cluster.restart, view.leader)
 
 
 class Writers:
-    """Write one key after the other, each once, and note which are acknowledged and which in doubt."""
+    """Writes each key once, and records whether it was acknowledged or its outcome is unknown."""
 
     def __init__(self) -> None:
         self.acknowledged: dict[str, int] = {}
@@ -60,7 +60,7 @@ class Writers:
 
 
 async def follow(urls: list[str], prefix: str, last: str) -> list[tuple[str, int]]:
-    """Return key and revision of every event up to the last key's."""
+    """Return the key and revision of every watch event, up to the one for ``last``."""
     seen: list[tuple[str, int]] = []
     async with Client(urls) as client, client.watch(prefix, prefix=True, start_revision=1) as watch:
         while not seen or seen[-1][0] != last:
@@ -70,12 +70,12 @@ async def follow(urls: list[str], prefix: str, last: str) -> list[tuple[str, int
 
 
 @pytest.mark.e2e
-async def test_every_write_comes_once_and_in_order_while_leaders_are_killed(
+async def test_every_write_is_watched_once_and_in_order_while_leaders_are_killed(
     cluster: LocalCluster, client: Client
 ) -> None:
     urls = [member.client_url for member in cluster.layout.members]
     writers = Writers()
-    # each of them begins at another member, so that each kill cuts one of them off
+    # Each watch starts at a different member, so that every kill disconnects one.
     following = [asyncio.create_task(follow(urls[n:] + urls[:n], "k/", "k/last")) for n in range(3)]
     writing = [asyncio.create_task(writers.write(client)) for _ in range(WRITERS)]
     for _ in range(KILLS):
@@ -88,7 +88,7 @@ async def test_every_write_comes_once_and_in_order_while_leaders_are_killed(
 
     assert len(writers.acknowledged) > 10 * len(writers.in_doubt)
     assert [revision for _, revision in seen] == sorted(revision for _, revision in seen)
-    assert len({key for key, _ in seen}) == len(seen), "an event came twice, or a write was done twice"
+    assert len({key for key, _ in seen}) == len(seen), "an event was duplicated, or a write was applied twice"
     assert writers.acknowledged.items() <= dict(seen).items()
     assert {key for key, _ in seen} - writers.acknowledged.keys() <= writers.in_doubt | {"k/last"}
     found = await client.get_prefix("k/")
@@ -97,7 +97,7 @@ async def test_every_write_comes_once_and_in_order_while_leaders_are_killed(
 
 
 class Turns:
-    """Who is inside a lock now, and who has written there, each time by a guard."""
+    """Tracks the current holders of a lock, and those whose fenced write succeeded."""
 
     def __init__(self) -> None:
         self.inside: list[Held] = []
@@ -116,14 +116,14 @@ class Turns:
 
     async def _inside(self, client: Client, number: int, held: Held) -> None:
         assert [other for other in self.inside if not other.lost.is_set()] in ([held], [])
-        await asyncio.sleep(0.1)  # long enough inside for a second owner, or a kill of the leader, to come
+        await asyncio.sleep(0.1)  # held long enough to meet a second owner or a kill
         write = client.txn().when(held.is_held()).then(ops.put("turn", str(number)))
         if (await write.commit()).succeeded:
             self.written.append(number)
 
 
 @pytest.mark.e2e
-async def test_a_lock_excludes_while_leaders_are_killed(cluster: LocalCluster, client: Client) -> None:
+async def test_lock_is_exclusive_while_leaders_are_killed(cluster: LocalCluster, client: Client) -> None:
     turns = Turns()
     taking = [asyncio.create_task(turns.take(client, number)) for number in range(HOLDERS)]
     for _ in range(KILLS):

@@ -1,4 +1,4 @@
-"""Defragmentation of a living member: what it gives back, and that it changes no answer."""
+"""Defragmenting a running member frees space and changes no response."""
 
 import subprocess
 import threading
@@ -17,7 +17,7 @@ MIB = 1 << 20
 COUNT = 150
 KEEP = 10
 LOG_MIB = 2 * 64
-"""Entries in memory at most: the newest for followers that lag, and those since the last snapshot."""
+"""Bound in MiB on log entries in memory: the tail kept for followers, and those since the snapshot."""
 
 
 def resident_mib(pid: int) -> int:
@@ -30,7 +30,7 @@ def newest_snapshot_mib(place: Place) -> int:
     return newest.stat().st_size // MIB
 
 
-def test_memory_is_given_back_and_the_snapshot_rewritten_while_the_member_serves(tmp_path: Path) -> None:
+def test_defragment_frees_memory_and_rewrites_the_snapshot_while_serving(tmp_path: Path) -> None:
     place = Place.free(tmp_path)
     with running(RAFTKV, place, [place]) as process:
         wait_healthy(place)
@@ -51,16 +51,16 @@ def test_memory_is_given_back_and_the_snapshot_rewritten_while_the_member_serves
             reads.append(post(place, "/v3/kv/range", {"key": text(b"0001"), "count_only": True}).status)
         defragmenting.join()
         assert set(reads) == {200, -200}
-        assert reads.index(-200) > 0, "nothing was answered while it was defragmented"
+        assert reads.index(-200) > 0, "no read completed during defragmentation"
         assert post(place, "/v3/kv/range", everything).body["kvs"] == content
         status = post(place, "/v3/maintenance/status", {}).body
         assert int(status["dbSize"]) == int(status["dbSizeInUse"]) < (KEEP + 1) * MIB
-        # Not held against the moment before: a snapshot may have let most of it go by then.
+        # Compared with the empty member: an earlier snapshot may already have freed most of the memory.
         assert resident_mib(process.pid) < empty + LOG_MIB + 3 * KEEP
         assert newest_snapshot_mib(place) <= KEEP
 
 
-def test_a_backup_leaves_no_file_when_its_client_goes_away(tmp_path: Path) -> None:
+def test_backup_leaves_no_file_when_its_client_disconnects(tmp_path: Path) -> None:
     place = Place.free(tmp_path)
     with running(RAFTKV, place, [place]):
         wait_healthy(place)

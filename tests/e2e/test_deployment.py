@@ -1,6 +1,6 @@
-"""The files that docs/ has for real hosts, used as they are: settings, units, alerts and dashboard.
+"""Tests the deployment files in docs/: settings, systemd units, alerts and dashboard.
 
-Three members run as the unit says, on this machine: each address in the settings becomes a free port.
+Three members run locally with the unit's command; each address in the settings is mapped to a free port.
 """
 
 import json
@@ -28,10 +28,10 @@ pytestmark = pytest.mark.e2e
 
 DEPLOYMENT, MONITORING = ROOT / "docs" / "deployment", ROOT / "docs" / "monitoring"
 INSTALLED = "/opt/raftkv/bin/raftkv"
-"""Where the units have the command."""
+"""The path of the command in the units."""
 
 OF_PROMETHEUS = {"up"}
-"""What Prometheus itself says of a member."""
+"""Metrics that Prometheus generates itself."""
 
 SIZE = 3
 
@@ -39,7 +39,7 @@ Settings = dict[str, str]
 
 
 def own_settings(number: int) -> Settings:
-    """The settings of one host: the five lines that differ have its name and its address."""
+    """Return one host's settings. Five lines differ between hosts, by name and address."""
     own, common = (DEPLOYMENT / "raftkv.env").read_text(encoding="utf-8").split("\n# All others")
     assert len(parse(own)) == 5
     return parse(own.replace("=n1", f"=n{number}").replace("10.0.0.1", f"10.0.0.{number}")) | parse(common)
@@ -51,7 +51,7 @@ def parse(text: str) -> Settings:
 
 
 class Hosts:
-    """Where on this machine the addresses of the settings are."""
+    """Maps the hosts' addresses and paths to local ones."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -59,7 +59,7 @@ class Hosts:
         self._free = iter(free_ports(3 * SIZE))
 
     def here(self, text: str, number: int) -> str:
-        """Return a setting, or a command, of one host as it has to be here."""
+        """Rewrite one host's setting or command for this machine."""
 
         def url(found: re.Match[str]) -> str:
             host = number if found[1] == "127.0.0.1" else int(found[1].rpartition(".")[2])
@@ -81,7 +81,7 @@ class Hosts:
 
 
 def command_of(unit: str, hosts: Hosts, number: int) -> list[str]:
-    """What a unit starts, as systemd reads it, with the command that is tested."""
+    """Return a unit's ExecStart, expanded as systemd does, but running this checkout."""
     text = (DEPLOYMENT / unit).read_text(encoding="utf-8")
     (line,) = re.findall(r"^ExecStart=(.*)$", text, re.M)
     line = re.sub("%(.)", lambda found: {"S": "/var/lib", "%": "%"}[found[1]], line).replace("$$", "$")
@@ -107,7 +107,7 @@ def started(
 
 
 def names_in(expression: str) -> set[str]:
-    """The metrics that an expression reads. Raises ValueError for what is no PromQL."""
+    """Return the metric names in an expression. Raises ValueError for invalid PromQL."""
     for variable, value in {"$__rate_interval": "5m", "$job": "raftkv"}.items():
         expression = expression.replace(variable, value)
     names: set[str] = set()
@@ -155,7 +155,7 @@ def cluster(hosts: Hosts) -> Iterator[list[Host]]:
         yield running
 
 
-def test_a_cluster_runs_is_watched_and_outlives_the_loss_of_two_hosts_as_docs_says(tmp_path: Path) -> None:
+def test_documented_cluster_runs_exports_metrics_and_restores_from_backup(tmp_path: Path) -> None:
     hosts = Hosts(tmp_path)
     with cluster(hosts) as (first, second, third):
         assert put(first.place, b"k", b"v").status == 200
@@ -182,7 +182,7 @@ def check_that_all_is_shown_that_rules_and_panels_read(place: Place) -> None:
 
 
 def back_up(hosts: Hosts) -> Path:
-    """Run the unit of the timer on the third host, and return what it made."""
+    """Run the backup unit on the third host and return the backup's path."""
     folder = hosts.folder / "host3" / "raftkv-backups"
     folder.mkdir()
     run(command_of("raftkv-backup.service", hosts, SIZE))
@@ -192,7 +192,7 @@ def back_up(hosts: Hosts) -> Path:
 
 
 def restore(hosts: Hosts, number: int, backup: Path) -> None:
-    """Run the script for it on a host, with the settings that are there."""
+    """Run the restore script with one host's settings."""
     settings = hosts.folder / f"host{number}" / "raftkv.env"
     lines = (f"{name}={value}\n" for name, value in hosts.settings(number).items())
     settings.write_text("".join(lines), encoding="utf-8")
@@ -209,7 +209,7 @@ def run(command: list[str]) -> None:
     assert done.returncode == 0, done.stderr
 
 
-def test_an_expression_that_is_none_and_a_metric_that_is_missing_are_noticed() -> None:
+def test_promql_helper_finds_metric_names_and_rejects_invalid_syntax() -> None:
     assert names_in("sum by (job) (rate(a_total{x='$job'}[$__rate_interval])) / (b > 0)") == {"a_total", "b"}
     with pytest.raises(ValueError, match=r"."):
         names_in("sum(")

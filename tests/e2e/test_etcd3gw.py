@@ -1,4 +1,4 @@
-"""A client that others wrote keeps its data while the leader is killed again and again."""
+"""No write of the third-party client etcd3gw is lost while the leader is killed repeatedly."""
 
 import os
 import signal
@@ -27,7 +27,7 @@ THREADS_PER_ENDPOINT = 3
 
 
 class Write(NamedTuple):
-    """One attempt: ``outcome`` is "acknowledged", "unknown" or "refused"; times by one clock."""
+    """One attempt, with monotonic times. ``outcome`` is "acknowledged", "unknown" or "refused"."""
 
     key: str
     outcome: str
@@ -36,7 +36,7 @@ class Write(NamedTuple):
 
 
 class Writers:
-    """Threads that write numbered keys, each once unless the write was surely not sent."""
+    """Threads that write numbered keys, retrying only writes that were certainly not sent."""
 
     def __init__(self, ports: list[int]) -> None:
         self.writes: list[Write] = []
@@ -70,7 +70,7 @@ class Writers:
     def _run(self, place: int) -> None:
         clients = [Etcd3Client("127.0.0.1", port, timeout=15, api_path="/v3/") for port in self._ports]
         for client in clients:
-            client.session.trust_env = False  # it would read all of the environment again for each request
+            client.session.trust_env = False  # otherwise every request rereads the environment
         try:
             while (number := self._next_key()) is not None:
                 self._write(clients[place:] + clients[:place], f"key-{number:05d}")
@@ -86,7 +86,7 @@ class Writers:
             return next(self._keys, None)
 
     def _write(self, clients: list[Etcd3Client], key: str) -> None:
-        """Write at the first endpoint; go on to the next only while nothing was sent."""
+        """Write at the first endpoint; try the next one only if the request was not sent."""
         for client in cycle(clients):
             started = time.monotonic()
             outcome = attempt(client, key)
@@ -105,7 +105,7 @@ def attempt(client: Etcd3Client, key: str) -> str:
 
 
 def was_never_sent(error: BaseException) -> bool:
-    """Tell whether no connection could be made: the one proof that a write did not happen."""
+    """Return whether connecting failed, which is the only proof that a write did not happen."""
     seen: BaseException | None = error
     while seen is not None:
         reason = getattr(seen.args[0], "reason", None) if seen.args else None
@@ -128,7 +128,7 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 
 
 def kill_the_leader_again_and_again(cluster: LocalCluster, writers: Writers) -> list[tuple[float, float]]:
-    """Return, for each kill, the moment just before the signal and one when the process was gone."""
+    """Return, for each kill, a time just before the signal and a time after the process exited."""
     kills = []
     for number in range(1, KILLS + 1):
         due = KEYS * number // (KILLS + 1)
@@ -141,7 +141,7 @@ def kill_the_leader_again_and_again(cluster: LocalCluster, writers: Writers) -> 
 
 
 def kill(cluster: LocalCluster, name: str) -> tuple[float, float]:
-    """SIGKILL without a step between the clock and the signal in which writes could be answered."""
+    """Read the clock and send SIGKILL immediately, so that hardly a write completes in between."""
     pid = pid_of(cluster, name)
     assert pid is not None
     before = time.monotonic()
@@ -151,10 +151,10 @@ def kill(cluster: LocalCluster, name: str) -> tuple[float, float]:
 
 
 def was_in_flight(write: Write, before: float, gone: float) -> bool:
-    """Tell whether the write was sent before the kill and surely not answered before it.
+    """Return whether the write was sent before the kill and certainly not answered before it.
 
-    Its connection was cut by the kill, or its answer came when the process was gone. One whose answer was
-    perhaps on its way is not counted.
+    Either the kill broke its connection, or its response came after the process had exited. A write whose
+    response may have been in transit is not counted.
     """
     return write.started < before < write.ended and (write.outcome == "unknown" or write.ended > gone)
 
@@ -164,7 +164,7 @@ def pid_of(cluster: LocalCluster, name: str) -> int | None:
 
 
 def content(port: int) -> tuple[int, list[dict[str, Any]]]:
-    """Revision and all pairs of one member, as it has them itself."""
+    """Return one member's revision and key-value pairs, from a serializable read."""
     client = Etcd3Client("127.0.0.1", port, timeout=30, api_path="/v3/")
     try:
         answer = client.post(
@@ -209,7 +209,7 @@ def test_no_acknowledged_write_is_lost_while_the_leader_is_killed_three_times(
         )
 
     assert len(in_flight) == KILLS
-    assert all(in_flight), "a kill did not hit a write under way"
+    assert all(in_flight), "a kill hit no write in flight"
     acknowledged = {write.key for write in writers.writes if write.outcome == "acknowledged"}
     unknown = {write.key for write in writers.writes if write.outcome == "unknown"}
     assert len(acknowledged | unknown) == KEYS

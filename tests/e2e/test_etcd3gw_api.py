@@ -1,4 +1,4 @@
-"""etcd3gw, a client that others wrote: its leases, locks and watches mean the same on etcd and on raftkv."""
+"""Leases, locks and watches of the third-party client etcd3gw work the same on etcd and on raftkv."""
 
 import time
 from collections.abc import Iterator
@@ -32,7 +32,7 @@ def client_of(port: int) -> Etcd3Client:
 
 @pytest.fixture
 def clients(ports: list[int]) -> Iterator[list[Etcd3Client]]:
-    """Three clients, each of another member if there are so many."""
+    """Three clients, on different members if there are enough."""
     clients = [client_of(port) for port, _ in zip(cycle(ports), range(3), strict=False)]
     yield clients
     for client in clients:
@@ -45,7 +45,7 @@ def name() -> str:
 
 
 @pytest.mark.e2e
-def test_a_key_goes_with_its_lease(clients: list[Etcd3Client], name: str) -> None:
+def test_key_is_deleted_with_its_lease(clients: list[Etcd3Client], name: str) -> None:
     first, second, third = clients
     lease = first.lease(60)
     second.put(name, "here", lease)
@@ -61,7 +61,7 @@ def test_a_key_goes_with_its_lease(clients: list[Etcd3Client], name: str) -> Non
 
 
 @pytest.mark.e2e
-def test_a_lease_that_nobody_renews_ends(clients: list[Etcd3Client], name: str) -> None:
+def test_lease_expires_unless_renewed(clients: list[Etcd3Client], name: str) -> None:
     kept, left = clients[0].lease(2), clients[1].lease(2)
     clients[0].put(f"{name}/kept", "1", kept)
     clients[1].put(f"{name}/left", "1", left)
@@ -69,13 +69,13 @@ def test_a_lease_that_nobody_renews_ends(clients: list[Etcd3Client], name: str) 
     while clients[2].get(f"{name}/left"):
         assert time.monotonic() < deadline
         assert kept.refresh() == 2
-        time.sleep(0.2)  # kept alive ten times in its two seconds, while the other one runs out
+        time.sleep(0.2)  # ten renewals per TTL, while the other lease expires
     assert clients[2].get(f"{name}/kept") == [b"1"]
     kept.revoke()
 
 
 class Turns:
-    """Who holds the lock now, and who has had it."""
+    """Tracks the current and the past holders of a lock."""
 
     def __init__(self) -> None:
         self.inside: list[int] = []
@@ -89,7 +89,7 @@ class Turns:
                 time.sleep(0.01)  # etcd3gw tries once; waiting for a lock is left to its users
             assert lock.is_acquired()
             self.inside.append(number)
-            time.sleep(0.02)  # long enough inside for a second owner to show
+            time.sleep(0.02)  # held long enough to expose a second owner
             assert self.inside == [number]
             self.inside.clear()
             assert lock.refresh() == SECONDS
@@ -113,7 +113,7 @@ def brief(event: dict[str, Any]) -> tuple[str, bytes, bytes]:
 
 
 @pytest.mark.e2e
-def test_a_watch_sees_what_other_members_are_told(clients: list[Etcd3Client], name: str) -> None:
+def test_watch_sees_writes_made_at_other_members(clients: list[Etcd3Client], name: str) -> None:
     watched = [client.watch_prefix(f"{name}/") for client in clients]
     clients[0].put(f"{name}/a", "1")
     clients[1].put(f"{name}/b", "2")
@@ -128,7 +128,7 @@ def test_a_watch_sees_what_other_members_are_told(clients: list[Etcd3Client], na
 
 
 @pytest.mark.e2e
-def test_a_watch_of_history_begins_where_it_was_told(clients: list[Etcd3Client], name: str) -> None:
+def test_watch_starts_at_the_given_revision(clients: list[Etcd3Client], name: str) -> None:
     for number in range(5):
         clients[0].put(name, str(number))
     pair = clients[1].get(name, metadata=True)[0][1]

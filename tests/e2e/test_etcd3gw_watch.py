@@ -1,4 +1,4 @@
-"""Watches of a client that others wrote: it takes each chunk of a reply for a message."""
+"""Watches with etcd3gw, which expects exactly one message in each HTTP chunk."""
 
 import threading
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The benchmark of growth runs at sizes that say nothing, and its figures are what they say."""
+"""Smoke test for bench/growth.py, at sizes too small to measure anything."""
 
 import json
 import subprocess

@@ -1,4 +1,4 @@
-"""Clients of gRPC that cost a member more than they should: many that are idle, and some that do not read."""
+"""A member's memory stays bounded with many idle gRPC clients, and with clients that do not read."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -20,12 +20,12 @@ pytestmark = pytest.mark.e2e
 
 IDLE = 1000
 IDLE_BYTES = 30 * 1024
-"""What an idle connection may take of a member's memory."""
+"""Bound on a member's memory per idle connection."""
 
 READERS = 20
 VALUE = b"v" * 100_000
 UNREAD_BYTES = 8 << 20
-"""What a client that does not read may take: replies that wait (4 MiB), one under way, buffers."""
+"""Bound on memory per client that does not read: queued replies (4 MiB), one being sent, and buffers."""
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ async def member(tmp_path: Path) -> AsyncIterator[tuple[int, int]]:
 
 
 def memory_of(pid: int) -> int:
-    """Return the bytes that a process holds in memory."""
+    """Return the resident memory of a process in bytes."""
     lines = Path(f"/proc/{pid}/status").read_text("ascii").splitlines()
     return 1024 * next(int(line.split()[1]) for line in lines if line.startswith("VmRSS"))
 
@@ -49,7 +49,7 @@ async def put(channel: Channel, value: bytes = b"1") -> int:
     return revision
 
 
-async def test_a_thousand_idle_connections_take_little_and_disturb_nobody(member: tuple[int, int]) -> None:
+async def test_thousand_idle_connections_use_little_memory(member: tuple[int, int]) -> None:
     port, pid = member
     async with connected(port) as channel, AsyncExitStack() as stack:
         await put(channel)
@@ -62,8 +62,8 @@ async def test_a_thousand_idle_connections_take_little_and_disturb_nobody(member
         assert memory_of(pid) - before < IDLE * IDLE_BYTES
 
 
-async def test_who_does_not_read_is_told_later_and_holds_little(member: tuple[int, int]) -> None:
-    """Each watches a key that is written again and again, and asks for it too, and reads nothing."""
+async def test_clients_that_do_not_read_use_bounded_memory(member: tuple[int, int]) -> None:
+    """Each client watches and requests a key that is overwritten repeatedly, and never reads."""
     port, pid = member
     async with connected(port) as channel, AsyncExitStack() as stack:
         await put(channel, VALUE)

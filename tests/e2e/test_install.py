@@ -1,4 +1,4 @@
-"""Real processes: a follower that was killed and missed more than the log still has gets a snapshot."""
+"""With real processes, a follower that missed compacted entries installs a snapshot."""
 
 import asyncio
 import json
@@ -45,7 +45,7 @@ async def ask(url: str, path: str, body: dict[str, Any]) -> Any:
 
 
 def everything(url: str) -> tuple[int, list[Any]]:
-    """Revision and all pairs of one member, with their revisions, as it has them itself."""
+    """Return one member's revision and key-value pairs, from a serializable read."""
     body = {"key": "AA==", "range_end": "AA==", "serializable": True}
     answer = asyncio.run(ask(url, "/v3/kv/range", body))
     return int(answer["header"]["revision"]), answer["kvs"]
@@ -59,7 +59,7 @@ def events(cluster: LocalCluster, name: str, kind: str) -> list[dict[str, Any]]:
 
 
 @pytest.mark.e2e
-def test_a_follower_that_missed_more_than_the_log_has_installs_a_snapshot(cluster: LocalCluster) -> None:
+def test_follower_that_missed_compacted_entries_installs_a_snapshot(cluster: LocalCluster) -> None:
     leader = cluster.wait_healthy().leader
     follower = next(m for m in cluster.layout.members if m.name != leader)
     url = next(m for m in cluster.layout.members if m.name == leader).client_url
@@ -83,7 +83,7 @@ def test_a_follower_that_missed_more_than_the_log_has_installs_a_snapshot(cluste
     (installed,) = events(cluster, follower.name, "SnapshotInstalled")
     assert installed["snapshot_index"] > SNAPSHOT_COUNT
 
-    cluster.kill(follower.name)  # what it installed is what it starts from
+    cluster.kill(follower.name)  # it must restart from the installed snapshot
     assert cluster.restart(follower.name)
     assert wait_until(equal, 30, 0.1)
     assert states[0] == states[1] == states[2]

@@ -1,4 +1,4 @@
-"""What the API servers of ``tests.e2e.watch_caches`` notice: every kind of wrong word, and a missing one."""
+"""The checks in ``tests.e2e.watch_caches`` detect wrong and missing watch events."""
 
 from typing import Any
 
@@ -24,14 +24,14 @@ def reply(*events: Any, revision: int = 0) -> Any:
 
 @pytest.fixture
 def cache() -> Cache:
-    """One that listed ``A`` at revision 5."""
+    """A cache that listed ``A`` at revision 5."""
     cache = Cache(iter(()), "pods", Ledger())
     listed = Listed({A: Object(b"1", 3)}, 5)
     cache.objects, cache.revision, cache.stretches = dict(listed.objects), 5, [Stretch(listed)]
     return cache
 
 
-async def test_what_fits_is_taken(cache: Cache) -> None:
+async def test_consistent_responses_are_accepted(cache: Cache) -> None:
     await cache.take(reply(event(A, 6, b"2", (b"1", 3)), event(B, 7, b"x")))
     await cache.take(reply(revision=9))
     await cache.take(reply(event(A, 10, None, (b"2", 6)), event(B, 10, None, (b"x", 7))))
@@ -48,14 +48,14 @@ async def test_what_fits_is_taken(cache: Cache) -> None:
         (reply(event(A, 6, b"2")), "before it"),
         (reply(revision=4), "went back from 5 to 4"),
     ],
-    ids=["late", "out of order", "one missed", "doubled", "no word of what was", "progress goes back"],
+    ids=["late", "out of order", "one missed", "doubled", "no previous value", "progress goes back"],
 )
-async def test_a_word_that_does_not_fit_is_noticed(cache: Cache, wrong: Any, why: str) -> None:
+async def test_inconsistent_response_is_detected(cache: Cache, wrong: Any, why: str) -> None:
     with pytest.raises(AssertionError, match=why):
         await cache.take(wrong)
 
 
-async def test_a_change_that_is_never_told_is_noticed(cache: Cache) -> None:
+async def test_missing_event_is_detected(cache: Cache) -> None:
     ledger = Ledger()
     ledger.note(3, A, b"1")
     ledger.note(7, B, b"x")
@@ -64,7 +64,7 @@ async def test_a_change_that_is_never_told_is_noticed(cache: Cache) -> None:
     assert found.startswith("watch 6 to 9: 1 differ")
 
 
-def test_a_list_with_a_gap_is_noticed() -> None:
+def test_wrong_list_is_detected() -> None:
     ledger = Ledger()
     for revision, key in ((3, A), (4, B)):
         ledger.note(revision, key, b"1")

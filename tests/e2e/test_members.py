@@ -1,4 +1,4 @@
-"""Real processes: members come and go while clients write, and nothing that was acknowledged is lost."""
+"""With real processes, members join and leave under load and no acknowledged write is lost."""
 
 import subprocess
 import sys
@@ -21,7 +21,7 @@ LATER = (
     *("unhealthy cluster", "not enough started", "in sync with leader", "request timed out", "no leader"),
     "not supported for learner",
 )
-"""Refusals that a moment, or another member, may change: one that was just started is not connected yet."""
+"""Errors worth retrying later or at another member, for example while a new member connects."""
 
 
 class Cluster:
@@ -41,7 +41,7 @@ class Cluster:
         for name in names:
             self.start(name)
         wait_healthy(*self.places.values())
-        # each tells its name through the log once it runs
+        # Each member publishes its name through the log after it starts.
         assert wait_until(lambda: all(member.get("name") for member in self.list()), SECONDS)
         self.ids = {member["name"]: member["ID"] for member in self.list()}
 
@@ -64,7 +64,7 @@ class Cluster:
         del self.places[name]
 
     def change(self, verb: str, body: dict[str, Any]) -> Any:
-        """Ask the members in turn until one makes the change."""
+        """Send a membership change to each member in turn until one accepts it."""
         answers: list[Any] = []
 
         def made() -> bool:
@@ -82,7 +82,7 @@ class Cluster:
         return [place for name, place in self.places.items() if self.processes[name].poll() is None]
 
     def list(self) -> Any:
-        """All members, as one tells that runs and votes."""
+        """Return the member list, read linearizably from any running voter."""
         answers = [ask(place, "list", {"linearizable": True}) for place in self.alive()]
         return next(answer.body["members"] for answer in answers if answer.status == 200)
 
@@ -107,7 +107,7 @@ class Cluster:
 def ask(place: Place, verb: str, body: dict[str, Any]) -> Answer:
     try:
         return post(place, f"/v3/cluster/member/{verb}", body)
-    except OSError as error:  # the member that was asked has gone
+    except OSError as error:  # the member has exited
         return Answer(0, f"no leader: {error}")
 
 
@@ -119,7 +119,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 
 class Writer:
-    """Writes numbered keys through whoever takes them, one after the other."""
+    """A thread that writes numbered keys sequentially, through any member that accepts them."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -181,8 +181,8 @@ def test_a_cluster_grows_to_five_and_shrinks_to_three_under_load(cluster: Cluste
         assert expected <= {pair["key"] for pair in keys(place)}
 
 
-def test_a_dead_member_is_replaced_and_stays_away_when_it_comes_back(cluster: Cluster) -> None:
-    """It was down when it was removed, so nobody could tell it."""
+def test_dead_member_is_replaced_and_exits_when_restarted(cluster: Cluster) -> None:
+    """The member was down when it was removed, so it has to learn of the removal from its peers."""
     cluster.new("n1", "n2", "n3")
     with Writer(cluster) as writer:
         dead, flags = cluster.places["n3"], list(cluster.places.values())
@@ -231,7 +231,7 @@ def test_a_member_moves_to_another_peer_port(cluster: Cluster) -> None:
 
 
 def refusal(cluster: Cluster, name: str, places: list[Place]) -> str:
-    """Start a member that must refuse, and return its last words."""
+    """Start a member that must refuse to run, and return the last line of its log."""
     with running(HASTY, cluster.places[name], places, initial_cluster_state="existing") as process:
         assert process.wait(SECONDS) == 1
     return cluster.log(name).splitlines()[-1]
@@ -245,7 +245,7 @@ def test_flags_that_do_not_describe_the_running_cluster_are_refused(cluster: Clu
     assert "names 2 members, and the cluster has 1: add this member first" in refusal(
         cluster, "n2", [first, own]
     )
-    cluster.processes["n2"] = cluster.processes["n1"]  # nobody: alive() asks n1 only
+    cluster.processes["n2"] = cluster.processes["n1"]  # a placeholder: alive() only uses n1
     del cluster.places["n2"]
     cluster.change("add", {"peerURLs": [other.peer_url]})
     cluster.places["n2"] = own
@@ -257,7 +257,7 @@ def test_flags_that_do_not_describe_the_running_cluster_are_refused(cluster: Clu
     assert not (own.folder / "member" / "wal").exists()
 
 
-def test_a_member_that_lost_its_folder_does_not_join_again(cluster: Cluster) -> None:
+def test_member_that_lost_its_data_directory_cannot_rejoin(cluster: Cluster) -> None:
     cluster.new("n1", "n2", "n3")
     cluster.processes["n3"].kill()
     cluster.processes["n3"].wait()

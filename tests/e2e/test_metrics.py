@@ -1,4 +1,4 @@
-"""The metrics of a member beside those of a real etcd 3.5.1."""
+"""Compares a member's metrics with those of etcd 3.5.1."""
 
 import urllib.request
 from pathlib import Path
@@ -49,12 +49,12 @@ NOT_HERE = {
     "there is no Go": [
         "etcd_server_go_version",
     ],
-    "of Go's client library": [
+    "specific to Go's Prometheus client": [
         "promhttp_metric_handler_requests_in_flight",
         "promhttp_metric_handler_requests_total",
     ],
 }
-"""Why raftkv does not show what etcd does, beside all that begins with go_."""
+"""Reason -> etcd's metrics that raftkv omits, in addition to those that begin with go_."""
 
 OWN = {
     "raftkv_step_duration_seconds": "histogram",
@@ -65,17 +65,17 @@ OWN = {
     "etcd_server_healthchecks_total": "counter",
     "etcd_debugging_server_alarms": "gauge",  # and this one since 3.6
 }
-"""What raftkv shows and etcd 3.5.1 does not."""
+"""Metrics that raftkv has and etcd 3.5.1 does not."""
 
 
 def types_of(url: str) -> dict[str, str]:
-    """Return the type of each metric of a page."""
+    """Return the type of each metric that a member exports."""
     with urllib.request.urlopen(f"{url}/metrics", timeout=10) as reply:
         lines = reply.read().decode().splitlines()
     return dict(line.split()[2:4] for line in lines if line.startswith("# TYPE"))
 
 
-def test_names_and_types_are_etcds_but_for_those_that_are_listed(tmp_path: Path) -> None:
+def test_metric_names_and_types_match_etcd_except_those_listed(tmp_path: Path) -> None:
     ours, theirs = Place.free(tmp_path, "n1"), Place.free(tmp_path, "n2")
     with (
         running(RAFTKV, ours, [ours], metrics="extensive"),

@@ -1,4 +1,4 @@
-"""What is installed: both distributions are built, and the wheel serves from an environment of its own."""
+"""Packaging: both distributions build, and the installed wheel serves from its own environment."""
 
 import os
 import re
@@ -25,24 +25,24 @@ pytestmark = pytest.mark.e2e
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 NAME = f"raftkv-{raftkv.__version__}"
 EXTRA_OF = {"cryptography": "certs", "distributed": "dask", "jwt": "jwt", "pytest": "test"}
-"""Packages that only some of raftkv needs, and the extra that brings them."""
+"""Optional module -> the extra that installs it."""
 
 CALLED = {"jwt": "pyjwt"}
-"""Packages whose name is another one than that of their module."""
+"""Module -> its distribution, where the names differ."""
 
 BROUGHT_BY = {"multidict": "aiohttp", "yarl": "aiohttp"}
-"""Packages whose types another one hands out, and which that one therefore always brings."""
+"""Module -> the dependency that exposes its types, and therefore always installs it."""
 
 
 class Built(NamedTuple):
-    """What ``python -m build`` made."""
+    """The output of ``python -m build``."""
 
     wheel: Path
     source: Path
 
 
 def run(*words: str | Path, **more: Any) -> str:
-    """Run a program that knows nothing of this checkout, and return what it printed."""
+    """Run a program isolated from this checkout, and return its output."""
     environ = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "RAFTKV"))}
     done = subprocess.run(
         [str(word) for word in words],
@@ -59,9 +59,9 @@ def run(*words: str | Path, **more: Any) -> str:
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory, long: bool) -> Built:
-    """Both distributions; the wheel is made from the other one, so that nothing is missing there.
+    """Both distributions. The wheel is built from the sdist, which shows that the sdist is complete.
 
-    A thousand files of tests and benchmarks are left out, unless there is time for them.
+    Without ``--long``, the thousand files of tests and benchmarks are left out.
     """
     folder = tmp_path_factory.mktemp("package")
     unwanted = [".*", "__pycache__", "*.egg-info", "build", "dist", "site"]
@@ -76,7 +76,7 @@ def files_of_the_package() -> set[str]:
     return {str(path.relative_to(ROOT)) for path in found if "__pycache__" not in path.parts}
 
 
-def test_nothing_of_the_package_is_missing_in_what_is_built(built: Built, long: bool) -> None:
+def test_distributions_contain_every_file(built: Built, long: bool) -> None:
     with zipfile.ZipFile(built.wheel) as wheel:
         names = set(wheel.namelist())
         metadata = BytesParser().parsebytes(wheel.read(f"{NAME}.dist-info/METADATA"))
@@ -102,7 +102,7 @@ def test_nothing_of_the_package_is_missing_in_what_is_built(built: Built, long: 
 
 
 def test_the_wheel_serves_from_an_environment_of_its_own(built: Built, tmp_path: Path) -> None:
-    """What it depends on is borrowed from this environment: no index is asked."""
+    """Dependencies are borrowed from this environment, so no package index is needed."""
     home = tmp_path / "venv"
     venv.create(home, symlinks=True)
     python = home / "bin" / "python"
@@ -127,8 +127,8 @@ def check_serving(command: Path, folder: Path) -> None:
         assert "hello" in run(command, "get", "greeting", "--endpoint", place.client_url, cwd=folder)
 
 
-def test_the_usual_installers_take_the_wheel(built: Built, tmp_path: Path, long: bool) -> None:
-    """With --long also those that need a package index: pip with all dependencies, pipx, uvx."""
+def test_common_installers_accept_the_wheel(built: Built, tmp_path: Path, long: bool) -> None:
+    """The installers need a package index, so pipx and uvx run only with --long."""
     assert run(sys.executable, "-m", "zipfile", "--test", built.wheel) == "Done testing\n"
     if not long:
         return
@@ -145,7 +145,7 @@ def test_the_usual_installers_take_the_wheel(built: Built, tmp_path: Path, long:
 
 
 def imported() -> set[str]:
-    """The packages that raftkv imports, but for Python's own and itself."""
+    """Return the third-party packages that raftkv imports."""
     lines = re.compile(r"^\s*(?:from (\w+)[\w.]* import |import (\w+))", re.M)
     texts = (path.read_text(encoding="utf-8") for path in (ROOT / "raftkv").rglob("*.py"))
     found = {found[1] or found[2] for text in texts for found in lines.finditer(text)}
@@ -166,7 +166,7 @@ def test_everything_that_is_imported_is_a_dependency_or_in_an_extra() -> None:
     )
 
 
-def test_extras_and_groups_of_one_name_bring_the_same() -> None:
+def test_extras_match_the_dependency_groups_of_the_same_name() -> None:
     extras, groups = PROJECT["project"]["optional-dependencies"], PROJECT["dependency-groups"]
 
     def members(group: str) -> Iterator[str]:

@@ -1,7 +1,7 @@
-"""Patroni, which keeps PostgreSQL highly available with etcd, does the same with raftkv.
+"""Patroni, which uses etcd to keep PostgreSQL highly available, works with raftkv.
 
-Its own code for etcd v3 runs as it is (over the JSON gateway: leases, txns, a watch on its prefix), without a
-PostgreSQL below it: three nodes that want to lead.
+Three nodes compete for leadership with Patroni's unmodified etcd v3 code (leases, txns and a prefix watch
+over the JSON gateway), but without PostgreSQL.
 """
 
 import subprocess
@@ -23,7 +23,7 @@ SECONDS = 60
 
 
 class Round(NamedTuple):
-    """One round of a node: when, and what came of it."""
+    """The times and the result of one round of a node's loop."""
 
     node: str
     began: float
@@ -52,7 +52,7 @@ class Node:
         return [Round(self.name, float(began), float(ended), seen.strip()) for began, ended, seen in fields]
 
     def now(self) -> str:
-        """What its last round came to."""
+        """Return the result of the latest round."""
         return next((each.seen for each in reversed(self.rounds())), "")
 
 
@@ -89,7 +89,7 @@ def the_leader(nodes: list[Node]) -> Node:
 
 
 def leads(nodes: list[Node]) -> list[Round]:
-    """Every round that a node ended as the leader, by its end."""
+    """Return the rounds in which a node was leader, sorted by end time."""
     return sorted(
         (each for node in nodes for each in node.rounds() if each.seen == "leads"),
         key=lambda each: each.ended,
@@ -97,10 +97,12 @@ def leads(nodes: list[Node]) -> list[Round]:
 
 
 @pytest.mark.e2e
-def test_one_postgres_leads_whatever_happens_to_leaders(cluster: LocalCluster, nodes: list[Node]) -> None:
+def test_patroni_has_one_leader_through_raftkv_and_patroni_failovers(
+    cluster: LocalCluster, nodes: list[Node]
+) -> None:
     first = the_leader(nodes)
 
-    # the leader of raftkv goes: leases begin anew with its successor, so the lead stays where it was
+    # Kill raftkv's leader. Its successor renews all leases, so Patroni's leader stays.
     killed = cluster.wait_healthy().leader
     cluster.kill(killed)
     after_kill = len(first.rounds())
@@ -111,7 +113,7 @@ def test_one_postgres_leads_whatever_happens_to_leaders(cluster: LocalCluster, n
     assert {each.node for each in leads(nodes)} == {first.name}
     assert cluster.restart(killed)
 
-    # the leader of PostgreSQL goes: another one leads once the lease has run out, and not before
+    # Kill Patroni's leader. Another node takes over once the lease has expired, and not before.
     first.kill()
     last = leads(nodes)[-1]
     others = [node for node in nodes if node is not first]

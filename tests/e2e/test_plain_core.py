@@ -1,4 +1,4 @@
-"""``serve --core`` with a core that has nothing but Figure 2."""
+"""``serve --core`` with a core that implements only Figure 2."""
 
 from raftkv.testing import LocalCluster
 

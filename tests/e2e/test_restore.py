@@ -1,4 +1,4 @@
-"""Backups of living clusters, and the clusters made from them."""
+"""Backups of running clusters, and the clusters restored from them."""
 
 import json
 import subprocess
@@ -103,7 +103,7 @@ def test_a_restored_cluster_has_the_data_at_its_revisions_and_takes_writes(
     assert sorted(member["name"] for member in members) == [place.name for place in new]
 
 
-def test_a_restored_member_goes_on_after_a_restart(tmp_path: Path) -> None:
+def test_restored_member_survives_restarts(tmp_path: Path) -> None:
     (old,), (new,) = cluster_of(tmp_path / "old", 1), cluster_of(tmp_path / "new", 1)
     with running(RAFTKV, old, [old]):
         wait_healthy(old)
@@ -117,7 +117,7 @@ def test_a_restored_member_goes_on_after_a_restart(tmp_path: Path) -> None:
             assert put(new, b"new-%d" % number, b"v").status == 200
 
 
-def test_a_bumped_revision_forbids_what_was_before(tmp_path: Path, stack: ExitStack) -> None:
+def test_bumping_the_revision_compacts_earlier_revisions(tmp_path: Path, stack: ExitStack) -> None:
     (old,), (new,) = cluster_of(tmp_path / "old", 1), cluster_of(tmp_path / "new", 1)
     with running(RAFTKV, old, [old]):
         wait_healthy(old)
@@ -132,8 +132,8 @@ def test_a_bumped_revision_forbids_what_was_before(tmp_path: Path, stack: ExitSt
     assert revision_of(put(new, b"new", b"v")) == revision + 1_000_001
 
 
-def test_a_backup_under_load_is_one_moment(tmp_path: Path, stack: ExitStack) -> None:
-    """Two keys that are always written together never differ in it."""
+def test_backup_under_load_is_consistent(tmp_path: Path, stack: ExitStack) -> None:
+    """Two keys that are always written together are equal in the backup."""
     (old,), (new,) = cluster_of(tmp_path / "old", 1), cluster_of(tmp_path / "new", 1)
     stop = threading.Event()
 

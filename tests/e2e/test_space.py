@@ -1,4 +1,4 @@
-"""The quota and its alarm, step by step the same as with a real etcd."""
+"""The space quota and its alarm behave as in etcd, step by step."""
 
 import time
 from collections.abc import Sequence
@@ -32,12 +32,12 @@ PUT = {"request_put": {"key": text(b"small")}}
 
 
 def seen(answer: Answer) -> Any:
-    """What a client keys on: the error, or that there was none."""
+    """Return the parts of a response that a client acts on: status, error code and message."""
     return (answer.status, answer.body.get("code", 0), answer.body.get("message", ""))
 
 
 class Story:
-    """Fills a member, makes room again, and writes down what it was answered."""
+    """Fills a member, frees its space again, and records the responses."""
 
     def __init__(self, place: Place) -> None:
         self._place = place
@@ -77,7 +77,7 @@ class Story:
             answer = put(self._place, b"big", BIG)
             if answer.status != 200:
                 break
-            time.sleep(0.15)  # etcd counts what it has committed to its file, ten times a second
+            time.sleep(0.15)  # etcd counts only committed data, and commits every 100 ms
         self._note("fill", seen(answer))
 
     def _try_writes(self, when: str) -> None:
@@ -123,7 +123,7 @@ def story_of(program: Sequence[str], folder: Path) -> list[tuple[str, Any]]:
         return story.tell_after_restart()
 
 
-def test_the_quota_its_alarm_and_the_way_out_are_etcds(tmp_path: Path) -> None:
+def test_quota_alarm_and_recovery_match_etcd(tmp_path: Path) -> None:
     wanted = story_of(ETCD, tmp_path / "etcd")
     assert story_of(RAFTKV, tmp_path / "raftkv") == wanted
     answers = dict(wanted)

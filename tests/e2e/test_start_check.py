@@ -1,4 +1,4 @@
-"""``--experimental-initial-corrupt-check``: who holds something else than the others does not serve."""
+"""``--experimental-initial-corrupt-check``: a member whose data differs from its peers' does not serve."""
 
 import asyncio
 import io
@@ -12,7 +12,7 @@ from tests.lab.faults.running import configs, running
 from tests.server.node.tasks.test_corruption import corrupt
 
 
-async def test_a_member_whose_data_went_wrong_does_not_serve(tmp_path: Path) -> None:
+async def test_member_with_corrupt_data_does_not_serve(tmp_path: Path) -> None:
     settings = configs(tmp_path, 3, experimental_initial_corrupt_check="true")
     async with running(settings) as members:
         await members[0].put()

@@ -1,4 +1,4 @@
-"""etcdctl's watch, lock, elect and keep-alive go on when their member stops or is removed."""
+"""etcdctl's watch, lock, elect and keep-alive continue when their member stops or is removed."""
 
 import re
 import subprocess

@@ -1,4 +1,4 @@
-"""Members with certificates: etcd's own client, the command, and a cluster that shows them everywhere."""
+"""TLS with real processes: etcdctl, the raftkv command, and a cluster with certificates everywhere."""
 
 import re
 import subprocess
@@ -22,14 +22,14 @@ ETCDCTL = str(Path(ETCD[0]).with_name("etcdctl"))
 
 @pytest.fixture(scope="module")
 def certs(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """What ``raftkv certs`` makes."""
+    """A directory with the output of ``raftkv certs``."""
     folder = tmp_path_factory.mktemp("certs")
     lab.make(folder, [], ["root", "alice"], 1)
     return folder
 
 
 def tls_flags(certs: Path) -> dict[str, str]:
-    """Return the settings that docs/deployment/tls.md has for hosts, with files that are here."""
+    """Return the settings of docs/deployment/tls.md, pointing to the test's certificates."""
     page = (ROOT / "docs" / "deployment" / "tls.md").read_text(encoding="utf-8")
     found = re.findall(r"^RAFTKV_(\w+)=/etc/raftkv/certs/(.+)$", page, re.M)
     assert len(found) == 6
@@ -45,7 +45,7 @@ def at_https(folder: Path, name: str) -> Place:
 
 
 def etcdctl(certs: Path, name: str, place: Place, *words: str) -> str:
-    """Run etcdctl with somebody's certificate; return what it prints, or the last line of its error."""
+    """Run etcdctl with a user's certificate; return its output, or the last line of its error."""
     shown = (
         "--cacert",
         f"{certs}/ca.pem",
@@ -76,8 +76,8 @@ def wait_healthy(certs: Path, *places: Place) -> None:
 
 
 @pytest.mark.parametrize("program", [RAFTKV, ETCD], ids=["raftkv", "etcd"])
-def test_a_certificate_is_the_user_of_etcdctl(program: Sequence[str], tmp_path: Path, certs: Path) -> None:
-    """What the real etcd does, with the same files and words."""
+def test_client_certificate_determines_the_user(program: Sequence[str], tmp_path: Path, certs: Path) -> None:
+    """etcd and raftkv get the same files and flags."""
     place = at_https(tmp_path, "n1")
     words = (*program, "--client-cert-auth", "--peer-client-cert-auth")
     with running(words, place, [place], **tls_flags(certs)):
@@ -100,7 +100,7 @@ def test_a_certificate_is_the_user_of_etcdctl(program: Sequence[str], tmp_path: 
 
 
 def adds(client: SyncClient, place: Place) -> bool:
-    """Add a member; False while the others are not connected for long enough."""
+    """Add a member; return False if the others have not been connected for long enough."""
     try:
         client.write("/v3/cluster/member/add", {"peerURLs": [place.peer_url]})
     except Refused as error:
@@ -110,7 +110,7 @@ def adds(client: SyncClient, place: Place) -> bool:
 
 
 def check_command(command: Command, place: Place, certs: Path) -> None:
-    """The command shows a certificate, and says what it lacks without one."""
+    """Check that the command works with a client certificate, and explains the error without one."""
     trusted = {"RAFTKV_ENDPOINTS": place.client_url, "RAFTKV_CACERT": f"{certs}/ca.pem"}
     done = command("put", "k", "v", **trusted)
     assert (done.returncode, "it requires a client certificate: use --cert and --key" in done.stderr) == (
@@ -122,8 +122,8 @@ def check_command(command: Command, place: Place, certs: Path) -> None:
     assert command("get", "k", *shown, **trusted).stdout == "k\nv\n"
 
 
-def test_a_cluster_with_certificates_everywhere_lives_as_others_do(tmp_path: Path, certs: Path) -> None:
-    """It elects, writes, loses a member, renews certificates, and one that joins fetches a snapshot."""
+def test_tls_cluster_survives_a_crash_a_renewal_and_a_join(tmp_path: Path, certs: Path) -> None:
+    """The member that joins has to fetch a snapshot over TLS."""
     flags = {"snapshot_count": "20", **tls_flags(certs)}
     places = [at_https(tmp_path, f"n{number}") for number in (1, 2, 3)]
     client = client_of(certs, *places)

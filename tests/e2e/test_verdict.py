@@ -1,4 +1,4 @@
-"""The judge of the killing runs finds each kind of wrong, and nothing where nothing is."""
+"""The checks in ``verdict.py`` find each kind of violation, and accept a correct run."""
 
 from collections.abc import Callable
 
@@ -24,7 +24,7 @@ CONTENT: Content = {
 }
 
 
-def test_nothing_is_found_where_nothing_is_wrong() -> None:
+def test_correct_run_has_no_violations() -> None:
     assert wrong(ATTEMPTS, CONTENT, 6) == []
     assert wrong(ATTEMPTS, without(CONTENT, "u/0/2"), 6) == []
 
@@ -63,7 +63,7 @@ def test_each_kind_of_wrong_content_is_found(change: Callable[[Content], Content
     assert text in shown(wrong(ATTEMPTS, change(CONTENT), 6))
 
 
-def test_a_revision_that_went_back_is_found() -> None:
+def test_decreasing_revision_is_found() -> None:
     assert "back: read u/0/1 at 5 after 6" in shown(
         wrong([*ATTEMPTS[:-1], READ._replace(revision=5)], CONTENT, 6)
     )

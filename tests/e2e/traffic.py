@@ -1,9 +1,8 @@
-"""Clients that write while members die, and a note of every attempt and its answer.
+"""Clients that keep writing while members are killed, and record every attempt and its outcome.
 
-Each client does one thing after another, at a member of its choice: it writes a new key of its own, deletes
-one it wrote, reads one back, or raises a shared counter by compare-and-swap and leaves a receipt in the same
-txn. Nothing is ever sent twice. What is not answered with 200 has an unknown outcome, unless no connection
-could be made.
+Each client sends one request at a time to a random member. It puts a new key, deletes or reads one of its
+own, or increments a shared counter by compare-and-swap and writes a receipt in the same txn. No request is
+retried. Any result but status 200 is an unknown outcome, unless the connection was refused.
 """
 
 import asyncio
@@ -17,19 +16,20 @@ from tests.e2e.processes import Member, now, post
 
 COUNTERS = 3
 FIRST_SECONDS = 12.0
-"""Longest wait for an answer: a member gives up after 5 s and two election time-outs."""
+"""Request timeout. It exceeds the member's own, which is 5 s plus two election timeouts."""
 
 PAUSE_SECONDS = 0.002
 KEPT_REVISIONS = 2000
 SMALL, LARGE = 60, 16_000
-"""Bytes that are put behind a value to fill the log; one value in sixteen is a large one."""
+"""Maximum bytes of padding in a value, to fill the log. One value in sixteen is large."""
 
 
 class Attempt(NamedTuple):
-    """One request: ``outcome`` is "acknowledged", "unknown" or "refused" (surely not sent).
+    """One request. ``outcome`` is "acknowledged", "unknown" or "refused" (certainly not sent).
 
-    ``kind``: put, delete, raise, read or compact. ``revision``: of the answer's header; 0 without an answer.
-    ``number``: for "raise" the value written, 0 when the comparison failed.
+    ``kind`` is put, delete, raise (an increment), read or compact. ``revision`` is from the response's
+    header, or 0 without a response. ``number`` is the value that "raise" wrote, or 0 if its comparison
+    failed.
     """
 
     client: int
@@ -44,7 +44,7 @@ class Attempt(NamedTuple):
 
 
 class Clients:
-    """All clients together; ``failures`` are answers that can't be right."""
+    """All clients of a run. ``failures`` lists responses that were evidently wrong."""
 
     def __init__(self, members: list[Member], count: int, seed: int) -> None:
         self.attempts: list[Attempt] = []
@@ -56,7 +56,7 @@ class Clients:
         self._seed = seed
 
     async def run(self) -> None:
-        """Work until ``stop``."""
+        """Run until ``stop`` is called."""
         timeout = aiohttp.ClientTimeout(total=FIRST_SECONDS)
         async with aiohttp.ClientSession(timeout=timeout) as session, asyncio.TaskGroup() as tasks:
             for number in range(self._count):
@@ -65,11 +65,11 @@ class Clients:
             tasks.create_task(self._compact(session))
 
     def stop(self) -> None:
-        """Let every client finish what it does."""
+        """Make every client stop after its current request."""
         self._stopping = True
 
     def acknowledged(self) -> int:
-        """How many requests were answered."""
+        """Count the acknowledged requests."""
         return sum(attempt.outcome == "acknowledged" for attempt in self.attempts)
 
     def pick(self, rng: Random) -> Member:
@@ -81,7 +81,7 @@ class Clients:
             await asyncio.sleep(PAUSE_SECONDS)
 
     async def _compact(self, session: aiohttp.ClientSession) -> None:
-        """Every now and then let go of old revisions."""
+        """Compact old revisions periodically."""
         client = _Client(self, session, self._count, Random(self._seed))
         while not self._stopping:
             await asyncio.sleep(0.5)
@@ -91,7 +91,7 @@ class Clients:
 
 
 class _Client:
-    """One client: its own keys, and what it knows of them."""
+    """One client, which remembers the revisions of its own keys."""
 
     def __init__(self, clients: Clients, session: aiohttp.ClientSession, number: int, rng: Random) -> None:
         self._clients = clients
@@ -154,7 +154,7 @@ class _Client:
     async def _send(
         self, kind: str, key: str, value: str, path: str, body: dict[str, Any], *, number: int = 0
     ) -> dict[str, Any] | None:
-        """Send once and note it; return the answer if there was a good one."""
+        """Send a request once and record the attempt; return the response if it succeeded."""
         member, started = self._clients.pick(self._rng), now()
         outcome, answer = "unknown", None
         try:
@@ -164,7 +164,7 @@ class _Client:
         except aiohttp.ClientConnectorError:
             outcome = "refused"
         except (aiohttp.ClientError, TimeoutError, ValueError):
-            pass  # sent, and nobody says what became of it
+            pass  # sent, but the outcome is unknown
         if kind == "raise" and answer is not None and not answer.get("succeeded"):
             number = 0
         revision = int(answer["header"]["revision"]) if answer is not None else 0

@@ -1,6 +1,6 @@
-"""What must be true of a cluster after all that its clients saw.
+"""Checks a cluster's final content against the history that its clients recorded.
 
-Everything here returns a list of texts, one for each thing that is wrong; empty lists are the claim.
+Each check returns one message per violation, so an empty list means that it passed.
 """
 
 import base64
@@ -14,7 +14,7 @@ MOST_SHOWN = 20
 
 
 class Pair(NamedTuple):
-    """A key as a member holds it."""
+    """A key's value, version and revisions."""
 
     value: str
     version: int
@@ -26,7 +26,7 @@ Content = dict[str, Pair]
 
 
 def content_of(pairs: Sequence[dict[str, Any]]) -> Content:
-    """Read the pairs of a range."""
+    """Decode the key-value pairs of a range response."""
     return {
         base64.b64decode(pair["key"]).decode(): Pair(
             base64.b64decode(pair.get("value", "")).decode(),
@@ -39,7 +39,7 @@ def content_of(pairs: Sequence[dict[str, Any]]) -> Content:
 
 
 def wrong(attempts: Sequence[Attempt], content: Content, revision: int) -> list[str]:
-    """Return everything that the content or the answers show to be wrong."""
+    """Return the violations found by all checks."""
     return [
         *wrong_puts(attempts, content),
         *wrong_counters(attempts, content),
@@ -48,7 +48,7 @@ def wrong(attempts: Sequence[Attempt], content: Content, revision: int) -> list[
 
 
 def wrong_puts(attempts: Sequence[Attempt], content: Content) -> list[str]:
-    """Each key of the form u/... was written once at most, and deleted at most once after that."""
+    """Check the keys u/..., each of which was put at most once and then deleted at most once."""
     puts = {attempt.key: attempt for attempt in attempts if attempt.kind == "put"}
     deletes = {attempt.key: attempt for attempt in attempts if attempt.kind == "delete"}
     found = []
@@ -71,7 +71,7 @@ def wrong_puts(attempts: Sequence[Attempt], content: Content) -> list[str]:
 
 
 def wrong_pair(key: str, attempt: Attempt, pair: Pair) -> list[str]:
-    """Compare a key that was written once with what is there."""
+    """Compare a stored pair with the single write that created it."""
     found = []
     if pair.version != 1 or pair.created != pair.modified:
         found.append(f"doubled: {key} was written once, and has version {pair.version}")
@@ -83,7 +83,7 @@ def wrong_pair(key: str, attempt: Attempt, pair: Pair) -> list[str]:
 
 
 def wrong_counters(attempts: Sequence[Attempt], content: Content) -> list[str]:
-    """Each counter stands at the number of its receipts, and each of these has a number of its own."""
+    """Check that a counter with the value N has exactly one receipt for each of 1 to N."""
     found = []
     receipts = {key: pair for key, pair in content.items() if key.startswith("c/")}
     for counter in (f"r/{number}" for number in range(COUNTERS)):
@@ -103,7 +103,7 @@ def wrong_counters(attempts: Sequence[Attempt], content: Content) -> list[str]:
 
 
 def wrong_raise(attempt: Attempt, receipt: Pair | None) -> list[str]:
-    """Compare the attempt to raise a counter with its receipt."""
+    """Compare an attempted increment with its receipt."""
     if attempt.outcome == "acknowledged" and attempt.number:
         if receipt is None:
             return [f"lost: {attempt.key}, acknowledged at revision {attempt.revision}"]
@@ -116,7 +116,7 @@ def wrong_raise(attempt: Attempt, receipt: Pair | None) -> list[str]:
 
 
 def wrong_revisions(attempts: Sequence[Attempt], content: Content, revision: int) -> list[str]:
-    """The revision grows with every write, never goes back, and belongs to one write."""
+    """Check that revisions never decrease in real time, and that each write has its own."""
     found = []
     answered = [attempt for attempt in attempts if attempt.revision]
     newest = max((attempt.revision for attempt in answered), default=0)
@@ -135,7 +135,7 @@ def wrong_revisions(attempts: Sequence[Attempt], content: Content, revision: int
 
 
 def has_written(attempt: Attempt) -> bool:
-    """Tell whether the request made a revision of its own."""
+    """Return whether the request created a new revision."""
     return attempt.kind in ("put", "delete") or (attempt.kind == "raise" and attempt.number > 0)
 
 
@@ -154,6 +154,6 @@ def differences(contents: dict[str, tuple[int, Content]]) -> list[str]:
 
 
 def shown(found: Sequence[str]) -> str:
-    """Return what is wrong, cut where it gets long."""
+    """Join violations into one text, truncated if there are many."""
     more = len(found) - MOST_SHOWN
     return "\n".join([*found[:MOST_SHOWN], *([f"... and {more} more"] if more > 0 else [])])

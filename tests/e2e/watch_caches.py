@@ -1,6 +1,6 @@
-"""What API servers know of their resources by list and watch, and what they should know.
+"""The watch caches of simulated API servers, and the record of writes to check them against.
 
-``tests.e2e.kubernetes`` fills these from a cluster and compares them.
+``tests.e2e.kubernetes`` fills both from a cluster and compares them.
 """
 
 import asyncio
@@ -14,11 +14,11 @@ from tests.e2e.apiserver import Listed, Object, Storage, TooOld, changes, prefix
 from tests.e2e.grpc_api import Client
 
 GONE = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.INTERNAL)
-"""The member's end; the second is grpcio's word for it while a stream's first request is on its way."""
+"""Codes for a lost member. grpcio reports INTERNAL if a stream's first request was in flight."""
 
 
 class Change(NamedTuple):
-    """One key at one revision; of a value its hash, None for a deletion."""
+    """A change of one key. ``value`` is the value's hash, or None for a deletion."""
 
     revision: int
     key: bytes
@@ -26,33 +26,33 @@ class Change(NamedTuple):
 
 
 class Ledger:
-    """All changes that writers were told of."""
+    """The record of all acknowledged writes."""
 
     def __init__(self) -> None:
         self.changes: list[Change] = []
         self.leases: dict[bytes, tuple[int, int]] = {}
         """Key -> revision and lease of its last write."""
         self.unknown: set[tuple[bytes, int | None]] = set()
-        """Key and value of each write that nobody was told the outcome of."""
+        """Key and value hash of each write with an unknown outcome."""
         self.compacted = 0
-        """What was before it may be gone."""
+        """Revisions before this one may have been compacted."""
 
     def note(self, revision: int, key: bytes, value: bytes | None, lease: int = 0) -> None:
         self.changes.append(Change(revision, key, None if value is None else hash(value)))
         self.leases[key] = max(self.leases.get(key, (0, 0)), (revision, 0 if value is None else lease))
 
     def learn(self, seen: Iterable[Change]) -> None:
-        """Take over those writes of unknown outcome that somebody saw: then they happened, for everybody."""
+        """Add the indeterminate writes that some cache saw: they happened, so all caches must see them."""
         happened = {change for change in seen if (change.key, change.value) in self.unknown}
         self.changes += happened.difference(self.changes)
 
     def of(self, prefix: bytes) -> list[Change]:
-        """Return what happened to a resource, in order."""
+        """Return the changes of a resource, in order."""
         return in_order(change for change in self.changes if change.key.startswith(prefix))
 
 
 class Stretch:
-    """A list, and what was told by the watches that continued it."""
+    """The result of a list, and the events of the watches that continued from it."""
 
     def __init__(self, listed: Listed) -> None:
         self.revision = self.end = listed.revision
@@ -62,7 +62,7 @@ class Stretch:
         self.changes: list[Change] = []
 
     def differences(self, truth: list[Change]) -> Iterator[str]:
-        """Compare with all that happened to the resource."""
+        """Yield the differences from the resource's actual changes."""
         objects: dict[bytes, Change] = {}
         for change in truth:
             if change.revision <= self.revision:
@@ -76,7 +76,7 @@ class Stretch:
 
 
 def in_order(changes: Iterable[Change]) -> list[Change]:
-    """Sort by revision, and by key those that one revision changed."""
+    """Sort by revision, then by key."""
     return sorted(changes, key=lambda change: change[:2])
 
 
@@ -85,13 +85,13 @@ def shown(changes: set[Change]) -> str:
 
 
 class Cache:
-    """An API server's picture of one resource, kept by a watch; its words are held against each other."""
+    """An API server's cache of one resource, updated by a watch whose events are checked for consistency."""
 
     def __init__(self, urls: Iterator[str], resource: str, ledger: Ledger) -> None:
         self.prefix = prefix_of(resource)
         self.objects: dict[bytes, Object] = {}
         self.revision = 0
-        """Everything up to here is known."""
+        """The revision up to which the cache is complete."""
         self.stretches: list[Stretch] = []
         self.counts: Counter[str] = Counter()
         self._urls = urls
@@ -100,7 +100,10 @@ class Cache:
         self._moved = asyncio.Event()
 
     async def run(self) -> None:
-        """List and watch; after each cut at the next member. Raises AssertionError when words do not fit."""
+        """List and watch, resuming at the next member when disconnected.
+
+        Raises AssertionError on bad events.
+        """
         while True:
             client = Client(next(self._urls))
             self._following = asyncio.create_task(self._follow(client))
@@ -120,22 +123,22 @@ class Cache:
                 await client.close()
 
     def cut(self) -> None:
-        """Let the connection be lost."""
+        """Drop the connection."""
         if self._following is not None:
             self._following.cancel()
 
     def forget(self) -> None:
-        """Begin with a new list next time, as a restarted API server does."""
+        """Relist on the next connection, as a restarted API server does."""
         self.revision = 0
 
     def told(self) -> Iterator[Change]:
-        """Yield everything that lists and watches said."""
+        """Yield every change that the lists and watches reported."""
         for stretch in self.stretches:
             yield from stretch.objects.values()
             yield from stretch.changes
 
     async def reach(self, revision: int) -> None:
-        """Wait until everything up to a revision is known."""
+        """Wait until the cache is complete up to a revision."""
         while self.revision < revision:
             self._moved.clear()
             await self._moved.wait()
@@ -151,7 +154,7 @@ class Cache:
         await watch(client, storage.prefix, self.revision, self.take)
 
     async def take(self, reply: Any) -> None:
-        """Believe what a watch says. Raises AssertionError when it does not fit what is known."""
+        """Apply a watch response. Raises AssertionError if it contradicts the cache."""
         last = self.revision
         for key, now, revision, before in changes(reply):
             assert revision > self.revision, f"{key!r} at {revision} came after {self.revision}"
@@ -175,7 +178,7 @@ class Cache:
 
 
 async def listed_by(storage: Storage) -> Listed:
-    """Read everything. Raises TooOld when compaction was quicker than the pages."""
+    """List all objects. Raises TooOld if the list's revision is compacted between two pages."""
     try:
         return await storage.list()
     except grpc.aio.AioRpcError as error:

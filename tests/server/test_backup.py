@@ -1,4 +1,4 @@
-"""Backup files, and the data folders made from them."""
+"""Backup files, and the data directories restored from them."""
 
 from collections.abc import Callable
 from contextlib import aclosing
@@ -65,7 +65,7 @@ def snapshot_of(machine: Machine) -> bytes:
 
 @pytest.fixture(autouse=True)
 def small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Logs that take no 64 MiB each."""
+    """Use small WAL segments instead of 64 MiB each."""
     monkeypatch.setattr(Wal, "create", partial(Wal.create, segment_bytes=SEGMENT_BYTES))
 
 
@@ -95,7 +95,7 @@ def config_of(folder: Path, name: str = "n1", **given: str) -> Config:
 
 
 async def recovered(folder: Path) -> tuple[Recovered, Machine]:
-    """Open a data folder as a member does at its start."""
+    """Open a data directory as a member does at startup."""
     disk = FileDisk()
     wal, log = await Wal.open(disk, f"{folder}/member/wal", segment_bytes=SEGMENT_BYTES)
     loader = SnapshotLoader()
@@ -111,7 +111,7 @@ async def recovered(folder: Path) -> tuple[Recovered, Machine]:
     return log, machine
 
 
-def test_a_backup_tells_what_it_holds(snapshot: bytes, write: Callable[[bytes], Path]) -> None:
+def test_read_backup_reports_metadata_size_and_seal(snapshot: bytes, write: Callable[[bytes], Path]) -> None:
     backup = read_backup(write(sealed(snapshot)), lambda block: None)
     assert (backup.meta.revision, backup.meta.compact_revision, backup.meta.keys) == (9, 5, 4)
     assert (backup.size, backup.sealed) == (len(snapshot), True)
@@ -119,7 +119,7 @@ def test_a_backup_tells_what_it_holds(snapshot: bytes, write: Callable[[bytes], 
     assert bare == backup._replace(sealed=False)
 
 
-def test_a_large_backup_is_read_in_pieces(
+def test_large_backup_is_read_in_chunks(
     write: Callable[[bytes], Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("raftkv.server.backup._READ_BYTES", 1000)
@@ -128,7 +128,7 @@ def test_a_large_backup_is_read_in_pieces(
     assert load_backup(path).digest() == machine.digest()
 
 
-def test_any_changed_byte_is_noticed(snapshot: bytes, write: Callable[[bytes], Path]) -> None:
+def test_any_changed_byte_is_detected(snapshot: bytes, write: Callable[[bytes], Path]) -> None:
     whole = sealed(snapshot)
     for place in range(len(whole)):
         damaged = bytearray(whole)
@@ -137,7 +137,7 @@ def test_any_changed_byte_is_noticed(snapshot: bytes, write: Callable[[bytes], P
             load_backup(write(bytes(damaged)), skip_hash_check=place < len(snapshot))
 
 
-def test_any_missing_end_is_noticed(snapshot: bytes, write: Callable[[bytes], Path]) -> None:
+def test_any_truncation_is_detected(snapshot: bytes, write: Callable[[bytes], Path]) -> None:
     whole = sealed(snapshot)
     for length in range(len(whole)):
         with pytest.raises((SnapshotDamaged, BackupNotSealed)):
@@ -146,9 +146,7 @@ def test_any_missing_end_is_noticed(snapshot: bytes, write: Callable[[bytes], Pa
         load_backup(write(whole + b"x"))
 
 
-def test_a_file_copied_from_a_folder_has_to_be_asked_for(
-    snapshot: bytes, write: Callable[[bytes], Path]
-) -> None:
+def test_unsealed_snapshot_needs_skip_hash_check(snapshot: bytes, write: Callable[[bytes], Path]) -> None:
     path = write(snapshot)
     with pytest.raises(BackupNotSealed, match="taken with --skip-hash-check"):
         load_backup(path)
@@ -156,7 +154,7 @@ def test_a_file_copied_from_a_folder_has_to_be_asked_for(
 
 
 @pytest.mark.parametrize("data", [b"", b"x", b"SQLite format 3\0" * 100, bytes(100_000)])
-def test_a_file_that_is_no_backup_is_refused(data: bytes, write: Callable[[bytes], Path]) -> None:
+def test_file_that_is_not_a_backup_is_refused(data: bytes, write: Callable[[bytes], Path]) -> None:
     with pytest.raises(SnapshotDamaged):
         read_backup(write(data), lambda block: None)
 
@@ -167,7 +165,7 @@ async def test_a_restored_member_has_the_data_and_new_ids(tmp_path: Path, name: 
     await restore(machine, config_of(tmp_path / "data", name), DIGEST)
     log, found = await recovered(tmp_path / "data")
     assert (log.metadata.member_id, log.metadata.name) == (IDS[name], name)
-    assert log.metadata.cluster_id != cluster_id(IDS.values()), "that of an empty cluster with these flags"
+    assert log.metadata.cluster_id != cluster_id(IDS.values()), "same id as an empty cluster with these flags"
     assert (log.hard_state, log.entries) == (HardState(term=1, commit=1), [])
     (ref,) = log.snapshots
     assert ref.snapshot == Snapshot(1, 1, Configuration(tuple(sorted(IDS.values()))))
@@ -193,9 +191,11 @@ async def test_all_members_restored_from_one_backup_are_equal(
     assert len(set(digests)) == 1
 
 
-async def test_a_restored_lease_can_end_although_the_log_begins_anew(tmp_path: Path) -> None:
+async def test_restored_lease_can_expire_although_log_indexes_restart(tmp_path: Path) -> None:
     machine = machine_with_data()
-    machine.leases.grant(7, 60, machine.applied_index)  # an alarm of the backup keeps commands from it
+    machine.leases.grant(
+        7, 60, machine.applied_index
+    )  # directly, because the NOSPACE alarm blocks the command
     await restore(machine, config_of(tmp_path / "data"), DIGEST)
     _, found = await recovered(tmp_path / "data")
     over = encode_command(RequestId(77, 2, 1), ExpireLease(2, 7, found.applied_index))
@@ -203,7 +203,7 @@ async def test_a_restored_lease_can_end_although_the_log_begins_anew(tmp_path: P
     assert found.leases.ids() == []
 
 
-async def test_a_bumped_revision_ends_what_clients_remember(tmp_path: Path) -> None:
+async def test_bumping_the_revision_compacts_all_earlier_revisions(tmp_path: Path) -> None:
     machine = machine_with_data()
     kvs = machine.store.range(EVERYTHING).kvs
     machine.store.bump_revision(1_000_000)
@@ -220,7 +220,7 @@ async def test_a_bumped_revision_ends_what_clients_remember(tmp_path: Path) -> N
     assert put.header.revision == 1_000_010
 
 
-async def test_a_restore_over_anything_is_refused(tmp_path: Path) -> None:
+async def test_restore_over_existing_data_is_refused(tmp_path: Path) -> None:
     folder = tmp_path / "data"
     await restore(machine_with_data(), config_of(folder), DIGEST)
     before = {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
@@ -233,8 +233,8 @@ async def test_a_restore_over_anything_is_refused(tmp_path: Path) -> None:
     assert sorted(path.name for path in tmp_path.iterdir()) == ["data", "file"]
 
 
-async def test_an_empty_folder_that_is_there_is_filled_and_not_replaced(tmp_path: Path) -> None:
-    """It may be one that is mounted."""
+async def test_existing_empty_directory_is_filled_and_not_replaced(tmp_path: Path) -> None:
+    """It may be a mount point."""
     folder = tmp_path / "data"
     folder.mkdir()
     before = folder.stat().st_ino
@@ -245,10 +245,10 @@ async def test_an_empty_folder_that_is_there_is_filled_and_not_replaced(tmp_path
 
 
 @pytest.mark.parametrize("exists", [False, True])
-async def test_a_restore_that_fails_leaves_nothing(
+async def test_failed_restore_leaves_no_files(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, exists: bool
 ) -> None:
-    """Else a member would start from the half, with an empty log: as a new, empty cluster."""
+    """Otherwise a member would start from the partial directory, as a new and empty cluster."""
     if exists:
         (tmp_path / "data").mkdir()
 
@@ -292,7 +292,7 @@ async def test_the_cluster_id_depends_on_the_backup_the_bump_and_the_flags(tmp_p
 @pytest.mark.parametrize(
     "entry", ["lost+found/#12", ".snapshot/hourly.0", ".DS_Store", "member.draft/snap/x"]
 )
-async def test_a_fresh_volume_and_an_interrupted_restore_are_restored_to(tmp_path, entry):
+async def test_restore_accepts_a_fresh_volume_and_an_interrupted_restore(tmp_path, entry):
     path = tmp_path / "data" / entry
     path.parent.mkdir(parents=True)
     path.write_text("x")

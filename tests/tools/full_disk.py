@@ -1,10 +1,10 @@
-"""One member's disk is full: it refuses clearly, still votes, loses nothing, and goes on when there is room.
+"""Checks that a member with a full disk refuses writes, still votes, loses nothing and recovers.
 
     python -m tests.tools.full_disk [leader] [follower]
 
-The command runs the story with real processes, each on a small tmpfs of its own, in a mount namespace that
-ends with it (as root, or where users may make one). The tests run the same story in one process, on disks
-that refuse what does not fit.
+The command runs the scenario with real processes, each on a small tmpfs, in a private mount namespace (this
+needs root or user namespaces). The tests run the same scenario in one process, on disks with a simulated
+capacity.
 """
 
 import asyncio
@@ -26,38 +26,38 @@ from tests.e2e.verdict import Content, content_of, differences, shown
 NAMES = ("n1", "n2", "n3")
 VALUE_BYTES = 8192
 SECONDS = 30.0
-"""Longest wait for anything here."""
+"""Timeout for every wait in the scenario."""
 
 QUIET_SECONDS = 1.5
-"""Several election time-outs: a leader that heard nothing for so long would be replaced."""
+"""Several election timeouts: long enough for a leader without a quorum to be replaced."""
 
 ROOMY, TIGHT = 256 * MIB, 40 * MIB
 INSIDE = "--inside-the-namespace"
 
 
 class FullDiskCluster(Protocol):
-    """Three members whose disks can be made small. ``segment_bytes``: of their logs."""
+    """Three members whose disk space can be limited. ``segment_bytes`` is their WAL segment size."""
 
     segment_bytes: int
 
     async def start(self, name: str) -> None:
-        """Start a member; it need not be ready."""
+        """Start a member, without waiting until it is ready."""
 
     async def stop(self, name: str) -> None:
-        """End a member."""
+        """Stop a member."""
 
     async def limit(self, name: str) -> None:
-        """Leave little room on a member's disk."""
+        """Leave little free space on a member's disk."""
 
     async def unlimit(self, name: str) -> None:
-        """Make room again."""
+        """Remove the limit."""
 
     def url(self, name: str) -> str:
         """Return a member's client URL."""
 
 
 class Answer(NamedTuple):
-    """Status 0: no connection or no answer in time."""
+    """An HTTP response. Status 0 means that the connection failed or timed out."""
 
     status: int
     fields: dict[str, Any]
@@ -68,7 +68,7 @@ class Answer(NamedTuple):
 
 
 class Story:
-    """What happens, in order; every step asserts what it claims."""
+    """The steps of the scenario, each with its assertions."""
 
     def __init__(
         self, cluster: FullDiskCluster, session: aiohttp.ClientSession, say: Callable[[str], None]
@@ -81,7 +81,7 @@ class Story:
         self._sequence = 0
 
     async def tell(self, role: str) -> None:
-        """Tell the whole story of a leader or a follower whose disk gets full."""
+        """Run the scenario, filling the disk of the leader or of a follower."""
         for name in NAMES:
             await self._cluster.start(name)
         leader = await self._leader(NAMES)
@@ -98,7 +98,7 @@ class Story:
         await self._nothing_is_lost(full)
 
     async def _fill(self, full: str) -> None:
-        """Put at the member until it refuses, which it does at once and with a clear text."""
+        """Put at the member until it refuses with the out-of-space error."""
         while True:
             answer = await self._put(full)
             if answer.status != 200:
@@ -107,9 +107,9 @@ class Story:
         self._say(f"{full} was filled by {len(self._acknowledged)} puts: {answer.fields['message']}")
 
     async def _others_go_on(self, full: str, others: list[str]) -> str:
-        """Leadership moves to a member with room; the full one goes on refusing its own clients.
+        """Check that a member with free space leads, while the full one keeps refusing its clients.
 
-        The others write so much that the full one can't keep it all: entries wait for its disk.
+        The others write more than the full member can store, so entries queue for its disk.
         """
         begin = now()
         leader = await self._leader(others)
@@ -121,7 +121,7 @@ class Story:
         return leader
 
     async def _votes_and_follows(self, full: str, leader: str, other: str) -> None:
-        """Without the leader, the third member can only lead with the full one's vote, and stays leader."""
+        """Stop the leader; check that the third member wins with the full one's vote and stays leader."""
         await self._cluster.stop(leader)
         begin = now()
         await self._until(lambda: self._leads(other, voters=(other, full)), f"{other} led with {full}'s vote")
@@ -139,23 +139,23 @@ class Story:
             )
 
     async def _starts_again(self, full: str, others: list[str]) -> None:
-        """A member whose disk is full can be started, follows, and is no danger to the others."""
+        """Check that the member restarts on a full disk and follows without disrupting the others."""
         await self._cluster.stop(full)
         await self._put_somewhere(others)
         await self._cluster.start(full)
         leader = await self._leader(others)
         await self._until(lambda: self._follows(full, leader), f"{full} follows {leader} after a restart")
         await self._put_somewhere(others)
-        self._say(f"{full} was started again on its full disk and follows {leader}")
+        self._say(f"{full} restarted on its full disk and follows {leader}")
 
     async def _goes_on(self, full: str) -> None:
-        """With room, the member catches up and takes puts again, by itself."""
+        """Check that the member catches up and accepts puts by itself once space is freed."""
         begin = now()
-        await self._until(lambda: self._takes_a_put(full), f"{full} takes puts")
-        self._say(f"{full} took puts {now() - begin:.1f} s after there was room")
+        await self._until(lambda: self._takes_a_put(full), f"{full} accepts puts")
+        self._say(f"{full} accepted puts {now() - begin:.1f} s after space was freed")
 
     async def _nothing_is_lost(self, full: str) -> None:
-        """All members hold what was acknowledged, and nothing that was refused."""
+        """Check that all members hold every acknowledged put and no refused one."""
         contents: dict[str, tuple[int, Content]] = {}
 
         async def equal() -> bool:
@@ -187,7 +187,7 @@ class Story:
         return answer
 
     async def _put_somewhere(self, names: list[str]) -> None:
-        """Put at one of these members; one of them has to take it in time."""
+        """Put at these members until one accepts; fail on timeout."""
         deadline = now() + SECONDS
         while True:
             for name in names:
@@ -212,7 +212,7 @@ class Story:
         return found[0]
 
     async def _leads(self, name: str, voters: tuple[str, ...]) -> bool:
-        """Whether these members agree in one term that ``name`` leads."""
+        """Return whether these members agree on the term and that ``name`` is leader."""
         own = (await self._status(name)).get("header", {}).get("member_id")
         statuses = [await self._status(voter) for voter in voters]
         views = {(status.get("leader"), status.get("raftTerm")) for status in statuses}
@@ -245,7 +245,7 @@ class Story:
 
 
 async def tell(cluster: FullDiskCluster, role: str, say: Callable[[str], None]) -> None:
-    """Tell the story of a leader or a follower with this cluster, which is new."""
+    """Run the scenario on a new cluster, filling the disk of the leader or of a follower."""
     async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=10)) as session:
         await Story(cluster, session, say).tell(role)
 
@@ -293,7 +293,7 @@ def say(text: str) -> None:
 
 
 def tell_inside(folder: Path, role: str) -> None:
-    """Tell the story where mounting is allowed and nobody else sees it."""
+    """Run the scenario; the process must be in its private mount namespace."""
     say(f"a {role} whose disk gets full:")
     cluster = MountedCluster(folder)
     try:
@@ -310,7 +310,7 @@ def main() -> int:
 
 
 def tell_in_a_namespace(role: str) -> int:
-    """Run this program again where it may mount; the mounts end with it."""
+    """Rerun this program in a new mount namespace, whose mounts disappear when it exits."""
     folder = Path(tempfile.mkdtemp(prefix="raftkv-full-disk-"))
     user = [] if os.geteuid() == 0 else ["--map-root-user"]
     command = [sys.executable, "-m", "tests.tools.full_disk", INSIDE, str(folder), role]

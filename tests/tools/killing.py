@@ -1,11 +1,11 @@
-"""Real members are killed again and again under load; nothing that was acknowledged may be lost.
+"""Repeatedly kills real members under load, and checks that no acknowledged write is lost.
 
     python -m tests.tools.killing [--restarts 100] [--seed 1] [--folder DIR] [--keep]
 
-Three processes with small segments and frequent snapshots, clients on all of them, and SIGKILL for one, two
-or all members: at random moments, while a snapshot is written, while one is received, and while members still
-recover. At the end the members must agree with each other and with everything that the clients were told
-(``tests/e2e/verdict.py``). Exit code 0 when they do.
+Three members run with small WAL segments and frequent snapshots, with clients on all of them. One, two or all
+three get SIGKILL: at random times, while writing or receiving a snapshot, and during recovery. At the end the
+members must agree with each other and with every response to the clients (``tests/e2e/verdict.py``). The exit
+code is 0 if they do.
 """
 
 import argparse
@@ -32,10 +32,10 @@ SEGMENT_BYTES = MIB
 SNAPSHOT_COUNT = 400
 TAIL_ENTRIES = 200
 MOST_SNAPSHOTS = 3 + 4
-"""Those that count, and those that followers fetched in the last half minute."""
+"""Snapshot files that a member may keep: the registered ones, and those fetched in the last 30 s."""
 
 MOST_SEGMENTS = 12
-"""A bound for the log of a member: what lies above the oldest kept snapshot, the tail and a spare."""
+"""WAL segments that a member may keep: those after its oldest snapshot, the tail and a spare."""
 
 PAGE = 5000
 QUICK = ("--heartbeat-interval", "50", "--election-timeout", "400")
@@ -45,7 +45,7 @@ SETTLE_SECONDS = 10.0
 
 
 class Killing:
-    """One run: what is killed when is drawn from the seed; what the machine makes of it is not."""
+    """One run. The seed determines the kills, but the timing of the processes is not reproducible."""
 
     def __init__(self, processes: Processes, seed: int) -> None:
         self.processes = processes
@@ -56,14 +56,14 @@ class Killing:
         self._rng = Random(seed)
 
     async def run(self, restarts: int) -> None:
-        """Start everything, kill until members were restarted ``restarts`` times, and let it calm down."""
+        """Start the cluster, kill members until ``restarts`` restarts, and wait for it to recover."""
         for member in self.members:
             self.processes.start(member)
         await self.calm()
         load = asyncio.create_task(self.clients.run())
         try:
             while self.restarts < restarts:
-                assert not load.done(), "the clients are done before their time"
+                assert not load.done(), "the clients stopped early"
                 await self._round()
             await self.calm()
             await asyncio.sleep(0.5)
@@ -116,7 +116,7 @@ class Killing:
         return [behind] if self._rng.random() < 0.6 else [self._rng.choice(others)]
 
     async def _appears(self, pattern: str, members: list[Member]) -> Member | None:
-        """Wait until a file that fits is in a member's snapshot folder; None when none came."""
+        """Return the first member to have a matching snapshot file, or None on timeout."""
         deadline = now() + WATCH_SECONDS
         while now() < deadline:
             for member in members:
@@ -146,10 +146,10 @@ class Killing:
             self.processes.start(member)
             self.restarts += 1
 
-    # ------------------------------------------------------------ the end
+    # ------------------------------------------------------------ final checks
 
     async def verdict(self) -> list[str]:
-        """Return everything that is wrong now that nobody writes."""
+        """Return all violations found, once the clients have stopped."""
         async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=60)) as session:
             contents = await self._contents(session)
             first = next(iter(contents.values()))
@@ -163,12 +163,12 @@ class Killing:
             ]
 
     def _idle(self) -> list[str]:
-        """A run in which little was written shows nothing."""
+        """Report a run with too few acknowledged requests to prove anything."""
         count = self.clients.acknowledged()
         return [f"only {count} requests were acknowledged"] if count < 10 * self.restarts else []
 
     async def _contents(self, session: aiohttp.ClientSession) -> dict[str, tuple[int, Content]]:
-        """Read every member's own content, once all have applied the same."""
+        """Read each member's local content, after a linearizable read has brought it up to date."""
         newest = 0
         for member in self.members:
             status, answer = await post(session, member, "/v3/kv/range", {"key": "AA=="})
@@ -177,7 +177,7 @@ class Killing:
         return {member.name: await everything(session, member, 0) for member in self.members}
 
     async def _history(self, session: aiohttp.ClientSession, newest: int) -> list[str]:
-        """Every member has the same past down to the compacted revision, and nothing before."""
+        """Check that all members have the same history back to the compacted revision, and none before."""
         compacted = self.clients.compacted
         if not compacted:
             return []
@@ -193,7 +193,7 @@ class Killing:
         return found
 
     async def _files(self) -> list[str]:
-        """Once nothing is written, a member has a bounded number of files."""
+        """Check that idle members keep a bounded number of files."""
         deadline = now() + SETTLE_SECONDS
         while (found := self._too_many_files()) and now() < deadline:
             await asyncio.sleep(0.1)
@@ -214,7 +214,7 @@ class Killing:
         return found
 
     def unsound_logs(self) -> list[str]:
-        """End all members and let the command that checks logs look at theirs."""
+        """Kill all members and return the failures of ``raftkv wal verify`` on their logs."""
         self.processes.kill(self.members)
         found = []
         for member in self.members:
@@ -228,7 +228,7 @@ class Killing:
         return [*member.snapshots.glob("*.draft"), *member.snapshots.glob("*.part")]
 
     def summary(self) -> str:
-        """Return what happened, in some lines."""
+        """Return the statistics of the run."""
         outcomes = Counter(f"{attempt.kind} {attempt.outcome}" for attempt in self.clients.attempts)
         lines = [f"{self.restarts} restarts; kills: {_counts(self.kills)}", f"requests: {_counts(outcomes)}"]
         for member in self.members:
@@ -244,7 +244,7 @@ class Killing:
 
 
 async def everything(session: aiohttp.ClientSession, member: Member, revision: int) -> tuple[int, Content]:
-    """Return the revision and the whole content of one member as it has it itself, page by page."""
+    """Return a member's revision and its whole local content, read in pages."""
     content: Content = {}
     key, at = "AA==", revision
     while True:
@@ -260,7 +260,7 @@ async def everything(session: aiohttp.ClientSession, member: Member, revision: i
 
 
 def after(key: str) -> str:
-    """Return the least key above one, both as base64."""
+    """Return the next key after ``key``, both in base64."""
     return base64.b64encode(base64.b64decode(key) + b"\0").decode()
 
 
@@ -279,7 +279,7 @@ def _counts(counter: Counter[str] | dict[str, int]) -> str:
 def run(
     folder: Path, restarts: int, seed: int, say: Callable[[str], object], *, check_rules: bool = False
 ) -> list[str]:
-    """Do a whole run in ``folder``; return what was wrong."""
+    """Do a whole run in a directory and return the violations."""
     flags = [*QUICK, "--snapshot-count", str(SNAPSHOT_COUNT), "--check-rules", str(check_rules).lower()]
     processes = Processes(folder, flags, SEGMENT_BYTES, TAIL_ENTRIES)
     killing = Killing(processes, seed)
@@ -305,17 +305,15 @@ def say(text: str) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("--restarts", type=int, default=100, help="restarts of members (default %(default)s)")
-    parser.add_argument("--seed", type=int, default=1, help="what is killed when (default %(default)s)")
-    parser.add_argument(
-        "--folder", type=Path, help="where the members' folders are made (default: temporary)"
-    )
-    parser.add_argument("--keep", action="store_true", help="keep the folders when something was wrong")
-    parser.add_argument("--check-rules", action="store_true", help="hold every step against Raft's rules")
+    parser.add_argument("--seed", type=int, default=1, help="seed for the kills (default %(default)s)")
+    parser.add_argument("--folder", type=Path, help="directory for the data (default: a temporary one)")
+    parser.add_argument("--keep", action="store_true", help="keep the data if the run fails")
+    parser.add_argument("--check-rules", action="store_true", help="check Raft's invariants at every step")
     options = parser.parse_args()
     folder = Path(tempfile.mkdtemp(prefix="raftkv-killing-", dir=options.folder))
     processes_folder = folder / "cluster"
     processes_folder.mkdir()
-    begin, found = now(), ["it did not end"]
+    begin, found = now(), ["the run did not finish"]
     try:
         restarts, seed = options.restarts, options.seed
         found = run(processes_folder, restarts, seed, say, check_rules=options.check_rules)

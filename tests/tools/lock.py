@@ -1,12 +1,10 @@
-"""Write ``requirements.txt`` anew: what raftkv needs at run time and to be built, with versions and hashes.
-
-What makes certificates and signs tokens is in it as well, though it comes only with extras elsewhere.
+"""Regenerates ``requirements.txt``: the runtime and build dependencies, with versions and hashes.
 
     python -m tests.tools.lock [--upgrade]
 
-It needs uv (``pip install uv``), which finds versions that fit together on every platform. Versions that are
-in the file stay as they are, unless they no longer fit or ``--upgrade`` asks for the newest ones.
-``cluster.sh`` installs from it.
+It includes the extras for certificates and JWT. It needs uv (``pip install uv``), which resolves versions for
+all platforms. Pinned versions are kept unless they no longer fit or ``--upgrade`` is given. ``cluster.sh``
+installs from the file.
 """
 
 import re
@@ -18,7 +16,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 LOCK = ROOT / "requirements.txt"
 EXTRAS = ("certs", "jwt")
-"""Those that a member runs; others are for tools."""
+"""The extras that a member uses; the others are for tools."""
 
 
 def pinned() -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""A full disk, in one process: three servers, each on a disk that refuses what does not fit."""
+"""The full-disk scenario, with three servers in one process on disks with a simulated capacity."""
 
 import asyncio
 import io
@@ -46,14 +46,14 @@ class InProcessCluster:
             heartbeat_interval=20,
             election_timeout=200,
         )
-        # The server makes its disks when it is built, and builds one at a time.
+        # A server creates its disks in build(), and only one is built at a time.
         self._monkeypatch.setattr(server_module, "FileDisk", self._volumes[name].disk)
         server = await build(config, EventLog(config, io.StringIO()))
         self._servers[name] = server, asyncio.create_task(server.run())
 
     async def stop(self, name: str) -> None:
         server, task = self._servers.pop(name)
-        assert not task.done(), f"{name} ended by itself: {task.exception()!r}"
+        assert not task.done(), f"{name} stopped unexpectedly: {task.exception()!r}"
         server.stop()
         await task
 
@@ -68,7 +68,7 @@ class InProcessCluster:
         return self._urls[name]
 
     async def end(self) -> None:
-        """Stop what runs; whatever ended by itself fails the test."""
+        """Stop all servers; fail if one has already stopped."""
         for name in list(self._servers):
             await self.stop(name)
 
@@ -85,7 +85,7 @@ async def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncItera
 
 @pytest.mark.e2e
 @pytest.mark.parametrize("role", ["follower", "leader"])
-async def test_a_member_with_a_full_disk_refuses_votes_and_goes_on(
+async def test_member_with_a_full_disk_refuses_writes_still_votes_and_recovers(
     cluster: InProcessCluster, role: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     lines: list[str] = []

@@ -1,4 +1,4 @@
-"""A short run of the killing; ``python -m tests.tools.killing`` does long ones."""
+"""A short run of ``python -m tests.tools.killing``."""
 
 import sys
 from pathlib import Path
@@ -12,7 +12,7 @@ RESTARTS = 8
 
 
 @pytest.mark.e2e
-def test_killed_members_lose_double_and_reorder_nothing(
+def test_kills_do_not_lose_duplicate_or_reorder_writes(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     summaries: list[str] = []

@@ -1,4 +1,4 @@
-"""The lock file fits the project."""
+"""The lock file, ``requirements.txt``."""
 
 import re
 import tomllib
@@ -9,8 +9,8 @@ from packaging.utils import canonicalize_name
 from tests.tools.lock import EXTRAS, LOCK, ROOT, pinned
 
 
-def test_the_lock_file_fits_the_project() -> None:
-    """If it does not: ``python -m tests.tools.lock``."""
+def test_lock_file_satisfies_pyproject() -> None:
+    """To fix a failure, run ``python -m tests.tools.lock``."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
     optional = project["project"]["optional-dependencies"]
     texts = (*project["project"]["dependencies"], *(text for extra in EXTRAS for text in optional[extra]))
@@ -19,7 +19,7 @@ def test_the_lock_file_fits_the_project() -> None:
         assert pinned()[canonicalize_name(wanted.name)] in wanted.specifier, text
 
 
-def test_everything_in_it_has_a_hash_and_no_address() -> None:
+def test_every_pin_has_a_hash_and_no_url() -> None:
     text = LOCK.read_text(encoding="utf-8")
     assert "://" not in text
     pins = re.split(r"^(?=\S+==)", text, flags=re.MULTILINE)[1:]

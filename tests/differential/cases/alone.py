@@ -1,4 +1,4 @@
-"""A member that lost the other half of its cluster."""
+"""Cases for a member that has lost its quorum."""
 
 from tests.differential.calls import call, compact, get, op_range, put, range_, raw, txn
 from tests.differential.cases.lease_requests import LEASES, grant, keepalive, left, revoke

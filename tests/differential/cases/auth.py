@@ -1,4 +1,4 @@
-"""Users, roles and tokens: calls that a real etcd and raftkv get one after the other."""
+"""Cases for users, roles and tokens."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -33,7 +33,7 @@ SECRET = b"a secret that both know, of many bytes, for it signs tokens here"
 
 
 def asked(step: Call, who: str = "") -> Call:
-    """Return a call with the token of somebody."""
+    """Return the call with this user's token."""
     return step._replace(headers=(("Authorization", f"@{{{who}}}"),)) if who else step
 
 
@@ -212,7 +212,7 @@ EDGES = (
         )
     ),
 )
-"""Where what is allowed ends."""
+"""Requests at the boundaries of a user's permissions."""
 
 HOLES = tuple(
     asked(step, "ann")
@@ -225,7 +225,7 @@ HOLES = tuple(
         txn(then=(op_txn(then=(op_put("secret", "2"),)),)),
     )
 )
-"""What 3.5.1 looks at in calls of their own only, and does in a txn for everybody."""
+"""Requests that etcd 3.5.1 authorizes when sent directly, but allows to anyone inside a txn."""
 
 DENIED = tuple((len(EDGES) + place, "permission denied") for place in range(len(HOLES)))
 
@@ -262,22 +262,22 @@ OURS = {
     str(Open("w", asked(watching(create("a", "f")), "ann"), 1)): '"watch_id":"-1"',
     str(Open("w", watching(create("a", "c")), 1)): '"watch_id":"-1"',
 }
-"""What later versions of etcd refuse, with their codes, and 3.5.1 lets through or has no code for.
+"""Requests that later versions of etcd refuse, but that 3.5.1 allows or gives no error code.
 
-And a watch that is open: etcd goes on with it when its user is gone.
+Also an open watch, which etcd continues after its user is deleted.
 """
 
 
 def signed(step: Call, **claims: Any) -> Call:
-    """Return a call with a signed token that says so."""
+    """Return the call with a JWT that has these claims."""
     token = jwt.encode({"username": "ann", "exp": 1 << 32, **claims}, SECRET, "HS256")
     return step._replace(headers=(("Authorization", token),))
 
 
 REVISION = 7
-"""That of the users, once all of ``SIGNED`` up to enable has been done."""
+"""The auth store's revision after the steps of ``SIGNED`` up to "enable"."""
 
-# not among them: claims of another kind, and none, end etcd 3.5.1
+# Claims that are missing or of the wrong type are not tested, because they crash etcd 3.5.1.
 SIGNED = (
     auth("user/add", name="root", password="r"),
     auth("user/grant", user="root", role="root"),
@@ -311,7 +311,7 @@ SINCE = (
     asked(range_("a"), "ann"),
 )
 OLD = tuple((len(SIGNED) + place, "revision of auth store is old") for place in range(4))
-"""What a token is answered after a change of users: 3.5.1 has other words for it, and lets root go on."""
+"""Errors for a token older than a change of users. etcd 3.5.1 words them differently, and exempts root."""
 
 
 NOBODY, JUNK = "", "junk"
@@ -320,17 +320,17 @@ TELLS: dict[str, str] = {
     JUNK: "etcdserver: invalid auth token",
     "ann": "etcdserver: permission denied",
 }
-"""What raftkv, and later versions of etcd, tell those who may not call."""
+"""The error that raftkv and later versions of etcd return to each unauthorized caller."""
 
 NOT_ASKED = (
-    *("auth/", "watch", "election/observe", "maintenance/snapshot", "kv/lease/"),  # in other cases
-    "maintenance/hashkv",  # not there in 3.5.1
+    *("auth/", "watch", "election/observe", "maintenance/snapshot", "kv/lease/"),  # covered by other cases
+    "maintenance/hashkv",  # missing in 3.5.1
     "cluster/member/promote",  # 3.5.1 may never answer
 )
 
 NOT_FOR_ROOT = (
-    "cluster/member/update",  # refused for its URLs here, for its member there
-    *("kv/compaction", "lease/leases"),  # nobody has compacted and made a lease there before
+    "cluster/member/update",  # the two systems refuse it for different reasons
+    *("kv/compaction", "lease/leases"),  # etcd's state differs, because it allowed earlier calls
     "maintenance/defragment",
 )
 
@@ -353,11 +353,11 @@ CLOSED: dict[str, tuple[str, ...]] = {
     ),
     "root": (),
 }
-"""Doors that 3.5.1 leaves open, or has no code for."""
+"""Caller -> the calls that raftkv refuses, but that etcd 3.5.1 allows or gives no error code."""
 
 
 def calls_of(who: str) -> Iterator[tuple[str, Call]]:
-    """Yield each call of the API, asked by somebody, with its path."""
+    """Yield the path and the request of each API call, made by this caller."""
     for number, path in enumerate({**PATHS, **CONCURRENCY_PATHS}):
         short = path.removeprefix("/v3/")
         if short.startswith(NOT_ASKED) or (who == "root" and short in NOT_FOR_ROOT):
@@ -369,7 +369,7 @@ def calls_of(who: str) -> Iterator[tuple[str, Call]]:
 
 
 def every_call() -> Case:
-    """Return a case in which everybody makes every call."""
+    """Return a case in which every caller makes every call."""
     steps = list(RIGHTS[: RIGHTS.index(login("ann", "a")) + 1])
     ours = []
     for who, closed in CLOSED.items():
@@ -386,7 +386,7 @@ def _plain(steps: tuple[Step, ...]) -> Case:
 
 
 def cases(folder: Path) -> dict[str, Case]:
-    """Return all cases by what they are about; ``folder`` gets the secret that signs tokens."""
+    """Return all cases by name. The JWT secret is written to ``folder``."""
     secret = folder / "secret"
     secret.write_bytes(SECRET)
     jwt_flags = (*FLAGS, ("auth_token", f"jwt,sign-method=HS256,priv-key={secret},ttl=10m"))

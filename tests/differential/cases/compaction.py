@@ -1,4 +1,4 @@
-"""Compaction."""
+"""Cases for compaction."""
 
 from tests.differential.calls import call, compact, delete, everything, op_range, put, range_, txn
 from tests.differential.steps import case

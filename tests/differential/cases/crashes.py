@@ -1,4 +1,4 @@
-"""What stops a real etcd, and is only sent to raftkv: refused with code 3, and the member goes on."""
+"""Requests that crash etcd, and so are sent only to raftkv, which must refuse them with code 3."""
 
 from tests.differential.calls import call, range_
 from tests.differential.cases.members import UNKNOWN, update
@@ -26,4 +26,4 @@ CASES: dict[str, list[tuple[Call, str]]] = {
     ],
     "2.7.update-empty": [(update("@{member}"), "etcdserver: given member URLs are invalid")],
 }
-"""Line -> requests after STATUS, each with the text of its refusal."""
+"""Checklist line -> requests to send after STATUS, each with its expected error."""

@@ -1,8 +1,8 @@
-"""Sessions that real etcdctls have with three members, besides those of ``tests/cli/sessions.py``.
+"""etcdctl sessions against three members, in addition to those of ``tests/cli/sessions.py``.
 
-``ID1``, ``URL1`` and ``PEER1`` stand for the first member's id and URLs, in the order of ids. It leads when a
-session begins, and is asked unless a line has ``--endpoints``. ``^C 3`` behind a command: interrupted once it
-has printed three lines. Lines in parentheses are done by the test.
+``ID1``, ``URL1`` and ``PEER1`` stand for the id and URLs of the member with the lowest id. It is leader when
+a session starts, and is the endpoint unless a line has ``--endpoints``. ``^C 3`` after a command interrupts
+it once it has printed three lines. Lines in parentheses are actions of the test.
 """
 
 from tests.cli.sessions import SESSIONS as DOCUMENTED
@@ -11,7 +11,7 @@ ALL = "--endpoints=URL1,URL2,URL3"
 RAISED = "(the alarm NOSPACE is raised)"
 JOINED = "(the new member starts)"
 CONNECTED = "(the members have been connected for five seconds)"
-"""Before that no member may be added."""
+"""No member may be added before this."""
 
 GUARD = r"""< mod("foo") > "0"\n\nput foo new --prev-kv\nget foo\ndel foo\n\nget foo\n\n"""
 
@@ -232,12 +232,12 @@ OWN = {
 SESSIONS = {name: text for name, text in DOCUMENTED.items() if name not in ("cluster", "users")} | OWN
 
 LONG: dict[str, str] = {"datascale": "check datascale --load=s", "perf": "check perf --load=s"}
-"""What takes a minute, or puts so much that it may take one."""
+"""Sessions that can take a minute."""
 
 NEWER = ("auth status", "watch foo --rev=@1 --progress-notify")
-"""How lines begin that etcdctl 3.4 does not understand."""
+"""Prefixes of the commands that etcdctl 3.4 does not support."""
 
 DIFFERENT: dict[str, str] = {
     "snapshot status FOLDER/backup": "it expects a bbolt file, so use `raftkv snapshot status`",
 }
-"""Line -> why raftkv has another answer."""
+"""Command -> the reason why its output differs with raftkv."""

@@ -253,7 +253,7 @@ SIZES = (
 
 
 def bodies() -> list[Case]:
-    """Keys and values of odd bytes come back as they went."""
+    """Return cases with unusual bytes in keys and values."""
     odd: list[Any] = [b"\0", b"\0\0", b"\xff", b"\xff\xff", "\x7f", b"\xc3\x28", b'"\\', "é", b"a" * 5000]
     return [
         case(

@@ -1,4 +1,4 @@
-"""Leases: what is granted, what goes with them, how long they last."""
+"""Cases for leases: granting, attached keys and expiry."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Leases: each form of a request, and what keys and alarms do to them."""
+"""Cases for each form of a lease request, and for leases with keys and alarms."""
 
 import json
 from typing import Any

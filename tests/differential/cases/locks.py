@@ -42,7 +42,7 @@ def observe(name: str) -> Call:
 
 
 def both_wait(prefix: str) -> Until:
-    """Wait until two keys are there, so that the second one's owner waits."""
+    """Wait until two keys exist, which means that the second one's owner is waiting."""
     return Until(range_(f"{prefix}/", f"{prefix}0"), '"count":"2"')
 
 

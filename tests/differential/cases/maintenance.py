@@ -30,7 +30,7 @@ def alarm(action: Any, name: Any, member: Any = "@{member}") -> Call:
 
 
 def raised(lines: str, name: str, *steps: Any, member: str = "@{member}") -> Case:
-    """What is answered while an alarm is raised; it is cleared again."""
+    """Return a case that runs its steps while an alarm is raised, and then clears it."""
     return case(
         lines,
         put("a", "1"),

@@ -1,4 +1,4 @@
-"""Changes of the members."""
+"""Cases for membership changes."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -28,7 +28,7 @@ def promote(member: Any) -> Call:
 
 
 def apart(*steps: Step) -> Iterator[Step]:
-    """Put a write behind each step: etcd drops a change, and never answers, while it applies another one."""
+    """Follow each step with a write: etcd silently drops a change while it is applying another."""
     for step in steps:
         yield step
         yield put("fence")

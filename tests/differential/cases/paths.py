@@ -1,4 +1,4 @@
-"""Paths, methods, and what stands in headers."""
+"""Cases for paths, methods and headers."""
 
 from tests.differential.calls import call, everything, get, put, range_, raw
 from tests.differential.steps import FRESH, Call, case
@@ -187,7 +187,7 @@ HOSTS = [
         "2.6.cors",
         *(
             step
-            for origin in ("http://good.example:80", "")  # pages of others are answered, by etcd alone
+            for origin in ("http://good.example:80", "")  # only etcd answers other origins
             for step in (
                 get("/version", headers=(("Origin", origin),)),
                 get("/v3/kv/range", "OPTIONS", headers=(("Origin", origin),)),

@@ -1,4 +1,4 @@
-"""JSON as requests may have it, each input in a case of its own."""
+"""Cases for the JSON syntax of requests, one per input."""
 
 from tests.differential.calls import everything, range_, raw
 from tests.differential.cases.scalars import KEYS, each

@@ -8,7 +8,7 @@ ALL_KEYS = '"key":"AA==","range_end":"AA=="'
 
 
 def each(lines: str, path: str, bodies: list[str], *after: Step) -> list[Case]:
-    """One case a body, on the keys a, b and c."""
+    """Return one case per body, each starting with the keys a, b and c."""
     return [case(lines, *KEYS, raw(path, body), *after) for body in bodies]
 
 

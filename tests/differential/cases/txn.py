@@ -33,7 +33,7 @@ NUMBERS = {
 
 
 def compares() -> list[Case]:
-    """Every target with every result, on keys that are there and that are not, and on ranges."""
+    """Return cases for every compare target and result, on existing keys, missing keys and ranges."""
     found = []
     for (target, (name, values)), result in product(NUMBERS.items(), RESULTS):
         conditions: list[dict[str, Any]] = [

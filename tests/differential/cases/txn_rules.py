@@ -1,4 +1,4 @@
-"""Transactions that are refused: operations on one key, too many, and what is checked first."""
+"""Cases for refused transactions: duplicate keys, too many operations, and the order of checks."""
 
 from itertools import product
 from typing import Any
@@ -20,7 +20,7 @@ from tests.differential.steps import Case, case
 
 
 def duplicates() -> list[Case]:
-    """Pairs of operations on one key in one list, and in lists below it."""
+    """Return cases with two operations on one key, in the same list or in nested ones."""
     single = {
         "put": op_put("k", "1"),
         "delete": op_delete("k"),

@@ -1,4 +1,4 @@
-"""Several watches of one stream, what else may be asked there, and streams that fail."""
+"""Cases for several watches on one stream, control requests, and failing streams."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""The systems that other people's clients of gRPC are tried on: a real etcd, then three members of raftkv."""
+"""Fixtures that run third-party gRPC clients against etcd and against three members of raftkv."""
 
 from collections.abc import Iterator
 from itertools import count
@@ -12,12 +12,12 @@ _numbers = count()
 
 @pytest.fixture(scope="package", params=list(SYSTEMS))
 def urls(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[str]]:
-    """Client URLs of one system for all tests here: what they do is kept apart by ``name``."""
+    """The client URLs of a system that all tests here share; ``name`` keeps their keys apart."""
     with SYSTEMS[request.param](tmp_path_factory.mktemp(request.param), *PROGRESS) as urls:
         yield urls
 
 
 @pytest.fixture
 def name() -> bytes:
-    """What the keys of one test begin with."""
+    """A key prefix that is unique to the test."""
     return b"test-%d/" % next(_numbers)

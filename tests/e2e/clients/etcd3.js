@@ -1,7 +1,6 @@
-// What the README and the documentation of node's etcd3 show, each thing as a story:
+// Scenarios taken from the README and the documentation of the Node client etcd3:
 //     node etcd3.js PREFIX URL...
-// Prints a line a story, as JSON: its name, and what was not as etcd3's users expect it, or null. The package is
-// found by NODE_PATH.
+// Prints one line of JSON per scenario: its name, and its error or null. NODE_PATH must lead to the package.
 'use strict';
 const assert = require('node:assert/strict');
 const { once } = require('node:events');

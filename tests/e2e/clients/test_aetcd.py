@@ -1,4 +1,4 @@
-"""aetcd, a client that others wrote for asyncio, over gRPC: the same on etcd and on raftkv."""
+"""The third-party asyncio client aetcd behaves the same on etcd and on raftkv."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -17,7 +17,7 @@ HOLDERS = 6
 
 @pytest.fixture
 async def clients(urls: list[str]) -> AsyncIterator[list[aetcd.Client]]:
-    """Three clients, each of another member if there are so many."""
+    """Three clients, on different members if there are enough."""
     async with AsyncExitStack() as stack:
         places = [urlsplit(url) for url, _ in zip(cycle(urls), range(3), strict=False)]
         yield [
@@ -41,7 +41,9 @@ async def test_keys_are_written_read_and_deleted(clients: list[aetcd.Client], na
     assert await second.get(name + b"b") is None
 
 
-async def test_a_transaction_does_one_of_two_things(clients: list[aetcd.Client], name: bytes) -> None:
+async def test_transaction_runs_its_success_or_failure_branch(
+    clients: list[aetcd.Client], name: bytes
+) -> None:
     first, second, _ = clients
     await first.put(name, b"1")
     for client, expected in ((first, True), (second, False)):
@@ -64,7 +66,7 @@ async def test_a_key_lives_as_long_as_its_lease_is_renewed(clients: list[aetcd.C
     async with asyncio.timeout(SECONDS):
         while await third.get(name + b"left") is not None:
             assert (await kept.refresh()).TTL == 2
-            await asyncio.sleep(0.2)  # kept alive ten times in its two seconds, while the other one runs out
+            await asyncio.sleep(0.2)  # ten renewals per TTL, while the other lease expires
     assert await kept.keys() == [name + b"kept"]
     assert await kept.granted_ttl() == 2
     await kept.revoke()
@@ -79,7 +81,7 @@ async def test_a_lock_is_held_by_one_at_a_time(clients: list[aetcd.Client], name
         async with client.lock(name, ttl=SECONDS) as lock:
             assert await lock.is_acquired()
             inside.append(number)
-            await asyncio.sleep(0.02)  # long enough inside for a second owner to show
+            await asyncio.sleep(0.02)  # held long enough to expose a second owner
             assert inside == [number]
             inside.clear()
         done.append(number)
@@ -89,7 +91,7 @@ async def test_a_lock_is_held_by_one_at_a_time(clients: list[aetcd.Client], name
     assert sorted(done) == list(range(HOLDERS))
 
 
-async def test_a_watch_begins_where_it_was_told(clients: list[aetcd.Client], name: bytes) -> None:
+async def test_watch_starts_at_the_given_revision(clients: list[aetcd.Client], name: bytes) -> None:
     first, second, third = clients
     await first.put(name + b"a", b"0")
     written = await first.put(name + b"a", b"1")
@@ -112,7 +114,7 @@ async def test_a_watch_begins_where_it_was_told(clients: list[aetcd.Client], nam
     ]
 
 
-async def test_members_and_status_fit(clients: list[aetcd.Client], urls: list[str]) -> None:
+async def test_member_list_and_status_are_consistent(clients: list[aetcd.Client], urls: list[str]) -> None:
     members = [member async for member in clients[0].members()]
     assert sorted(url for member in members for url in member.client_urls) == sorted(urls)
     statuses = [await client.status() for client in clients]

@@ -1,4 +1,4 @@
-"""etcd_client, a client that others wrote in Rust, over gRPC: the same on etcd and on raftkv."""
+"""The third-party Rust client etcd_client behaves the same on etcd and on raftkv."""
 
 import asyncio
 
@@ -30,7 +30,7 @@ async def test_keys_are_written_read_and_deleted(client: Client, name: bytes) ->
         assert await etcd.keys_prefix(name) == []
 
 
-async def test_a_transaction_does_one_of_two_things(client: Client, name: bytes) -> None:
+async def test_transaction_runs_its_success_or_failure_branch(client: Client, name: bytes) -> None:
     async with client.connect() as etcd:
         create = (
             Txn()
@@ -45,14 +45,14 @@ async def test_a_transaction_does_one_of_two_things(client: Client, name: bytes)
 
 
 async def test_a_lock_is_held_by_one_at_a_time(client: Client, name: bytes) -> None:
-    """It is etcd's own lock service, and waits there."""
+    """This client uses the server's lock service, so it waits on the server."""
     inside: list[int] = []
     done: list[int] = []
 
     async def turn(number: int) -> None:
         async with client.with_lock(EtcdLockOption(lock_name=name, timeout=SECONDS, ttl=SECONDS)):
             inside.append(number)
-            await asyncio.sleep(0.02)  # long enough inside for a second owner to show
+            await asyncio.sleep(0.02)  # held long enough to expose a second owner
             assert inside == [number]
             inside.clear()
         done.append(number)
@@ -61,7 +61,7 @@ async def test_a_lock_is_held_by_one_at_a_time(client: Client, name: bytes) -> N
     assert sorted(done) == list(range(HOLDERS))
 
 
-async def test_a_watch_sees_what_happens(client: Client, name: bytes) -> None:
+async def test_watch_receives_the_changes_under_its_prefix(client: Client, name: bytes) -> None:
     ready = CondVar()
     seen = []
 

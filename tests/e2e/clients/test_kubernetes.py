@@ -1,4 +1,4 @@
-"""What kube-apiserver does with etcd, over gRPC: the same on etcd and on raftkv. See docs/kubernetes.md."""
+"""kube-apiserver's use of etcd works the same on etcd and on raftkv. See docs/kubernetes.md."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -23,7 +23,7 @@ COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 
 @pytest.fixture
 async def storages(urls: list[str], name: bytes) -> AsyncIterator[list[Storage]]:
-    """One resource in three API servers, each at another member if there are so many."""
+    """One resource in three API servers, on different members if there are enough."""
     prefix = prefix_of(name[:-1].decode())
     async with AsyncExitStack() as stack:
         clients = [Client(url) for url, _ in zip(cycle(urls), range(3), strict=False)]
@@ -33,24 +33,24 @@ async def storages(urls: list[str], name: bytes) -> AsyncIterator[list[Storage]]
 
 
 class Told:
-    """What a watch says, to be waited for."""
+    """A background watch whose responses can be awaited."""
 
     def __init__(self, storage: Storage, revision: int) -> None:
         self._replies: asyncio.Queue[Any] = asyncio.Queue()
         self._task = asyncio.create_task(watch(storage.client, storage.prefix, revision, self._replies.put))
 
     async def next(self) -> Any:
-        """The next reply, or what the watch raised."""
+        """Return the next response, or raise the watch's error."""
         reply = asyncio.create_task(self._replies.get())
         done, _ = await asyncio.wait([reply, self._task], timeout=SECONDS, return_when="FIRST_COMPLETED")
-        assert done, "the watch says nothing"
+        assert done, "no response from the watch"
         if reply in done:
             return reply.result()
         reply.cancel()
         return self._task.result()
 
     async def changes(self, number: int) -> list[tuple[bytes, Object | None, int, Object | None]]:
-        """The next changes, whatever is said between them."""
+        """Return the next changes, skipping progress notifications."""
         found: list[tuple[bytes, Object | None, int, Object | None]] = []
         while len(found) < number:
             found += changes(await self.next())
@@ -61,7 +61,7 @@ class Told:
         await asyncio.wait([self._task])
 
 
-async def test_a_list_in_pages_is_of_one_revision(storages: list[Storage]) -> None:
+async def test_paginated_list_reads_one_revision(storages: list[Storage]) -> None:
     first, second, _ = storages
     keys = [first.prefix + b"default/%d" % number for number in range(7)]
     for key in keys:
@@ -80,7 +80,7 @@ async def test_a_list_in_pages_is_of_one_revision(storages: list[Storage]) -> No
     assert await second.count() == 8
 
 
-async def test_lists_of_many_megabytes_come_whole(storages: list[Storage]) -> None:
+async def test_lists_of_many_megabytes_are_complete(storages: list[Storage]) -> None:
     """The first list of a large resource is one page of up to 10,000 objects."""
     prefix, value = storages[0].prefix, bytes(2000)
     for first in range(0, 5000, 100):
@@ -90,7 +90,7 @@ async def test_lists_of_many_megabytes_come_whole(storages: list[Storage]) -> No
     assert [len(page.kvs) for page in pages] == [5000] * 6
 
 
-async def test_who_comes_second_is_told_what_is_there(storages: list[Storage]) -> None:
+async def test_conflicting_write_returns_the_current_object(storages: list[Storage]) -> None:
     first, second, third = storages
     key = first.prefix + b"default/one"
     created = await first.create(key, b"1")
@@ -111,7 +111,7 @@ async def test_who_comes_second_is_told_what_is_there(storages: list[Storage]) -
     assert await first.get(key) is None
 
 
-async def test_a_watch_goes_on_where_the_list_ended(storages: list[Storage]) -> None:
+async def test_watch_continues_from_the_revision_of_the_list(storages: list[Storage]) -> None:
     first, second, third = storages
     key = first.prefix + b"default/one"
     created = await first.create(key, b"1")
@@ -129,7 +129,7 @@ async def test_a_watch_goes_on_where_the_list_ended(storages: list[Storage]) -> 
     await told.end()
 
 
-async def test_a_quiet_watch_is_told_how_far_it_is(storages: list[Storage]) -> None:
+async def test_idle_watch_receives_progress_notifications(storages: list[Storage]) -> None:
     first, second, _ = storages
     told = Told(first, (await first.list()).revision)
     elsewhere = Storage(second.client, prefix_of("elsewhere"))
@@ -148,7 +148,7 @@ async def test_one_api_server_compacts_in_each_round(storages: list[Storage]) ->
     page = await storages[0].page(1)
     await storages[0].create(key + b"-more", b"2")
     for compactor in compactors:
-        assert await compactor.round() == 0  # they get to know each other
+        assert await compactor.round() == 0  # the first round only learns the key's version
     to = max(compactor.revision for compactor in compactors)
     rounds = await asyncio.gather(*(compactor.round() for compactor in compactors))
     assert sorted(rounds)[:2] == [0, 0]
@@ -162,7 +162,7 @@ async def test_one_api_server_compacts_in_each_round(storages: list[Storage]) ->
         await told.next()
 
 
-async def test_objects_that_live_equally_long_share_a_lease(storages: list[Storage]) -> None:
+async def test_objects_with_the_same_ttl_share_a_lease(storages: list[Storage]) -> None:
     first, second, third = storages
     leases = Leases(first.client, monotonic)
     held = [await leases.lease(3600) for _ in range(1001)]

@@ -1,4 +1,4 @@
-"""etcd3, the client of node's users, unmodified, over gRPC: its stories end well on etcd and on raftkv."""
+"""The unmodified Node client etcd3 passes the scenarios of etcd3.js on etcd and on raftkv."""
 
 import json
 import os
@@ -19,7 +19,7 @@ SECONDS = 60
 
 @pytest.fixture(scope="session")
 def modules(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Where node finds the package."""
+    """Install the package and return its node_modules directory."""
     npm = require("npm")
     folder = tmp_path_factory.mktemp("node")
     command = [npm, "install", "--no-audit", "--no-fund", "--prefix", str(folder), PACKAGE]
@@ -30,7 +30,7 @@ def modules(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def told(urls: list[str], modules: Path) -> dict[str, str | None]:
-    """What was wrong in each story. All are told at once: to load etcd3 takes longer than one."""
+    """The error of each scenario, or None. All run in one process, because loading etcd3 is slow."""
     done = subprocess.run(
         ["node", str(SCRIPT), "node/", *urls],
         env=os.environ | {"NODE_PATH": str(modules)},
@@ -44,9 +44,9 @@ def told(urls: list[str], modules: Path) -> dict[str, str | None]:
 
 
 @pytest.mark.parametrize("story", STORIES)
-def test_a_story_of_etcd3_ends_well(story: str, told: dict[str, str | None]) -> None:
+def test_etcd3_scenario_passes(story: str, told: dict[str, str | None]) -> None:
     assert told[story] is None, told[story]
 
 
-def test_no_story_is_left_out(told: dict[str, str | None]) -> None:
+def test_every_scenario_is_listed(told: dict[str, str | None]) -> None:
     assert sorted(told) == sorted(STORIES)

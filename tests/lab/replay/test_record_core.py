@@ -24,7 +24,7 @@ def read(path: Path) -> list[Record]:
 
 
 def check_replayed(records: list[Record]) -> None:
-    """Check that every effect and digest comes again, and that the run was one worth recording."""
+    """Check that the replay reproduces every effect and digest, and that the run was not trivial."""
     assert replay(records, make_core) == (len(records), 0, None)
     assert records[0].call == START
     assert {"tick", "ready", "persisted", "applied"} <= {record.call for record in records}
@@ -32,7 +32,7 @@ def check_replayed(records: list[Record]) -> None:
 
 
 @pytest.mark.parametrize("checked", ["false", "true"])
-async def test_a_member_alone_is_replayed_and_so_is_its_next_start(
+async def test_single_member_is_replayed_before_and_after_a_restart(
     make_config: Callable[..., Config], tmp_path: Path, checked: str
 ) -> None:
     config = make_config(record_core=str(tmp_path / "first"), check_rules=checked)
@@ -59,7 +59,7 @@ async def test_a_member_alone_is_replayed_and_so_is_its_next_start(
 async def test_three_members_are_replayed_through_a_change_of_leader(
     make_config: Callable[..., Config], tmp_path: Path
 ) -> None:
-    """With the messages that came and the leases' clocks; each file stands for itself."""
+    """Each recording includes received messages and lease clocks, so it replays on its own."""
     peers = [f"http://127.0.0.1:{free_port()}" for _ in range(3)]
     cluster = ",".join(f"n{i}={url}" for i, url in enumerate(peers, 1))
     configs = [
@@ -91,14 +91,16 @@ async def test_three_members_are_replayed_through_a_change_of_leader(
         assert sum(record.call == "step" for record in records) > 10
 
 
-async def test_a_record_is_not_written_over(make_config: Callable[..., Config], tmp_path: Path) -> None:
+async def test_existing_recording_is_not_overwritten(
+    make_config: Callable[..., Config], tmp_path: Path
+) -> None:
     (tmp_path / "record").write_bytes(b"of a crash")
     with pytest.raises(ConfigError, match=r"--record-core .*record: the file exists"):
         await start(make_config(record_core=str(tmp_path / "record")))
     assert (tmp_path / "record").read_bytes() == b"of a crash"
 
 
-async def test_a_file_that_can_not_be_made_is_named(
+async def test_error_names_the_file_that_cannot_be_created(
     make_config: Callable[..., Config], tmp_path: Path
 ) -> None:
     with pytest.raises(ConfigError, match=r"--record-core .*: No such file or directory"):

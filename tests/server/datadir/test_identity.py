@@ -1,4 +1,4 @@
-"""After the first start, the data directory decides who a member is."""
+"""After the first start, the data directory determines a member's identity."""
 
 from pathlib import Path
 
@@ -130,7 +130,7 @@ async def test_the_name_or_url_of_another_member_is_refused(tmp_path, origin):
         assert member.warnings() == []
 
 
-async def test_a_directory_restored_without_flags_starts_alone_but_not_as_one_of_several(tmp_path):
+async def test_directory_restored_without_flags_starts_only_as_a_single_member(tmp_path):
     flags = plan(tmp_path, 3)[0]
     await restored(data_dir=flags["data_dir"])
     for state in ("new", "new", "existing"):

@@ -111,7 +111,7 @@ async def test_the_previous_files_are_kept_and_each_force_makes_another_cluster(
         assert second.node.cluster_id != first.node.cluster_id
 
 
-async def test_a_flag_left_set_ejects_nobody_and_works_again_after_a_start_without_it(cluster, tmp_path):
+async def test_force_flag_left_set_is_ignored_until_a_start_without_it(cluster, tmp_path):
     n1, n2, _ = cluster
     shutil.rmtree(tmp_path / "n2")
     n2 |= {"initial_cluster": n2["initial_cluster"].rpartition(",")[0], "initial_cluster_state": "existing"}

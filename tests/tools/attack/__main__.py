@@ -1,10 +1,10 @@
-"""Attack the leader of three members, and see what honest clients of it keep.
+"""Measures how well the leader of a local cluster serves honest clients under denial-of-service load.
 
     python -m tests.tools.attack [ATTACK ...|all] [--seconds S] [--rounds K] [--json] [--write]
 
-Each attack takes K rounds of S seconds, some take longer ones, and as long again for the comparison; all of
-them take some eight minutes. What is missed of the goals is told, and then the exit status is 1. ``--write``
-brings the figures to ``docs/reports/attacks.md``.
+Each attack runs for K rounds of S seconds (a few need longer rounds), and the baseline as long again; all of
+them take about eight minutes. Missed goals are printed and make the exit status 1. ``--write`` updates
+``docs/reports/attacks.md``.
 """
 
 import argparse
@@ -17,7 +17,9 @@ from tests.tools.attack.page import ATTACKS, missed, write_page
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m tests.tools.attack", description="Attack a cluster.")
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.tools.attack", description="Attack a temporary local cluster."
+    )
     parser.add_argument(
         "attacks",
         nargs="*",
@@ -26,14 +28,14 @@ def main() -> int:
         metavar="ATTACK",
         help=f"{', '.join(ATTACKS)} or all",
     )
-    parser.add_argument("--seconds", type=float, default=3, metavar="S", help="of a round (default: 3)")
-    parser.add_argument("--rounds", type=int, default=2, metavar="K", help="of each attack (default: 2)")
+    parser.add_argument("--seconds", type=float, default=3, metavar="S", help="per round (default: 3)")
+    parser.add_argument("--rounds", type=int, default=2, metavar="K", help="per attack (default: 2)")
     parser.add_argument("--json", action="store_true", help="print a line of JSON for each")
-    parser.add_argument("--write", action="store_true", help="bring the figures to docs/reports/attacks.md")
+    parser.add_argument("--write", action="store_true", help="update docs/reports/attacks.md")
     arguments = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the members end too
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # unwind, so that the members are stopped too
     if most_connections() < CONNECTIONS:
-        sys.stderr.write(f"no more than {most_connections()} connections: so few files may be open here\n")
+        sys.stderr.write(f"the open file limit allows only {most_connections()} connections\n")
     failed = 0
     for name in ATTACKS if "all" in arguments.attacks else dict.fromkeys(arguments.attacks):
         result = measure(name, arguments.rounds, arguments.seconds)
@@ -46,7 +48,7 @@ def main() -> int:
 
 
 def told(result: Result) -> str:
-    """Return a result as a line, and what it misses below."""
+    """Format a result as a line, followed by its missed goals."""
     line = (
         f"{result.attack:<10} {result.rate:>9,.0f}/s with {result.core:.2f} of a core  honest share "
         f"{result.share:.0%} ({result.answers:,}/s)  {result.memory} of {result.bound} MiB"

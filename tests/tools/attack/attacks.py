@@ -1,8 +1,8 @@
-"""What attackers do to one member. Each is a process of its own, held to a share of a core.
+"""The attacks on a local member. Each runs in its own process, limited to a share of a core.
 
     python -m tests.tools.attack.attacks NAME PORT SECONDS SHARE CONNECTIONS
 
-It prints a line when it is prepared, begins when it is given one, and tells at its end what it reached.
+The process prints a line when it is ready, starts when it reads a line, and finally prints its statistics.
 """
 
 import asyncio
@@ -42,7 +42,7 @@ from tests.tools.attack.pace import Pace, burn
 
 HOST: Final = "127.0.0.1"
 AT_ONCE: Final = 32
-"""Connections of an attack that needs no more."""
+"""Default number of connections of an attack."""
 
 KIB: Final = 1024
 MIB: Final = 1024 * KIB
@@ -57,7 +57,7 @@ Connection: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 @dataclass
 class Target:
-    """The member at ``port``, the pace of who attacks it, and connections: how many, and those prepared."""
+    """The member's port, the attacker's pacing, and the allowed and the already opened connections."""
 
     port: int
     pace: Pace
@@ -67,7 +67,7 @@ class Target:
 
     @asynccontextmanager
     async def connect(self) -> AsyncGenerator[Connection, None]:
-        """Connect; the end is a reset, so that no port of this side stays taken for a minute."""
+        """Connect, and close with a reset so that the local port does not stay in TIME_WAIT."""
         reader, writer = self.open.pop() if self.open else await asyncio.open_connection(HOST, self.port)
         writer.get_extra_info("socket").setsockopt(SOL_SOCKET, SO_LINGER, pack("ii", 1, 0))
         try:
@@ -77,7 +77,7 @@ class Target:
 
 
 async def again(attack: Attack, target: Target) -> None:
-    """Begin anew whenever the member ends it."""
+    """Repeat an attack whenever the member closes the connection."""
     while True:
         with suppress(OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
             await attack(target)
@@ -92,7 +92,7 @@ async def together(attack: Attack, target: Target, count: int = AT_ONCE) -> None
 
 
 async def drop_answers(reader: asyncio.StreamReader) -> None:
-    """Take what comes until the member ends it."""
+    """Read and discard data until the member closes the connection."""
     with suppress(OSError):
         while await reader.read(MIB):
             pass
@@ -102,7 +102,7 @@ async def drop_answers(reader: asyncio.StreamReader) -> None:
 
 
 async def slowloris(target: Target) -> None:
-    """Begin a request on each of very many connections, and go on a byte at a time."""
+    """Keep an unfinished request on each of many connections, adding one byte per second."""
 
     async def crawl(target: Target) -> None:
         async with target.connect() as (reader, writer):
@@ -120,7 +120,7 @@ async def silent(target: Target) -> None:
 
     async def begin(target: Target) -> None:
         async with target.connect() as (reader, writer):
-            writer.write(b"P")  # of POST, or of how HTTP/2 begins
+            writer.write(b"P")  # could start POST or the HTTP/2 preface
             await target.pace.sent()
             await drop_answers(reader)
 
@@ -128,7 +128,7 @@ async def silent(target: Target) -> None:
 
 
 async def connects(target: Target) -> None:
-    """Connect, and be gone."""
+    """Open connections and reset them immediately."""
 
     async def connect(target: Target) -> None:
         async with target.connect():
@@ -141,7 +141,7 @@ async def connects(target: Target) -> None:
 
 
 async def body(target: Target) -> None:
-    """Send a body of a gigabyte; every other time without saying so before."""
+    """Send bodies of one gigabyte, alternately with a Content-Length and chunked."""
     turns = itertools.count()
 
     async def send(target: Target) -> None:
@@ -159,7 +159,7 @@ async def body(target: Target) -> None:
 
 
 async def calls(target: Target, requests: Iterator[bytes]) -> None:
-    """Send requests of HTTP/1.1, each when the one before is answered."""
+    """Send HTTP/1.1 requests, one at a time on each connection."""
 
     async def call(target: Target) -> None:
         async with target.connect() as (reader, writer):
@@ -179,7 +179,7 @@ async def calls(target: Target, requests: Iterator[bytes]) -> None:
 
 
 def deep_json() -> list[bytes]:
-    """Return JSON of many levels: as many as are read, and as many as fit; ended and not."""
+    """Return deeply nested JSON, complete and truncated, from accepted depths to the largest that fits."""
     shapes = [
         opening * levels + b"1" * is_ended + closing * levels * is_ended
         for opening, closing in ((b"[", b"]"), (b'{"a":', b"}"), (b'{"success":[{"requestTxn":', b"}]}"))
@@ -190,13 +190,13 @@ def deep_json() -> list[bytes]:
 
 
 def alike(count: int) -> list[str]:
-    """Return different names that hash functions without a secret take for the same: "Aa" is "BB"."""
+    """Return distinct names that collide under a common unkeyed hash, for which "Aa" equals "BB"."""
     bits = count.bit_length()
     return ["".join("BB" if number >> bit & 1 else "Aa" for bit in range(bits)) for number in range(count)]
 
 
 def hashes() -> list[bytes]:
-    """Return JSON with names that have the same hash where it is not keyed, and txns with such keys."""
+    """Return requests whose JSON field names, or whose keys, collide under an unkeyed hash."""
     names = json.dumps(dict.fromkeys(alike(19_000), 1)).encode()
     puts = [{"requestPut": {"key": text(name.encode())}} for name in alike(128)]
     txn = json.dumps({"success": puts}).encode()
@@ -207,7 +207,7 @@ def hashes() -> list[bytes]:
 
 
 def grpc_head(path: str, *more: bytes) -> bytes:
-    """Return the headers of a call, compressed by nothing."""
+    """Return the uncompressed header block of a gRPC call."""
     usual = {
         ":method": "POST",
         ":scheme": "http",
@@ -220,13 +220,13 @@ def grpc_head(path: str, *more: bytes) -> bytes:
 
 
 def hello() -> bytes:
-    """Return how a client of HTTP/2 begins; this one takes all that comes."""
+    """Return an HTTP/2 client's preface, with the largest flow-control windows."""
     most = settings({Setting.INITIAL_WINDOW_SIZE: MAX_WINDOW})
     return PREFACE + most + window_update(CONNECTION, MAX_WINDOW - 65_535)
 
 
 async def grpc_calls(target: Target, head: bytes, messages: Iterator[bytes]) -> None:
-    """Send calls of gRPC one behind the other, and take no notice of what comes back."""
+    """Pipeline gRPC calls and discard the responses."""
 
     async def call(target: Target) -> None:
         async with target.connect() as (reader, writer), asyncio.TaskGroup() as group:
@@ -254,13 +254,13 @@ def bomb() -> bytes:
 
 
 def small_bomb() -> bytes:
-    """Return one that is as large as is let in: a put of a value that is too large by a little."""
+    """Return a compressed put that fits the message limit, but whose value is slightly too large."""
     packed = gzip.compress(protobuf.encode(PutRequest(key=b"bomb", value=bytes(2_000_000))), 9)
     return b"\1" + prefix(len(packed))[1:] + packed
 
 
 async def hpack(target: Target) -> None:
-    """Let the member remember a header of 4,000 bytes, and then name it 16,000 times with a byte each."""
+    """Put a header of 4,000 bytes in the HPACK table, then refer to it 16,000 times with one byte each."""
     remembered = b"\x40\x01a" + b"\x7f" + bytes((3900 - 127 & 127 | 128, 3900 - 127 >> 7)) + b"b" * 3900
     first = frame(FrameType.HEADERS, Flag.END_HEADERS | Flag.END_STREAM, 1, grpc_head("/a/b") + remembered)
     second = frame(FrameType.HEADERS, Flag.END_HEADERS | Flag.END_STREAM, 3, b"\xbe" * 16_000)
@@ -279,7 +279,7 @@ WATCH_ALL: Final = prefix(len(_CREATE)) + _CREATE
 
 
 class Watching:
-    """One stream of watches of all keys; it takes what comes."""
+    """A gRPC stream of watches on all keys, whose responses are discarded."""
 
     def __init__(self, connection: Connection) -> None:
         self._reader, self._writer = connection
@@ -292,13 +292,16 @@ class Watching:
         self._reading = asyncio.create_task(self._read())
 
     async def begin(self, pace: Pace) -> None:
-        """Begin watches until the member has taken ``WATCHES``. Raises OSError when it ends that."""
+        """Create watches until the member has consumed ``WATCHES`` requests.
+
+        Raises OSError if it disconnects.
+        """
         while self._taken < WATCHES * len(WATCH_ALL):
             await self._send(WATCH_ALL * WATCHES_AT_ONCE)
             await pace.sent(WATCHES_AT_ONCE)
 
     async def go_on(self, pace: Pace) -> None:
-        """End one watch and begin another, again and again. Raises OSError when the member ends it."""
+        """Keep replacing one watch with another. Raises OSError if the member disconnects."""
         while True:
             cancel = protobuf.encode(WatchRequest(cancel_request=WatchCancelRequest(self._cancelled)))
             self._cancelled += 1
@@ -330,7 +333,7 @@ class Watching:
 
 
 async def watches(target: Target) -> None:
-    """Begin watches of all keys on one stream, and end one for each new one when there are 100,000."""
+    """Create 100,000 watches of all keys on one stream, then cancel one for each new one."""
     while True:
         with suppress(OSError):
             if target.watching is None:
@@ -344,7 +347,7 @@ async def watches(target: Target) -> None:
 
 
 def ranges() -> list[bytes]:
-    """Return reads of all keys: their pairs, in the order of their values, and their number only."""
+    """Return ranges over all keys: plain, sorted by value, count only, and sorted with a limit."""
     everything = {"key": text(b"\0"), "rangeEnd": text(b"\0")}
     kinds: tuple[dict[str, object], ...] = (
         {},
@@ -356,7 +359,7 @@ def ranges() -> list[bytes]:
 
 
 def huge_txns() -> list[bytes]:
-    """Return txns with many operations in one another, and one that writes one and counts all, 127 times."""
+    """Return a txn with many nested operations, and one that writes a key and counts all keys 127 times."""
     nested = TxnRequest(success=[RequestOp(request_range=RangeRequest(b"a"))] * 60)
     put = RequestOp(request_put=PutRequest(b"huge", b"1"))
     wide = TxnRequest(success=[put, *[RequestOp(request_txn=nested)] * 60])
@@ -366,13 +369,13 @@ def huge_txns() -> list[bytes]:
 
 
 def grpc_flood(method: str, *messages: bytes, more: bytes = b"") -> Attack:
-    """Return an attack by calls of etcd's KV service."""
+    """Return an attack that floods a method of the KV service."""
     head, turns = grpc_head(f"/etcdserverpb.KV/{method}", more), itertools.cycle(messages)
     return lambda target: grpc_calls(target, head, turns)
 
 
 def json_flood(requests: Iterable[bytes]) -> Attack:
-    """Return an attack by calls of the JSON gateway."""
+    """Return an attack that floods the JSON gateway."""
     turns = itertools.cycle(requests)
     return lambda target: calls(target, turns)
 
@@ -392,11 +395,11 @@ PREPARE: Final[dict[str, Callable[[], Attack]]] = {
     "ranges": lambda: json_flood(ranges()),
     "nothing": lambda: lambda target: burn(target.pace),
 }
-"""What makes each attack ready; ``nothing`` uses its share up and asks for nothing."""
+"""Name -> a function that prepares the attack. ``nothing`` only burns its CPU share, as the baseline."""
 
 
 async def attack(name: str, port: int, seconds: float, share: float, connections: int) -> None:
-    """Prepare, wait for a line, and attack for so long. Who started this may be gone before that."""
+    """Prepare, wait for a line of input, then attack. Returns early if the parent has exited."""
     begin = PREPARE[name]()
     many = connections if begin in (slowloris, silent) else 0
     opened = [await asyncio.open_connection(HOST, port) for _ in range(many)]

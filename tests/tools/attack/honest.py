@@ -1,4 +1,4 @@
-"""Clients that do what clients do: half of them write, half read, all begin a connection now and then."""
+"""Well-behaved clients: half of them write, half read, and all reconnect periodically."""
 
 import asyncio
 import json
@@ -10,13 +10,13 @@ from typing import Final, NamedTuple
 CLIENTS: Final = 16
 CALLS_OF_A_CONNECTION: Final = 100
 PATIENCE: Final = 5.0
-"""Seconds after which a client gives up; what became of its write is unknown then."""
+"""Seconds after which a client gives up on a request."""
 
 _LENGTH = re.compile(rb"\r\ncontent-length: (\d+)\r\n", re.IGNORECASE)
 
 
 class Served(NamedTuple):
-    """What honest clients got: calls answered in ``seconds``, and what went wrong, by its text."""
+    """The successful calls of the honest clients in ``seconds``, and their errors counted by message."""
 
     answers: int
     seconds: float
@@ -24,12 +24,12 @@ class Served(NamedTuple):
 
     @property
     def rate(self) -> float:
-        """Answers a second."""
+        """Successful calls per second."""
         return self.answers / self.seconds
 
 
 class Connection(asyncio.Protocol):
-    """An HTTP connection for small answers that have a length."""
+    """A minimal HTTP client connection, for small responses with a Content-Length."""
 
     def __init__(self) -> None:
         self._data = b""
@@ -50,12 +50,12 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         if not self._answer.done():
             self._answer.set_exception(ConnectionError("the connection was closed"))
-            self._answer.exception()  # it may be that nobody waits
+            self._answer.exception()  # mark it as retrieved: there may be no waiter
 
     async def ask(self, request: bytes) -> int:
-        """Return the status of the answer. Raises OSError."""
+        """Send a request and return the response's status. Raises OSError."""
         if self._answer.done():
-            self._answer.result()  # closed meanwhile
+            self._answer.result()  # raises, because the connection was closed
         self.transport.write(request)
         answer = await self._answer
         self._data, self._answer = b"", asyncio.get_running_loop().create_future()
@@ -63,7 +63,7 @@ class Connection(asyncio.Protocol):
 
 
 async def serve_honestly(port: int, seconds: float) -> Served:
-    """Let all clients call the member at ``port`` for ``seconds``, one call after the other."""
+    """Run all clients against the member at ``port`` for ``seconds``."""
     answers: Counter[int] = Counter()
     errors: Counter[str] = Counter()
     loop = asyncio.get_running_loop()
@@ -75,7 +75,7 @@ async def serve_honestly(port: int, seconds: float) -> Served:
         client.cancel()
     for ended in await asyncio.gather(*clients, return_exceptions=True):
         if not isinstance(ended, asyncio.CancelledError):
-            raise AssertionError("a client ended by itself") from ended
+            raise AssertionError("a client stopped unexpectedly") from ended
     return Served(answers[200], took, errors)
 
 
@@ -92,7 +92,7 @@ async def _client(port: int, number: int, answers: Counter[int], errors: Counter
 
 
 async def _connection(port: int, call: bytes, answers: Counter[int], errors: Counter[str]) -> None:
-    """Call again and again, then close the connection. Raises OSError and TimeoutError."""
+    """Make a series of calls on one connection. Raises OSError and TimeoutError."""
     loop = asyncio.get_running_loop()
     async with asyncio.timeout(PATIENCE):
         _, connection = await loop.create_connection(Connection, "127.0.0.1", port)
@@ -108,13 +108,13 @@ async def _connection(port: int, call: bytes, answers: Counter[int], errors: Cou
 
 
 def post(path: str, body: bytes, *more: str) -> bytes:
-    """Return a POST as curl sends it, with ``more`` lines of headers."""
+    """Return a POST request, with ``more`` as extra header lines."""
     lines = [f"POST {path} HTTP/1.1", "Host: 127.0.0.1", f"Content-Length: {len(body)}", *more]
     return "\r\n".join([*lines, "", ""]).encode() + body
 
 
 def text(data: bytes) -> str:
-    """Return bytes as the gateway takes them."""
+    """Encode bytes as base64 for the JSON gateway."""
     return b64encode(data).decode()
 
 

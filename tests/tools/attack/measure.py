@@ -1,7 +1,7 @@
-"""Attacks on the leader of three members, and what honest clients of it get meanwhile.
+"""Runs an attack on the leader of a temporary cluster, and measures the honest clients' throughput.
 
-Attack and comparison take turns: after each round of an attack, a process that does nothing runs for as long
-beside the same honest clients, and uses as much processor time as the attacker did.
+Each round of an attack is followed by a baseline round, in which a process that sends nothing burns as much
+CPU time as the attacker did.
 """
 
 import asyncio
@@ -27,19 +27,19 @@ SHARE: Final = 0.5
 CONNECTIONS: Final = 2000
 OWN_FILES: Final = 100
 KEYS: Final = {"ranges": 200_000, "txns": 20_000}
-"""How many keys there are for an attack that reads all of them."""
+"""Number of keys to write first, for the attacks that read all keys."""
 
 VALUE: Final = b"v" * 500
 WRITERS: Final = 32
 PUTS: Final = 16
-"""Of a txn that fills a member: those with more wait for each other."""
+"""Puts per transaction when filling the store; larger transactions would be admitted one at a time."""
 
 LONG: Final = {"watches": 10.0, "ranges": 10.0}
-"""Seconds of a round, at least, of attacks that take so long to become what they are."""
+"""Minimum seconds per round, for attacks that take long to build up."""
 
 WARM_SECONDS: Final = 1.0
 LEAST_CORE: Final = 0.02
-"""Some attackers have to wait for the member nearly all the time."""
+"""Minimum CPU share of the baseline process. Some attackers mostly wait for the member."""
 
 PREPARING_SECONDS: Final = 180.0
 LATE_SECONDS: Final = 20.0
@@ -48,11 +48,11 @@ LATE_SECONDS: Final = 20.0
 BOUNDS: Final = ("max_unfinished_bytes", "max_stream_bytes", "max_uncommitted_bytes")
 CLIENTS_BYTES: Final[int] = sum(Config.__dataclass_fields__[name].default for name in BOUNDS)
 HELD_AT_MOST: Final = (CLIENTS_BYTES + MIN_SNAPSHOT_BYTES) // MIB
-"""MiB that clients can make a member hold beside its data; see ``docs/reference/limits.md``."""
+"""MiB that clients can make a member hold in addition to its data; see ``docs/reference/limits.md``."""
 
 
 class Reached(NamedTuple):
-    """What an attacker reached: what it sent, in how many seconds, with which part of a core."""
+    """An attacker's statistics: the items sent, the seconds taken, and the share of a core used."""
 
     done: int
     seconds: float
@@ -60,7 +60,7 @@ class Reached(NamedTuple):
 
 
 class Round(NamedTuple):
-    """An attack, and what honest clients got beside it and beside a process that does nothing."""
+    """The attacker's statistics, and the honest clients' results under attack and in the baseline."""
 
     reached: Reached
     attacked: Served
@@ -68,10 +68,10 @@ class Round(NamedTuple):
 
 
 class Result(NamedTuple):
-    """What came of an attack. Memory in MiB: the most that a member had, and what it may have.
+    """The result of an attack. ``memory`` is the members' highest peak and ``bound`` its limit, in MiB.
 
-    ``rate``: what the attacker sent a second; ``share``: what honest clients kept, the median of the rounds.
-    ``errors``: what they were told beside the attack, and ``idle_errors`` else, by text.
+    ``rate`` is the items sent per second. ``share`` is the median fraction of their throughput that honest
+    clients kept. ``errors`` and ``idle_errors`` count their errors under attack and in the baseline.
     """
 
     attack: str
@@ -125,7 +125,7 @@ def running(folder: Path) -> Iterator[LocalCluster]:
 
 
 async def fill(port: int, count: int) -> None:
-    """Write keys for who reads them all, half a kilobyte each."""
+    """Write ``count`` keys with 500-byte values."""
     turns = iter(range(0, count, PUTS))
 
     async def write() -> None:
@@ -143,30 +143,30 @@ async def fill(port: int, count: int) -> None:
 
 
 def memory(pid: int | None, field: str) -> int:
-    """Return a member's memory in MiB: ``VmRSS`` what it has, ``VmHWM`` the most it had."""
+    """Return a member's memory in MiB: ``VmRSS`` is the current value, ``VmHWM`` the peak."""
     if pid is None:
-        raise AssertionError("a member has ended")
+        raise AssertionError("a member has exited")
     status = Path(f"/proc/{pid}/status").read_text(encoding="ascii")
     return int(status.partition(f"{field}:")[2].split()[0]) // 1024
 
 
 async def take_turns(name: str, port: int, rounds: int, seconds: float) -> list[Round]:
-    """Attack, and compare, again and again."""
+    """Alternate rounds of the attack and of the baseline."""
     usual = await serve_honestly(port, WARM_SECONDS)
     seconds = max(seconds, LONG.get(name, 0.0))
     found = []
     for _ in range(rounds):
         reached, attacked = await beside(name, port, SHARE, seconds)
-        await serve_honestly(port, WARM_SECONDS)  # the member ends what the attack has left
+        await serve_honestly(port, WARM_SECONDS)  # let the member finish the attack's backlog
         _, idle = await beside("nothing", port, max(reached.core, LEAST_CORE), seconds)
-        if idle.rate < usual.rate / 2:  # the attack has left so much to do that this is no comparison
+        if idle.rate < usual.rate / 2:  # a remaining backlog spoiled the baseline
             idle = usual._replace(errors=idle.errors)
         found.append(Round(reached, attacked, idle))
     return found
 
 
 async def beside(name: str, port: int, share: float, seconds: float) -> tuple[Reached, Served]:
-    """Serve honest clients while another process attacks with a share of a core."""
+    """Run the honest clients while another process attacks with a share of a core."""
     command = (
         "-m",
         "tests.tools.attack.attacks",
@@ -194,7 +194,7 @@ async def beside(name: str, port: int, share: float, seconds: float) -> tuple[Re
 
 
 def summary(name: str, found: Sequence[Round], *, leader_stayed: bool, memory: int, bound: int) -> Result:
-    """Return what the rounds come to."""
+    """Combine the rounds into a result."""
     errors = sum((one.attacked.errors for one in found), Counter[str]())
     idle_errors = sum((one.idle.errors for one in found), Counter[str]())
     return Result(

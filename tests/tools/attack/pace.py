@@ -1,4 +1,4 @@
-"""How a process keeps to a share of one core, and tells what it reached."""
+"""Limits a process to a share of one core, and reports its statistics."""
 
 import asyncio
 import json
@@ -7,13 +7,13 @@ import time
 from typing import Final
 
 LONGEST_STEP: Final = 0.002
-"""Seconds of work between two looks at the clock, in a process that only burns time."""
+"""Seconds that ``burn`` spins between two checks of its pace."""
 
 
 class Pace:
-    """Holds this process to ``share`` of a core: it sleeps when it is ahead. ``done`` counts what was sent.
+    """Limits this process to ``share`` of a core by sleeping. ``done`` counts the items sent.
 
-    Processor time of the system's calls counts too, so sending is not free.
+    System CPU time counts too, so sending is not free.
     """
 
     def __init__(self, share: float) -> None:
@@ -22,37 +22,37 @@ class Pace:
         self.restart()
 
     def restart(self) -> None:
-        """Begin to measure: what was used before, to prepare, does not count."""
+        """Start measuring from now, excluding the time spent on preparation."""
         self._begin, self._used = time.monotonic(), time.process_time()
 
     async def keep(self) -> None:
-        """Return when this process may go on."""
+        """Sleep until the process is back within its share."""
         ahead = self.used - self._share * self.seconds
         await asyncio.sleep(max(0.0, ahead / self._share))
 
     async def sent(self, count: int = 1) -> None:
-        """Count what was sent, and return when more may be."""
+        """Count the items sent, and sleep until more may be sent."""
         self.done += count
         await self.keep()
 
     @property
     def seconds(self) -> float:
-        """Since the beginning."""
+        """Wall-clock seconds since the start."""
         return time.monotonic() - self._begin
 
     @property
     def used(self) -> float:
-        """Seconds of processor time since the beginning."""
+        """CPU seconds since the start."""
         return time.process_time() - self._used
 
     def tell(self) -> None:
-        """Print what was reached, for who started this process."""
+        """Print the statistics as JSON for the parent process."""
         told = {"done": self.done, "seconds": self.seconds, "core": self.used / self.seconds}
         sys.stdout.write(json.dumps(told) + "\n")
 
 
 async def burn(pace: Pace) -> None:
-    """Use up the share, and do nothing with it."""
+    """Spin to use up the CPU share."""
     while True:
         end = time.process_time() + LONGEST_STEP
         while time.process_time() < end:

@@ -1,4 +1,4 @@
-"""``docs/reports/attacks.md``: what each attack reached, and what honest clients kept."""
+"""Generates ``docs/reports/attacks.md`` from the results of attacks."""
 
 import re
 from pathlib import Path
@@ -24,7 +24,7 @@ ATTACKS: Final = {
     "watching": "100,000 such watches are there already, and others take their place",
     "ranges": "reads of 200,000 keys, 100 MB: their pairs, sorted by value, and counted",
 }
-"""What is sent, by the names of the attacks."""
+"""Attack name -> its description in the report."""
 
 HEAD = """\
 # Under attack
@@ -49,26 +49,26 @@ _ROW = re.compile(r"^\| `(\w+)` \| [^|]* \| (.*) \|$", re.MULTILINE)
 
 
 def missed(result: Result) -> list[str]:
-    """Return what is below the goals, and which errors honest clients saw."""
+    """Return a line for each missed goal."""
     found = []
     if not result.leader_stayed:
-        found.append("MISSED: the leader did not stay")
+        found.append("MISSED: the leader changed")
     if result.memory > result.bound:
-        found.append("MISSED: a member took more memory than it may")
+        found.append("MISSED: a member exceeded its memory bound")
     if result.share < LEAST_SHARE:
-        found.append("MISSED: honest clients kept too little")
+        found.append("MISSED: honest clients lost too much throughput")
     if result.errors:
         found.append(f"MISSED: honest clients saw errors: {told(result.errors)}")
     return found
 
 
 def told(errors: dict[str, int]) -> str:
-    """Return errors and how often each came."""
+    """Format errors with their counts."""
     return ", ".join(f"{count} x {text}" for text, count in errors.items()) or "none"
 
 
 def cells(result: Result) -> str:
-    """Return what the table says of a result."""
+    """Format a result as table cells."""
     leader = "stayed" if result.leader_stayed else "**changed**"
     share = f"{result.share:.0%}"
     return " | ".join(
@@ -85,7 +85,7 @@ def cells(result: Result) -> str:
 
 
 def write_page(result: Result) -> None:
-    """Put a result in the place of the one before."""
+    """Replace the attack's row in the page."""
     rows = rows_of(PAGE.read_text(encoding="utf-8")) if PAGE.exists() else {}
     PAGE.write_text(page({**rows, result.attack: cells(result)}), encoding="utf-8")
 

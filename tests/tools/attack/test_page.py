@@ -1,4 +1,4 @@
-"""The page about attacks, and what the attackers send."""
+"""The generated report on attacks."""
 
 from collections import Counter
 from pathlib import Path
@@ -16,13 +16,13 @@ def served(answers: int, **errors: int) -> Served:
     return Served(answers, 2.0, Counter(errors))
 
 
-def test_the_page_is_as_its_command_writes_it() -> None:
+def test_page_is_up_to_date() -> None:
     text = PAGE.read_text(encoding="utf-8")
     assert text == page.page(rows_of(text)), "python -m tests.tools.attack --write"
     assert rows_of(text).keys() == ATTACKS.keys()
 
 
-def test_the_share_is_that_of_a_usual_round(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_share_is_the_median_of_the_rounds(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(page, "PAGE", tmp_path / "page.md")
     rounds = [Round(Reached(10, 2.0, 0.5), served(kept), served(100)) for kept in (10, 50, 90)]
     result = summary("json", rounds, leader_stayed=True, memory=100, bound=600)
@@ -40,5 +40,5 @@ def test_each_goal_can_be_missed() -> None:
     assert len(missed(result)) == 4
 
 
-def test_each_attack_is_told_of() -> None:
+def test_every_attack_has_a_description() -> None:
     assert PREPARE.keys() - {"nothing"} == ATTACKS.keys()

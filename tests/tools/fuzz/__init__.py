@@ -1,1 +1,1 @@
-"""All that decodes what others wrote, fuzzed, guided by coverage: ``python -m tests.tools.fuzz``."""
+"""Coverage-guided fuzzing of every decoder of untrusted input: ``python -m tests.tools.fuzz``."""

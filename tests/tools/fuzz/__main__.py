@@ -1,13 +1,13 @@
-"""Fuzz one decoder or all of them; atheris has to be there (``pip install --group fuzz``).
+"""Fuzzes one decoder or all of them. Needs atheris (``pip install --group fuzz``).
 
     python -m tests.tools.fuzz TARGET ...|all [--inputs N] [--fill] [--time SECONDS] [--jobs N]
-                         [--corpus FOLDER] [--json] [--write]
+                               [--corpus DIR] [--json] [--write]
 
-Each decoder gets N inputs (10,000), or as many as fit into its time. One that fails is kept in
-``tests/tools/fuzz/regressions``, from where the default tests take it again, and the exit status is 1.
-``--corpus`` keeps the inputs that reached new code, and goes on from those that an earlier run kept there.
-``--write`` adds the figures to those in ``docs/reports/fuzzing.md``, and ``--fill`` takes only as many inputs as
-these lack of N: so a million comes together in several sittings.
+Each decoder gets N inputs (default 10,000), or as many as fit in the time limit. A failing input makes the
+exit status 1 and is saved in ``tests/tools/fuzz/regressions``, where the default tests replay it.
+``--corpus`` keeps the inputs that reached new code, and resumes from them. ``--write`` adds the figures to
+``docs/reports/fuzzing.md``. ``--fill`` runs only as many inputs as that page lacks of N, so that a long
+campaign can be split into several runs.
 """
 
 import argparse
@@ -26,11 +26,13 @@ def main() -> int:
         "targets", nargs="+", choices=[*TARGETS, "all"], metavar="TARGET", help=f"{', '.join(TARGETS)} or all"
     )
     parser.add_argument("--inputs", type=int, default=10_000, metavar="N", help="for each; 0: no limit")
-    parser.add_argument("--fill", action="store_true", help="N counts those that docs/reports/fuzzing.md has")
-    parser.add_argument("--time", type=int, default=0, metavar="SECONDS", help="for each; 0: no limit")
-    parser.add_argument("--jobs", type=int, default=1, metavar="N", help="decoders at a time")
     parser.add_argument(
-        "--corpus", type=Path, metavar="FOLDER", help="keep inputs there, and go on from them"
+        "--fill", action="store_true", help="count the inputs in docs/reports/fuzzing.md toward N"
+    )
+    parser.add_argument("--time", type=int, default=0, metavar="SECONDS", help="for each; 0: no limit")
+    parser.add_argument("--jobs", type=int, default=1, metavar="N", help="decoders to fuzz in parallel")
+    parser.add_argument(
+        "--corpus", type=Path, metavar="FOLDER", help="keep the corpus in this directory, and resume from it"
     )
     parser.add_argument("--json", action="store_true", help="print a line of JSON for each")
     parser.add_argument("--write", action="store_true", help="add the figures to docs/reports/fuzzing.md")
@@ -50,7 +52,7 @@ def main() -> int:
 
 
 def told(result: Result) -> str:
-    """Return a result as a line, and a finding with its reason below."""
+    """Format a result as a line, followed by the reason if it failed."""
     line = (
         f"{result.target:<14} {result.inputs:>9,} inputs  {result.seconds:>7.1f} s  {result.peak_mib:>4} MiB"
     )

@@ -1,6 +1,6 @@
-"""Fuzzing decoders for a number of inputs or for some time, each in a process of its own.
+"""Runs fuzzing campaigns, limited by inputs or by time, with one forked process per decoder.
 
-The processes are forks. libFuzzer ends each of them, with an error after an input that fails.
+libFuzzer exits each process itself, with an error status after a failing input.
 """
 
 import os
@@ -24,10 +24,10 @@ from tests.tools.fuzz.target import Target, measured
 from tests.tools.fuzz.tracing import files_of, guiding, trace
 
 MOST_MIB = 1024
-"""Memory of the whole process, what libFuzzer keeps included."""
+"""Memory limit of a fuzzing process, including libFuzzer's corpus. Exceeding it is a finding."""
 
 HUNG_SECONDS = 60
-"""An input that takes longer hangs. Much less is too much already, see ``target.measured``."""
+"""An input that takes longer counts as a hang. ``target.measured`` enforces a much lower CPU limit."""
 
 _COUNT = re.compile(r"^(?:stat::number_of_executed_units: *|#)(\d+)", re.MULTILINE)
 _PEAK = re.compile(r"^stat::peak_rss_mb: *(\d+)", re.MULTILINE)
@@ -35,9 +35,9 @@ _COVERED = re.compile(r"\bcov: (\d+)")
 
 
 class Limits(NamedTuple):
-    """How many inputs a decoder gets, and for how many seconds; 0: no limit.
+    """The number of inputs and of seconds for each decoder; 0 means no limit.
 
-    With ``fill`` those count that ``docs/reports/fuzzing.md`` has for the same sources.
+    With ``fill``, the inputs recorded in ``docs/reports/fuzzing.md`` for the same sources count too.
     """
 
     inputs: int
@@ -46,7 +46,7 @@ class Limits(NamedTuple):
 
 
 class _Process:
-    """A fork that fuzzes one decoder, with the files that it begins with, and those that it leaves."""
+    """A forked process that fuzzes one decoder, with its corpus and its temporary files."""
 
     def __init__(self, target: Target, limits: Limits, corpus: Path | None) -> None:
         self.target = target
@@ -62,11 +62,11 @@ class _Process:
 
     def _run(self, limits: Limits) -> None:
         signal(SIGTERM, SIG_DFL)
-        signal(SIGINT, SIG_IGN)  # from a terminal it comes here too: ``fuzz`` sees to it
+        signal(SIGINT, SIG_IGN)  # a terminal signals the whole group; the parent handles it
         log = os.open(self._path / "log", os.O_CREAT | os.O_WRONLY)
         for stream in (1, 2):
             os.dup2(log, stream)
-        status = 1  # libFuzzer ends the process by itself
+        status = 1  # on success, libFuzzer exits the process itself
         try:
             with self.target.around():
                 examples = [*self.target.seeds(), *(path.read_bytes() for path in regressions(self.target))]
@@ -90,7 +90,7 @@ class _Process:
             os._exit(status)
 
     def _options(self, inputs: int, seconds: int) -> list[str]:
-        """Return what libFuzzer is told; the folder of inputs comes last."""
+        """Return libFuzzer's arguments; the corpus directory comes last."""
         words = self._path / "words"
         words.write_text("".join(map(_quoted, self.target.words)) or "# none\n")
         options = {
@@ -106,7 +106,7 @@ class _Process:
         return [*(f"-{name}={value}" for name, value in options.items()), str(self._corpus)]
 
     def result(self, status: int, seconds: float) -> Result:
-        """Return what came of it, now that it has ended after so much processor time."""
+        """Return the result of the finished process, which used ``seconds`` of CPU time."""
         text = (self._path / "log").read_text("utf-8", "replace")
         inputs, covered, peak = (
             int((pattern.findall(text) or ["0"])[-1]) for pattern in (_COUNT, _COVERED, _PEAK)
@@ -114,14 +114,14 @@ class _Process:
         sources = self._path / "sources"
         of = sources.read_text() if sources.exists() else ""
         result = Result(self.target.name, of, inputs, round(seconds, 1), covered, peak)
-        ended = status in (0, SIGUSR1)  # by the signal where libFuzzer is not there yet
+        ended = status in (0, SIGUSR1)  # the signal kills a process that has not started libFuzzer yet
         if not ended and not self._stood_still():
             result = result._replace(finding=_kept(self.target, self._path / "found"), why=_reason(text))
         self._folder.cleanup()
         return result
 
     def _stood_still(self) -> bool:
-        """Whether only the clock went on: an input that seemed to hang is done when it is tried again."""
+        """Return whether a reported hang was a pause of the machine: the input passes when run again."""
         hung = next((self._path / "found").glob("timeout-*"), None)
         if hung is None:
             return False
@@ -140,17 +140,17 @@ class _Process:
 def fuzz(
     targets: Iterable[Target], limits: Limits, jobs: int, corpus: Path | None = None
 ) -> Iterator[Result]:
-    """Yield what came of each decoder, ``jobs`` at a time. An input that fails is kept as a regression.
+    """Fuzz ``jobs`` decoders at a time and yield their results. Failing inputs are saved as regressions.
 
-    ``corpus`` is a folder for the inputs that reached new code; what is there already is gone on with. After
-    an interrupt all come to their end, and what they have done counts.
+    ``corpus`` is a directory for the inputs that reached new code; a campaign resumes from its content. After
+    an interrupt, the running processes stop and still report their results.
     """
     waiting, running = list(targets), dict[int, _Process]()
 
     def end(*_: object) -> None:
         waiting.clear()
         for pid in running:
-            os.kill(pid, SIGUSR1)  # libFuzzer ends after the input that it is at
+            os.kill(pid, SIGUSR1)  # libFuzzer exits after the current input
 
     for number in (SIGINT, SIGTERM):
         signal(number, end)
@@ -163,7 +163,7 @@ def fuzz(
 
 
 def keeping(check: Callable[[bytes], object], folder: Path) -> Callable[[bytes], None]:
-    """Return a check that keeps an input that fails. libFuzzer does that only where it ends the process."""
+    """Wrap a check so that it saves a failing input. libFuzzer saves only those that crash the process."""
 
     def check_keeping(data: bytes) -> None:
         try:
@@ -181,7 +181,7 @@ def _quoted(word: bytes) -> str:
 
 
 def _kept(target: Target, found: Path) -> str:
-    """Keep the input that failed among the regressions; return its file, "" if there is none."""
+    """Save the failing input as a regression and return its path, or "" if there is no such input."""
     for path in found.iterdir():
         data = path.read_bytes()
         kept = REGRESSIONS / target.name / sha256(data).hexdigest()[:12]
@@ -192,7 +192,7 @@ def _kept(target: Target, found: Path) -> str:
 
 
 def _reason(text: str) -> str:
-    """Return the end of a traceback, or of whatever else the process said."""
+    """Return the last lines of the traceback or, without one, of the process's output."""
     _, raised, trace = text.partition("Uncaught Python exception")
     lines = [line for line in (trace if raised else text).splitlines() if line.strip()]
     ends = next((at for at, line in enumerate(lines) if line.startswith("==")), len(lines))

@@ -1,4 +1,4 @@
-"""All decoders that are fuzzed, and the inputs that were once too much for one of them."""
+"""The fuzz targets, and their regression inputs."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,7 +11,7 @@ TARGETS: dict[str, Target] = {
 }
 
 REGRESSIONS = Path(__file__).parent / "regressions"
-"""A folder for each target, in it an input a file."""
+"""Has a directory per target, with one input per file."""
 
 
 def regressions(target: Target) -> Iterator[Path]:

@@ -1,4 +1,4 @@
-"""What clients send: requests in JSON and in protobuf, HTTP/2, heads of HTTP/1.1, tokens."""
+"""Fuzz targets for client input: JSON and protobuf requests, HTTP/2, HTTP/1.1 headers and tokens."""
 
 import asyncio
 from collections.abc import Callable, Iterator
@@ -35,7 +35,7 @@ from tests.tools.fuzz.target import Target, in_two, joined, pieces
 
 
 def check_json(data: bytes) -> None:
-    """Read a request whose class the first byte tells."""
+    """Decode a request; the first byte selects its class."""
     try:
         message: Any = json_decode.decode(class_of(data), data[1:])
     except (InvalidRequest, TooManyOps):
@@ -56,13 +56,13 @@ def class_of(data: bytes) -> type:
 
 
 def check_encodings(message: Any) -> None:
-    """Hold both codecs against each other: what came in by one is the same behind the other."""
+    """Check that a message survives a round trip through both codecs."""
     cls, packed = type(message), protobuf.encode(message)
     assert len(packed) == encoded_size(message)
     assert protobuf.decode(cls, packed) == message
     text = json_encode.encode(message)
     assert json_decode.decode(cls, text) == message
-    assert b"".join(json_encode.encode_chunks(message, 64)) == text  # it is used up now
+    assert b"".join(json_encode.encode_chunks(message, 64)) == text  # last, because it consumes the message
 
 
 def json_examples() -> Iterator[bytes]:
@@ -80,7 +80,7 @@ def names_in_json() -> tuple[bytes, ...]:
 
 
 def check_values(data: bytes) -> None:
-    """Take a stream of JSON values apart: nothing but space gets lost, wherever it is cut."""
+    """Check that splitting a stream of JSON values loses only whitespace, however it is chunked."""
     values, found = JsonSplitter(), []
     for piece in in_two(data):
         values.feed(piece)
@@ -101,7 +101,7 @@ def value_examples() -> Iterator[bytes]:
 
 
 class Turns:
-    """As much of an event loop as a connection needs. Answers are not awaited: requests are what counts."""
+    """The minimal event loop that a connection needs. Tasks never run: only request parsing is fuzzed."""
 
     def __init__(self) -> None:
         self.due: list[tuple[Callable[..., object], tuple[object, ...]]] = []
@@ -116,10 +116,10 @@ class Turns:
         return self
 
     def cancel(self) -> None:
-        """Be a timer, and a task, that somebody gives up."""
+        """Do nothing; the loop also stands in for its timers and tasks."""
 
     def add_done_callback(self, callback: Callable[..., object]) -> None:
-        """Be a task."""
+        """Do nothing; the loop also stands in for its tasks."""
 
     def create_task(self, task: Any) -> "Turns":
         task.close()
@@ -132,7 +132,7 @@ class Turns:
 
 
 class Wire:
-    """A transport that keeps count of what is sent."""
+    """A transport that counts the bytes written to it."""
 
     def __init__(self) -> None:
         self.sent = 0
@@ -164,7 +164,7 @@ def grpc_calls() -> tuple[GrpcCalls, BodyBudget]:
 
 @contextmanager
 def without_a_loop() -> Iterator[None]:
-    """Let connections be made though no event loop runs."""
+    """Install a fake event loop, so that connections can be created."""
     asyncio._set_running_loop(Turns())  # type: ignore[arg-type]
     try:
         grpc_calls()
@@ -174,18 +174,18 @@ def without_a_loop() -> Iterator[None]:
 
 
 def check_http2(data: bytes) -> None:
-    """Let a client send frames: each a piece with its type, flags and stream before it."""
+    """Send each piece as a frame; its first three bytes are the type, flags and stream."""
     sent = [frames.frame(p[0] % 12, p[1], p[2] % 8, p[3:]) for p in pieces(data) if len(p) > 2]  # type: ignore[arg-type]
     check_connection(PREFACE + frames.settings({}) + b"".join(sent), len(data) // 2)
 
 
 def check_http2_bytes(data: bytes) -> None:
-    """Let a client send anything behind the preface."""
+    """Send arbitrary bytes after the connection preface."""
     check_connection(PREFACE + data, len(PREFACE) + len(data) // 3)
 
 
 def check_connection(data: bytes, cut: int) -> None:
-    """Let a connection come in two pieces; what it holds is less than was sent, and nothing at its end."""
+    """Feed a connection two chunks; check that its buffers and output are bounded, and freed on close."""
     loop: Any = asyncio.get_running_loop()
     calls, budget = grpc_calls()
     wire, lost = Wire(), list[Http2Connection]()
@@ -199,7 +199,7 @@ def check_connection(data: bytes, cut: int) -> None:
     connection.connection_lost(None)
     loop.run()
     assert lost == [connection]
-    assert budget.held == 0, "a connection that is gone still holds bytes of the budget"
+    assert budget.held == 0, "a closed connection still holds bytes of the budget"
 
 
 def http2_examples() -> Iterator[bytes]:
@@ -232,7 +232,7 @@ def http2_examples() -> Iterator[bytes]:
 
 
 def grpc_paths() -> list[str]:
-    """Return a path for each kind of call, and one that is none."""
+    """Return a path for each kind of call, and one for an unknown method."""
     services = (
         "KV/Range",
         "KV/Txn",
@@ -250,11 +250,11 @@ def http2_byte_examples() -> Iterator[bytes]:
         yield frames.settings({Setting.ENABLE_PUSH: 0}) + b"".join(sent)
 
 
-# ---------------------------------------------------------------- heads
+# ---------------------------------------------------------------- HTTP/1.1 headers
 
 
 def check_head(data: bytes) -> None:
-    """Read the head of a request over HTTP/1.1: what is found lies behind it, and is found again."""
+    """Parse a request's headers; check that the body follows them and that the cache gives the same."""
 
     def call_of(head: Any) -> str:
         router.clean_path(router.parse_target(head.raw_path).path)
@@ -290,8 +290,8 @@ def head_examples() -> Iterator[bytes]:
 
 
 def check_path(data: bytes) -> None:
-    """Clean a path, as Go does before it looks for what is there: then it is clean."""
-    target = router.parse_target(data.decode("ascii", "ignore"))  # aiohttp lets nothing else through
+    """Check that cleaning a path, as Go's router does, is idempotent."""
+    target = router.parse_target(data.decode("ascii", "ignore"))  # aiohttp accepts only ASCII here
     cleaned = router.clean_path(target.path)
     assert router.clean_path(cleaned) == cleaned
     assert cleaned.startswith("/")
@@ -313,7 +313,7 @@ def tokens() -> SimpleTokens:
 
 
 def check_token(data: bytes) -> None:
-    """Ask whose token it is that a header shows: root's is one text and no other."""
+    """Check that only the one valid token authenticates as root."""
     text = data.decode("utf-8", "surrogateescape")
     head = ParsedHead("", CIMultiDict({"Authorization": text}))
     token = call_options.token_of(head.headers)

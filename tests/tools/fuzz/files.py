@@ -1,4 +1,4 @@
-"""What is read from files: the log, snapshots, records, exports, histories; and a fault's orders."""
+"""Fuzz targets for files: the WAL, snapshots, recordings, exports and histories; and for fault specs."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Iterator
@@ -41,12 +41,12 @@ from tests.server.storage.damage import MARKED_STEPS, RELEASED_STEPS, STEPS, kil
 from tests.server.storage.logs import DIRECTORY, SMALL_SEGMENT
 from tests.tools.fuzz.target import Target, in_two, joined, pieces
 
-# ---------------------------------------------------------------- the log
+# ---------------------------------------------------------------- the WAL
 
 
 @contextmanager
 def without_checksums() -> Iterator[None]:
-    """Let every checksum be 0, so that an input gets behind them."""
+    """Make every checksum 0, so that mutated inputs reach the code behind the checks."""
     with ExitStack() as stack:
         for module in (records, snapshot_format):
             stack.enter_context(patch.object(module, "crc32", lambda *_: 0))
@@ -54,16 +54,16 @@ def without_checksums() -> Iterator[None]:
 
 
 def finished(work: Coroutine[Any, Any, Any]) -> Any:
-    """Run what only waits for a disk that never makes it wait."""
+    """Run a coroutine that never suspends, and return its result."""
     try:
         work.send(None)
     except StopIteration as end:
         return end.value
-    raise AssertionError("it waits for something else")
+    raise AssertionError("the coroutine suspended")
 
 
 class MemoryFile:
-    """A file that does what it is told at once."""
+    """An in-memory file whose operations complete immediately."""
 
     def __init__(self, content: bytearray) -> None:
         self._content = content
@@ -77,7 +77,7 @@ class MemoryFile:
         return bytes(self._content[offset : offset + size])
 
     async def write(self, offset: int, data: bytes, *, sync: bool) -> None:
-        assert sync, "what a start repairs has to last"
+        assert sync, "a repair must be durable"
         assert not self._closed
         assert offset + len(data) <= len(self._content), "a repair makes a segment longer"
         self._content[offset : offset + len(data)] = data
@@ -90,7 +90,7 @@ class MemoryFile:
 
 
 class MemoryDisk:
-    """As much of a disk as a start needs that finds these segments. ``SimDisk`` takes longer than the log."""
+    """The minimal disk that WAL recovery needs. ``SimDisk`` would take longer than recovery itself."""
 
     def __init__(self, segments: Iterable[bytes]) -> None:
         self._files = {segment_name(number): bytearray(data) for number, data in enumerate(segments, 1)}
@@ -102,11 +102,11 @@ class MemoryDisk:
         return MemoryFile(self._files[path.rpartition("/")[2]])
 
     async def sync_directory(self, _: str) -> None:
-        """Be durable at once."""
+        """Do nothing."""
 
 
 def check_log(data: bytes) -> None:
-    """Read a log as at a start: its segments are the pieces. What is read and repaired reads the same."""
+    """Recover a WAL whose segments are the pieces; check that a second recovery gives the same log."""
     disk = MemoryDisk(piece.ljust(SMALL_SEGMENT, b"\0") for piece in pieces(data))
     with suppress(StorageError):
         found = finished(opened(disk))
@@ -125,7 +125,7 @@ async def opened(disk: Any) -> RecoveredLog:
 
 def log_examples() -> Iterator[bytes]:
     for steps in (STEPS, MARKED_STEPS, RELEASED_STEPS):
-        log = asyncio.run(killed_log(steps))  # it prepares segments by tasks of its own
+        log = asyncio.run(killed_log(steps))  # the WAL preallocates segments in background tasks
         yield joined(bytes(log.disk.content(path)).rstrip(b"\0") for path in sorted(log.ends))
 
 
@@ -136,7 +136,7 @@ PARTS = ("machine", "store", "members", "sessions", "unknown", "leases", "level"
 
 
 def check_snapshot(data: bytes) -> None:
-    """Read the bytes of a snapshot in two pieces."""
+    """Decode a snapshot that arrives in two chunks."""
     decoder = SnapshotDecoder()
     with suppress(SnapshotDamaged, FormatTooNew):
         for piece in in_two(data):
@@ -146,7 +146,7 @@ def check_snapshot(data: bytes) -> None:
 
 
 def check_machine(data: bytes) -> None:
-    """Load blocks of a state machine, each a piece behind the number of its part, and read from it."""
+    """Load each piece as a snapshot block, whose first byte selects the section; then read the state."""
     loader = SnapshotLoader()
     try:
         for piece in pieces(data):
@@ -162,7 +162,7 @@ def check_machine(data: bytes) -> None:
 
 
 def dumps() -> Iterator[list[Block]]:
-    """Yield what real machines write."""
+    """Yield the snapshot blocks of some real state machines."""
     for seed in range(12):
         random, run = Random(seed), Recorded()
         for _ in range(seed * 3):
@@ -183,7 +183,7 @@ def machine_examples() -> Iterator[bytes]:
         yield joined(bytes([PARTS.index(block.part)]) + block.data for block in blocks)
 
 
-# ---------------------------------------------------------------- for people
+# ---------------------------------------------------------------- input of tools
 
 
 def check_record(data: bytes) -> None:
@@ -241,7 +241,7 @@ READERS: tuple[Read, ...] = (
 
 
 def check_history(data: bytes) -> None:
-    """Read the file of a history; the first byte tells of what model."""
+    """Parse a history file; the first byte selects the model."""
     with suppress(HistoryError, UnicodeDecodeError):
         READERS[(data or b"\0")[0] % len(READERS)](data[1:].decode("utf-8-sig"))
 

@@ -1,4 +1,4 @@
-"""Messages of the client API with something in every field, made from their declarations."""
+"""Generates populated messages of the client API from their declarations."""
 
 from collections.abc import Iterator
 from random import Random
@@ -26,7 +26,7 @@ DEEPEST = 3
 
 
 def some(cls: type, random: Random, depth: int = 0) -> Any:
-    """Return a message with most of its fields set; of a oneof, one."""
+    """Return a message with most fields set, and at most one of each oneof."""
     specs = fields_of(cls)
     chosen = {
         group: random.choice([one.name for one in specs if one.oneof == group]) for group in groups(cls)
@@ -63,7 +63,7 @@ def _value(spec: FieldSpec, random: Random, depth: int) -> Any:
 
 
 def examples() -> Iterator[tuple[int, Any]]:
-    """Yield two messages of each class of requests, with the place of the class in ``REQUESTS``."""
+    """Yield two messages of each request class, with the index of the class in ``REQUESTS``."""
     for place, cls in enumerate(REQUESTS):
         for seed in range(2):
             yield place, some(cls, Random(f"{cls.__name__} {seed}"))

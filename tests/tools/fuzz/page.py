@@ -1,4 +1,4 @@
-"""``docs/reports/fuzzing.md``: what was fuzzed for how long, and what that found."""
+"""Generates ``docs/reports/fuzzing.md`` from the results and findings of campaigns."""
 
 import re
 import tomllib
@@ -42,10 +42,10 @@ _ROW = re.compile(
 
 
 class Result(NamedTuple):
-    """What came of one decoder. ``inputs`` were tried; ``covered`` counts the branches they reached.
+    """The result of fuzzing one decoder: the ``inputs`` tried, and the branches that they ``covered``.
 
-    ``sources`` is a digest of the decoder's; ``seconds`` are those of a processor. ``finding`` is the file of
-    an input that failed, ``why`` what it failed by; both are "" if none did.
+    ``sources`` is a digest of the decoder's source files, and ``seconds`` is CPU time. ``finding`` is the
+    path of a failing input and ``why`` its error; both are "" if nothing failed.
     """
 
     target: str
@@ -65,7 +65,7 @@ def counted(target: str, sources: str) -> int:
 
 
 class Row(NamedTuple):
-    """A line of the table: what came of all runs with these sources, and the inputs of those before."""
+    """A table row: the totals for the current sources, and the inputs tried on earlier versions."""
 
     target: str
     inputs: int
@@ -76,7 +76,7 @@ class Row(NamedTuple):
     sources: str
 
     def after(self, result: Result) -> "Row":
-        """Return the line after another run: numbers and time add up, of the rest the largest counts."""
+        """Return the row with a result added: inputs and time are summed, the rest are maxima."""
         if result.sources != self.sources:
             fresh = Row(self.target, 0, 0.0, 0, 0, self.earlier + self.inputs, result.sources)
             return fresh.after(result)
@@ -125,6 +125,6 @@ def page(rows: dict[str, Row]) -> str:
 
 
 def findings() -> str:
-    """Return the list of what was found, and what became of it."""
+    """Return the list of findings and their fixes."""
     found = tomllib.loads(FINDINGS.read_text(encoding="utf-8"))["finding"]
     return "".join(f"- `{one['target']}`: {one['was']} {one['now']}\n" for one in found)

@@ -1,4 +1,4 @@
-"""What members send each other, and what of it stays in the log."""
+"""Fuzz targets for the peer protocol and for log entries."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -78,7 +78,7 @@ def check_message(data: bytes) -> None:
 
 
 def check_stream(data: bytes) -> None:
-    """Read a stream of frames that is cut in two: the cut makes no difference."""
+    """Check that splitting a stream in two does not change its frames."""
     first, second = in_two(data)
     assert payloads(first, second) == payloads(first + second)
 
@@ -100,7 +100,7 @@ def stream_examples() -> Iterator[bytes]:
 
 
 def check_hello_headers(data: bytes) -> None:
-    """Read who a peer says to be, and what it asks for: each header is a piece."""
+    """Parse a peer's handshake and snapshot request; each piece is one header value."""
     values = [piece.decode("utf-8", "surrogateescape") for piece in pieces(data)]
     headers = CIMultiDict(zip(Hello(1, 2, 3, urls=("http://a:1",)).headers(), values, strict=False))
     with suppress(Refused):
@@ -129,7 +129,7 @@ def check_question(data: bytes) -> None:
 
 
 def check_answer(data: bytes) -> None:
-    with suppress(RaftKvError):  # an answer may be any refusal
+    with suppress(RaftKvError):  # a response may carry any raftkv error
         decode_rpc_response(data)
 
 
@@ -170,7 +170,7 @@ def command_examples() -> Iterator[bytes]:
 
 
 def runs() -> Iterator[Recorded]:
-    """Yield machines that were asked for some of everything."""
+    """Yield state machines that have applied a mix of all commands."""
     for seed in range(8):
         random, run = Random(seed), Recorded()
         for _ in range(12):
@@ -183,9 +183,9 @@ def runs() -> Iterator[Recorded]:
 
 
 def check_apply(data: bytes) -> None:
-    """Apply whatever may enter a log: no command may stop a member.
+    """Check that no command that can enter the log crashes the state machine.
 
-    Now and then, since it takes long, what came of it is dumped and loaded.
+    One input in 32 also makes a round trip through a snapshot, which is slow.
     """
     machine = Machine()
     machine.apply_configuration(1, MEMBERS)
@@ -197,7 +197,7 @@ def check_apply(data: bytes) -> None:
 
 
 def check_configuration(data: bytes) -> None:
-    """Read a configuration entry, which the core and the state machine share, and apply it."""
+    """Decode and apply a configuration entry, which both the core and the state machine read."""
     try:
         configuration, context = decode_configuration(data)
     except PeerProtocolError:

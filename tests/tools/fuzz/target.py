@@ -1,4 +1,4 @@
-"""What is known of a decoder that is to be fuzzed, and what every input is held to."""
+"""The definition of a fuzz target, the resource limits for each input, and helpers to split inputs."""
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, nullcontext
@@ -8,33 +8,33 @@ from resource import RUSAGE_SELF, getrusage
 from time import perf_counter, thread_time
 
 LONGEST = 4096
-"""Bytes of an input, unless a target says otherwise."""
+"""Default maximum size of an input, in bytes."""
 
 FREE_SECONDS, SECONDS_A_BYTE = 0.1, 0.0002
-"""An input may take so much processor time: a hundred times what the slowest decoder needs."""
+"""CPU time allowed per input, fixed and per byte: a hundred times what the slowest decoder needs."""
 
 MOST_KIB = 48 * 1024
-"""So much may the memory of the process grow by one input."""
+"""An input fails if it raises the process's peak memory by more than this."""
 
 QUICK_SECONDS = 0.0005
-"""So much memory can't even be touched in this time, so there is no need to ask for it."""
+"""An input faster than this cannot have touched too much memory, so its memory is not checked."""
 
 
 class TooMuchWork(AssertionError):
-    """A few bytes keep a decoder busy."""
+    """A small input took too much CPU time."""
 
 
 class TooMuchMemory(AssertionError):
-    """A few bytes take a lot of memory."""
+    """A small input took too much memory."""
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """One decoder. ``check`` gives it an input, and returns unless it fails.
+    """A decoder to fuzz. ``check`` feeds it one input, and raises if it fails.
 
-    It fails by any exception but those that the decoder declares, and by a value that does not survive being
-    encoded and decoded again. ``what`` is for people; ``seeds`` are inputs that make sense; ``words`` are put
-    into others; ``around`` is entered before the first one.
+    A decoder fails if it raises an undeclared exception, or returns a value that does not survive a round
+    trip. ``what`` describes it in the report, ``seeds`` returns valid inputs, ``words`` is libFuzzer's
+    dictionary, and ``around`` is a context entered before the first input.
     """
 
     name: str
@@ -47,10 +47,10 @@ class Target:
 
 
 def measured(check: Callable[[bytes], object]) -> Callable[[bytes], None]:
-    """Return a check that also fails where an input takes too much time or memory.
+    """Wrap a check so that it also fails if an input takes too much CPU time or memory.
 
-    Time is that of the processor, and counts only when it is taken three times in a row. Both are looked at
-    only where the clock, which is asked faster, says that there may be too much.
+    The time limit must be exceeded three times in a row. Both are measured only if the wall clock, which is
+    cheaper to read, shows a slow input.
     """
 
     def seconds(data: bytes) -> float:
@@ -76,7 +76,7 @@ def measured(check: Callable[[bytes], object]) -> Callable[[bytes], None]:
 
 
 def pieces(data: bytes) -> Iterator[bytes]:
-    """Take an input apart that stands for several: each has its length before it, two bytes."""
+    """Split an input into pieces, each prefixed with a two-byte length."""
     end = 0
     while len(data) - end > 2:
         begin = end + 2
@@ -85,18 +85,18 @@ def pieces(data: bytes) -> Iterator[bytes]:
 
 
 def joined(parts: Iterable[bytes]) -> bytes:
-    """Return the input that ``pieces`` takes apart."""
+    """Join pieces into one input; the inverse of ``pieces``."""
     return b"".join(len(part).to_bytes(2) + part for part in parts)
 
 
 def in_two(data: bytes) -> tuple[bytes, bytes]:
-    """Cut an input where its first byte says: what arrives in pieces may be cut anywhere."""
+    """Split an input in two at the position given by its first byte, as a network might."""
     place = 1 + (len(data) - 1) * data[0] // 255 if data else 0
     return data[1:place], data[max(place, 1) :]
 
 
 def changed(data: bytes, random: Random) -> bytes:
-    """Return an input with up to four places flipped, cut out or doubled."""
+    """Return the input with up to four spans replaced, deleted or duplicated."""
     found = bytearray(data)
     for _ in range(random.randrange(1, 5)):
         place, size = random.randrange(len(found) + 1), random.choice((1, 1, 2, 8))

@@ -1,4 +1,4 @@
-"""Each decoder on what makes sense to it, on that with some bytes changed, and on what it once failed on."""
+"""Runs each decoder on its seeds, on random mutations of them, and on its regression inputs."""
 
 from random import Random
 
@@ -8,11 +8,11 @@ from tests.tools.fuzz.catalogue import TARGETS, regressions
 from tests.tools.fuzz.target import Target, changed
 
 CHANGED = 200
-"""Changed inputs for each decoder; ``--long`` takes fifty times as many."""
+"""Mutated inputs per decoder; ``--long`` runs fifty times as many."""
 
 
 @pytest.mark.parametrize("target", TARGETS.values(), ids=TARGETS)
-def test_a_decoder_takes_everything_or_refuses_it_by_its_own_error(target: Target, long: bool) -> None:
+def test_decoder_accepts_input_or_raises_a_declared_error(target: Target, long: bool) -> None:
     random = Random(target.name)
     with target.around():
         seeds = list(target.seeds())

@@ -1,4 +1,4 @@
-"""The page about fuzzing: runs add up."""
+"""The generated fuzzing report."""
 
 from pathlib import Path
 
@@ -26,10 +26,10 @@ def test_runs_add_up_until_the_sources_change(tmp_path: Path, monkeypatch: pytes
     }
 
 
-def test_the_page_is_as_its_command_writes_it() -> None:
+def test_page_is_up_to_date() -> None:
     text = PAGE.read_text(encoding="utf-8")
     assert text == page.page(rows_of(text)), "python -m tests.tools.fuzz TARGET --write"
 
 
-def test_every_file_of_a_finding_belongs_to_a_decoder() -> None:
+def test_every_regression_directory_belongs_to_a_target() -> None:
     assert {path.name for path in REGRESSIONS.iterdir()} <= set(page.TARGETS)

@@ -1,4 +1,4 @@
-"""What every input is held to."""
+"""The resource limits for fuzz inputs, and the splitting helpers."""
 
 from time import thread_time
 
@@ -9,7 +9,7 @@ from tests.tools.fuzz.target import TooMuchWork, joined, measured, pieces
 
 
 def work(data: bytes) -> None:
-    """Take a millisecond a byte."""
+    """Use one millisecond of CPU time per byte."""
     end = thread_time() + len(data) / 1000
     while thread_time() < end:
         pass
@@ -23,7 +23,7 @@ def test_an_input_that_keeps_a_decoder_busy_fails(monkeypatch: pytest.MonkeyPatc
         check(b"1234")
 
 
-def test_pieces_come_apart_as_they_were_joined() -> None:
+def test_pieces_is_the_inverse_of_joined() -> None:
     parts = [b"one", b"", b"x" * 300]
     assert list(pieces(joined(parts))) == parts
     assert list(pieces(joined(parts)[:-1])) == [*parts[:2], b"x" * 299]

@@ -1,1 +1,1 @@
-"""Requests made from ``/openapi.json``, and answers held against it: ``python -m tests.tools.openapi``."""
+"""Tests a member with requests generated from ``/openapi.json``: ``python -m tests.tools.openapi``."""

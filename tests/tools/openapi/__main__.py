@@ -1,10 +1,10 @@
-"""Ask a member of its own for everything that ``/openapi.json`` describes.
+"""Sends generated requests for every operation in ``/openapi.json`` to a temporary member.
 
     python -m tests.tools.openapi [--requests N] [--seed N] [--json] [--write]
 
-N is 50,000 by default, spread over all operations. An answer that is not as the document says ends it with an
-error that has the request, and so does a member that has ended or takes too much memory. ``--write`` brings
-the figures to ``docs/reports/security.md``.
+N is 50,000 by default, divided among the operations. The run fails, printing the request, if a response does
+not match the document. It also fails if the member exits or uses too much memory. ``--write`` updates
+``docs/reports/security.md``.
 """
 
 import argparse
@@ -31,11 +31,11 @@ takes more than {most} MiB.
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m tests.tools.openapi", description="Ask for everything.")
+    parser = argparse.ArgumentParser(prog="python -m tests.tools.openapi", description="Test a member's API.")
     parser.add_argument("--requests", type=int, default=50_000, metavar="N")
     parser.add_argument("--seed", type=int, default=0, metavar="N")
     parser.add_argument("--json", action="store_true")
-    parser.add_argument("--write", action="store_true", help="bring the figures to docs/reports/security.md")
+    parser.add_argument("--write", action="store_true", help="update docs/reports/security.md")
     arguments = parser.parse_args()
     begin = perf_counter()
     statuses = asyncio.run(with_a_member(lambda url: ask_everything(url, arguments.requests, arguments.seed)))

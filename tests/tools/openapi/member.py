@@ -1,4 +1,4 @@
-"""A member of its own, for who sends it anything."""
+"""A temporary member to send generated requests to."""
 
 import asyncio
 from collections.abc import Callable
@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 async def with_a_member(ask: Callable[[str], T]) -> T:
-    """Return what ``ask`` returns for the URL of a member."""
+    """Start a member, call ``ask`` with its URL in a thread, and return the result."""
     async with LocalCluster(1) as cluster:
         url = cluster.url("n1")
         return await asyncio.to_thread(ask, url)

@@ -1,8 +1,8 @@
-"""Schemathesis asks a member for everything that its own document describes.
+"""Uses Schemathesis to test every operation in a member's OpenAPI document.
 
-Half of the requests fit the document, half are made not to. An answer has to have a status, a type and a
-content that the document has, and no error may be one that raftkv has no words for: etcd's gateway answers
-many of a client's mistakes with status 500, so the status alone does not tell a bug.
+Half of the requests conform to the document and half violate it. Each response must have a documented status,
+content type and body, and must not be an internal error. The status alone does not reveal a bug, because
+etcd's gateway answers many client mistakes with 500.
 """
 
 import json
@@ -23,35 +23,35 @@ from schemathesis.specs.openapi.checks import (
 )
 
 DEADLINE = {"Grpc-Timeout": "100m"}
-"""Watches have no end, and a lock may be somebody else's."""
+"""A timeout for every call, because watches never end and a lock may be held."""
 
 ANSWER_SECONDS = 30.0
 MOST_MIB = 400
 LAST = ("/v3/maintenance/alarm",)
-"""Asked last: with an alarm raised most other calls are refused."""
+"""Paths tested last, because most other calls are refused once an alarm is raised."""
 
 UNTRIED = ("/raftkv/v1/trace", "/raftkv/v1/live")
-"""Pages that have no end."""
+"""Endpoints that stream forever."""
 
 INTERNAL = 13
-"""The code of an error that is none of etcd's."""
+"""The gRPC code INTERNAL, used for errors that have no etcd equivalent."""
 
 schemathesis.openapi.format("int64", st.integers(-(2**63), 2**63 - 1).map(str))
 schemathesis.openapi.format("uint64", st.integers(0, 2**64 - 1).map(str))
 
 
 class Wrong(AssertionError):
-    """An answer is not as it has to be."""
+    """A response, or the member's state, failed a check."""
 
 
 def ask_everything(url: str, count: int, number: int = 0) -> Counter[int]:
-    """Send some ``count`` requests to a member, each operation as many; return the statuses of the answers.
+    """Send about ``count`` requests, divided among the operations; return the counts of each status.
 
-    Of a page there are few requests that differ, so the calls share what pages leave. ``number`` is the seed.
-    Raises Wrong, and what Schemathesis raises, with the request as a call of curl.
+    GET endpoints have few distinct requests, so the POST calls share the remainder. ``number`` is the seed.
+    Raises Wrong or a Schemathesis error, which shows the request as a curl command.
     """
     with requests.Session() as session:
-        session.trust_env = False  # it would read all of the environment again for each request
+        session.trust_env = False  # otherwise every request rereads the environment
         document = session.get(f"{url}/openapi.json", timeout=ANSWER_SECONDS).json()
         operations = list(operations_of(document))
         statuses = Counter[int]()
@@ -63,14 +63,14 @@ def ask_everything(url: str, count: int, number: int = 0) -> Counter[int]:
 
 
 def operations_of(document: dict[str, Any]) -> Iterator[Any]:
-    """Yield Schemathesis' operations in the order in which they are asked for: pages, then calls."""
+    """Yield the operations in test order: GET endpoints, then POST calls."""
     found = [one.ok() for one in schemathesis.openapi.from_dict(document).get_all_operations()]
     tried = (one for one in found if one.path not in UNTRIED)
     yield from sorted(tried, key=lambda one: (one.path in LAST, one.method == "post"))
 
 
 def ask(session: requests.Session, url: str, operation: Any, count: int, number: int) -> Counter[int]:
-    """Send ``count`` requests of one operation; return the statuses of the answers."""
+    """Send ``count`` requests for one operation; return the counts of each status."""
     statuses = Counter[int]()
     modes = [operation.as_strategy(generation_mode=GenerationMode.POSITIVE)]
     if operation.method == "post":
@@ -95,7 +95,7 @@ def ask(session: requests.Session, url: str, operation: Any, count: int, number:
 
 
 def check(case: Any, response: Any) -> None:
-    """Hold an answer against the document."""
+    """Check a response against the document."""
     checks = [status_code_conformance, content_type_conformance]
     streamed = case.operation.definition.raw["responses"]["200"]["description"].startswith("A stream")
     if streamed and response.status_code == 200:
@@ -110,20 +110,20 @@ def check(case: Any, response: Any) -> None:
 
 
 def check_member(metrics: str) -> None:
-    """Look whether a member still leads, and hold what it takes against MOST_MIB."""
+    """Check from its metrics that the member is still leader and within ``MOST_MIB``."""
     if "\netcd_server_is_leader 1" not in metrics:
-        raise Wrong("the member no longer leads")
+        raise Wrong("the member is no longer the leader")
     found = re.search(r"^process_resident_memory_bytes (\S+)", metrics, re.MULTILINE)
     if found is not None and float(found[1]) > MOST_MIB << 20:
-        raise Wrong(f"the member takes {float(found[1]) / (1 << 20):.0f} MiB")
+        raise Wrong(f"the member uses {float(found[1]) / (1 << 20):.0f} MiB")
 
 
 def is_unknown(body: bytes) -> bool:
-    """Whether an error has no words of etcd's."""
+    """Return whether an error response is an internal error."""
     try:
         told = json.loads(body)
     except ValueError:
-        return not body.startswith(b"[")  # a page about health says what is wrong as text
+        return not body.startswith(b"[")  # health endpoints report failed checks as plain text
     error = told.get("error")
     code = error.get("grpc_code") if isinstance(error, dict) else told.get("code")
     return bool(code == INTERNAL)
