@@ -71,6 +71,7 @@ nav:
       - kubernetes.md
   - Operate:
       - deployment/index.md
+      - deployment/maintenance.md
       - deployment/tls.md
       - deployment/backups.md
       - deployment/disaster-recovery.md
