@@ -191,7 +191,7 @@ def on_config(config: Any) -> Any:
 
 def on_page_markdown(markdown: str, **_: Any) -> str:
     """Draw diagrams, write pipes in tables as they are to be seen, and take links out of the site away."""
-    markdown = re.sub(r"\[([^]\n]+)\]\(\.\./(?:raftkv|tests)/[^)]+\)", r"\1", markdown)
+    markdown = re.sub(r"\[([^]\n]+)\]\((?:\.\./)+(?:raftkv|tests)/[^)]+\)", r"\1", markdown)
     markdown = re.sub(r"^```mermaid\n(.*?)^```$", lambda found: draw(found[1]), markdown, flags=re.M | re.S)
     return re.sub(r"^\|.*\|$", lambda row: re.sub(r"`[^`]+`", unescape, row[0]), markdown, flags=re.M)
 

@@ -15,6 +15,8 @@ docs/course/core-contract.md specifies what a core for basic Raft must do, inclu
 a Write could leave a commit index next to entries that it does not refer to.) The host may store several
 Writes with one fsync and acknowledge them with the last number.
 
+The rest of this text concerns membership changes and snapshots, and can be skipped at first reading.
+
 **Addressing.** The recipients of messages follow the log, not the state machine:
 
 - A new member gets messages as soon as its configuration entry is appended. If it is the second voter, the

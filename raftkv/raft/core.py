@@ -810,7 +810,7 @@ class Raft(RenamedMethods):
         raise MemberRemoved(f"member {self.node_id:x} was removed from the cluster")
 
     def leave_when_removed(self) -> None:
-        """Transfer leadership and step down if the committed configuration has us as no voter.
+        """Transfer leadership and step down if we are not a voter in the committed configuration.
 
         Until the change is committed, a leader that removes itself keeps leading (paper §6, thesis §4.2.2).
         """

@@ -242,6 +242,7 @@ class Figure2:
                 self.log.append(entry)
 
     def _reply(self, leader: int, index: int, *, success: bool) -> None:
+        # After a rejection, the leader tries the entry before ``index``, or the end of a shorter log.
         hint = 0 if success else min(index - 1, self.log.last_index)
         self._outbox.append(
             AppendEntriesReply(self.node_id, leader, self.current_term, success, index, max(hint, 0), 0)
@@ -256,7 +257,7 @@ class Figure2:
             self.match_index[peer] = max(self.match_index[peer], message.index)
             self.next_index[peer] = max(self.next_index[peer], message.index + 1)
             self.advance_commit()
-        elif message.index == self.next_index[peer] - 1:
+        elif message.index == self.next_index[peer] - 1:  # otherwise it rejects an earlier attempt
             self.next_index[peer] = max(message.hint_index + 1, self.match_index[peer] + 1)
             self.send_append(peer)
 

@@ -1,8 +1,8 @@
 """The Raft log in memory, with a record of how much of it is on disk.
 
 All entries since the last compaction are kept in one list; the WAL is read only at startup. An entry is first
-appended here, then handed to the host in a ``Write``, and becomes durable when the host reports that Write as
-persisted. ``durable_index`` is the last entry that has got that far.
+appended here, then handed to the host in a ``Write`` (a numbered disk update, see ``ready.py``), and becomes
+durable when the host reports that Write as persisted. ``durable_index`` is the index of the last such entry.
 
 Truncating a conflicting suffix moves ``durable_index`` back. It also adjusts the Writes in flight, so that
 their completion does not mark the replacement entries as durable.

@@ -2,6 +2,8 @@
 
 Every message has the member ids ``source`` and ``target``, and the sender's ``term``. The wire format is in
 ``raftkv.server.peer.codec``.
+
+Figure 2 needs only ``RequestVote``, ``AppendEntries`` and their replies; skip the rest at first reading.
 """
 
 from typing import NamedTuple

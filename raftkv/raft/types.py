@@ -2,6 +2,8 @@
 
 They are immutable values, so they can be compared, serialized and printed. Terms, indexes and member ids
 start at 1. Zero means "none": the position before the first entry, no vote, or no known leader.
+
+Basic Raft needs only ``Role``, ``Entry``, ``HardState`` and ``Configuration``; skim the rest at first.
 """
 
 from collections.abc import Mapping

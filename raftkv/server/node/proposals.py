@@ -78,7 +78,7 @@ class Proposals:
     async def propose(self, request: Any, principal: Principal) -> Any:
         """Replicate a request and return the state machine's response. Raises as ``Node.propose`` does.
 
-        If the response is an ``OpenTxn``, the caller must close it.
+        If the response is an ``OpenTxn`` (a txn whose ranges are still to be read), the caller must close it.
         """
         request_id = self._waiters.next_id()
         data = encode_command(request_id, request, principal)
@@ -189,7 +189,10 @@ class Waiters:
     def __init__(
         self, member_id: int, boot: int, loop: asyncio.AbstractEventLoop, timeout: float, started: int = 0
     ) -> None:
-        """Start sequence numbers at ``started``, because a rolled-back data directory repeats ``boot``."""
+        """``boot`` counts this member's starts, and ``started`` is the time of this one in microseconds.
+
+        Sequence numbers begin at ``started``, because a rolled-back data directory repeats ``boot``.
+        """
         self._member_id = member_id
         self._boot = self._first_boot = boot
         self._loop = loop

@@ -10,7 +10,7 @@ simulated disk can delay it, fail it or crash during it. Two rules hold for ever
 
 ``FileDisk`` runs its calls in order on one worker thread, and a write with its fsync costs one thread switch.
 On a disk whose fsync is about as fast as that switch, small writes run on the event loop instead
-(docs/decisions/018-quick-syncs.md).
+(docs/decisions/018-inline-fsync.md).
 """
 
 import asyncio

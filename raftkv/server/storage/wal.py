@@ -11,6 +11,8 @@ series of preallocated segment files, to which checksummed batches are appended.
 Only ``open`` reads the WAL; a running member keeps its entries in memory. To compact the log, the host
 registers a snapshot with ``register_snapshots`` and deletes the segments that it covers with ``release``.
 ``docs/reference/formats.md`` specifies the format.
+
+To follow a put, read ``save``, ``_append`` and ``_write``. The rest opens the WAL and manages its space.
 """
 
 from collections.abc import Sequence

@@ -1,8 +1,8 @@
-"""Installation of the leader's snapshot on a follower that is too far behind (thesis §5.3).
+"""Installation of the leader's snapshot on a follower that is too far behind (thesis §5.1).
 
 The InstallSnapshot message is only an offer and carries no data. ``SnapshotFetcher`` downloads the file in
 chunks, verifies it, loads it beside the state that is serving clients, and makes it durable. Only then does
-``SnapshotFetcher`` step the message into the core and, if the core accepts it, replace the state machine.
+``Installer`` step the message into the core and, if the core accepts it, replace the state machine.
 ``raftkv.raft.contract`` specifies this order.
 
 A failed download is retried, and resumes where it stopped as long as the file is the same.

@@ -11,6 +11,8 @@ versions, until compaction removes them::
 
 All changes of one request share a revision and are ordered by *sub-revisions*, starting at 0. A request that
 changes nothing does not advance the revision. etcd's counterpart is ``storeTxnWrite``.
+
+A method that returns ``Sliced`` is a generator, and each ``yield`` is a point where other work may run.
 """
 
 from collections.abc import Container

@@ -1,0 +1,68 @@
+"""The guide's excerpts, reading path and package tree, and the index of decisions, match the repository."""
+
+import re
+
+import pytest
+
+from tests.docs.excerpts import EXCERPT, GUIDE, PAGES, ROOT, excerpt, filled
+
+OVERVIEW = GUIDE / "overview.md"
+
+
+@pytest.mark.parametrize("path", [path for path in PAGES if path != OVERVIEW], ids=lambda path: path.name)
+def test_excerpts_equal_the_source(path):
+    page = path.read_text(encoding="utf-8")
+    assert len(EXCERPT.findall(page)) == page.count("<!-- shows") == page.count("```py\n") > 0
+    assert filled(page) == page, "regenerate with: python -m tests.docs.excerpts --write"
+
+
+def test_stale_excerpt_is_replaced():
+    old = "<!-- shows tests/docs/excerpts.py filled -->\n\n[`x`, line 1](../x#L1)\n\n```py\nold\n```\nafter\n"
+    new = filled(old)
+    assert "def filled(" in new
+    assert "old\n" not in new
+    assert new.endswith("```\nafter\n")
+    assert filled(new) == new
+
+
+def test_excerpt_of_a_missing_function_is_an_error():
+    with pytest.raises(KeyError):
+        excerpt("tests/docs/excerpts.py", "no_such_function")
+
+
+def test_omitting_the_docstring_keeps_all_the_code():
+    _, whole = excerpt("tests/docs/excerpts.py", "filled")
+    _, short = excerpt("tests/docs/excerpts.py", "filled", docstring=False)
+    signature, _docstring, _blank, *body = whole.splitlines()
+    assert short.splitlines() == [signature, *body]
+
+
+def test_reading_path_has_the_stated_files_and_size():
+    section = OVERVIEW.read_text(encoding="utf-8").partition("## The reading path")[2]
+    files, lines = re.search(r"These (\d+) files, about ([\d,]+) lines", section).groups()
+    rows = re.findall(r"^\| \[`(\S+)`\]\((\S+)\)", section, re.M)
+    assert len(set(rows)) == int(files)
+    assert all(link == f"../../raftkv/{name}" for name, link in rows)
+    total = sum(len((GUIDE / link).read_text(encoding="utf-8").splitlines()) for _, link in rows)
+    assert total == pytest.approx(int(lines.replace(",", "")), rel=0.1)
+
+
+@pytest.mark.parametrize(("indent", "package"), [(2, "raftkv"), (4, "raftkv/server")])
+def test_tree_lists_every_package(indent, package):
+    listed = re.findall(rf"^ {{{indent}}}(\w+)/ ", OVERVIEW.read_text(encoding="utf-8"), re.M)
+    assert sorted(listed) == sorted(path.parent.name for path in (ROOT / package).glob("*/__init__.py"))
+
+
+def test_methods_in_the_tables_of_the_consensus_page_exist():
+    page = (GUIDE / "raft.md").read_text(encoding="utf-8")
+    for part, file in zip(page.split("## What `core.py` adds"), ("figure2.py", "core.py"), strict=True):
+        source = (ROOT / "raftkv" / "raft" / file).read_text(encoding="utf-8")
+        names = re.findall(r"`([a-z_]+)`", "".join(re.findall(r"^\|.*", part, re.M)))
+        assert names
+        assert [name for name in names if not re.search(rf"(def |self\.){name}\b", source)] == []
+
+
+def test_index_lists_every_decision():
+    decisions = ROOT / "docs" / "decisions"
+    listed = re.findall(r"\]\((\d{3}-[\w-]+\.md)\)", (decisions / "index.md").read_text(encoding="utf-8"))
+    assert sorted(listed) == sorted(path.name for path in decisions.glob("[0-9]*.md"))
