@@ -87,4 +87,5 @@ nav:
   - Generated reports:
       - reports/*.md
   - Decisions:
-      - decisions/*.md
+      - decisions/index.md
+      - decisions/0*.md
