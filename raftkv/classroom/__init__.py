@@ -17,7 +17,7 @@ Adding an exercise
 
 An exercise is a package ``raftkv/classroom/exercises/exNN_name/``. Exercises are discovered by listing that
 directory, so no other module changes. Copy ``ex02_vote``, replace the name and number in all of its files
-(docs/classroom.md has the commands), and edit it. The package contains:
+(docs/course/teacher.md has the commands), and edit it. The package contains:
 
 ``__init__.py``
     ``EXERCISE``, an ``Exercise`` (``raftkv.classroom.exercise``) with the title, what the student writes, the
@@ -39,7 +39,7 @@ directory, so no other module changes. Copy ``ex02_vote``, replace the name and 
 Its tests are ``tests/classroom/wrong/NN/*.py``, wrong answers whose first line ``# breaks NAME`` gives the
 property that their report must name, and ``tests/classroom/right/NN/*.py``, other correct answers.
 ``tests/classroom/test_exercises.py`` finds both. ``python -m tests.classroom.mutants N`` mutates the solution
-and lists the mutants that the check misses. Each exercise also has a lesson plan in docs/course/teacher.md.
+and lists the mutants that the check misses. Each exercise also has a lesson plan in docs/course/lessons.md.
 
 Checks
 ------

@@ -1,7 +1,7 @@
-"""Regenerates the tables of mistakes in the teacher's guide: ``python -m tests.classroom.guide --write``.
+"""Regenerates the tables of mistakes in the lesson plans: ``python -m tests.classroom.guide --write``.
 
 Each row links to a wrong answer in the tests. Its failure report and its sources are regenerated, and so is
-the list of all sources in docs/course/lessons.md.
+the list of all sources in docs/reports/exercises.md.
 """
 
 import re
@@ -9,14 +9,16 @@ import sys
 
 from raftkv.classroom.card import Card
 from tests.classroom.sources import sources_of, table
+from tests.classroom.table import PAGE as FIGURES
 from tests.classroom.test_exercises import HERE, check
 
-PAGE = HERE.parents[1] / "docs" / "course" / "teacher.md"
-FIGURES = PAGE.with_name("exercises.md")
+PAGE = HERE.parents[1] / "docs" / "course" / "lessons.md"
 
-SOURCES = re.compile(r"^\| known from \| wrong answers \|\n(?:\|.*\n)+", re.M)
+SOURCES = re.compile(r"^\| source \| wrong answers \|\n(?:\|.*\n)+", re.M)
 
-ROW = re.compile(r"^(\| \[[^]]+\]\(\.\./tests/classroom/wrong/((\d\d)/\w+\.py)\)) \|.*\| ([^|]+ \|)$", re.M)
+ROW = re.compile(
+    r"^(\| \[[^]]+\]\(\.\./\.\./tests/classroom/wrong/((\d\d)/\w+\.py)\)) \|.*\| ([^|]+ \|)$", re.M
+)
 """Matches a row: the mistake with its link, the report and sources, and a question for the student."""
 
 

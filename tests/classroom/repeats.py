@@ -5,7 +5,7 @@ repeatedly on the solution and on all wrong answers. The failure report must be 
 passing answer, all commands and their output must be.
 
 The default run takes an hour on one core: 1,000 repetitions of the cases (one second each) and 50 of all
-answers. ``--write`` records each exercise in docs/course/lessons.md as soon as it is done.
+answers. ``--write`` records each exercise in docs/reports/exercises.md as soon as it is done.
 """
 
 import argparse
@@ -28,7 +28,7 @@ from raftkv.classroom.script_check import ScriptCheck, checks_of
 from tests.classroom.table import PAGE
 from tests.classroom.test_exercises import HERE, check
 
-TABLE = re.compile(r"(\n## The same each time\n.*?\n\|[-|]+\|\n)((?:\|[^\n]*\n)*)", re.S)
+TABLE = re.compile(r"(\n## Determinism\n.*?\n\|[-|]+\|\n)((?:\|[^\n]*\n)*)", re.S)
 """Matches the table's heading and its rows."""
 
 

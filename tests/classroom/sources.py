@@ -145,7 +145,7 @@ def table() -> str:
     rows.append(("model-written, without reading the checks", tuple(map(_name, blind))))
     rows.append(("model-written, alongside the checks", tuple(map(_name, others))))
     lines = (f"| {source} | {' '.join(f'`{name}`' for name in answers)} |\n" for source, answers in rows)
-    return "| known from | wrong answers |\n|---|---|\n" + "".join(lines)
+    return "| source | wrong answers |\n|---|---|\n" + "".join(lines)
 
 
 def _name(file: Path) -> str:

@@ -1,7 +1,7 @@
 """Measures all exercises: ``python -m tests.classroom.table [--write]``.
 
 It runs ``raftkv learn check`` once on each right and wrong answer of the tests. ``--write`` replaces the part
-of docs/course/lessons.md before the second heading.
+of docs/reports/exercises.md before the second heading.
 """
 
 import argparse
@@ -21,7 +21,7 @@ from raftkv.classroom.script_check import checks_of
 from tests.classroom.test_exercises import HERE
 
 ROOT = HERE.parents[1]
-PAGE = ROOT / "docs" / "course" / "lessons.md"
+PAGE = ROOT / "docs" / "reports" / "exercises.md"
 
 STEP = re.compile(r"^ {2,3}(\d+) ", re.M)
 """Matches a step number in a failure report."""

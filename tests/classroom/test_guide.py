@@ -1,4 +1,4 @@
-"""The teacher's guide covers every exercise, quotes current failure reports, and explains how to add one."""
+"""The lesson plans cover every exercise and quote current reports; the steps to add an exercise work."""
 
 import os
 import re
@@ -34,7 +34,7 @@ def test_the_guide_has_the_current_reports_and_sources(lesson: Lesson) -> None:
 
 
 def section_on(lesson: Lesson) -> str:
-    title = f"### {lesson.number}. {lesson.exercise.title}\n"
+    title = f"\n## {lesson.number}. {lesson.exercise.title}\n"
     _, found, rest = GUIDE.read_text(encoding="utf-8").partition(title)
     assert found
     return rest.partition("\n##")[0]
@@ -49,7 +49,7 @@ def test_the_list_of_sources_names_exactly_the_wrong_answers() -> None:
 
 
 def test_recording_a_repeat_changes_only_its_row() -> None:
-    head = "# Figures\n\n## The same each time\n\nSo far:\n\n| # | cases |\n|---|---|\n"
+    head = "# Figures\n\n## Determinism\n\nSo far:\n\n| # | cases |\n|---|---|\n"
     rest = "\n## Where they come from\n\n| from | answers |\n|---|---|\n| a book | `one` |\n"
     page = f"{head}| 2 | old |\n| 10 | kept |\n{rest}"
     assert with_row("| 2 | new |", page) == f"{head}| 2 | new |\n| 10 | kept |\n{rest}"
@@ -61,7 +61,8 @@ def test_the_guides_commands_add_a_working_exercise(tmp_path: Path) -> None:
     half_written = shutil.ignore_patterns("*.pyc.*")  # another process may be writing them
     shutil.copytree(ROOT / "raftkv", tree / "raftkv", ignore=half_written)
     workspace.mkdir()
-    chapter = GUIDE.read_text(encoding="utf-8").partition("\n## Add an exercise\n")[2]
+    page = GUIDE.with_name("teacher.md")
+    chapter = page.read_text(encoding="utf-8").partition("\n## Add an exercise\n")[2]
     block = re.search(r"^```text\n(.*?)^```$", chapter, re.M | re.S)
     assert block is not None
     subprocess.run(["/bin/sh", "-ec", block[1]], cwd=tree, check=True)

@@ -19,22 +19,22 @@ from tests.differential.steps import Call, Case, Open, Read, Step
 from tests.differential.systems import Seen, pair, transcripts
 from tests.docs.security import USERS, write_part
 
-NAMES: Final = {"": "nobody", "@{ann}": "a user", "@{root}": "root", "junk": "a bad token"}
+NAMES: Final = {"": "no token", "@{ann}": "a user", "@{root}": "root", "junk": "a bad token"}
 SIGNED: Final = "a signed token"
 
 HEAD: Final = """\
-A member of etcd 3.5.1 and one of raftkv get the same calls about users, roles, permissions and tokens, and
-by users with different rights. Their answers are compared
-[byte for byte, but for what has to differ](compared-with-etcd.md).
+etcd 3.5.1 and raftkv get the same calls about users, roles, permissions and tokens, from callers with
+different permissions. The responses are compared byte for byte, apart from
+[values that must differ](../reference/compatibility.md).
 
-| calls about | answers | the same | otherwise on purpose |
+| subject | responses | identical | deliberately different |
 |---|---|---|---|
 """
 
 DIFFERENT: Final = """
-Those are refused here as by later versions of etcd, where 3.5.1 lets somebody through or has other words:
+In these cases etcd 3.5.1 grants access or returns another error, and raftkv follows later etcd versions:
 
-| who asks | etcd 3.5.1 | raftkv | what |
+| caller | etcd 3.5.1 | raftkv | calls |
 |---|---|---|---|
 """
 
@@ -70,7 +70,7 @@ def compared(one: Case, folder: Path) -> Compared:
 def asked_by(step: Step) -> tuple[str, str]:
     """Return the caller and the request of a step."""
     if isinstance(step, Read):
-        return "a user who is gone", f"{step.stream}, still open"
+        return "a deleted user", f"{step.stream}, still open"
     call = step.call if isinstance(step, Open) else step
     assert isinstance(call, Call)
     return NAMES.get(dict(call.headers).get("Authorization", ""), SIGNED), call.path.removeprefix("/v3/")
@@ -83,7 +83,7 @@ def told(seen: Seen | None) -> str:
         number = re.search(r'"watch_id":"(-?\d+)"', seen.body)
         return f"refused as watch {number[1] if number else 0}"
     error = re.search(r'"(?:error|message)":"([^"]+)"', seen.body)
-    return "answers" if error is None else f"{seen.status}, {error[1]}"
+    return "succeeds" if error is None else f"{seen.status}, {error[1]}"
 
 
 def part(found: dict[str, Compared]) -> str:

@@ -21,7 +21,7 @@ FIRST = 10_000_000
 """The first seed. No other campaign on the page used seeds from this range."""
 
 BATCH_SEEDS = 200
-_TABLE = re.compile(r"(\n## One state\n.*?\n\|[-|]+\|\n)((?:\|[^\n]*\n)*)", re.S)
+_TABLE = re.compile(r"(\n## Simulator\n.*?\n\|[-|]+\|\n)((?:\|[^\n]*\n)*)", re.S)
 
 
 class Row(NamedTuple):

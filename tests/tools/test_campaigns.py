@@ -14,4 +14,4 @@ def test_runs_of_the_same_sources_add_up() -> None:
     assert str(third) == "| `0123456789` | 301 | 400,000 | 0.15 | 7: answers, 9: rules |\n"
     page = with_row(third, with_row(first, page))
     assert [*map(str, rows_of(page))] == [*map(str, before), str(third)]
-    assert page.count("## How fast") == 1
+    assert page.count("## Chaos harness") == 1

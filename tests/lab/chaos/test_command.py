@@ -19,7 +19,7 @@ from raftkv.lab.cluster import free_ports, launcher
 GROUPS = "kill,partition"
 RUNS = [
     ("raftkv", "kv", GROUPS, "mvcc-kv"),
-    # No compactions or kills: etcd 3.5.1 loses events and entries under them (docs/chaos-results.md).
+    # No compactions or kills: etcd 3.5.1 loses events and entries under them (docs/lab/results.md).
     ("etcd", "register", "partition,pause", "cas-register"),
 ]
 

@@ -288,8 +288,10 @@ def rows(heading: str) -> dict[str, str]:
 
 
 def test_the_page_lists_every_mark_and_every_fault(scene: Scene) -> None:
-    assert rows("| mark | hit when |") == MARKS
-    named = {name.strip("`") for cell in rows("| fault | words |") for name in cell.split(", ")}
+    assert rows("| mark | hit when |") == {f"`{name}`": text for name, text in MARKS.items()}
+    named = {
+        name.strip("`") for cell in rows("| fault | arguments and effect |") for name in cell.split(", ")
+    }
     driver = Driver(scene.world)
     for name in named:
         driver.check((Fault(1.0, name),))

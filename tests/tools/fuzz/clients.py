@@ -326,19 +326,17 @@ def check_token(data: bytes) -> None:
 
 TARGETS = [
     Target("json", "requests in JSON", check_json, json_examples, names_in_json()),
-    Target("json-stream", "requests one after another", check_values, value_examples, (b'\\"', b"}{")),
+    Target("json-stream", "a stream of JSON requests", check_values, value_examples, (b'\\"', b"}{")),
     Target(
         "protobuf",
         "requests in protobuf",
         check_protobuf,
         lambda: (bytes([place]) + protobuf.encode(message) for place, message in examples()),
     ),
-    Target("http2", "frames of HTTP/2", check_http2, http2_examples, around=without_a_loop),
+    Target("http2", "HTTP/2 frames", check_http2, http2_examples, around=without_a_loop),
+    Target("http2-bytes", "raw HTTP/2 bytes", check_http2_bytes, http2_byte_examples, around=without_a_loop),
     Target(
-        "http2-bytes", "HTTP/2 as it comes", check_http2_bytes, http2_byte_examples, around=without_a_loop
-    ),
-    Target(
-        "http-head", "heads of HTTP/1.1", check_head, head_examples, (b"\r\n", b"Expect: "), without_a_loop
+        "http-head", "HTTP/1.1 headers", check_head, head_examples, (b"\r\n", b"Expect: "), without_a_loop
     ),
     Target("path", "paths", check_path, path_examples, (b"%2f", b"../", b"//")),
     Target("token", "tokens", check_token, lambda: (b"abcdefgh.12", b"Bearer abcdefgh.12", b"a.1")),

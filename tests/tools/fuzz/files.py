@@ -281,12 +281,12 @@ def history_examples() -> Iterator[bytes]:
 
 
 TARGETS = [
-    Target("wal", "segments of the log", check_log, log_examples, around=without_checksums, longest=6000),
+    Target("wal", "WAL segments", check_log, log_examples, around=without_checksums, longest=6000),
     Target("snapshot", "snapshot files", check_snapshot, snapshot_examples, around=without_checksums),
     Target("machine", "blocks of a snapshot", check_machine, machine_examples),
-    Target("record", "records of a core", check_record, record_example),
+    Target("record", "--record-core files", check_record, record_example),
     Target("import", "lines of an export", check_import, import_examples, (b"1e999", b'{"base64": ""}')),
-    Target("orders", "orders for faults", check_orders, order_examples, (b"1e999", b"null")),
-    Target("history", "files of histories", check_history, history_examples, (b":ok", b"null")),
+    Target("orders", "fault specs", check_orders, order_examples, (b"1e999", b"null")),
+    Target("history", "history files", check_history, history_examples, (b":ok", b"null")),
     Target("edn", "EDN", check_edn, lambda: (b'[{:a 1.5M, "b" #{1 2} #inst "x" \\a #_ b}]',), (b"#{", b"#_")),
 ]

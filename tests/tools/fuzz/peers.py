@@ -220,9 +220,9 @@ TARGETS = [
     Target("peer-message", "Raft's messages", check_message, lambda: map(encode_message, MESSAGES)),
     Target("peer-stream", "frames between members", check_stream, stream_examples),
     Target("peer-hello", "headers between members", check_hello_headers, hello_examples),
-    Target("question", "questions to a member's node", check_question, question_examples),
-    Target("answer", "answers to them", check_answer, answer_examples),
+    Target("question", "peer RPC requests", check_question, question_examples),
+    Target("answer", "peer RPC responses", check_answer, answer_examples),
     Target("command", "commands in the log", check_command, command_examples),
-    Target("apply", "commands, applied", check_apply, lambda: (joined(run.entries) for run in runs())),
-    Target("configuration", "changes of the members in the log", check_configuration, configuration_examples),
+    Target("apply", "commands being applied", check_apply, lambda: (joined(run.entries) for run in runs())),
+    Target("configuration", "membership changes in the log", check_configuration, configuration_examples),
 ]

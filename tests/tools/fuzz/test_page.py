@@ -21,8 +21,8 @@ def test_runs_add_up_until_the_sources_change(tmp_path: Path, monkeypatch: pytes
         write_page(result)
     rows = rows_of((tmp_path / "page.md").read_text(encoding="utf-8"))
     assert rows == {
-        "json": Row("json", 1_500, 60.0, 70, 95, 0, "0a"),
-        "wal": Row("wal", 3, 6.0, 6, 7, 4_005, "0c"),
+        "json": Row("json", 1_500, 60.0, 70, 95, "0a"),
+        "wal": Row("wal", 3, 6.0, 6, 7, "0c"),
     }
 
 

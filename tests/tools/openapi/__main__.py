@@ -18,14 +18,13 @@ from tests.tools.openapi.member import with_a_member
 from tests.tools.openapi.requests import MOST_MIB, ask_everything
 
 PART = """\
-Schemathesis makes requests for all that `/openapi.json` describes, half of them as the document says and half
-not, and holds the answers against it. A run fails at the first one that has another status, type or content
-than the document says, or is an error that raftkv has no words for; and if the member ends, leads no more or
-takes more than {most} MiB.
+Schemathesis generates requests for every operation in `/openapi.json`, half of them valid and half invalid.
+The test fails if a response's status, content type or body contradicts the schema, or reports an unexpected
+error. It also fails if the member exits, loses leadership or uses more than {most} MiB.
 
 **{requests:,} requests in {seconds:,.0f} s, 0 failures** (`--requests {wanted} --seed {seed}`).
 
-| status | answers |
+| status | responses |
 |---|---|
 """
 
