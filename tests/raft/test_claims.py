@@ -61,7 +61,7 @@ def test_listed_test_fails_on_its_mutant_and_passes_on_the_core(name: str) -> No
 
 
 def test_listed_tests_exist() -> None:
-    root = PAGE.parent.parent
+    root = PAGE.parents[2]
     places = [*ALSO_FOUND_BY.values(), *(where for _, _, where in ELSEWHERE)]
     named = [where.split(": ") for where in places if where.startswith("tests/")]
     assert [

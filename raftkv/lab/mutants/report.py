@@ -1,4 +1,4 @@
-"""Reports of mutation searches: JSON lines that can be accumulated, and the page ``docs/reports/mutants.md``."""
+"""Reports of mutation searches: JSON lines that can be accumulated, and ``docs/reports/mutants.md``."""
 
 import json
 from collections.abc import Iterable
@@ -39,9 +39,10 @@ To reproduce a row, run `raftkv sim replay SEED --profile kv --mutant ID` with t
 `--nodes 5` if the seed modulo 4 is 3.
 
 To update this page, run `raftkv sim mutants --json >> FILE` and then
-`raftkv sim mutants --read FILE --table docs/reports/mutants.md`. Rows that were not searched again are kept. Changes
-to raftkv can change what a seed does, so `raftkv sim mutants --again docs/reports/mutants.md` replays every seed and
-replaces any that no longer exposes its mutant with the next one that does.
+`raftkv sim mutants --read FILE --table docs/reports/mutants.md`. Rows that were not searched again are kept,
+so they may predate changes to raftkv, which can change what a seed does.
+`raftkv sim mutants --again docs/reports/mutants.md` replays every seed, and replaces any that no longer
+exposes its mutant with the next one that does.
 """
 
 _HELD_OUT = """
@@ -160,7 +161,7 @@ def describe_replay(found: SearchResult) -> str:
 
 
 def page(by_mutant: dict[str, MutantResults], before: str = "") -> str:
-    """Render ``docs/reports/mutants.md``. Mutants without new results keep their row from the page ``before``."""
+    """Render ``docs/reports/mutants.md``. Mutants without new results keep their row from ``before``."""
     return _page({**_rows_on(before), **{name: _row(results) for name, results in by_mutant.items()}})
 
 
