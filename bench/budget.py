@@ -30,7 +30,7 @@ import generator
 from compare import KEYS, LEASE, NAMES
 from floor import empty_answer
 from loads import load_keys
-from put import CONNECTIONS, VALUE_BYTES, fresh_cluster, fsync_loop, temporary_folder, urls
+from put import CONNECTIONS, VALUE_BYTES, fresh_cluster, fsync_loop, temporary_directory, urls
 from systems import BenchError, unwind_on_signals
 
 from raftkv.client import SyncClient
@@ -44,15 +44,15 @@ ALL, WAITED = "**all**", "in addition: waiting for a CPU"
 PARTS = {
     "HTTP parse": r"raftkv/server/api/|aiohttp/web_",
     "JSON decode": r"schema/json_decode",
-    "checks": r"raftkv/server/service/|api/(routes|call_metrics)\.|node/quota",
-    "waiting, the Ready loop": r"node/(node|loop)\.|runtime/steps",
+    "checks": r"raftkv/server/service/|api/(routes|call_metrics)\.|tasks/quota",
+    "waiting, the Ready loop": r"node/(node|loop)\.|^LoopLatency\.",
     "propose": r"node/proposals|^Node\.propose ",
     "consensus core": r"raftkv/raft/core",
     "WAL": r"node/writer|storage/disk|concurrent/futures/thread",
     "wire": r"raftkv/server/peer/|node/outbound",
-    "apply": r"mvcc/machine|^ReadyLoop\._appl",
+    "apply": r"state/machine|^ReadyLoop\._appl",
     "reply": r"schema/json_encode|http/replies|^_encode .*http/gateway|^FastPathConnection\._send ",
-    "event loop": r"raftkv/server",
+    "event loop": r"raftkv/server/main\.",
 }
 """Component -> pattern of the stack frames ("function (file:line)") that enter it; the last match wins.
 
@@ -60,19 +60,19 @@ A frame that matches no pattern, such as a codec's or a library's, belongs to it
 """
 
 
-class Used(NamedTuple):
+class ThreadTimes(NamedTuple):
     """Seconds that a thread ran on a CPU, and seconds that it waited for one."""
 
     ran: float
     waited: float
 
 
-def threads(pid: int) -> dict[int, Used]:
+def threads(pid: int) -> dict[int, ThreadTimes]:
     """Return the times of each thread of a process, by thread id."""
     found = {}
     for task in Path(f"/proc/{pid}/task").iterdir():
         ran, waited, _ = (task / "schedstat").read_text(encoding="ascii").split()
-        found[int(task.name)] = Used(int(ran) / 1e9, int(waited) / 1e9)
+        found[int(task.name)] = ThreadTimes(int(ran) / 1e9, int(waited) / 1e9)
     return found
 
 
@@ -97,12 +97,15 @@ def shares(samples: Path) -> dict[int, Counter[str]]:
 
 
 def budget(
-    before: Mapping[int, Used], after: Mapping[int, Used], requests: float, seen: Mapping[int, Counter[str]]
+    before: Mapping[int, ThreadTimes],
+    after: Mapping[int, ThreadTimes],
+    requests: float,
+    seen: Mapping[int, Counter[str]],
 ) -> dict[str, float]:
     """Return a member's rows: each thread's CPU time, divided among components by its samples."""
     rows = dict.fromkeys([*PARTS, "other", ALL, WAITED], 0.0)
     for thread, used in after.items():
-        start = before.get(thread, Used(0.0, 0.0))
+        start = before.get(thread, ThreadTimes(0.0, 0.0))
         ran = 1e6 * (used.ran - start.ran) / requests
         parts = seen.get(thread, Counter(other=1))
         for part, count in parts.items():
@@ -115,7 +118,7 @@ def budget(
 # ---------------------------------------------------------------- loads
 
 
-def ask(url: str, kind: str, seconds: int) -> float:
+def run_load(url: str, kind: str, seconds: int) -> float:
     """Load one server to saturation and return the number of completed requests."""
     load = generator.load([url], kind, CONNECTIONS, seconds, value=VALUE_BYTES, keys=KEYS, seed=1)
     return load.rate * seconds
@@ -136,36 +139,36 @@ def sampling(pid: int, seconds: int, file: Path, options: Sequence[str]) -> Iter
         raise BenchError(f"py-spy failed:\n{output}")
 
 
-def name_picture(file: Path, title: str) -> None:
+def set_title(file: Path, title: str) -> None:
     """Replace a flame graph's default title, py-spy's command line, which contains local paths."""
     text = file.read_text(encoding="utf-8")
     file.write_text(re.sub(r'(?<= id="title")([^>]*>)[^<]*', rf"\1{title}", text), encoding="utf-8")
 
 
-def measure(folder: Path, kind: str, seconds: int, flames: Path | None) -> list[dict[str, float]]:
+def measure(directory: Path, kind: str, seconds: int, flames: Path | None) -> list[dict[str, float]]:
     """Return the rows for the leader and for a follower."""
-    stacks = [folder / role for role in ROLES]
+    stacks = [directory / role for role in ROLES]
     pictures = [flames / f"{kind}s-{role}.svg" for role in ROLES] if flames is not None else []
     looks = [(stacks, ["--format", "raw", "--threads"])]
     looks += [(pictures, ["--format", "flamegraph"])] * bool(pictures)
-    with fresh_cluster(folder) as cluster:
+    with fresh_cluster(directory) as cluster:
         leader, follower, _ = urls(cluster)
         pids = {member.client_url: member.pid for member in cluster.processes() if member.pid is not None}
         members = [pids[leader], pids[follower]]
         load_keys(leader, 0, KEYS)
         SyncClient([leader]).post_json("/v3/lease/grant", {"ID": LEASE, "TTL": 3600})
         before = [threads(pid) for pid in members]
-        requests = ask(leader, kind, seconds)
+        requests = run_load(leader, kind, seconds)
         after = [threads(pid) for pid in members]
         for files, options in looks:
             with ExitStack() as stack:
                 for pid, file in zip(members, files, strict=True):
                     stack.enter_context(sampling(pid, seconds, file, options))
-                ask(leader, kind, seconds + 1)
+                run_load(leader, kind, seconds + 1)
         if urls(cluster)[0] != leader:
             raise BenchError("the leader changed during the run")
     for role, picture in zip(ROLES, pictures, strict=False):
-        name_picture(picture, f"{NAMES[kind]}, {CONNECTIONS} connections: the {role}")
+        set_title(picture, f"{NAMES[kind]}, {CONNECTIONS} connections: the {role}")
     return [
         budget(start, end, requests, shares(file))
         for start, end, file in zip(before, after, stacks, strict=True)
@@ -189,7 +192,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--seconds", type=int, default=20, metavar="S", help="duration of each run (default: 20)"
     )
-    parser.add_argument("--flames", type=Path, metavar="FOLDER", help="write flame graphs to this directory")
+    parser.add_argument("--flames", type=Path, metavar="DIR", help="write flame graphs to this directory")
     parser.add_argument(
         "--folder", type=Path, default=Path.cwd(), metavar="DIR", help="directory for the data (default: .)"
     )
@@ -207,10 +210,10 @@ def parse_arguments() -> argparse.Namespace:
 def main() -> int:
     arguments = parse_arguments()
     try:
-        with temporary_folder(arguments.folder) as folder:
-            sync = fsync_loop(folder).p50 * 1000
-            empty = empty_answer(partial(ask, kind=arguments.kind, seconds=arguments.seconds))
-            members = measure(folder, arguments.kind, arguments.seconds, arguments.flames)
+        with temporary_directory(arguments.folder) as directory:
+            sync = fsync_loop(directory).p50 * 1000
+            empty = empty_answer(partial(run_load, kind=arguments.kind, seconds=arguments.seconds))
+            members = measure(directory, arguments.kind, arguments.seconds, arguments.flames)
     except (BenchError, RaftKvError, OSError) as error:
         print(f"budget.py: {error}", file=sys.stderr)
         return 1

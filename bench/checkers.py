@@ -28,13 +28,13 @@ KEYS = 6
 Figures = dict[str, float]
 
 
-def measure_recorded(folder: str) -> Figures:
+def measure_recorded(directory: str) -> Figures:
     """Check every history in a directory; exit if a verdict is wrong."""
     reading = checking = 0.0
     count = files = steps = 0
-    for known in json.loads((HISTORIES / folder / "verdicts.json").read_text(encoding="utf-8")):
+    for known in json.loads((HISTORIES / directory / "verdicts.json").read_text(encoding="utf-8")):
         start = time.process_time()
-        operations, model = read_history(HISTORIES / folder / known["file"], known["model"])
+        operations, model = read_history(HISTORIES / directory / known["file"], known["model"])
         read = time.process_time()
         verdict = check(operations, model)
         checking += time.process_time() - read
@@ -43,11 +43,11 @@ def measure_recorded(folder: str) -> Figures:
         if (verdict.validity is Validity.VALID) != known["linearizable"]:
             sys.exit(f"{known['file']}: {verdict.validity.value}")
     return {
-        f"{folder}: files": files,
-        f"{folder}: operations": count,
-        f"{folder}: search steps": steps,
-        f"{folder}: check, ms": checking * 1e3,
-        f"{folder}: read, ms": reading * 1e3,
+        f"{directory}: files": files,
+        f"{directory}: operations": count,
+        f"{directory}: search steps": steps,
+        f"{directory}: check, ms": checking * 1e3,
+        f"{directory}: read, ms": reading * 1e3,
     }
 
 
@@ -70,9 +70,9 @@ class Store:
             self.keys[request[1]] = held + request[2]
         return held if request[0] == "get" else None
 
-    def draw(self, chance: random.Random, number: int) -> tuple[Any, ...]:
+    def generate(self, rng: random.Random, number: int) -> tuple[Any, ...]:
         """Generate a random request whose value is unique."""
-        key, kind = f"k{chance.randrange(KEYS)}", chance.random()
+        key, kind = f"k{rng.randrange(KEYS)}", rng.random()
         if kind < 0.45:
             return ("get", key)
         if not isinstance(self.model, MvccKv):
@@ -86,42 +86,42 @@ class Store:
         return ("txn", ((key, mod),), (("put", key, number),), (("get", key),))
 
 
-def make(
+def generate_history(
     seed: int, model: Model, unknown: float, clients: int = CLIENTS, count: int = OPERATIONS
 ) -> list[Operation]:
     """Generate a linearizable history in which each client has one operation in flight at a time."""
-    chance, store, history = random.Random(seed), Store(model), []
-    calls = {client: chance.random() for client in range(clients)}
-    moments = sorted((calls[client] + chance.random(), client) for client in calls)
+    rng, store, history = random.Random(seed), Store(model), []
+    calls = {client: rng.random() for client in range(clients)}
+    moments = sorted((calls[client] + rng.random(), client) for client in calls)
     process = clients
     for number in range(count):
         moment, client = moments.pop(0)
-        request, returned = store.draw(chance, number), moment + chance.random()
-        lost = chance.random() < unknown
-        output = None if lost and chance.random() < 0.5 else store.do(request)
+        request, returned = store.generate(rng, number), moment + rng.random()
+        lost = rng.random() < unknown
+        output = None if lost and rng.random() < 0.5 else store.do(request)
         if lost:
             history.append(Operation(client, calls.pop(client), None, request, None, Outcome.UNKNOWN))
             client, process = process, process + 1
         else:
             history.append(Operation(client, calls[client], returned, request, output))
         calls[client] = returned
-        moments.append((returned + chance.random(), client))
+        moments.append((returned + rng.random(), client))
         moments.sort()
     return history
 
 
-def make_wrong(history: list[Operation], chance: random.Random) -> list[Operation]:
+def with_stale_read(history: list[Operation], rng: random.Random) -> list[Operation]:
     """Make one read stale by giving it the result of a much earlier read of the same key."""
     reads = [
         place for place, one in enumerate(history) if one.input[0] == "get" and one.outcome is Outcome.OK
     ]
-    late = chance.choice(reads[len(reads) // 2 :])
+    late = rng.choice(reads[len(reads) // 2 :])
     early = next(place for place in reads if history[place].input == history[late].input)
     changed = history[late]._replace(output=history[early].output)
     return [changed if place == late else one for place, one in enumerate(history)]
 
 
-def measure_made(name: str, histories: list[list[Operation]], model: Model) -> Figures:
+def measure_generated(name: str, histories: list[list[Operation]], model: Model) -> Figures:
     seconds, verdicts = [], []
     for history in histories:
         start = time.process_time()
@@ -139,14 +139,14 @@ def measure_made(name: str, histories: list[list[Operation]], model: Model) -> F
 def measure(count: int) -> Figures:
     figures = measure_recorded("porcupine") | measure_recorded("synthetic")
     for unknown in (0.0, 0.02, 0.1):
-        right = [make(seed, MvccKv(), unknown) for seed in range(count)]
-        wrong = [make_wrong(history, random.Random(seed)) for seed, history in enumerate(right)]
-        figures |= measure_made(f"mvcc-kv, {unknown:.0%} unanswered, right", right, MvccKv())
-        figures |= measure_made(f"mvcc-kv, {unknown:.0%} unanswered, wrong", wrong, MvccKv())
-    appends = [make(seed, KvAppend(), 0.0, clients=50, count=1_700) for seed in range(count)]
-    figures |= measure_made("kv-append, 50 clients, right", appends, KvAppend())
-    broken = [make_wrong(history, random.Random(seed)) for seed, history in enumerate(appends)]
-    return figures | measure_made("kv-append, 50 clients, wrong", broken, KvAppend())
+        right = [generate_history(seed, MvccKv(), unknown) for seed in range(count)]
+        wrong = [with_stale_read(history, random.Random(seed)) for seed, history in enumerate(right)]
+        figures |= measure_generated(f"mvcc-kv, {unknown:.0%} unanswered, right", right, MvccKv())
+        figures |= measure_generated(f"mvcc-kv, {unknown:.0%} unanswered, wrong", wrong, MvccKv())
+    appends = [generate_history(seed, KvAppend(), 0.0, clients=50, count=1_700) for seed in range(count)]
+    figures |= measure_generated("kv-append, 50 clients, right", appends, KvAppend())
+    broken = [with_stale_read(history, random.Random(seed)) for seed, history in enumerate(appends)]
+    return figures | measure_generated("kv-append, 50 clients, wrong", broken, KvAppend())
 
 
 def main() -> None:

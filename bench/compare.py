@@ -54,7 +54,7 @@ class Goal(NamedTuple):
         return ratio >= self.ratio if self.figure == "rate" else ratio <= self.ratio
 
 
-class Work(NamedTuple):
+class Workload(NamedTuple):
     """One row of the table: a kind of request (see requests.lua) and how it is sent."""
 
     kind: str
@@ -80,32 +80,32 @@ NAMES = {
     "keepalive": "keepalive of a lease",
 }
 
-WORKS = (
-    Work("put", 1, goals=(Goal("p50", 0.9),)),
-    Work("put", 16, goals=(Goal("rate", 1.6),)),
-    Work("put", 64, goals=(Goal("rate", 1.4), Goal("p99", 0.7))),
-    Work("put", 256, goals=(Goal("rate", 1.1),)),
-    *(Work("put", connections, spread=True) for connections in (3, 16, 64, 256)),
-    Work("range", 64, goals=(Goal("rate", 1.0),)),
-    Work("range", 64, spread=True),
-    Work("serializable", 64, goals=(Goal("rate", 1.0),)),
-    Work("serializable", 64, spread=True),
-    *(Work("range100", 64, spread=spread) for spread in (False, True)),
-    *(Work("serializable100", 64, spread=spread) for spread in (False, True)),
-    Work("txn", 64, goals=(Goal("rate", 1.3),)),
-    Work("txn", 64, spread=True),
-    Work("mixed", 64),
-    Work("mixed", 64, spread=True),
-    *(Work("keepalive", 64, spread=spread) for spread in (False, True)),
-    *(Work("put", connections, value=LARGE) for connections in (1, 16, 64, 256)),
-    *(Work("put", connections, value=LARGE, spread=True) for connections in (16, 64)),
+WORKLOADS = (
+    Workload("put", 1, goals=(Goal("p50", 0.9),)),
+    Workload("put", 16, goals=(Goal("rate", 1.6),)),
+    Workload("put", 64, goals=(Goal("rate", 1.4), Goal("p99", 0.7))),
+    Workload("put", 256, goals=(Goal("rate", 1.1),)),
+    *(Workload("put", connections, spread=True) for connections in (3, 16, 64, 256)),
+    Workload("range", 64, goals=(Goal("rate", 1.0),)),
+    Workload("range", 64, spread=True),
+    Workload("serializable", 64, goals=(Goal("rate", 1.0),)),
+    Workload("serializable", 64, spread=True),
+    *(Workload("range100", 64, spread=spread) for spread in (False, True)),
+    *(Workload("serializable100", 64, spread=spread) for spread in (False, True)),
+    Workload("txn", 64, goals=(Goal("rate", 1.3),)),
+    Workload("txn", 64, spread=True),
+    Workload("mixed", 64),
+    Workload("mixed", 64, spread=True),
+    *(Workload("keepalive", 64, spread=spread) for spread in (False, True)),
+    *(Workload("put", connections, value=LARGE) for connections in (1, 16, 64, 256)),
+    *(Workload("put", connections, value=LARGE, spread=True) for connections in (16, 64)),
 )
 
 
 class Row(NamedTuple):
     """The results of one workload: a ``Load`` per round for each system."""
 
-    work: Work
+    work: Workload
     loads: dict[System, list[Load]]
 
     def ratio(self, figure: str) -> float:
@@ -124,41 +124,43 @@ class Row(NamedTuple):
         return min(ratios), max(ratios)
 
 
-def measure(folder: Path, works: Sequence[Work], rounds: int, seconds: int) -> tuple[list[Row], list[float]]:
+def measure(
+    directory: Path, works: Sequence[Workload], rounds: int, seconds: int
+) -> tuple[list[Row], list[float]]:
     """Return the rows, and the rate of a plain fsync loop before each round."""
     rows = [Row(work, {system: [] for system in SYSTEMS}) for work in works]
     disk: list[float] = []
     with ExitStack() as stack:
-        clusters = {name: stack.enter_context(running(name, folder / name, MEMBERS)) for name in SYSTEMS}
+        clusters = {name: stack.enter_context(running(name, directory / name, MEMBERS)) for name in SYSTEMS}
         for cluster in clusters.values():
             load_keys(cluster.leader().url, 0, KEYS)
             cluster.leader().post("/v3/lease/grant", {"ID": LEASE, "TTL": 3600})
-            ask(cluster, Work("put", 64), WARM_UP_SECONDS, 0)
+            run_load(cluster, Workload("put", 64), WARM_UP_SECONDS, 0)
         # Large values come last: ranges would return them, and their snapshots take a while.
         for large, number in product((False, True), range(rounds)):
             if large and any(work.value >= LARGE for work in works):
                 for cluster in clusters.values():
-                    forget_history(cluster)
-            disk.append(fsync_loop(folder).rate)
+                    compact_history(cluster)
+            disk.append(fsync_loop(directory).rate)
             for place, row in enumerate(rows):
                 if (row.work.value >= LARGE) is not large:
                     continue
                 # Alternate the order, so that neither system always runs in the other's aftermath.
                 for system in SYSTEMS if (place + number) % 2 else reversed(SYSTEMS):
                     seed = 1000 * (number + 1) + 10 * place
-                    row.loads[system].append(ask(clusters[system], row.work, seconds, seed))
+                    row.loads[system].append(run_load(clusters[system], row.work, seconds, seed))
                 print(f"{number + 1}/{rounds} {row.work.name}: {latest(row)}", file=sys.stderr, flush=True)
     return rows, disk
 
 
-def forget_history(cluster: Cluster) -> None:
+def compact_history(cluster: Cluster) -> None:
     """Compact to the current revision: six rounds of large values would exceed the 2 GB quota."""
     leader = cluster.leader()
     revision = leader.status()["header"]["revision"]
     leader.post("/v3/kv/compaction", {"revision": revision, "physical": True}, timeout=COMPACTION_SECONDS)
 
 
-def ask(cluster: Cluster, work: Work, seconds: int, seed: int) -> Load:
+def run_load(cluster: Cluster, work: Workload, seconds: int, seed: int) -> Load:
     urls = [member.url for member in cluster.members] if work.spread else [cluster.leader().url]
     return generator.load(
         urls, work.kind, work.connections, seconds, value=work.value, keys=KEYS, seed=seed + 1
@@ -267,14 +269,16 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> int:
     arguments = parse_arguments()
-    works = [work for work in WORKS if arguments.only in work.name and (work.goals or not arguments.goals)]
+    works = [
+        work for work in WORKLOADS if arguments.only in work.name and (work.goals or not arguments.goals)
+    ]
     if not works:
         which = "work with a goal" if arguments.goals else "work"
         print(f"compare.py: no {which} has {arguments.only!r} in its name", file=sys.stderr)
         return 2
     try:
-        with tempfile.TemporaryDirectory(prefix=".raftkv-bench-", dir=arguments.folder) as folder:
-            rows, disk = measure(Path(folder), works, arguments.rounds, arguments.seconds)
+        with tempfile.TemporaryDirectory(prefix=".raftkv-bench-", dir=arguments.folder) as directory:
+            rows, disk = measure(Path(directory), works, arguments.rounds, arguments.seconds)
     except (BenchError, OSError) as error:
         print(f"compare.py: {error}", file=sys.stderr)
         return 1

@@ -61,7 +61,7 @@ class Cluster:
         self.cores: dict[int, Consensus] = {
             node: make(node, entries, hard_state, rng=Random(node)) for node in VOTERS
         }
-        self.busy_links: list[bytes] = []
+        self.in_flight: list[bytes] = []
         self.applied = dict.fromkeys(VOTERS, 0)
         self.messages = 0
         self.leader = self.elect()
@@ -78,17 +78,17 @@ class Cluster:
     def settle(self) -> None:
         """Handle output and deliver messages until the cluster is idle."""
         for node in VOTERS:
-            self.carry_out(node)
-        while self.busy_links:
-            arrived, self.busy_links = self.busy_links, []
+            self.handle_ready(node)
+        while self.in_flight:
+            arrived, self.in_flight = self.in_flight, []
             self.messages += len(arrived)
             for data in arrived:
                 message = decode_message(data)
                 self.cores[message.target].step(message)
             for node in VOTERS:
-                self.carry_out(node)
+                self.handle_ready(node)
 
-    def carry_out(self, node: int) -> None:
+    def handle_ready(self, node: int) -> None:
         """Run one member's Ready loop, with a disk that takes no time."""
         core = self.cores[node]
         while (ready := core.ready()) is not None:
@@ -102,7 +102,7 @@ class Cluster:
 
     def send(self, messages: tuple[Message, ...]) -> None:
         """Encode messages and queue them for delivery."""
-        self.busy_links += [encode_message(message) for message in messages]
+        self.in_flight += [encode_message(message) for message in messages]
 
 
 def run(cluster: Cluster, entries: int, batch: int, size: int) -> float:

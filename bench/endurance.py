@@ -44,10 +44,10 @@ FLAGS = ("--auto-compaction-mode", "periodic", "--auto-compaction-retention", "1
 BESIDE_NEW = 3
 """Minutes that the old cluster runs beside a new one. A version is retained for up to two."""
 
-LEAST_SHARE = 0.95
+MIN_RATE_RATIO = 0.95
 """Goal for the last minute's rate, as a fraction of the first minute's."""
 
-LONGEST_MS, LONGEST_RATIO = 250.0, 1.2
+MAX_LATENCY_MS, MAX_LATENCY_RATIO = 250.0, 1.2
 """Goal for the worst latency: this many milliseconds, or this multiple of etcd's worst."""
 
 
@@ -77,7 +77,7 @@ class Pair(NamedTuple):
     new: Minute
 
 
-def measure(folder: Path, options: argparse.Namespace) -> tuple[list[Minutes], Pair]:
+def measure(directory: Path, options: argparse.Namespace) -> tuple[list[Minutes], Pair]:
     """Return the minutes of each round, and the comparison of the last raftkv cluster with a new one."""
     systems = SYSTEMS[1:] if options.alone else SYSTEMS
     rounds: list[Minutes] = []
@@ -86,12 +86,12 @@ def measure(folder: Path, options: argparse.Namespace) -> tuple[list[Minutes], P
             print(f"round {number} of {options.rounds}", file=sys.stderr, flush=True)
             stack.close()  # stop the previous round's clusters
             clusters: dict[System, Cluster] = {
-                system: stack.enter_context(running(system, folder / system, MEMBERS, FLAGS))
+                system: stack.enter_context(running(system, directory / system, MEMBERS, FLAGS))
                 for system in systems
             }
             rounds.append(one_round(clusters, options.minutes, options.connections))
         for seed in range(options.minutes + 1, options.minutes + 1 + BESIDE_NEW):
-            pair = beside_new(clusters["raftkv"], folder / f"new-{seed}", options.connections, seed)
+            pair = beside_new(clusters["raftkv"], directory / f"new-{seed}", options.connections, seed)
             print(f"old {pair.old.load.rate:,.0f}/s, new {pair.new.load.rate:,.0f}/s", file=sys.stderr)
     return rounds, pair
 
@@ -116,9 +116,9 @@ def one_round(clusters: dict[System, Cluster], minutes: int, connections: int) -
     return found
 
 
-def beside_new(old: Cluster, folder: Path, connections: int, seed: int) -> Pair:
+def beside_new(old: Cluster, directory: Path, connections: int, seed: int) -> Pair:
     """Write to the old cluster and to a new one simultaneously, for a minute."""
-    with running("raftkv", folder, MEMBERS, FLAGS) as new, ThreadPoolExecutor(1) as thread:
+    with running("raftkv", directory, MEMBERS, FLAGS) as new, ThreadPoolExecutor(1) as thread:
         load_keys(new.leader().url, 0, KEYS)
         other = thread.submit(one_minute, old, connections, seed)
         young = one_minute(new, connections, seed)
@@ -162,9 +162,9 @@ def figures(measured: Sequence[Minutes], pair: Pair) -> dict[str, Any]:
         },
         "longest_ms": longest,
         "met": {
-            "rate": share["raftkv"] >= LEAST_SHARE,
+            "rate": share["raftkv"] >= MIN_RATE_RATIO,
             "longest": all(
-                ms["raftkv"] <= max(LONGEST_MS, LONGEST_RATIO * ms.get("etcd", 0.0))
+                ms["raftkv"] <= max(MAX_LATENCY_MS, MAX_LATENCY_RATIO * ms.get("etcd", 0.0))
                 for ms in (one["longest_ms"] for one in rounds)
             ),
         },
@@ -195,11 +195,11 @@ def report(measured: Sequence[Minutes], found: dict[str, Any]) -> str:
     return "\n".join(
         [
             *map(table, measured),
-            f"- the last minute to the first: {shares}; goal at least {LEAST_SHARE}: {verdict['rate']}",
+            f"- the last minute to the first: {shares}; goal at least {MIN_RATE_RATIO}: {verdict['rate']}",
             f"- that of raftkv round by round: {each}",
             f"- at the same time as a new cluster: {found['old_to_new']['rate']:.3f} x its puts, "
             f"with {found['old_to_new']['cost']:.3f} x its processor time for each",
-            f"- the longest request: {longest}; goal at most {LONGEST_MS:.0f} ms or {LONGEST_RATIO} x "
+            f"- worst latency: {longest}; goal at most {MAX_LATENCY_MS:.0f} ms or {MAX_LATENCY_RATIO} x "
             f"etcd's of the same round: {verdict['longest']}",
         ]
     )
@@ -224,8 +224,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     if shutil.which("wrk") is None:
         parser.error(generator.MISSING)
     try:
-        with tempfile.TemporaryDirectory(prefix=".raftkv-bench-", dir=arguments.folder) as folder:
-            measured, pair = measure(Path(folder), arguments)
+        with tempfile.TemporaryDirectory(prefix=".raftkv-bench-", dir=arguments.folder) as directory:
+            measured, pair = measure(Path(directory), arguments)
     except (BenchError, OSError) as error:
         print(f"endurance.py: {error}", file=sys.stderr)
         return 1

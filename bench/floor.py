@@ -15,20 +15,20 @@ async def answer(_: web.BaseRequest) -> web.Response:
     return web.Response()
 
 
-async def serve(told: Connection) -> None:
+async def serve(pipe: Connection) -> None:
     server = await asyncio.get_running_loop().create_server(web.Server(answer), HOST, 0)
-    told.send(server.sockets[0].getsockname()[1])
+    pipe.send(server.sockets[0].getsockname()[1])
     await server.serve_forever()
 
 
-def run(told: Connection) -> None:
+def run(pipe: Connection) -> None:
     """Serve until killed, on the same kind of event loop as a member."""
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
-        runner.run(serve(told))
+        runner.run(serve(pipe))
 
 
-def empty_answer(ask: Callable[[str], float]) -> float:
-    """Return the CPU microseconds per request. ``ask`` loads a URL and returns its request count."""
+def empty_answer(run_load: Callable[[str], float]) -> float:
+    """Return the CPU microseconds per request. ``run_load`` loads a URL and returns its request count."""
     here, there = multiprocessing.Pipe()
     process = multiprocessing.get_context("spawn").Process(target=run, args=(there,))
     process.start()
@@ -36,7 +36,7 @@ def empty_answer(ask: Callable[[str], float]) -> float:
         url = f"http://{HOST}:{here.recv()}"
         assert process.pid is not None
         before = cpu_seconds(process.pid)
-        requests = ask(url)
+        requests = run_load(url)
         return 1e6 * (cpu_seconds(process.pid) - before) / requests
     finally:
         process.kill()

@@ -62,14 +62,14 @@ SLOW_STEPS = ("0.01", "0.025")
 # ---------------------------------------------------------------- restart and memory
 
 
-def measure_restart(folder: Path, options: argparse.Namespace) -> dict[str, Any]:
+def measure_restart(directory: Path, options: argparse.Namespace) -> dict[str, Any]:
     """Load a cluster of each system, then repeatedly restart a follower of each, alternating."""
     with ExitStack() as stack:
         members: dict[System, Member] = {}
         clusters: dict[System, Cluster] = {}
         results: dict[System, dict[str, Any]] = {}
         for system in SYSTEMS:
-            clusters[system] = stack.enter_context(running(system, folder / system, MEMBERS))
+            clusters[system] = stack.enter_context(running(system, directory / system, MEMBERS))
             leader = clusters[system].leader()
             members[system] = member = next(one for one in clusters[system].members if one is not leader)
             empty = member.memory().resident
@@ -85,7 +85,7 @@ def measure_restart(folder: Path, options: argparse.Namespace) -> dict[str, Any]
                 "restarts": [],
                 "restarted_mb": [],
             }
-            come_to_rest(clusters[system], seconds)
+            wait_for_snapshots(clusters[system], seconds)
         for _ in range(options.rounds):
             for system in SYSTEMS:
                 results[system]["restarts"].append(restart(clusters[system], members[system]))
@@ -103,7 +103,7 @@ def restart(cluster: Cluster, member: Member) -> float:
     return member.wait_readable()
 
 
-def come_to_rest(cluster: Cluster, load_seconds: float) -> None:
+def wait_for_snapshots(cluster: Cluster, load_seconds: float) -> None:
     """Wait for snapshots triggered by loading, so that they do not slow the next measurement."""
     with SnapshotWatch([member.data for member in cluster.members]) as watch:
         watch.wait_quiet(min(load_seconds, REST_SECONDS))
@@ -117,9 +117,9 @@ def summarise_memory(result: dict[str, Any], keys: int) -> None:
     result["bytes_per_key"] = (worst - result["empty_mb"]) * 1e6 / keys
 
 
-def disk_use(folder: Path) -> int:
+def disk_use(directory: Path) -> int:
     """Return the bytes of disk space allocated to the files in a directory tree."""
-    return sum(path.stat().st_blocks * 512 for path in folder.rglob("*") if path.is_file())
+    return sum(path.stat().st_blocks * 512 for path in directory.rglob("*") if path.is_file())
 
 
 def check_keys(member: Member, keys: int) -> None:
@@ -132,11 +132,11 @@ def check_keys(member: Member, keys: int) -> None:
 # ---------------------------------------------------------------- clusters of several sizes
 
 
-def measure_sizes(folder: Path, options: argparse.Namespace) -> dict[str, Any]:
-    return {system: measure_sizes_of(system, folder, options) for system in SYSTEMS}
+def measure_sizes(directory: Path, options: argparse.Namespace) -> dict[str, Any]:
+    return {system: measure_sizes_of(system, directory, options) for system in SYSTEMS}
 
 
-def measure_sizes_of(system: System, folder: Path, options: argparse.Namespace) -> list[dict[str, Any]]:
+def measure_sizes_of(system: System, directory: Path, options: argparse.Namespace) -> list[dict[str, Any]]:
     """Return a row for each number of keys; every round measures all sizes."""
     lists = ("puts_per_second", "p50_ms", "p99_ms", "worst_ms")
     rows: list[dict[str, Any]] = [
@@ -145,10 +145,10 @@ def measure_sizes_of(system: System, folder: Path, options: argparse.Namespace) 
     with ExitStack() as stack:
         leaders = []
         for row in rows:
-            place = folder / f"{system}-{row['keys']}"
+            place = directory / f"{system}-{row['keys']}"
             cluster = stack.enter_context(running(system, place, MEMBERS))
             leaders.append(cluster.leader())
-            come_to_rest(cluster, load_keys(leaders[-1].url, 0, row["keys"]))
+            wait_for_snapshots(cluster, load_keys(leaders[-1].url, 0, row["keys"]))
         for number in range(options.rounds):
             for row, leader in zip(rows, leaders, strict=True):
                 measure_size(row, leader, number, options.seconds)
@@ -194,7 +194,7 @@ def loop_of(member: Member) -> dict[str, Any]:
         **over,
         "longest_ms": longest["seconds"] * 1000,
         "longest": longest["name"],
-        **member.collector_pauses(),
+        **member.gc_pauses(),
     }
 
 
@@ -205,11 +205,11 @@ def snapshot_flags(options: argparse.Namespace) -> list[str]:
     return ["--snapshot-count", str(options.snapshot_every)] if options.snapshot_every else []
 
 
-def measure_snapshot(folder: Path, options: argparse.Namespace) -> dict[str, Any]:
+def measure_snapshot(directory: Path, options: argparse.Namespace) -> dict[str, Any]:
     """Put at a fixed rate, and compare the puts due during a snapshot with the rest."""
     flags = snapshot_flags(options)
     result: dict[str, Any] = {}
-    with running("raftkv", folder / "snapshot", MEMBERS, flags) as cluster:
+    with running("raftkv", directory / "snapshot", MEMBERS, flags) as cluster:
         leader = cluster.leader()
         load_keys(leader.url, 0, options.keys)
         with SnapshotWatch([member.data for member in cluster.members]) as watch:
@@ -219,7 +219,7 @@ def measure_snapshot(folder: Path, options: argparse.Namespace) -> dict[str, Any
         result["raftkv"] = split_by_snapshots(samples, [(w.begin, w.end) for w in taken])
         result["raftkv"] |= {"snapshots": len(taken), "loop": loop_of(leader)}
         result["raftkv"]["longest_snapshot_s"] = max((w.end - w.begin for w in taken), default=0.0)
-    with running("etcd", folder / "snapshot-etcd", MEMBERS, flags) as cluster:
+    with running("etcd", directory / "snapshot-etcd", MEMBERS, flags) as cluster:
         leader = cluster.leader()
         load_keys(leader.url, 0, options.keys)
         samples = steady_puts(leader.url, options.keys, RATE, options.snapshot_seconds)
@@ -252,11 +252,11 @@ def split_by_snapshots(samples: Samples, windows: Sequence[tuple[float, float]])
 # ---------------------------------------------------------------- a member joins
 
 
-def measure_join(folder: Path, options: argparse.Namespace) -> dict[str, Any]:
+def measure_join(directory: Path, options: argparse.Namespace) -> dict[str, Any]:
     """Start the third member of a loaded cluster for the first time, under load."""
     flags = snapshot_flags(options)
     last = MEMBERS - 1
-    with running("raftkv", folder / "join", MEMBERS, flags, but=[last]) as cluster:
+    with running("raftkv", directory / "join", MEMBERS, flags, but=[last]) as cluster:
         leader, joining = cluster.leader(), cluster.members[last]
         load_keys(leader.url, 0, options.keys)
         with background_load(leader.url, options.keys, RATE) as load:
@@ -285,7 +285,7 @@ def measure_join(folder: Path, options: argparse.Namespace) -> dict[str, Any]:
 def wait_caught_up(leader: Member, joining: Member, deadline: float) -> float:
     """Return the time at which the new member reached the leader's commit index."""
     while time.monotonic() < deadline:
-        joining.check_runs()
+        joining.check_running()
         try:
             committed = leader.counters()["commit_index"]
             if joining.counters()["applied_index"] >= committed > 0:
@@ -306,7 +306,7 @@ PARTS: dict[str, Callable[[Path, argparse.Namespace], dict[str, Any]]] = {
 }
 
 
-def measure(folder: Path, options: argparse.Namespace) -> dict[str, Any]:
+def measure(directory: Path, options: argparse.Namespace) -> dict[str, Any]:
     result: dict[str, Any] = {
         "keys": options.keys,
         "value_bytes": 256,
@@ -318,7 +318,7 @@ def measure(folder: Path, options: argparse.Namespace) -> dict[str, Any]:
     for part in options.parts:
         began, before = time.monotonic(), os.getloadavg()[0]
         print(f"growth.py: {part} ...", file=sys.stderr, flush=True)
-        place = folder / part
+        place = directory / part
         place.mkdir()
         result[part] = PARTS[part](place, options)
         result["ran"][part] = {"seconds": time.monotonic() - began, "machine_load_before": before}
@@ -329,12 +329,12 @@ def measure(folder: Path, options: argparse.Namespace) -> dict[str, Any]:
 
 
 @contextmanager
-def temporary_folder(parent: Path) -> Iterator[Path]:
-    folder = Path(tempfile.mkdtemp(prefix=".raftkv-growth-", dir=parent))
+def temporary_directory(parent: Path) -> Iterator[Path]:
+    directory = Path(tempfile.mkdtemp(prefix=".raftkv-growth-", dir=parent))
     try:
-        yield folder
+        yield directory
     finally:
-        shutil.rmtree(folder)
+        shutil.rmtree(directory)
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -370,8 +370,8 @@ def parse_arguments() -> argparse.Namespace:
 def main() -> int:
     options = parse_arguments()
     try:
-        with temporary_folder(options.folder) as folder:
-            result = measure(folder, options)
+        with temporary_directory(options.folder) as directory:
+            result = measure(directory, options)
     except BenchError as error:
         print(f"growth.py: {error}", file=sys.stderr)
         return 1

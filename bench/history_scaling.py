@@ -22,7 +22,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from checkers import make
+from checkers import generate_history
 from long_histories import make_transactions, with_stale_read
 
 from raftkv.lab import checkers
@@ -92,7 +92,9 @@ def strings(count: int) -> Iterable[str]:
 
 
 def store(count: int) -> Iterable[str]:
-    return write_history(make(1, checkers.MvccKv(), INDETERMINATE, CLIENTS, count), checkers.MvccKv())
+    return write_history(
+        generate_history(1, checkers.MvccKv(), INDETERMINATE, CLIENTS, count), checkers.MvccKv()
+    )
 
 
 def transactions(count: int, *, stale: bool = False) -> Iterable[str]:

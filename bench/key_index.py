@@ -50,7 +50,7 @@ VALUE_BYTES = 256
 RANGE_KEYS = 100
 SAMPLES = 20_000
 COUNTS = 1_000
-LEAST_KEYS = 2 * COUNTS
+MIN_KEYS = 2 * COUNTS
 SLICE = 1_000
 COMPACT_SLICE = 500
 SEED = 1
@@ -157,9 +157,9 @@ def longest(work: Callable[[Any], object], arguments: Sequence[Any]) -> float:
 
 def measure_index(name: str, count: int) -> Figures:
     gc.disable()
-    make, chance = CANDIDATES[name], random.Random(SEED)
+    make, rng = CANDIDATES[name], random.Random(SEED)
     ascending = numbered(count)
-    shuffled = chance.sample(ascending, count)
+    shuffled = rng.sample(ascending, count)
     before = peak_bytes()
     index = make()
     figures = {LOAD: load(index, shuffled)}
@@ -319,8 +319,8 @@ def main() -> None:
     parser.add_argument("--keys", type=int, default=KEYS, help="how many keys (default %(default)s)")
     parser.add_argument("--json", action="store_true", help="print the figures as one JSON object")
     options = parser.parse_args()
-    if options.keys < LEAST_KEYS:
-        parser.error(f"--keys must be at least {LEAST_KEYS}")
+    if options.keys < MIN_KEYS:
+        parser.error(f"--keys must be at least {MIN_KEYS}")
     names = list(CANDIDATES) if importlib.util.find_spec("sortedcontainers") else ["KeyIndex"]
     indexes = {name: in_own_process(measure_index, name, options.keys) for name in names}
     store = {

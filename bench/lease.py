@@ -33,7 +33,7 @@ KEYS = 1000
 PUT_RATE = 100.0
 PREFIX = b"ending/"
 STEP_GOAL_MS = 50.0
-PATIENCE_SECONDS = 120.0
+TIMEOUT_SECONDS = 120.0
 
 
 async def send_all(member: Member, path: str, bodies: Iterable[str]) -> float:
@@ -92,7 +92,7 @@ def ending(member: Member, count: int) -> dict[str, Any]:
     before = member.counters()["steps"]
     with background_load(member.url, KEYS, PUT_RATE) as load:
         while keys_left(member):
-            if time.monotonic() - kept_at > SHORT_TTL + PATIENCE_SECONDS:
+            if time.monotonic() - kept_at > SHORT_TTL + TIMEOUT_SECONDS:
                 raise BenchError(f"{keys_left(member)} keys remain long after their leases expired")
             time.sleep(0.05)
         gone_at = time.monotonic()
@@ -109,8 +109,8 @@ def ending(member: Member, count: int) -> dict[str, Any]:
     }
 
 
-def measure(folder: Path, arguments: argparse.Namespace) -> dict[str, Any]:
-    with running("raftkv", folder / "cluster", arguments.members) as cluster:
+def measure(directory: Path, arguments: argparse.Namespace) -> dict[str, Any]:
+    with running("raftkv", directory / "cluster", arguments.members) as cluster:
         member = cluster.leader()
         load_keys(member.url, 0, KEYS)
         empty = member.memory().anonymous
@@ -151,14 +151,14 @@ def main() -> int:
     parser.add_argument("--members", type=int, default=3, help="default %(default)s")
     parser.add_argument("--json", action="store_true", help="print JSON")
     arguments = parser.parse_args()
-    folder = Path(tempfile.mkdtemp(prefix=".raftkv-bench-", dir=Path.cwd()))
+    directory = Path(tempfile.mkdtemp(prefix=".raftkv-bench-", dir=Path.cwd()))
     try:
-        result = measure(folder, arguments)
+        result = measure(directory, arguments)
     except BenchError as error:
         print(f"lease.py: {error}", file=sys.stderr)
         return 1
     finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
     print(json.dumps(result, indent=2)) if arguments.json else print_result(result)
     return 0
 

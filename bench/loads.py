@@ -130,7 +130,7 @@ class SnapshotWatch:
 
     def __init__(self, data_folders: Sequence[Path]) -> None:
         self.windows: list[Window] = []
-        self._folders = [folder / "member" / "snap" for folder in data_folders]
+        self._directories = [directory / "member" / "snap" for directory in data_folders]
         self._begun: dict[Path, float] = {}
         self._quiet_since = time.monotonic()
         self._ended = threading.Event()
@@ -154,7 +154,12 @@ class SnapshotWatch:
     def _run(self) -> None:
         while not self._ended.wait(WATCH_SECONDS):
             now = time.monotonic()
-            there = {path for folder in self._folders if folder.is_dir() for path in folder.glob("*.draft")}
+            there = {
+                path
+                for directory in self._directories
+                if directory.is_dir()
+                for path in directory.glob("*.draft")
+            }
             for path in there - self._begun.keys():
                 self._begun[path] = now
             for path in self._begun.keys() - there:

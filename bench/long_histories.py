@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from checkers import make
+from checkers import generate_history
 
 from raftkv.lab.checkers import (
     MvccKv,
@@ -44,18 +44,18 @@ Figures = dict[str, float]
 class ListStore:
     """A transactional store of lists. A list that reaches ``LENGTH`` is retired for a new one."""
 
-    def __init__(self, chance: random.Random) -> None:
+    def __init__(self, rng: random.Random) -> None:
         self.lists: Lists = {}
-        self._chance = chance
+        self._rng = rng
         self._keys = list(range(LISTS))
 
-    def draw(self, element: int) -> tuple[Any, ...]:
+    def generate(self, element: int) -> tuple[Any, ...]:
         """Generate the steps of a transaction; its elements count up from ``element``."""
         steps = []
-        for number in range(self._chance.randint(1, 4)):
-            place = self._chance.randrange(LISTS)
+        for number in range(self._rng.randint(1, 4)):
+            place = self._rng.randrange(LISTS)
             key = self._keys[place]
-            if self._chance.random() < 0.5:
+            if self._rng.random() < 0.5:
                 steps.append(("append", key, element + number))
                 if len(self.lists.get(key, ())) >= LENGTH:
                     self._keys[place] = max(self._keys) + 1
@@ -67,26 +67,26 @@ class ListStore:
         """Run a transaction on the snapshot ``view``; return None on a write conflict."""
         if any(name == "append" and view.get(key) != self.lists.get(key) for name, key, _ in steps):
             return None
-        told, view = [], dict(view)
+        results, view = [], dict(view)
         for name, key, element in steps:
             if name == "append":
                 view[key] = self.lists[key] = (*view.get(key, ()), element)
-            told.append((name, key, element if name == "append" else view.get(key, ())))
-        return tuple(told)
+            results.append((name, key, element if name == "append" else view.get(key, ())))
+        return tuple(results)
 
 
 def make_transactions(count: int, *, snapshots: bool) -> list[Operation]:
     """Generate a history. With ``snapshots``, each transaction reads the state as of its start."""
-    chance = random.Random(count)
-    store, moments, process = ListStore(chance), [], CLIENTS
+    rng = random.Random(count)
+    store, moments, process = ListStore(rng), [], CLIENTS
     free = dict.fromkeys(range(CLIENTS), 0.0)
     for number in range(count):
         client = min(free, key=lambda one: free[one])
-        call = free.pop(client) + 0.01 + chance.random() * 0.2
-        start = call + chance.random() * 0.2
-        commit = start + chance.random() * 0.4
-        returned = commit + chance.random() * 0.2
-        lost = chance.random() < UNKNOWN
+        call = free.pop(client) + 0.01 + rng.random() * 0.2
+        start = call + rng.random() * 0.2
+        commit = start + rng.random() * 0.4
+        returned = commit + rng.random() * 0.2
+        lost = rng.random() < UNKNOWN
         moments += [(start, number, False, (client, call, returned, lost)), (commit, number, True, ())]
         client, process = (process, process + 1) if lost else (client, process)
         free[client] = returned
@@ -94,13 +94,13 @@ def make_transactions(count: int, *, snapshots: bool) -> list[Operation]:
     begun: dict[int, Any] = {}
     for _, number, commits, drawn in sorted(moments):
         if not commits:
-            begun[number] = (store.draw(10 * number), dict(store.lists), drawn)
+            begun[number] = (store.generate(10 * number), dict(store.lists), drawn)
             continue
         steps, view, (client, call, returned, lost) = begun.pop(number)
-        told = store.do(steps, view if snapshots else store.lists)
-        known = Outcome.FAIL if told is None else Outcome.OK
+        results = store.do(steps, view if snapshots else store.lists)
+        known = Outcome.FAIL if results is None else Outcome.OK
         outcome = Outcome.UNKNOWN if lost else known
-        answer = told if outcome is Outcome.OK else None
+        answer = results if outcome is Outcome.OK else None
         history.append(Operation(client, call, None if lost else returned, ("txn", steps), answer, outcome))
     return history
 
@@ -108,10 +108,10 @@ def make_transactions(count: int, *, snapshots: bool) -> list[Operation]:
 def with_stale_read(history: list[Operation]) -> list[Operation]:
     """Drop the last two elements from one read in the last quarter of the history."""
     for place in range(len(history) * 3 // 4, len(history)):
-        told: Any = history[place].output or ()
-        for number, (name, key, elements) in enumerate(told):
-            if name == "r" and len(elements) > 2 and len(told) == 1:
-                stale = (*told[:number], (name, key, elements[:-2]))
+        results: Any = history[place].output or ()
+        for number, (name, key, elements) in enumerate(results):
+            if name == "r" and len(elements) > 2 and len(results) == 1:
+                stale = (*results[:number], (name, key, elements[:-2]))
                 return [*history[:place], history[place]._replace(output=stale), *history[place + 1 :]]
     sys.exit("no transaction reads one list and nothing else")
 
@@ -142,7 +142,7 @@ def measure_all(transactions: int, operations: int) -> Figures:
     figures |= measure(f"{name}, a stale read", lambda: check_list_append(stale), Validity.INVALID)
     lines = list(write_records(right, "list-append"))
     figures |= measure_reading(name, lines, lambda text: parse_records(text, "list-append"))
-    store = make(1, MvccKv(), UNKNOWN, clients=CLIENTS, count=operations)
+    store = generate_history(1, MvccKv(), UNKNOWN, clients=CLIENTS, count=operations)
     name = f"{operations:,} operations with revisions"
     figures |= measure(name, lambda: check(store, MvccKv()), Validity.VALID)
     lines = list(write_history(store, MvccKv()))

@@ -50,31 +50,31 @@ WARM_UP_SECONDS = 2
 START_SECONDS = 60.0
 PYSYNCOBJ_MEMBER = Path(__file__).with_name("pysyncobj_member.py")
 
-PROMISES = {
+GUARANTEES = {
     "synced before it is acknowledged": {"etcd": "yes", "raftkv": "yes", "antietcd": "no", "PySyncObj": "no"},
     "reads are linearizable": {"etcd": "yes", "raftkv": "yes", "antietcd": "yes", "PySyncObj": "no"},
 }
 
 
-class Work(NamedTuple):
+class Workload(NamedTuple):
     """One row of the table: a kind of request (see requests.lua), and how many are in flight."""
 
     kind: str
-    at_once: int
+    in_flight: int
 
     @property
     def name(self) -> str:
-        return f"{NAMES[self.kind]}, {self.at_once}"
+        return f"{NAMES[self.kind]}, {self.in_flight}"
 
 
 NAMES = {"fresh": "put", "range": "range of a key"}
-WORKS = (*(Work("fresh", at_once) for at_once in (1, 16, 64, 256)), Work("range", 64))
+WORKLOADS = (*(Workload("fresh", in_flight) for in_flight in (1, 16, 64, 256)), Workload("range", 64))
 
-Ask = Callable[[Work, int], float]
+RunLoad = Callable[[Workload, int], float]
 """Runs a workload on a store for some seconds and returns requests per second. Raises BenchError."""
 
 
-def over_http(leader: Callable[[], str], *, strict: bool = True) -> Ask:
+def over_http(leader: Callable[[], str], *, strict: bool = True) -> RunLoad:
     """Fill the store whose leader's URL ``leader`` returns, and return a function that loads it.
 
     Without ``strict``, refused requests are not counted, and filling is retried until it succeeds.
@@ -89,11 +89,11 @@ def over_http(leader: Callable[[], str], *, strict: bool = True) -> Ask:
                 raise
     seeds = count(1)  # a new seed for each run, because antietcd skips unchanged values
 
-    def ask(work: Work, seconds: int) -> float:
+    def run_load(work: Workload, seconds: int) -> float:
         return generator.load(
             [leader()],
             work.kind,
-            work.at_once,
+            work.in_flight,
             seconds,
             value=VALUE_BYTES,
             keys=KEYS,
@@ -101,7 +101,7 @@ def over_http(leader: Callable[[], str], *, strict: bool = True) -> Ask:
             strict=strict,
         ).rate
 
-    return ask
+    return run_load
 
 
 def leader_url(cluster: Cluster) -> str:
@@ -128,7 +128,7 @@ def processes(commands: Sequence[Sequence[str]]) -> Iterator[list["subprocess.Po
 
 
 @contextmanager
-def antietcd(program: Path, folder: Path) -> Iterator[Ask]:
+def antietcd(program: Path, directory: Path) -> Iterator[RunLoad]:
     ports = free_ports(MEMBERS)
     urls = [f"http://127.0.0.1:{port}" for port in ports]
     cluster = ",".join(f"n{number}={url}" for number, url in enumerate(urls))
@@ -138,7 +138,7 @@ def antietcd(program: Path, folder: Path) -> Iterator[Ask]:
     commands = [
         [
             *("node", str(program), *flags, "--port", str(port)),
-            *("--node_id", f"n{number}", "--data", str(folder / f"antietcd{number}.gz")),
+            *("--node_id", f"n{number}", "--data", str(directory / f"antietcd{number}.gz")),
         ]
         for number, port in enumerate(ports)
     ]
@@ -170,11 +170,11 @@ def leads_antietcd(url: str) -> bool:
 
 
 @contextmanager
-def pysyncobj(folder: Path) -> Iterator[Ask]:
+def pysyncobj(directory: Path) -> Iterator[RunLoad]:
     addresses = [f"127.0.0.1:{port}" for port in free_ports(MEMBERS)]
     commands = [
         [
-            *(sys.executable, str(PYSYNCOBJ_MEMBER), str(folder / f"pysyncobj{number}"), own),
+            *(sys.executable, str(PYSYNCOBJ_MEMBER), str(directory / f"pysyncobj{number}"), own),
             *(address for address in addresses if address != own),
         ]
         for number, own in enumerate(addresses)
@@ -183,15 +183,15 @@ def pysyncobj(folder: Path) -> Iterator[Ask]:
         told = [line_of(member) for member in members]
         leader = members[addresses.index(told[-1])]
 
-        def ask(work: Work, seconds: int) -> float:
+        def run_load(work: Workload, seconds: int) -> float:
             if work.kind != "fresh":
                 raise BenchError("reads are local dict lookups and are not measured")
             assert leader.stdin is not None
-            leader.stdin.write(f"{work.at_once} {KEYS} {seconds}\n")
+            leader.stdin.write(f"{work.in_flight} {KEYS} {seconds}\n")
             leader.stdin.flush()
             return float(line_of(leader))
 
-        yield ask
+        yield run_load
 
 
 def line_of(process: "subprocess.Popen[str]") -> str:
@@ -201,13 +201,13 @@ def line_of(process: "subprocess.Popen[str]") -> str:
     raise BenchError(f"PySyncObj exited with code {process.wait()}")
 
 
-def measure(stores: dict[str, Ask], rounds: int, seconds: int) -> dict[tuple[Work, str], list[float]]:
+def measure(stores: dict[str, RunLoad], rounds: int, seconds: int) -> dict[tuple[Workload, str], list[float]]:
     """Return the rate of each workload on each store, for the rounds in which it succeeded."""
-    rates: dict[tuple[Work, str], list[float]] = {key: [] for key in product(WORKS, stores)}
-    for ask in stores.values():
+    rates: dict[tuple[Workload, str], list[float]] = {key: [] for key in product(WORKLOADS, stores)}
+    for run_load in stores.values():
         with suppress(BenchError):  # a failing store is reported below
-            ask(Work("fresh", 64), WARM_UP_SECONDS)
-    for number, work in product(range(rounds), WORKS):
+            run_load(Workload("fresh", 64), WARM_UP_SECONDS)
+    for number, work in product(range(rounds), WORKLOADS):
         # Alternate the order, so that no store always runs in another's aftermath.
         for name in stores if number % 2 else reversed(stores):
             try:
@@ -217,13 +217,15 @@ def measure(stores: dict[str, Ask], rounds: int, seconds: int) -> dict[tuple[Wor
     return rates
 
 
-def markdown(rates: dict[tuple[Work, str], list[float]], names: Sequence[str], rounds: int) -> Iterator[str]:
+def markdown(
+    rates: dict[tuple[Workload, str], list[float]], names: Sequence[str], rounds: int
+) -> Iterator[str]:
     """Yield the lines of a table."""
     yield f"| a second, at a time | {' | '.join(names)} |"
     yield f"| --- |{' ---: |' * len(names)}"
-    for work in WORKS:
+    for work in WORKLOADS:
         yield f"| {work.name} | {' | '.join(cell(rates[work, name], rounds) for name in names)} |"
-    for promise, kept in PROMISES.items():
+    for promise, kept in GUARANTEES.items():
         yield f"| {promise} | {' | '.join(kept[name] for name in names)} |"
 
 
@@ -263,26 +265,26 @@ def main() -> int:
     missing = []
     try:
         with ExitStack() as stack:
-            folder = Path(
+            directory = Path(
                 stack.enter_context(
                     tempfile.TemporaryDirectory(prefix=".raftkv-bench-", dir=arguments.folder)
                 )
             )
-            disk = fsync_loop(folder).rate
-            stores: dict[str, Ask] = {}
+            disk = fsync_loop(directory).rate
+            stores: dict[str, RunLoad] = {}
             for system in SYSTEMS:
-                cluster = stack.enter_context(running(system, folder / system, MEMBERS))
+                cluster = stack.enter_context(running(system, directory / system, MEMBERS))
                 stores[system] = over_http(partial(leader_url, cluster))
             if shutil.which("node") and arguments.antietcd.is_file():
-                stores["antietcd"] = stack.enter_context(antietcd(arguments.antietcd, folder))
+                stores["antietcd"] = stack.enter_context(antietcd(arguments.antietcd, directory))
             else:
                 missing.append(
-                    "antietcd is not installed: install Node, then `npm install antietcd` (or --antietcd FILE)"
+                    "antietcd is missing: install Node, then `npm install antietcd` (or --antietcd FILE)"
                 )
             if find_spec("pysyncobj"):
-                stores["PySyncObj"] = stack.enter_context(pysyncobj(folder))
+                stores["PySyncObj"] = stack.enter_context(pysyncobj(directory))
             else:
-                missing.append("PySyncObj is not installed: `pip install pysyncobj`")
+                missing.append("PySyncObj is missing: `pip install pysyncobj`")
             rates = measure(stores, arguments.rounds, arguments.seconds)
     except (BenchError, OSError) as error:
         print(f"others.py: {error}", file=sys.stderr)

@@ -20,7 +20,7 @@ from datetime import datetime
 from pathlib import Path
 
 from playwright.sync_api import Page, sync_playwright
-from put import cpu_seconds
+from systems import cpu_seconds
 
 from raftkv.lab.cluster import LocalCluster, free_ports
 
@@ -39,8 +39,8 @@ SHOWN = """(killed) => new Promise((done) => {
 @contextmanager
 def cluster_of(nodes: int) -> Iterator[LocalCluster]:
     """Run a temporary cluster for the duration of the block."""
-    with tempfile.TemporaryDirectory() as folder:
-        cluster = LocalCluster.open_or_create(Path(folder) / "cluster", nodes, free_ports(2 * nodes))
+    with tempfile.TemporaryDirectory() as directory:
+        cluster = LocalCluster.open_or_create(Path(directory) / "cluster", nodes, free_ports(2 * nodes))
         cluster.up()
         try:
             yield cluster
@@ -58,7 +58,7 @@ def shares(cluster: LocalCluster, seconds: float) -> list[float]:
     return [100 * (cpu_seconds(pid) - used) / passed for pid, used in zip(pids, before, strict=True)]
 
 
-def told(what: str, found: list[float]) -> None:
+def print_shares(what: str, found: list[float]) -> None:
     """Print the CPU use of all members."""
     print(f"{what:32}", "  ".join(f"{share:5.2f} %" for share in found))
 
@@ -91,13 +91,13 @@ def main() -> int:
         print("chromium is missing: install the package chromium", file=sys.stderr)
         return 2
     with cluster_of(arguments.nodes) as cluster, sync_playwright() as playwright:
-        told("no page", shares(cluster, arguments.seconds))
+        print_shares("no page", shares(cluster, arguments.seconds))
         browser = playwright.chromium.launch(executable_path=program)
         page = browser.new_page(viewport={"width": 1280, "height": 800})
         page.goto(cluster.layout.members[0].client_url)
-        told("an idle page", shares(cluster, arguments.seconds))
+        print_shares("an idle page", shares(cluster, arguments.seconds))
         page.get_by_role("button", name="stress").click()
-        told("a page that puts 10 keys/s", shares(cluster, arguments.seconds))
+        print_shares("a page that puts 10 keys/s", shares(cluster, arguments.seconds))
         page.get_by_role("button", name="stress").click()
         found = [after_kill(cluster, page) for _ in range(arguments.kills)]
         browser.close()

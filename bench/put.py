@@ -86,17 +86,17 @@ class MemberUse(NamedTuple):
 
 
 @contextmanager
-def temporary_folder(parent: Path) -> Iterator[Path]:
-    folder = Path(tempfile.mkdtemp(prefix=".raftkv-bench-", dir=parent))
+def temporary_directory(parent: Path) -> Iterator[Path]:
+    directory = Path(tempfile.mkdtemp(prefix=".raftkv-bench-", dir=parent))
     try:
-        yield folder
+        yield directory
     finally:
-        shutil.rmtree(folder)
+        shutil.rmtree(directory)
 
 
 @contextmanager
-def fresh_cluster(folder: Path) -> Iterator[LocalCluster]:
-    cluster = LocalCluster.open_or_create(folder / "cluster", MEMBERS, free_ports(2 * MEMBERS))
+def fresh_cluster(directory: Path) -> Iterator[LocalCluster]:
+    cluster = LocalCluster.open_or_create(directory / "cluster", MEMBERS, free_ports(2 * MEMBERS))
     try:
         cluster.up()
         yield cluster
@@ -141,17 +141,17 @@ def put_load(
     )
 
 
-def fsync_loop(folder: Path) -> DiskLoop:
+def fsync_loop(directory: Path) -> DiskLoop:
     """Write into a preallocated file as the WAL does, with an fsync after each write.
 
     Raises BenchError on an in-memory file system, where fsync costs nothing.
     """
-    kind = subprocess.run(["stat", "-f", "-c", "%T", folder], capture_output=True, text=True, check=False)
+    kind = subprocess.run(["stat", "-f", "-c", "%T", directory], capture_output=True, text=True, check=False)
     if kind.stdout.strip() in ("tmpfs", "ramfs"):
-        raise BenchError(f"{folder} is in memory; choose a directory on a disk")
+        raise BenchError(f"{directory} is in memory; choose a directory on a disk")
     data = os.urandom(512)
     times: list[float] = []
-    with (folder / "loop").open("wb", buffering=0) as file:
+    with (directory / "loop").open("wb", buffering=0) as file:
         file.write(bytes(LOOP_FILE_BYTES))
         os.fsync(file.fileno())
         for number in range(LOOP_WRITES):
@@ -206,9 +206,9 @@ def check_kept(url: str, acknowledged: int) -> None:
 # ---------------------------------------------------------------- the two measurements
 
 
-def measure_puts(folder: Path, seconds: int) -> dict[str, Any]:
-    disk = fsync_loop(folder)
-    with fresh_cluster(folder) as cluster:
+def measure_puts(directory: Path, seconds: int) -> dict[str, Any]:
+    disk = fsync_loop(directory)
+    with fresh_cluster(directory) as cluster:
         endpoints = urls(cluster)
         leader = endpoints[:1]
         before = counters(endpoints)
@@ -240,10 +240,10 @@ def measure_puts(folder: Path, seconds: int) -> dict[str, Any]:
     }
 
 
-def measure_idle(folder: Path) -> dict[str, Any]:
+def measure_idle(directory: Path) -> dict[str, Any]:
     if not Path("/proc/self/stat").exists():
         raise BenchError("--idle reads /proc, which this system does not have")
-    with fresh_cluster(folder) as cluster:
+    with fresh_cluster(directory) as cluster:
         cluster.wait_healthy()
         time.sleep(SETTLE_SECONDS)
         processes = [(member.name, member.pid) for member in cluster.processes() if member.pid is not None]
@@ -340,8 +340,8 @@ def parse_arguments() -> argparse.Namespace:
 def main() -> int:
     arguments = parse_arguments()
     try:
-        with temporary_folder(arguments.folder) as folder:
-            result = measure_idle(folder) if arguments.idle else measure_puts(folder, arguments.seconds)
+        with temporary_directory(arguments.folder) as directory:
+            result = measure_idle(directory) if arguments.idle else measure_puts(directory, arguments.seconds)
     except (BenchError, RaftKvError) as error:
         print(f"put.py: {error}", file=sys.stderr)
         return 1

@@ -16,7 +16,7 @@ from steady import VALUE, key_of
 POLL_SECONDS = 0.05
 
 
-def sets(data: ReplDict, at_once: int, keys: int, seconds: int) -> float:
+def sets(data: ReplDict, in_flight: int, keys: int, seconds: int) -> float:
     """Keep a fixed number of writes in flight, and return the acknowledged writes per second."""
     acknowledged, started, end = 0, 0, time.monotonic() + seconds
 
@@ -31,7 +31,7 @@ def sets(data: ReplDict, at_once: int, keys: int, seconds: int) -> float:
             acknowledged += reason == FAIL_REASON.SUCCESS
             start()
 
-    for _ in range(at_once):
+    for _ in range(in_flight):
         start()
     while time.monotonic() < end:
         time.sleep(POLL_SECONDS)
@@ -46,8 +46,8 @@ def main() -> None:
         time.sleep(POLL_SECONDS)
     print(node.getStatus()["leader"], flush=True)
     for line in sys.stdin:
-        at_once, keys, seconds = map(int, line.split())
-        print(sets(data, at_once, keys, seconds), flush=True)
+        in_flight, keys, seconds = map(int, line.split())
+        print(sets(data, in_flight, keys, seconds), flush=True)
 
 
 if __name__ == "__main__":

@@ -38,13 +38,13 @@ _FINISHED = re.compile(r"finished in [^,]*, ([\d.]+) req/s")
 _REQUESTS = re.compile(r"requests: \d+ total, \d+ started, (\d+) done, (\d+) succeeded, (\d+) failed")
 
 
-class Work(NamedTuple):
+class Workload(NamedTuple):
     """One row: a KV method, calls in flight, connections, and the goal as a fraction of etcd's rate."""
 
     method: str
     calls: int
     connections: int
-    least: float = 0.0
+    goal: float = 0.0
 
     @property
     def name(self) -> str:
@@ -52,14 +52,14 @@ class Work(NamedTuple):
         return f"{self.method.lower()}, {self.calls}{one}"
 
 
-WORKS = (
-    Work("Put", 1, 1),
-    Work("Put", 64, 64, 0.25),
-    Work("Put", 256, 256, 0.2),
-    Work("Put", 64, 1),
-    Work("Range", 64, 64, 0.12),
-    Work("Range", 256, 256, 0.08),
-    Work("Range", 64, 1),
+WORKLOADS = (
+    Workload("Put", 1, 1),
+    Workload("Put", 64, 64, 0.25),
+    Workload("Put", 256, 256, 0.2),
+    Workload("Put", 64, 1),
+    Workload("Range", 64, 64, 0.12),
+    Workload("Range", 256, 256, 0.08),
+    Workload("Range", 64, 1),
 )
 
 
@@ -70,10 +70,10 @@ class Load(NamedTuple):
     p50: float
 
 
-def ask(member: Member, work: Work, seconds: int, folder: Path) -> Load:
+def run_load(member: Member, work: Workload, seconds: int, directory: Path) -> Load:
     """Load one method with h2load. Raises BenchError if calls fail."""
     data = protobuf.encode(MESSAGES[work.method])
-    body, log = folder / "body", folder / "log"
+    body, log = directory / "body", directory / "log"
     body.write_bytes(b"\0" + len(data).to_bytes(4) + data)
     log.unlink(missing_ok=True)
     before = version_of(member)
@@ -108,17 +108,17 @@ def version_of(member: Member) -> int:
     return int(found[0]["version"])
 
 
-def measure(folder: Path, rounds: int, seconds: int) -> dict[Work, dict[System, list[Load]]]:
+def measure(directory: Path, rounds: int, seconds: int) -> dict[Workload, dict[System, list[Load]]]:
     """Return a ``Load`` per round for each workload and system."""
-    loads: dict[Work, dict[System, list[Load]]] = {work: {"etcd": [], "raftkv": []} for work in WORKS}
+    loads: dict[Workload, dict[System, list[Load]]] = {work: {"etcd": [], "raftkv": []} for work in WORKLOADS}
     with ExitStack() as stack:
         clusters: dict[System, Cluster] = {
-            name: stack.enter_context(running(name, folder / name, MEMBERS)) for name in SYSTEMS
+            name: stack.enter_context(running(name, directory / name, MEMBERS)) for name in SYSTEMS
         }
         for number in range(rounds):
-            for place, work in enumerate(WORKS):
+            for place, work in enumerate(WORKLOADS):
                 for system in SYSTEMS if (place + number) % 2 else reversed(SYSTEMS):
-                    loads[work][system].append(ask(clusters[system].leader(), work, seconds, folder))
+                    loads[work][system].append(run_load(clusters[system].leader(), work, seconds, directory))
                 latest = ", ".join(f"{name} {of[-1].rate:,.0f}/s" for name, of in loads[work].items())
                 print(f"{number + 1}/{rounds} {work.name}: {latest}", file=sys.stderr, flush=True)
     return loads
@@ -130,7 +130,7 @@ def ratio(loads: dict[System, list[Load]], figure: str) -> float:
     return median(getattr(ours, figure) / getattr(theirs, figure) for ours, theirs in pairs)
 
 
-def markdown(measured: dict[Work, dict[System, list[Load]]]) -> Iterator[str]:
+def markdown(measured: dict[Workload, dict[System, list[Load]]]) -> Iterator[str]:
     """Yield the lines of a table."""
     yield "| call, in flight | etcd /s | raftkv /s | ratio | goal | etcd p50 ms | raftkv p50 ms | ratio |"
     yield f"| --- |{' ---: |' * 7}"
@@ -140,7 +140,7 @@ def markdown(measured: dict[Work, dict[System, list[Load]]]) -> Iterator[str]:
         cells = [
             *(f"{rate:,.0f}" for rate in rates),
             f"**{ratio(loads, 'rate'):.2f}**",
-            f"{work.least:g}" if work.least else "-",
+            f"{work.goal:g}" if work.goal else "-",
             *(f"{latency:.2f}" for latency in latencies),
             f"{ratio(loads, 'p50'):.2f}",
         ]
@@ -162,8 +162,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if shutil.which("h2load") is None:
         parser.error(MISSING)
     try:
-        with tempfile.TemporaryDirectory(prefix=".raftkv-bench-", dir=options.folder) as folder:
-            measured = measure(Path(folder), options.rounds, options.seconds)
+        with tempfile.TemporaryDirectory(prefix=".raftkv-bench-", dir=options.folder) as directory:
+            measured = measure(Path(directory), options.rounds, options.seconds)
     except (BenchError, OSError) as error:
         print(f"rpc.py: {error}", file=sys.stderr)
         return 1

@@ -33,7 +33,7 @@ class Measured(NamedTuple):
     failed: list[int]
 
 
-class NoRules(Tracer):
+class NoInvariants(Tracer):
     """A tracer whose observer records every step but checks no invariant."""
 
     def observer(self, clock: Callable[[], float]) -> TimedObserver:
@@ -85,7 +85,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     scenarios = [generate_scenario(seed, profile) for seed in range(begin, end)]
     sys.stdout.write(line("all checks", measure(scenarios, options.repeat)))
     if options.ablation:
-        sys.stdout.write(line("no invariants", measure(scenarios, options.repeat, NoRules())))
+        sys.stdout.write(line("no invariants", measure(scenarios, options.repeat, NoInvariants())))
         idle = [replace(scenario, operations=()) for scenario in scenarios]
         sys.stdout.write(line("no clients", measure(idle, options.repeat)))
     return 0

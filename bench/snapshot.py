@@ -71,12 +71,12 @@ def resident_bytes() -> int:
 def built(keys: int, versions: int, *, compacted: bool) -> Machine:
     machine = Machine()
     machine.applied_index = 7
-    chance = random.Random(SEED)
+    rng = random.Random(SEED)
     order = list(range(keys))
     for _ in range(versions):
-        chance.shuffle(order)
+        rng.shuffle(order)
         for number in order:
-            machine.store.put(PutRequest(b"app/%012d" % (number * 7), chance.randbytes(VALUE_BYTES)))
+            machine.store.put(PutRequest(b"app/%012d" % (number * 7), rng.randbytes(VALUE_BYTES)))
     for number in range(BOOTS):
         machine.sessions.admit(RequestId(number % 3, number // 3, 70_000))
     if compacted:

@@ -124,7 +124,7 @@ class Steady:
         self._value = stamped if stamp else lambda: VALUE
         self._free: deque[Connection] = deque()
         self._due: deque[float] = deque()
-        self._under_way = 0
+        self._in_flight = 0
         self._sent = 0
         self.stopping = asyncio.Event()
         self.samples: list[tuple[float, float]] = []
@@ -149,9 +149,9 @@ class Steady:
             self._send()
             count += 1
         deadline = monotonic() + DRAIN_SECONDS
-        while (self._under_way or self._due) and monotonic() < deadline:  # noqa: ASYNC110 - bounded
+        while (self._in_flight or self._due) and monotonic() < deadline:  # noqa: ASYNC110 - bounded
             await asyncio.sleep(0.01)
-        self.failed += self._under_way + len(self._due)
+        self.failed += self._in_flight + len(self._due)
         for connection in self._free:
             connection.close()
 
@@ -160,12 +160,12 @@ class Steady:
             connection, due = self._free.popleft(), self._due.popleft()
             number = self._sent * STRIDE % self._keys
             self._sent += 1
-            self._under_way += 1
+            self._in_flight += 1
             answered = connection.send(put(self._host, number, self._value()))
             answered.add_done_callback(partial(self._done, connection, due))
 
     def _done(self, connection: Connection, due: float, answered: "asyncio.Future[bool]") -> None:
-        self._under_way -= 1
+        self._in_flight -= 1
         if answered.result():
             self.samples.append((due, monotonic() - due))
             self._free.append(connection)

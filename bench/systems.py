@@ -45,10 +45,10 @@ class Memory(NamedTuple):
 class Member:
     """One member of a cluster, running or not."""
 
-    def __init__(self, system: System, name: str, folder: Path) -> None:
+    def __init__(self, system: System, name: str, directory: Path) -> None:
         self.system: System = system
         self.name = name
-        self.folder = folder
+        self.directory = directory
         self.config = MemberConfig.on_free_ports(name, self.data)
         self.url = self.config.client_url
         self.peer_url = self.config.peer_url
@@ -58,12 +58,12 @@ class Member:
     @property
     def data(self) -> Path:
         """The data directory."""
-        return self.folder / "data"
+        return self.directory / "data"
 
     @property
     def log(self) -> Path:
         """The file with the member's output."""
-        return self.folder / "log"
+        return self.directory / "log"
 
     @property
     def runs(self) -> bool:
@@ -72,7 +72,7 @@ class Member:
 
     def start(self, cluster: Sequence[MemberConfig], flags: Sequence[str]) -> None:
         """Start the process, without waiting until it is ready."""
-        self.folder.mkdir(parents=True, exist_ok=True)
+        self.directory.mkdir(parents=True, exist_ok=True)
         level = "error" if self.system == "etcd" else "info"
         command = [*self._program(), *self.config.flags(cluster), "--log-level", level, *flags]
         name = f"{self.system} {self.name}"
@@ -83,7 +83,7 @@ class Member:
         if self._process is not None:
             self._process.crash()
 
-    def check_runs(self) -> None:
+    def check_running(self) -> None:
         """Raise BenchError with the tail of the log if the process has exited."""
         assert self._process is not None
         try:
@@ -142,7 +142,7 @@ class Member:
             raise BenchError(str(error)) from None
         return time.perf_counter() - begin
 
-    def collector_pauses(self) -> dict[str, float]:
+    def gc_pauses(self) -> dict[str, float]:
         """Return the count and the longest pause in ms of a raftkv member's garbage collections.
 
         Includes earlier starts of the member. Collections of generation 0 count only from one millisecond.
@@ -162,7 +162,7 @@ class Member:
 
     @property
     def _pauses(self) -> Path:
-        return self.folder / "pauses"
+        return self.directory / "pauses"
 
     def _program(self) -> list[str]:
         if self.system == "etcd":
@@ -173,9 +173,9 @@ class Member:
 class Cluster:
     """A cluster of raftkv or of etcd."""
 
-    def __init__(self, system: System, folder: Path, size: int, flags: Sequence[str] = ()) -> None:
+    def __init__(self, system: System, directory: Path, size: int, flags: Sequence[str] = ()) -> None:
         self.system: System = system
-        self.members = [Member(system, f"n{n + 1}", folder / f"n{n + 1}") for n in range(size)]
+        self.members = [Member(system, f"n{n + 1}", directory / f"n{n + 1}") for n in range(size)]
         self._flags = flags
 
     def start(self, *members: Member) -> None:
@@ -235,17 +235,17 @@ def unwind_on_signals() -> None:
 
 @contextmanager
 def running(
-    system: System, folder: Path, size: int, flags: Sequence[str] = (), but: Sequence[int] = ()
+    system: System, directory: Path, size: int, flags: Sequence[str] = (), but: Sequence[int] = ()
 ) -> Iterator[Cluster]:
     """Run a cluster during the block. ``but`` lists the indexes of members not to start."""
-    cluster = Cluster(system, folder, size, flags)
+    cluster = Cluster(system, directory, size, flags)
     try:
         cluster.start(*(member for place, member in enumerate(cluster.members) if place not in but))
         cluster.wait_ready()
         yield cluster
     finally:
         cluster.kill()
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
 
 
 def environment() -> dict[str, str]:

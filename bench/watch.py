@@ -66,9 +66,9 @@ class Watching:
 
 
 @contextmanager
-def watching(member: Member, watchers: int, folder: Path, each: int = 1) -> Iterator[Watching]:
+def watching(member: Member, watchers: int, directory: Path, each: int = 1) -> Iterator[Watching]:
     """Watch all keys during the block, with ``each`` watches per stream."""
-    out = folder / "watchers"
+    out = directory / "watchers"
     command = [sys.executable, str(WATCHERS), member.url, "--watchers", str(watchers), "--each", str(each)]
     command += ["--out", str(out)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
@@ -82,11 +82,11 @@ def watching(member: Member, watchers: int, folder: Path, each: int = 1) -> Iter
             process.kill()
 
 
-def fan_out(system: System, folder: Path, arguments: argparse.Namespace) -> Round:
-    with running(system, folder / system, arguments.members) as cluster:
+def fan_out(system: System, directory: Path, arguments: argparse.Namespace) -> Round:
+    with running(system, directory / system, arguments.members) as cluster:
         member = cluster.leader()
         load_keys(member.url, 0, KEYS)
-        with watching(member, arguments.watchers, folder) as watchers:
+        with watching(member, arguments.watchers, directory) as watchers:
             with background_load(member.url, KEYS, arguments.rate, arguments.seconds, stamp=True) as load:
                 puts = load.result()
             if puts.failed:
@@ -109,8 +109,8 @@ def fan_out(system: System, folder: Path, arguments: argparse.Namespace) -> Roun
     )
 
 
-def measure(folder: Path, arguments: argparse.Namespace) -> dict[str, Any]:
-    rounds = [fan_out(system, folder, arguments) for _ in range(arguments.rounds) for system in SYSTEMS]
+def measure(directory: Path, arguments: argparse.Namespace) -> dict[str, Any]:
+    rounds = [fan_out(system, directory, arguments) for _ in range(arguments.rounds) for system in SYSTEMS]
     medians = {
         system: {
             name: statistics.median(getattr(r, name) for r in rounds if r.system == system)
@@ -122,8 +122,8 @@ def measure(folder: Path, arguments: argparse.Namespace) -> dict[str, Any]:
     return {"rounds": [r._asdict() for r in rounds], "medians": medians, "ratios": ratios}
 
 
-def measure_idle(folder: Path, watchers: int) -> dict[str, Any]:
-    found = {name: idle_bytes(folder, watchers, each) for name, each in IDLE_KINDS.items()}
+def measure_idle(directory: Path, watchers: int) -> dict[str, Any]:
+    found = {name: idle_bytes(directory, watchers, each) for name, each in IDLE_KINDS.items()}
     return {
         "watchers": watchers,
         "bytes_each": found,
@@ -132,13 +132,13 @@ def measure_idle(folder: Path, watchers: int) -> dict[str, Any]:
     }
 
 
-def idle_bytes(folder: Path, watchers: int, each: int) -> float:
+def idle_bytes(directory: Path, watchers: int, each: int) -> float:
     """Return the memory that a member takes for each idle watch, with ``each`` of them on a stream."""
-    with running("raftkv", folder / "idle", 1) as cluster:
+    with running("raftkv", directory / "idle", 1) as cluster:
         member = cluster.members[0]
         time.sleep(SETTLE_SECONDS)
         before = member.memory().anonymous
-        with watching(member, watchers, folder, each):
+        with watching(member, watchers, directory, each):
             time.sleep(SETTLE_SECONDS)
             return (member.memory().anonymous - before) * 1e6 / watchers
 
@@ -172,14 +172,16 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> int:
     arguments = parse_arguments()
-    folder = Path(tempfile.mkdtemp(prefix=".raftkv-bench-", dir=Path.cwd()))
+    directory = Path(tempfile.mkdtemp(prefix=".raftkv-bench-", dir=Path.cwd()))
     try:
-        result = measure_idle(folder, arguments.watchers) if arguments.idle else measure(folder, arguments)
+        result = (
+            measure_idle(directory, arguments.watchers) if arguments.idle else measure(directory, arguments)
+        )
     except BenchError as error:
         print(f"watch.py: {error}", file=sys.stderr)
         return 1
     finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
     if arguments.json:
         print(json.dumps(result, indent=2))
     elif arguments.idle:

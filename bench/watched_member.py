@@ -18,7 +18,7 @@ from typing import TextIO
 from raftkv.cli.main import main
 from raftkv.server.node.node import Node
 
-LEAST_MS = 1.0
+MIN_PAUSE_MS = 1.0
 LONG_ITERATION_MS = 5.0
 PROBE_SECONDS = 0.001
 
@@ -35,7 +35,7 @@ class Pauses:
             self._began = thread_time()
             return
         took = (thread_time() - self._began) * 1000
-        if took >= LEAST_MS or info["generation"]:
+        if took >= MIN_PAUSE_MS or info["generation"]:
             self._file.write(f"{info['generation']} {took:.3f}\n")
             self._file.flush()
 

@@ -18,13 +18,13 @@ from raftkv.tls.contexts import Files, client_context
 
 
 class Authority:
-    """A root CA and an intermediate CA, with their files in ``folder``. Only the root is trusted."""
+    """A root CA and an intermediate CA, with their files in ``directory``. Only the root is trusted."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.folder = directory
         root = trustme.CA()
         self._signer = root.create_child_ca()
-        self.path = str(folder / "ca.pem")
+        self.path = str(directory / "ca.pem")
         root.cert_pem.write_to_path(self.path)
 
     def issue(self, name: str, *hosts: str, days: float = 1.0, file: str = "") -> Files:

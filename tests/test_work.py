@@ -26,21 +26,21 @@ PUTS = 100
 CLIENTS = 16
 ROUNDS = 20
 
-ALONE = 1_720
+SINGLE_PUT = 1_720
 """Bound on the calls of all members per put, with a single client."""
 
-AMONG_OTHERS = 705
+CONCURRENT_PUT = 705
 """The same with concurrent clients."""
 
 RANGE, TXN, KEEPALIVE = 345, 1_040, 435
 """The same for a single-key range, a compare-and-swap txn and a lease keepalive."""
 
 
-def config_of(folder: Path, names: dict[str, str], name: str) -> Config:
+def config_of(directory: Path, names: dict[str, str], name: str) -> Config:
     client = f"http://127.0.0.1:{free_port()}"
     flags = {
         "name": name,
-        "data_dir": str(folder / name),
+        "data_dir": str(directory / name),
         "listen_client_urls": client,
         "advertise_client_urls": client,
         "listen_peer_urls": names[name],
@@ -118,16 +118,16 @@ async def puts(leader: Server, count: int, request: bytes = encode("/v3/kv/put",
 
 
 @pytest.fixture
-def tell(capsys: pytest.CaptureFixture[str]) -> Callable[[str], None]:
-    def say(text: str) -> None:
+def report(capsys: pytest.CaptureFixture[str]) -> Callable[[str], None]:
+    def write(text: str) -> None:
         with capsys.disabled():
             sys.stdout.write(f"\n{text}\n")
 
-    return say
+    return write
 
 
 @pytest.fixture
-async def thrifty(leader: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
+async def deferring_leader(leader: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
     """The leader, with replication to one follower deferred however slow this machine is."""
     async with asyncio.timeout(60):
         while not all(member.client_urls for member in leader.node.members()):
@@ -142,36 +142,38 @@ async def thrifty(leader: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
 
 
 async def test_calls_per_put_with_a_single_client_are_bounded(
-    thrifty: Server, tell: Callable[[str], None]
+    deferring_leader: Server, report: Callable[[str], None]
 ) -> None:
-    await puts(thrifty, PUTS)
+    await puts(deferring_leader, PUTS)
     with Calls() as calls:
-        await puts(thrifty, PUTS)
-    tell(f"a put alone: {calls.count / PUTS:.0f} calls of three members")
-    assert calls.count / PUTS < ALONE
+        await puts(deferring_leader, PUTS)
+    report(f"a put alone: {calls.count / PUTS:.0f} calls of three members")
+    assert calls.count / PUTS < SINGLE_PUT
 
 
-async def test_sequential_put_is_fsynced_by_only_one_follower(cluster: list[Server], thrifty: Server) -> None:
-    followers = [server.node.wal.counters for server in cluster if server is not thrifty]
+async def test_sequential_put_is_fsynced_by_only_one_follower(
+    cluster: list[Server], deferring_leader: Server
+) -> None:
+    followers = [server.node.wal.counters for server in cluster if server is not deferring_leader]
     before = sum(counters.batches for counters in followers)
-    await puts(thrifty, PUTS)
+    await puts(deferring_leader, PUTS)
     assert PUTS <= sum(counters.batches for counters in followers) - before < 1.5 * PUTS
 
 
-async def test_concurrent_puts_are_batched(leader: Server, tell: Callable[[str], None]) -> None:
+async def test_concurrent_puts_are_batched(leader: Server, report: Callable[[str], None]) -> None:
     await puts(leader, PUTS)
     batches = leader.node.wal.counters.batches
     with Calls() as calls:
         await asyncio.gather(*(puts(leader, ROUNDS) for _ in range(CLIENTS)))
     count = CLIENTS * ROUNDS
     batches = leader.node.wal.counters.batches - batches
-    tell(f"a put of {CLIENTS} clients: {calls.count / count:.0f} calls; {count} puts in {batches} batches")
-    assert calls.count / count < AMONG_OTHERS
+    report(f"a put of {CLIENTS} clients: {calls.count / count:.0f} calls; {count} puts in {batches} batches")
+    assert calls.count / count < CONCURRENT_PUT
     assert count / batches > CLIENTS / 4
 
 
 @pytest.mark.parametrize(
-    ("path", "body", "most"),
+    ("path", "body", "bound"),
     [
         ("kv/range", b'{"key":"YQ=="}', RANGE),
         (
@@ -185,7 +187,7 @@ async def test_concurrent_puts_are_batched(leader: Server, tell: Callable[[str],
     ids=["range", "txn", "keepalive"],
 )
 async def test_calls_per_range_txn_and_keepalive_are_bounded(
-    path: str, body: bytes, most: int, leader: Server, tell: Callable[[str], None]
+    path: str, body: bytes, bound: int, leader: Server, report: Callable[[str], None]
 ) -> None:
     await puts(leader, 1)
     await puts(leader, 1, encode("/v3/lease/grant", b'{"ID":"7","TTL":"600"}'))
@@ -193,5 +195,5 @@ async def test_calls_per_range_txn_and_keepalive_are_bounded(
     await puts(leader, PUTS, request)
     with Calls() as calls:
         await asyncio.gather(*(puts(leader, ROUNDS, request) for _ in range(CLIENTS)))
-    tell(f"a {path} of {CLIENTS} clients: {calls.count / (CLIENTS * ROUNDS):.0f} calls")
-    assert calls.count / (CLIENTS * ROUNDS) < most
+    report(f"a {path} of {CLIENTS} clients: {calls.count / (CLIENTS * ROUNDS):.0f} calls")
+    assert calls.count / (CLIENTS * ROUNDS) < bound

@@ -14,7 +14,7 @@ from tests.differential.cases.etcdctl import DIFFERENT, LONG, NEWER, SESSIONS
 PAGE = Path(__file__).parents[2] / "docs" / "reference" / "compatibility.md"
 
 GROUPS = ("alarm", "auth", "check", "downgrade", "endpoint", "lease", "member", "role", "snapshot", "user")
-"""Commands that have subcommands."""
+"""Commands that have others below them."""
 
 HEADING = "\n## etcdctl\n"
 
@@ -60,7 +60,7 @@ def page() -> str:
 
 
 def main(arguments: list[str]) -> int:
-    """Write the page, or report whether it is current."""
+    """Write the page, or tell whether it is current."""
     if arguments == ["--write"]:
         PAGE.write_text(page(), encoding="utf-8")
         return 0

@@ -99,18 +99,18 @@ class Cluster:
     a format string.
     """
 
-    def __init__(self, program: Sequence[str], folder: Path) -> None:
-        folder.mkdir()
+    def __init__(self, program: Sequence[str], directory: Path) -> None:
+        directory.mkdir()
         self._healthy_since = 0.0
         self.program = program
-        by_id = places_by_id(folder)
+        by_id = places_by_id(directory)
         self.ids = sorted(by_id)
         self.places = [
-            by_id[number]._replace(name=name, folder=folder / name)
+            by_id[number]._replace(name=name, folder=directory / name)
             for number, name in zip(self.ids, ("m1", "m2", "m3"), strict=True)
         ]
-        self.new = Place.free(folder, "m4")
-        self.names = {str(folder): "FOLDER"} | _numbers(cluster_id(self.ids), "CLUSTER")
+        self.new = Place.free(directory, "m4")
+        self.names = {str(directory): "FOLDER"} | _numbers(cluster_id(self.ids), "CLUSTER")
         for place, number in enumerate(self.ids, 1):
             self.names |= _numbers(number, f"ID{place}")
         for number, member in enumerate([*self.places, self.new], 1):
@@ -157,10 +157,10 @@ class Cluster:
         return {pair["key"]: pair.get("value", "") for pair in found.body.get("kvs", [])}
 
 
-def places_by_id(folder: Path) -> dict[int, Place]:
+def places_by_id(directory: Path) -> dict[int, Place]:
     """Return the addresses of three members, keyed by the ids that they will have."""
     while True:
-        places = [Place.free(folder) for _ in range(3)]
+        places = [Place.free(directory) for _ in range(3)]
         by_id = {member_id([place.peer_url], TOKEN): place for place in places}
         if not any(number >> 56 == ord("%") for number in (*by_id, cluster_id(by_id))):
             return by_id
@@ -223,7 +223,7 @@ class Run:
         else:
             printed = output.decode()
         self._session.learn(line, printed)
-        told, said = self._normal(line, printed), self._normal(line, own_words(errors.decode()))
+        told, said = self._normal(line, printed), self._normal(line, without_log_lines(errors.decode()))
         return Seen(told, said, 0 if told.endswith("VERDICT\n") else code)
 
     def _normal(self, line: str, printed: str) -> str:
@@ -293,6 +293,6 @@ def in_order(printed: str) -> str:
     return "".join(sorted(normalise.in_order(printed).splitlines(keepends=True)))
 
 
-def own_words(errors: str) -> str:
+def without_log_lines(errors: str) -> str:
     """Return the error output without its JSON log lines."""
     return "".join(line for line in errors.splitlines(keepends=True) if not line.startswith("{"))

@@ -32,12 +32,12 @@ def judged(where: Pair, one: Case) -> bool:
 def main(names: list[str]) -> int:
     cases = [one for name, one in sections.named(names or list(sections.ALL))]
     same = 0
-    with tempfile.TemporaryDirectory() as folder, pair(Path(folder) / "shared", (ETCD, ETCD)) as shared:
+    with tempfile.TemporaryDirectory() as directory, pair(Path(directory) / "shared", (ETCD, ETCD)) as shared:
         for number, one in enumerate(cases):
             if one.where == SHARED:
                 same += judged(shared, one)
             else:
-                with pair(Path(folder) / str(number), (ETCD, ETCD), one.flags) as fresh:
+                with pair(Path(directory) / str(number), (ETCD, ETCD), one.flags) as fresh:
                     same += judged(fresh, one)
     print(f"same {same} of {len(cases)}")  # noqa: T201
     return int(same < len(cases))

@@ -15,7 +15,7 @@ TESTS = (
     "test_pages",
     "test_clusters",
     "test_learners",
-    "test_sockets",
+    "test_websockets",
     "test_sequences",
 )
 """Test modules that are not tables of cases. Each lists the lines that it covers in ``LINES``."""
@@ -38,7 +38,7 @@ def excused() -> dict[str, str]:
     return found
 
 
-def proved() -> set[str]:
+def covered() -> set[str]:
     """Return the lines that the tests cover."""
     named = [one.lines for _, one in sections.named(sections.ALL)]
     named += [import_module(f"tests.differential.{name}").LINES for name in TESTS]

@@ -21,7 +21,7 @@ ALL = (
     "watch",
     "watch_streams",
     "locks",
-    "alone",
+    "no_quorum",
 )
 
 

@@ -125,10 +125,10 @@ class Pair(NamedTuple):
 
 @contextmanager
 def pair(
-    folder: Path, programs: Sequence[Sequence[str]] = (ETCD, RAFTKV), flags: Sequence[tuple[str, str]] = ()
+    directory: Path, programs: Sequence[Sequence[str]] = (ETCD, RAFTKV), flags: Sequence[tuple[str, str]] = ()
 ) -> Iterator[Pair]:
     """Run a member of each system during the block, with empty stores and the same advertised URLs."""
-    advertised = Place.free(folder)
+    advertised = Place.free(directory)
     same = {
         "advertise_client_urls": advertised.client_url,
         "initial_advertise_peer_urls": advertised.peer_url,
@@ -139,8 +139,8 @@ def pair(
     systems = []
     with ExitStack() as stack:
         for number, program in enumerate(programs):
-            (folder / str(number)).mkdir(parents=True)
-            system = System(program, Place.free(folder / str(number)), same)
+            (directory / str(number)).mkdir(parents=True)
+            system = System(program, Place.free(directory / str(number)), same)
             stack.callback(system.stop)
             system.start()
             systems.append(system)

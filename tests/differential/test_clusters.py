@@ -10,7 +10,7 @@ from tests.differential.calls import everything, put, range_
 from tests.differential.cases.lease import grant, keep, left, revoke
 from tests.differential.cases.members import LIST, STATUS, add, remove
 from tests.differential.cases.services import move
-from tests.differential.story import Story, Told, by_role, check_alike
+from tests.differential.scenario import Exchange, Scenario, by_role, check_matches_etcd
 from tests.e2e.members import Place, running, wait_healthy
 
 pytestmark = pytest.mark.e2e
@@ -19,78 +19,78 @@ LINES = "3.unhealthy 4.8.connected 1.members-order 3.not-leader 4.8.move 4.7.new
 NEW = "http://127.0.0.1:1"
 
 
-def story_of_three(program: Sequence[str], folder: Path) -> list[Told]:
-    folder.mkdir()
-    places = [Place.free(folder, name) for name in ("n1", "n2", "n3")]
+def transfer_and_removal(program: Sequence[str], directory: Path) -> list[Exchange]:
+    directory.mkdir()
+    places = [Place.free(directory, name) for name in ("n1", "n2", "n3")]
     with ExitStack() as stack:
         processes = [stack.enter_context(running(program, place, places)) for place in places]
         wait_healthy(*places)
-        story = Story(places)
-        stack.callback(story.close)
-        story.until("n1", LIST, lambda found: all("name" in member for member in found["members"]))
-        ids = story.learn_ids()
+        scenario = Scenario(places)
+        stack.callback(scenario.close)
+        scenario.until("n1", LIST, lambda found: all("name" in member for member in found["members"]))
+        ids = scenario.learn_ids()
         names = {number: name for name, number in ids.items()}
-        listed = [int(member["ID"]) for member in story.peek("n1", LIST)["members"]]
+        listed = [int(member["ID"]) for member in scenario.peek("n1", LIST)["members"]]
         assert listed == sorted(listed)
-        before = names[story.peek("n1", STATUS)["leader"]]
+        before = names[scenario.peek("n1", STATUS)["leader"]]
         others = [name for name in ids if name != before]
-        story.ask(before, put("a", "1"))
+        scenario.ask(before, put("a", "1"))
         for target in (ids[before], "5"):
-            story.ask(others[0], move(target))
-            story.ask(before, move(target))
-        story.ask(before, move(ids[others[0]]))
-        story.until(before, STATUS, lambda found: found.get("leader") == ids[others[0]])
-        story.ask(before, everything())
-        story.ask(others[1], range_("a"))
+            scenario.ask(others[0], move(target))
+            scenario.ask(before, move(target))
+        scenario.ask(before, move(ids[others[0]]))
+        scenario.until(before, STATUS, lambda found: found.get("leader") == ids[others[0]])
+        scenario.ask(before, everything())
+        scenario.ask(others[1], range_("a"))
         gone = processes[places.index(next(place for place in places if place.name == others[1]))]
         gone.kill()
         gone.wait()
-        story.ask(before, add(NEW, isLearner=True))
-        story.ask(before, put("a", "2"))
-        story.ask_until(before, remove(ids[others[1]]), 200)
-        story.until(others[0], LIST, lambda found: len(found["members"]) == 2)
-        story.ask(before, put("a", "3"))
-        return by_role(story.told, dict(zip((before, *others), ("OLD", "NEXT", "GONE"), strict=True)))
+        scenario.ask(before, add(NEW, isLearner=True))
+        scenario.ask(before, put("a", "2"))
+        scenario.ask_until(before, remove(ids[others[1]]), 200)
+        scenario.until(others[0], LIST, lambda found: len(found["members"]) == 2)
+        scenario.ask(before, put("a", "3"))
+        return by_role(scenario.told, dict(zip((before, *others), ("OLD", "NEXT", "GONE"), strict=True)))
 
 
-def story_of_leases(program: Sequence[str], folder: Path) -> list[Told]:
+def lease_scenario(program: Sequence[str], directory: Path) -> list[Exchange]:
     """Any member grants, renews and revokes leases, and a new leader resets their TTLs."""
-    folder.mkdir()
-    places = [Place.free(folder, name) for name in ("n1", "n2", "n3")]
+    directory.mkdir()
+    places = [Place.free(directory, name) for name in ("n1", "n2", "n3")]
     with ExitStack() as stack:
         for place in places:
             stack.enter_context(running(program, place, places))
         wait_healthy(*places)
-        story = Story(places)
-        stack.callback(story.close)
-        story.until("n1", LIST, lambda found: all("name" in member for member in found["members"]))
-        ids = story.learn_ids()
+        scenario = Scenario(places)
+        stack.callback(scenario.close)
+        scenario.until("n1", LIST, lambda found: all("name" in member for member in found["members"]))
+        ids = scenario.learn_ids()
         names = {number: name for name, number in ids.items()}
-        before = names[story.peek("n1", STATUS)["leader"]]
+        before = names[scenario.peek("n1", STATUS)["leader"]]
         others = [name for name in ids if name != before]
         for lease, name in enumerate((before, *others), start=7):
-            story.ask(name, grant(lease, 60))
-            story.ask(name, put(f"k{lease}", "1", lease=lease))
+            scenario.ask(name, grant(lease, 60))
+            scenario.ask(name, put(f"k{lease}", "1", lease=lease))
         for name in (before, *others):
-            story.peek(name, everything())  # a linearizable read brings the member up to date
-            story.ask(name, keep('{"ID":"7"}{"ID":"8"}{"ID":"9"}{"ID":"10"}'))
-        story.until(others[0], left(7), lambda found: int(found["TTL"]) < 58)
-        story.ask(before, move(ids[others[0]]))
-        story.until(before, left(7), lambda found: int(found["TTL"]) >= 59)
+            scenario.peek(name, everything())  # a linearizable read brings the member up to date
+            scenario.ask(name, keep('{"ID":"7"}{"ID":"8"}{"ID":"9"}{"ID":"10"}'))
+        scenario.until(others[0], left(7), lambda found: int(found["TTL"]) < 58)
+        scenario.ask(before, move(ids[others[0]]))
+        scenario.until(before, left(7), lambda found: int(found["TTL"]) >= 59)
         for name in (before, *others):
-            story.ask(name, keep('{"ID":"7"}'))
-        story.ask(before, revoke(7))
-        story.ask(others[1], revoke(8))
+            scenario.ask(name, keep('{"ID":"7"}'))
+        scenario.ask(before, revoke(7))
+        scenario.ask(others[1], revoke(8))
         for name in (before, *others):
-            story.ask(name, everything())
-            story.ask(name, keep('{"ID":"7"}'))
-            story.ask(name, left(7))
-        return by_role(story.told, dict(zip((before, *others), ("OLD", "NEXT", "THIRD"), strict=True)))
+            scenario.ask(name, everything())
+            scenario.ask(name, keep('{"ID":"7"}'))
+            scenario.ask(name, left(7))
+        return by_role(scenario.told, dict(zip((before, *others), ("OLD", "NEXT", "THIRD"), strict=True)))
 
 
 def test_leases_across_three_members_match_etcd(tmp_path: Path) -> None:
-    check_alike(story_of_leases, tmp_path)
+    check_matches_etcd(lease_scenario, tmp_path)
 
 
 def test_leadership_transfer_and_member_removal_match_etcd(tmp_path: Path) -> None:
-    check_alike(story_of_three, tmp_path)
+    check_matches_etcd(transfer_and_removal, tmp_path)

@@ -32,9 +32,9 @@ LEFT_OUT = [(name, "3.4") for name in ("get", "formats of leases", "usage")]
 @pytest.fixture(scope="module")
 def clusters(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Cluster]]:
     """A cluster of a real etcd and one of raftkv."""
-    folder = tmp_path_factory.mktemp("etcdctl")
+    directory = tmp_path_factory.mktemp("etcdctl")
     with ExitStack() as stack:
-        both = [Cluster(program, folder / name) for name, program in (("etcd", ETCD), ("raftkv", RAFTKV))]
+        both = [Cluster(program, directory / name) for name, program in (("etcd", ETCD), ("raftkv", RAFTKV))]
         for cluster in both:
             stack.enter_context(cluster.running())
         yield both

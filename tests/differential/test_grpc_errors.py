@@ -50,7 +50,7 @@ CALLS = [
 ]
 
 
-def told(address: str, odd: Odd) -> tuple[str, str]:
+def status_of(address: str, odd: Odd) -> tuple[str, str]:
     """Return the status code and message of a call."""
     with grpc.insecure_channel(address) as channel:
         try:
@@ -62,5 +62,5 @@ def told(address: str, odd: Odd) -> tuple[str, str]:
 
 @pytest.mark.parametrize("odd", CALLS, ids=lambda odd: f"{odd.method}-{odd.data[:6].hex()}")
 def test_unusual_call_matches_etcd(shared: Pair, odd: Odd) -> None:
-    etcd, raftkv = (told(system.place.client_url.removeprefix("http://"), odd) for system in shared)
+    etcd, raftkv = (status_of(system.place.client_url.removeprefix("http://"), odd) for system in shared)
     assert raftkv == etcd

@@ -11,8 +11,8 @@ from raftkv.lab.cluster.processes import wait_until
 from tests.differential.calls import call, compact, everything, get, op_put, op_range, put, range_, txn
 from tests.differential.cases.members import LIST, add, promote
 from tests.differential.cases.services import move
+from tests.differential.scenario import Exchange, Scenario, check_matches_etcd
 from tests.differential.steps import Call
-from tests.differential.story import Story, Told, check_alike
 from tests.differential.systems import SECONDS
 from tests.e2e.members import Place, running, wait_healthy
 
@@ -22,37 +22,37 @@ LINES = "4.8.learner 3.learner 4.8.promote 4.8.join"
 NEW = "http://127.0.0.1:1"
 
 
-def story_of_a_learner(program: Sequence[str], folder: Path) -> list[Told]:
-    folder.mkdir()
-    first, second = places = [Place.free(folder, name) for name in ("n1", "n2")]
+def learner_scenario(program: Sequence[str], directory: Path) -> list[Exchange]:
+    directory.mkdir()
+    first, second = places = [Place.free(directory, name) for name in ("n1", "n2")]
     with ExitStack() as stack:
         stack.enter_context(running(program, first, [first]))
         wait_healthy(first)
-        story = Story(places)
-        stack.callback(story.close)
-        story.learn_ids()
-        story.ask("n1", put("a", "1"))
-        story.ask("n1", add(second.peer_url, isLearner=True))
+        scenario = Scenario(places)
+        stack.callback(scenario.close)
+        scenario.learn_ids()
+        scenario.ask("n1", put("a", "1"))
+        scenario.ask("n1", add(second.peer_url, isLearner=True))
         assert joins_with(program, second, [second]) != 0
         stack.enter_context(running(program, second, places, initial_cluster_state="existing"))
-        story.until("n1", LIST, lambda found: all("name" in member for member in found["members"]))
-        ids = story.learn_ids()
+        scenario.until("n1", LIST, lambda found: all("name" in member for member in found["members"]))
+        ids = scenario.learn_ids()
         learner = range_("a", serializable=True)
-        assert wait_until(lambda: b'"kvs"' in answer(story, learner), SECONDS)
+        assert wait_until(lambda: b'"kvs"' in answer(scenario, learner), SECONDS)
         for request in LEARNERS:
-            story.ask("n2", request)
-        story.ask("n1", LIST)
-        story.ask_until("n1", promote(ids["n2"]), 200)
-        story.until("n2", LIST, lambda found: "members" in found and "isLearner" not in str(found))
-        story.ask("n2", put("b", "2"))
-        story.ask("n1", everything())
-        return story.told
+            scenario.ask("n2", request)
+        scenario.ask("n1", LIST)
+        scenario.ask_until("n1", promote(ids["n2"]), 200)
+        scenario.until("n2", LIST, lambda found: "members" in found and "isLearner" not in str(found))
+        scenario.ask("n2", put("b", "2"))
+        scenario.ask("n1", everything())
+        return scenario.told
 
 
-def answer(story: Story, request: Call) -> bytes:
+def answer(scenario: Scenario, request: Call) -> bytes:
     """Return the learner's response, or b"" while it is not serving yet."""
     try:
-        return json.dumps(story.peek("n2", request)).encode()
+        return json.dumps(scenario.peek("n2", request)).encode()
     except OSError:
         return b""
 
@@ -81,4 +81,4 @@ LEARNERS = [
 
 
 def test_learner_matches_etcd(tmp_path: Path) -> None:
-    check_alike(story_of_a_learner, tmp_path)
+    check_matches_etcd(learner_scenario, tmp_path)

@@ -2,19 +2,19 @@
 
 from tests.differential import lines
 
-LEAST_SHARE = 0.9
+MIN_COVERED_SHARE = 0.9
 
 
 def test_cases_refer_only_to_listed_lines() -> None:
-    assert lines.proved() - set(lines.listed()) == set()
+    assert lines.covered() - set(lines.listed()) == set()
 
 
 def test_each_line_has_a_case_or_an_excuse() -> None:
-    proved, excused = lines.proved(), lines.excused()
+    proved, excused = lines.covered(), lines.excused()
     assert set(lines.listed()) - proved == set(excused)
     assert all(excused.values())
 
 
 def test_nearly_all_lines_have_a_case() -> None:
     listed = lines.listed()
-    assert len(lines.proved()) >= LEAST_SHARE * len(listed)
+    assert len(lines.covered()) >= MIN_COVERED_SHARE * len(listed)

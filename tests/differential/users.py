@@ -54,9 +54,9 @@ class Compared(NamedTuple):
     different: list[tuple[Different, str]]
 
 
-def compared(one: Case, folder: Path) -> Compared:
+def compared(one: Case, directory: Path) -> Compared:
     """Run a case on both systems. Raises AssertionError for an unlisted difference."""
-    with pair(folder, flags=one.flags) as both:
+    with pair(directory, flags=one.flags) as both:
         theirs, ours = transcripts(both, one)
     if found := differences(one, theirs, ours):
         raise AssertionError(found)
@@ -109,12 +109,12 @@ def main() -> int:
     parser.add_argument("--write", action="store_true", help="update docs/reports/security.md")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        cases = auth.cases(folder)
+        directory = Path(name)
+        cases = auth.cases(directory)
         try:
             text = part(
                 {
-                    about: compared(one, folder / str(place))
+                    about: compared(one, directory / str(place))
                     for place, (about, one) in enumerate(cases.items())
                 }
             )

@@ -38,8 +38,8 @@ def test_site_builds_without_warnings_or_external_resources(tmp_path: Path) -> N
     for path, text in pages.items():
         assert not ASKED.search(text), path
         assert 'class="mermaid"' not in text, path
-    assert "<svg" in pages[site / "concepts" / "put.html"]
-    assert r"SEED\|" not in pages[site / "reference.html"]
+    assert "<svg" in pages[site / "guide" / "put.html"]
+    assert r"SEED\|" not in pages[site / "reference" / "commands.html"]
     for name in ("monitoring/alerts.yml", "monitoring/dashboard.json", "deployment/raftkv.service"):
         assert (site / name).is_file()
 

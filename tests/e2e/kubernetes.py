@@ -252,11 +252,11 @@ async def compact(server: ApiServer) -> int:
         return 0
 
 
-def soak(system: str, folder: Path, size: Size) -> tuple[list[str], str]:
+def soak(system: str, directory: Path, size: Size) -> tuple[list[str], str]:
     """Run the soak test on a new cluster; return the differences and the statistics."""
 
     def kill() -> None:
-        cluster = LocalCluster.open(folder / "cluster")
+        cluster = LocalCluster.open(directory / "cluster")
         leader = cluster.wait_healthy().leader
         cluster.kill(leader)
         cluster.restart(leader)
@@ -265,7 +265,7 @@ def soak(system: str, folder: Path, size: Size) -> tuple[list[str], str]:
         made = Soak(urls, size, kill)
         return await made.run(), made.summary()
 
-    with SYSTEMS[system](folder, *PROGRESS) as urls:
+    with SYSTEMS[system](directory, *PROGRESS) as urls:
         return asyncio.run(run(urls))
 
 
@@ -280,9 +280,9 @@ def main() -> int:
         "--kills", type=int, default=0, help="leaders to kill, raftkv only (default %(default)s)"
     )
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="raftkv-kubernetes-") as folder:
+    with tempfile.TemporaryDirectory(prefix="raftkv-kubernetes-") as directory:
         size = Size(options.objects, options.servers, options.resources, options.seed, options.kills)
-        found, done = soak(options.system, Path(folder), size)
+        found, done = soak(options.system, Path(directory), size)
     sys.stdout.write("\n".join([f"{options.system}: {done}", *found[:20], f"{len(found)} wrong", ""]))
     return 1 if found else 0
 

@@ -22,9 +22,9 @@ MIB = 1 << 20
 class Member:
     """One member's directory, ports and process."""
 
-    def __init__(self, name: str, folder: Path) -> None:
+    def __init__(self, name: str, directory: Path) -> None:
         self.name = name
-        self.folder = folder
+        self.folder = directory
         self.config = MemberConfig.on_free_ports(name, self.data)
         self.url = self.config.client_url
         self.peer_url = self.config.peer_url
@@ -51,7 +51,7 @@ class Member:
     def runs(self) -> bool:
         return self.process is not None and self.process.is_running
 
-    def last_words(self) -> str:
+    def log_tail(self) -> str:
         return launcher.log_excerpt(self.log)
 
     def events(self, name: str) -> int:
@@ -63,10 +63,10 @@ class Processes:
     """A cluster of ``tests.e2e.member`` processes, with the given WAL segment and tail sizes."""
 
     def __init__(
-        self, folder: Path, flags: Iterable[str], segment_bytes: int, tail_entries: int, size: int = 3
+        self, directory: Path, flags: Iterable[str], segment_bytes: int, tail_entries: int, size: int = 3
     ) -> None:
-        self.folder = folder
-        self.members = [Member(f"n{n + 1}", folder / f"n{n + 1}") for n in range(size)]
+        self.folder = directory
+        self.members = [Member(f"n{n + 1}", directory / f"n{n + 1}") for n in range(size)]
         self._flags = [*flags, "--log-format", "json"]
         self._small = (str(segment_bytes), str(tail_entries))
 
@@ -100,7 +100,7 @@ class Processes:
     def check_runs(self, member: Member) -> None:
         """Raise AssertionError if the process has exited."""
         assert member.process is not None
-        assert member.runs, f"exited unexpectedly with {member.process.poll()}; {member.last_words()}"
+        assert member.runs, f"exited unexpectedly with {member.process.poll()}; {member.log_tail()}"
 
     def end(self) -> None:
         """Kill all running members."""

@@ -18,8 +18,8 @@ HOLDERS = 3
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
-    folder = tmp_path_factory.mktemp("client") / "cluster"
-    cluster = LocalCluster.open_or_create(folder, 3, free_ports(6))
+    directory = tmp_path_factory.mktemp("client") / "cluster"
+    cluster = LocalCluster.open_or_create(directory, 3, free_ports(6))
     cluster.up()
     yield cluster
     cluster.down()
@@ -96,7 +96,7 @@ async def test_every_write_is_watched_once_and_in_order_while_leaders_are_killed
     assert others == [seen, seen]
 
 
-class Turns:
+class LockHolders:
     """Tracks the current holders of a lock, and those whose fenced write succeeded."""
 
     def __init__(self) -> None:
@@ -124,7 +124,7 @@ class Turns:
 
 @pytest.mark.e2e
 async def test_lock_is_exclusive_while_leaders_are_killed(cluster: LocalCluster, client: Client) -> None:
-    turns = Turns()
+    turns = LockHolders()
     taking = [asyncio.create_task(turns.take(client, number)) for number in range(HOLDERS)]
     for _ in range(KILLS):
         await kill_the_leader(cluster)

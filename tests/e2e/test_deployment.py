@@ -53,8 +53,8 @@ def parse(text: str) -> Settings:
 class Hosts:
     """Maps the hosts' addresses and paths to local ones."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.folder = directory
         self._ports: dict[tuple[int, str], int] = {}
         self._free = iter(free_ports(3 * SIZE))
 
@@ -161,7 +161,7 @@ def test_documented_cluster_runs_exports_metrics_and_restores_from_backup(tmp_pa
         assert put(first.place, b"k", b"v").status == 200
         for host in (first, second, third):
             wait_healthy(host.place)  # it has applied the put
-            check_that_all_is_shown_that_rules_and_panels_read(host.place)
+            check_monitored_metrics_exist(host.place)
         first.process.kill()
         second.process.kill()
         backup = back_up(hosts)
@@ -173,7 +173,7 @@ def test_documented_cluster_runs_exports_metrics_and_restores_from_backup(tmp_pa
         assert [pair["value"] for pair in found.body["kvs"]] == [text(b"v")]
 
 
-def check_that_all_is_shown_that_rules_and_panels_read(place: Place) -> None:
+def check_monitored_metrics_exist(place: Place) -> None:
     with urllib.request.urlopen(f"{place.client_url}/metrics", timeout=SECONDS) as reply:
         families = text_string_to_metric_families(reply.read().decode())
     shown = {sample.name for family in families for sample in family.samples}
@@ -183,10 +183,10 @@ def check_that_all_is_shown_that_rules_and_panels_read(place: Place) -> None:
 
 def back_up(hosts: Hosts) -> Path:
     """Run the backup unit on the third host and return the backup's path."""
-    folder = hosts.folder / "host3" / "raftkv-backups"
-    folder.mkdir()
+    directory = hosts.folder / "host3" / "raftkv-backups"
+    directory.mkdir()
     run(command_of("raftkv-backup.service", hosts, SIZE))
-    (backup,) = folder.iterdir()
+    (backup,) = directory.iterdir()
     assert re.fullmatch(r"\d{8}T\d{6}Z\.snap", backup.name)
     return backup
 

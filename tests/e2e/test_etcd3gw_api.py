@@ -74,7 +74,7 @@ def test_lease_expires_unless_renewed(clients: list[Etcd3Client], name: str) -> 
     kept.revoke()
 
 
-class Turns:
+class LockHolders:
     """Tracks the current and the past holders of a lock."""
 
     def __init__(self) -> None:
@@ -101,7 +101,7 @@ class Turns:
 
 @pytest.mark.e2e
 def test_a_lock_is_held_by_one_at_a_time(ports: list[int], name: str) -> None:
-    turns = Turns()
+    turns = LockHolders()
     with ThreadPoolExecutor(HOLDERS) as pool:
         list(pool.map(turns.take, range(HOLDERS), cycle(ports), repeat(name)))
     assert sorted(turns.done) == list(range(HOLDERS))

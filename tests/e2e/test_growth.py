@@ -15,9 +15,9 @@ KEYS = 300
 
 @pytest.mark.e2e
 def test_the_benchmark_measures_both_systems_and_leaves_nothing_behind(tmp_path: Path) -> None:
-    figures, folder = tmp_path / "figures.json", tmp_path / "disk"
-    folder.mkdir()
-    sizes = ["--quick", "--keys", str(KEYS), "--parts", "restart,join", "--folder", str(folder)]
+    figures, directory = tmp_path / "figures.json", tmp_path / "disk"
+    directory.mkdir()
+    sizes = ["--quick", "--keys", str(KEYS), "--parts", "restart,join", "--folder", str(directory)]
     done = subprocess.run(
         [sys.executable, str(GROWTH), *sizes, "--json", str(figures)],
         env=environment(),
@@ -34,4 +34,4 @@ def test_the_benchmark_measures_both_systems_and_leaves_nothing_behind(tmp_path:
     assert result["join"]["failed"] == 0
     assert f"{KEYS:,} keys of 256 bytes" in done.stdout
     assert "seconds until an empty follower has caught up: " in done.stdout
-    assert list(folder.iterdir()) == []
+    assert list(directory.iterdir()) == []

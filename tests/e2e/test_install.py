@@ -14,7 +14,7 @@ from raftkv.lab.cluster import LocalCluster, free_ports
 from raftkv.lab.cluster.processes import wait_until
 
 SNAPSHOT_COUNT = 500
-AT_ONCE = 50
+CONCURRENT_PUTS = 50
 
 
 @pytest.fixture
@@ -34,8 +34,8 @@ async def write(url: str, first: int, count: int) -> None:
             async with session.post(f"{url}/v3/kv/put", json={"key": key, "value": value}) as answer:
                 assert answer.status == 200, await answer.text()
 
-        for start in range(first, first + count, AT_ONCE):
-            await asyncio.gather(*(put(number) for number in range(start, start + AT_ONCE)))
+        for start in range(first, first + count, CONCURRENT_PUTS):
+            await asyncio.gather(*(put(number) for number in range(start, start + CONCURRENT_PUTS)))
 
 
 async def ask(url: str, path: str, body: dict[str, Any]) -> Any:

@@ -16,8 +16,8 @@ from tests.e2e.members import Answer, Place, post, put, running, text, wait_heal
 
 pytestmark = pytest.mark.e2e
 
-HASTY = (sys.executable, "-m", "tests.e2e.hasty", "serve")
-LATER = (
+FAST_HEALTH = (sys.executable, "-m", "tests.e2e.fast_health", "serve")
+RETRYABLE = (
     *("unhealthy cluster", "not enough started", "in sync with leader", "request timed out", "no leader"),
     "not supported for learner",
 )
@@ -27,8 +27,8 @@ LATER = (
 class Cluster:
     """A cluster whose members are started and stopped one by one."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.folder = directory
         self.places: dict[str, Place] = {}
         self.ids: dict[str, str] = {}
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
@@ -47,7 +47,7 @@ class Cluster:
 
     def start(self, name: str, **more: str) -> None:
         self.processes[name] = self.stack.enter_context(
-            running(HASTY, self.places[name], list(self.places.values()), **more)
+            running(FAST_HEALTH, self.places[name], list(self.places.values()), **more)
         )
 
     def join(self, name: str, *, learner: bool = False) -> None:
@@ -72,7 +72,7 @@ class Cluster:
                 answers.append(ask(place, verb, body))
                 if answers[-1].status == 200:
                     return True
-                assert any(part in str(answers[-1].body) for part in LATER), answers[-1]
+                assert any(part in str(answers[-1].body) for part in RETRYABLE), answers[-1]
             return False
 
         assert wait_until(made, SECONDS), answers[-3:]
@@ -194,10 +194,10 @@ def test_dead_member_is_replaced_and_exits_when_restarted(cluster: Cluster) -> N
         writer.more()
     for place in cluster.places.values():
         assert len(keys(place)) == len(keys(cluster.places["n1"]))
-    with running(HASTY, dead, flags) as back:
+    with running(FAST_HEALTH, dead, flags) as back:
         assert back.wait(SECONDS) == 0
     assert cluster.log("n3").rstrip().endswith("was removed from the cluster")
-    with running(HASTY, dead, flags, initial_cluster_state="existing") as back:
+    with running(FAST_HEALTH, dead, flags, initial_cluster_state="existing") as back:
         assert back.wait(SECONDS) == 0, "once more"
 
 
@@ -232,7 +232,7 @@ def test_a_member_moves_to_another_peer_port(cluster: Cluster) -> None:
 
 def refusal(cluster: Cluster, name: str, places: list[Place]) -> str:
     """Start a member that must refuse to run, and return the last line of its log."""
-    with running(HASTY, cluster.places[name], places, initial_cluster_state="existing") as process:
+    with running(FAST_HEALTH, cluster.places[name], places, initial_cluster_state="existing") as process:
         assert process.wait(SECONDS) == 1
     return cluster.log(name).splitlines()[-1]
 
@@ -263,6 +263,6 @@ def test_member_that_lost_its_data_directory_cannot_rejoin(cluster: Cluster) -> 
     cluster.processes["n3"].wait()
     cluster.places["n3"].folder.rename(cluster.folder / "lost")
     assert "has been started before, but" in refusal(cluster, "n3", list(cluster.places.values()))
-    with running(HASTY, cluster.places["n3"], list(cluster.places.values())) as process:
+    with running(FAST_HEALTH, cluster.places["n3"], list(cluster.places.values())) as process:
         assert process.wait(SECONDS) == 1
     assert "has been part of this cluster before" in cluster.log("n3").splitlines()[-1]

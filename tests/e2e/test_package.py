@@ -63,12 +63,20 @@ def built(tmp_path_factory: pytest.TempPathFactory, long: bool) -> Built:
 
     Without ``--long``, the thousand files of tests and benchmarks are left out.
     """
-    folder = tmp_path_factory.mktemp("package")
+    directory = tmp_path_factory.mktemp("package")
     unwanted = [".*", "__pycache__", "*.egg-info", "build", "dist", "site"]
     unwanted += [] if long else ["tests", "bench"]
-    shutil.copytree(ROOT, folder / "checkout", ignore=shutil.ignore_patterns(*unwanted))
-    run(sys.executable, "-m", "build", "--no-isolation", "--outdir", folder / "dist", folder / "checkout")
-    return Built(folder / "dist" / f"{NAME}-py3-none-any.whl", folder / "dist" / f"{NAME}.tar.gz")
+    shutil.copytree(ROOT, directory / "checkout", ignore=shutil.ignore_patterns(*unwanted))
+    run(
+        sys.executable,
+        "-m",
+        "build",
+        "--no-isolation",
+        "--outdir",
+        directory / "dist",
+        directory / "checkout",
+    )
+    return Built(directory / "dist" / f"{NAME}-py3-none-any.whl", directory / "dist" / f"{NAME}.tar.gz")
 
 
 def files_of_the_package() -> set[str]:
@@ -118,13 +126,13 @@ def test_the_wheel_serves_from_an_environment_of_its_own(built: Built, tmp_path:
     check_serving(command, tmp_path)
 
 
-def check_serving(command: Path, folder: Path) -> None:
+def check_serving(command: Path, directory: Path) -> None:
     """Run a member with the installed command, and put and get a key with it."""
-    place = Place.free(folder)
-    with running((str(command), "serve"), place, [place], code=folder):
+    place = Place.free(directory)
+    with running((str(command), "serve"), place, [place], code=directory):
         wait_healthy(place)
-        run(command, "put", "greeting", "hello", "--endpoint", place.client_url, cwd=folder)
-        assert "hello" in run(command, "get", "greeting", "--endpoint", place.client_url, cwd=folder)
+        run(command, "put", "greeting", "hello", "--endpoint", place.client_url, cwd=directory)
+        assert "hello" in run(command, "get", "greeting", "--endpoint", place.client_url, cwd=directory)
 
 
 def test_common_installers_accept_the_wheel(built: Built, tmp_path: Path, long: bool) -> None:

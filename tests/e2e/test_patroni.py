@@ -34,11 +34,11 @@ class Round(NamedTuple):
 class Node:
     """A Patroni node's process."""
 
-    def __init__(self, name: str, folder: Path, cluster: LocalCluster) -> None:
+    def __init__(self, name: str, directory: Path, cluster: LocalCluster) -> None:
         self.name = name
-        self._output = folder / f"{name}.out"
+        self._output = directory / f"{name}.out"
         hosts = [member.client_url.removeprefix("http://") for member in cluster.layout.members]
-        with self._output.open("wb") as output, (folder / f"{name}.err").open("wb") as errors:
+        with self._output.open("wb") as output, (directory / f"{name}.err").open("wb") as errors:
             command = [sys.executable, str(SCRIPT), name, str(TTL), *hosts]
             self._process = subprocess.Popen(command, stdout=output, stderr=errors)
 

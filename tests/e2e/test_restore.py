@@ -40,9 +40,9 @@ def raftkv(*words: str) -> str:
     return done.stdout
 
 
-def cluster_of(folder: Path, size: int) -> list[Place]:
-    folder.mkdir()
-    return [Place.free(folder, f"n{number}") for number in range(1, size + 1)]
+def cluster_of(directory: Path, size: int) -> list[Place]:
+    directory.mkdir()
+    return [Place.free(directory, f"n{number}") for number in range(1, size + 1)]
 
 
 def start(stack: ExitStack, cluster: Sequence[Place], **more: str) -> None:

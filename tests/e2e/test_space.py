@@ -36,15 +36,15 @@ def seen(answer: Answer) -> Any:
     return (answer.status, answer.body.get("code", 0), answer.body.get("message", ""))
 
 
-class Story:
+class Scenario:
     """Fills a member, frees its space again, and records the responses."""
 
     def __init__(self, place: Place) -> None:
         self._place = place
-        self.told: list[tuple[str, Any]] = []
+        self.responses: list[tuple[str, Any]] = []
         self._id = post(place, "/v3/maintenance/status", {}).body["header"]["member_id"]
 
-    def tell(self) -> list[tuple[str, Any]]:
+    def run(self) -> list[tuple[str, Any]]:
         self._fill()
         self._try_writes("full")
         delete = post(self._place, "/v3/kv/deleterange", KEY)
@@ -66,11 +66,11 @@ class Story:
         self._note("put", seen(put(self._place, b"big", BIG)))
         self._note("health", get(self._place, "/health"))
         self._note("foreign", self._alarms({"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": "5"}))
-        return self.told
+        return self.responses
 
-    def tell_after_restart(self) -> list[tuple[str, Any]]:
+    def run_after_restart(self) -> list[tuple[str, Any]]:
         self._try_writes("restarted")
-        return self.told
+        return self.responses
 
     def _fill(self) -> None:
         for _ in range(30):
@@ -107,25 +107,25 @@ class Story:
         return int(post(self._place, "/v3/maintenance/status", {}).body["dbSize"])
 
     def _note(self, step: str, answer: Any) -> None:
-        self.told.append((step, answer))
+        self.responses.append((step, answer))
 
 
-def story_of(program: Sequence[str], folder: Path) -> list[tuple[str, Any]]:
-    folder.mkdir()
-    place = Place.free(folder)
+def run_scenario(program: Sequence[str], directory: Path) -> list[tuple[str, Any]]:
+    directory.mkdir()
+    place = Place.free(directory)
     quota = {"quota_backend_bytes": str(QUOTA)}
     with running(program, place, [place], **quota):
         wait_healthy(place)
-        story = Story(place)
-        story.tell()
+        story = Scenario(place)
+        story.run()
     with running(program, place, [place], **quota):
         wait_healthy(place)
-        return story.tell_after_restart()
+        return story.run_after_restart()
 
 
 def test_quota_alarm_and_recovery_match_etcd(tmp_path: Path) -> None:
-    wanted = story_of(ETCD, tmp_path / "etcd")
-    assert story_of(RAFTKV, tmp_path / "raftkv") == wanted
+    wanted = run_scenario(ETCD, tmp_path / "etcd")
+    assert run_scenario(RAFTKV, tmp_path / "raftkv") == wanted
     answers = dict(wanted)
     assert answers["fill"] == (429, 8, "etcdserver: mvcc: database space exceeded")
     assert answers["smaller"] is True

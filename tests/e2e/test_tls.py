@@ -23,9 +23,9 @@ ETCDCTL = str(Path(ETCD[0]).with_name("etcdctl"))
 @pytest.fixture(scope="module")
 def certs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A directory with the output of ``raftkv certs``."""
-    folder = tmp_path_factory.mktemp("certs")
-    lab.make(folder, [], ["root", "alice"], 1)
-    return folder
+    directory = tmp_path_factory.mktemp("certs")
+    lab.make(directory, [], ["root", "alice"], 1)
+    return directory
 
 
 def tls_flags(certs: Path) -> dict[str, str]:
@@ -36,8 +36,8 @@ def tls_flags(certs: Path) -> dict[str, str]:
     return {name.lower(): f"{certs}/{file}" for name, file in found}
 
 
-def at_https(folder: Path, name: str) -> Place:
-    place = Place.free(folder, name)
+def at_https(directory: Path, name: str) -> Place:
+    place = Place.free(directory, name)
     return place._replace(
         client_url=place.client_url.replace("http:", "https:"),
         peer_url=place.peer_url.replace("http:", "https:"),
@@ -77,7 +77,7 @@ def wait_healthy(certs: Path, *places: Place) -> None:
 
 @pytest.mark.parametrize("program", [RAFTKV, ETCD], ids=["raftkv", "etcd"])
 def test_client_certificate_determines_the_user(program: Sequence[str], tmp_path: Path, certs: Path) -> None:
-    """etcd and raftkv get the same files and flags."""
+    """Both systems get the same files and flags."""
     place = at_https(tmp_path, "n1")
     words = (*program, "--client-cert-auth", "--peer-client-cert-auth")
     with running(words, place, [place], **tls_flags(certs)):

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.e2e.traffic import Attempt
-from tests.e2e.verdict import Content, Pair, differences, shown, wrong
+from tests.e2e.verdict import Content, Pair, differences, shown, violations
 
 PUT = Attempt(0, "put", "u/0/1", "u/0/1:x", "acknowledged", 2, 0, 1.0, 2.0)
 LOST_ANSWER = Attempt(0, "put", "u/0/2", "u/0/2:", "unknown", 0, 0, 3.0, 4.0)
@@ -25,8 +25,8 @@ CONTENT: Content = {
 
 
 def test_correct_run_has_no_violations() -> None:
-    assert wrong(ATTEMPTS, CONTENT, 6) == []
-    assert wrong(ATTEMPTS, without(CONTENT, "u/0/2"), 6) == []
+    assert violations(ATTEMPTS, CONTENT, 6) == []
+    assert violations(ATTEMPTS, without(CONTENT, "u/0/2"), 6) == []
 
 
 def without(content: Content, key: str) -> Content:
@@ -60,20 +60,20 @@ def put(key: str, pair: Pair) -> Callable[[Content], Content]:
     ],
 )
 def test_each_kind_of_wrong_content_is_found(change: Callable[[Content], Content], text: str) -> None:
-    assert text in shown(wrong(ATTEMPTS, change(CONTENT), 6))
+    assert text in shown(violations(ATTEMPTS, change(CONTENT), 6))
 
 
 def test_decreasing_revision_is_found() -> None:
     assert "back: read u/0/1 at 5 after 6" in shown(
-        wrong([*ATTEMPTS[:-1], READ._replace(revision=5)], CONTENT, 6)
+        violations([*ATTEMPTS[:-1], READ._replace(revision=5)], CONTENT, 6)
     )
-    assert "are at 5" in shown(wrong(ATTEMPTS, CONTENT, 5))
+    assert "are at 5" in shown(violations(ATTEMPTS, CONTENT, 5))
 
 
 def test_two_writes_at_one_revision_are_found_by_their_order() -> None:
     later = PUT._replace(key="u/0/9", value="u/0/9:", started=12.0, ended=13.0, revision=6)
     content = {**CONTENT, "u/0/9": Pair("u/0/9:", 1, 6, 6)}
-    assert "back: put u/0/9" in shown(wrong([*ATTEMPTS, later], content, 6))
+    assert "back: put u/0/9" in shown(violations([*ATTEMPTS, later], content, 6))
 
 
 def test_a_member_that_differs_is_found() -> None:

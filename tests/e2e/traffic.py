@@ -15,7 +15,7 @@ import aiohttp
 from tests.e2e.processes import Member, now, post
 
 COUNTERS = 3
-FIRST_SECONDS = 12.0
+TIMEOUT_SECONDS = 12.0
 """Request timeout. It exceeds the member's own, which is 5 s plus two election timeouts."""
 
 PAUSE_SECONDS = 0.002
@@ -57,7 +57,7 @@ class Clients:
 
     async def run(self) -> None:
         """Run until ``stop`` is called."""
-        timeout = aiohttp.ClientTimeout(total=FIRST_SECONDS)
+        timeout = aiohttp.ClientTimeout(total=TIMEOUT_SECONDS)
         async with aiohttp.ClientSession(timeout=timeout) as session, asyncio.TaskGroup() as tasks:
             for number in range(self._count):
                 client = _Client(self, session, number, Random(f"{self._seed}-{number}"))

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from tests.e2e.traffic import COUNTERS, Attempt
 
-MOST_SHOWN = 20
+MAX_SHOWN = 20
 
 
 class Pair(NamedTuple):
@@ -38,16 +38,16 @@ def content_of(pairs: Sequence[dict[str, Any]]) -> Content:
     }
 
 
-def wrong(attempts: Sequence[Attempt], content: Content, revision: int) -> list[str]:
+def violations(attempts: Sequence[Attempt], content: Content, revision: int) -> list[str]:
     """Return the violations found by all checks."""
     return [
-        *wrong_puts(attempts, content),
-        *wrong_counters(attempts, content),
-        *wrong_revisions(attempts, content, revision),
+        *check_puts(attempts, content),
+        *check_counters(attempts, content),
+        *check_revisions(attempts, content, revision),
     ]
 
 
-def wrong_puts(attempts: Sequence[Attempt], content: Content) -> list[str]:
+def check_puts(attempts: Sequence[Attempt], content: Content) -> list[str]:
     """Check the keys u/..., each of which was put at most once and then deleted at most once."""
     puts = {attempt.key: attempt for attempt in attempts if attempt.kind == "put"}
     deletes = {attempt.key: attempt for attempt in attempts if attempt.kind == "delete"}
@@ -65,12 +65,12 @@ def wrong_puts(attempts: Sequence[Attempt], content: Content) -> list[str]:
         if pair is not None and delete is not None and delete.outcome == "acknowledged":
             found.append(f"back again: {key}, whose delete was acknowledged at revision {delete.revision}")
         if pair is not None:
-            found += wrong_pair(key, attempt, pair)
+            found += check_pair(key, attempt, pair)
     unknown = [key for key in content if key.startswith("u/") and key not in puts]
     return found + [f"from nowhere: {key}, which nobody wrote" for key in unknown]
 
 
-def wrong_pair(key: str, attempt: Attempt, pair: Pair) -> list[str]:
+def check_pair(key: str, attempt: Attempt, pair: Pair) -> list[str]:
     """Compare a stored pair with the single write that created it."""
     found = []
     if pair.version != 1 or pair.created != pair.modified:
@@ -82,7 +82,7 @@ def wrong_pair(key: str, attempt: Attempt, pair: Pair) -> list[str]:
     return found
 
 
-def wrong_counters(attempts: Sequence[Attempt], content: Content) -> list[str]:
+def check_counters(attempts: Sequence[Attempt], content: Content) -> list[str]:
     """Check that a counter with the value N has exactly one receipt for each of 1 to N."""
     found = []
     receipts = {key: pair for key, pair in content.items() if key.startswith("c/")}
@@ -98,24 +98,24 @@ def wrong_counters(attempts: Sequence[Attempt], content: Content) -> list[str]:
             found.append(f"{counter} stands at {stands} (version {version}), its receipts at {numbers[-5:]}")
     for attempt in attempts:
         if attempt.kind == "raise":
-            found += wrong_raise(attempt, receipts.get(attempt.key))
+            found += check_increment(attempt, receipts.get(attempt.key))
     return found
 
 
-def wrong_raise(attempt: Attempt, receipt: Pair | None) -> list[str]:
+def check_increment(attempt: Attempt, receipt: Pair | None) -> list[str]:
     """Compare an attempted increment with its receipt."""
     if attempt.outcome == "acknowledged" and attempt.number:
         if receipt is None:
             return [f"lost: {attempt.key}, acknowledged at revision {attempt.revision}"]
-        return wrong_pair(attempt.key, attempt, receipt)
+        return check_pair(attempt.key, attempt, receipt)
     if receipt is None:
         return []
     if attempt.outcome == "unknown":
-        return wrong_pair(attempt.key, attempt, receipt)
+        return check_pair(attempt.key, attempt, receipt)
     return [f"from nowhere: {attempt.key}, whose txn did not succeed"]
 
 
-def wrong_revisions(attempts: Sequence[Attempt], content: Content, revision: int) -> list[str]:
+def check_revisions(attempts: Sequence[Attempt], content: Content, revision: int) -> list[str]:
     """Check that revisions never decrease in real time, and that each write has its own."""
     found = []
     answered = [attempt for attempt in attempts if attempt.revision]
@@ -155,5 +155,5 @@ def differences(contents: dict[str, tuple[int, Content]]) -> list[str]:
 
 def shown(found: Sequence[str]) -> str:
     """Join violations into one text, truncated if there are many."""
-    more = len(found) - MOST_SHOWN
-    return "\n".join([*found[:MOST_SHOWN], *([f"... and {more} more"] if more > 0 else [])])
+    more = len(found) - MAX_SHOWN
+    return "\n".join([*found[:MAX_SHOWN], *([f"... and {more} more"] if more > 0 else [])])

@@ -67,20 +67,20 @@ class Answer(NamedTuple):
         return self.status == 429 and "space exceeded" in str(self.fields.get("message"))
 
 
-class Story:
+class Scenario:
     """The steps of the scenario, each with its assertions."""
 
     def __init__(
-        self, cluster: FullDiskCluster, session: aiohttp.ClientSession, say: Callable[[str], None]
+        self, cluster: FullDiskCluster, session: aiohttp.ClientSession, report: Callable[[str], None]
     ) -> None:
         self._cluster = cluster
         self._session = session
-        self._say = say
+        self._report = report
         self._acknowledged: list[str] = []
         self._refused: list[str] = []
         self._sequence = 0
 
-    async def tell(self, role: str) -> None:
+    async def run_scenario(self, role: str) -> None:
         """Run the scenario, filling the disk of the leader or of a follower."""
         for name in NAMES:
             await self._cluster.start(name)
@@ -89,12 +89,12 @@ class Story:
         others = [name for name in NAMES if name != full]
         await self._cluster.limit(full)
         await self._fill(full)
-        first = await self._others_go_on(full, others)
+        first = await self._others_continue(full, others)
         second = next(name for name in others if name != first)
         await self._votes_and_follows(full, first, second)
         await self._starts_again(full, others)
         await self._cluster.unlimit(full)
-        await self._goes_on(full)
+        await self._recovers(full)
         await self._nothing_is_lost(full)
 
     async def _fill(self, full: str) -> None:
@@ -104,16 +104,16 @@ class Story:
             if answer.status != 200:
                 break
         assert answer.refused_for_space, answer
-        self._say(f"{full} was filled by {len(self._acknowledged)} puts: {answer.fields['message']}")
+        self._report(f"{full} was filled by {len(self._acknowledged)} puts: {answer.fields['message']}")
 
-    async def _others_go_on(self, full: str, others: list[str]) -> str:
+    async def _others_continue(self, full: str, others: list[str]) -> str:
         """Check that a member with free space leads, while the full one keeps refusing its clients.
 
         The others write more than the full member can store, so entries queue for its disk.
         """
         begin = now()
         leader = await self._leader(others)
-        self._say(f"{leader} led {now() - begin:.1f} s later")
+        self._report(f"{leader} led {now() - begin:.1f} s later")
         for _ in range(2 * self._cluster.segment_bytes // VALUE_BYTES):
             await self._put_somewhere(others)
         answer = await self._put(full)
@@ -125,7 +125,7 @@ class Story:
         await self._cluster.stop(leader)
         begin = now()
         await self._until(lambda: self._leads(other, voters=(other, full)), f"{other} led with {full}'s vote")
-        self._say(f"{other} led with {full}'s vote {now() - begin:.1f} s after {leader} was stopped")
+        self._report(f"{other} led with {full}'s vote {now() - begin:.1f} s after {leader} was stopped")
         await self._cluster.start(leader)
         await self._until(lambda: self._follows(leader, other), f"{leader} follows {other}")
         term = (await self._status(other))["raftTerm"]
@@ -146,13 +146,13 @@ class Story:
         leader = await self._leader(others)
         await self._until(lambda: self._follows(full, leader), f"{full} follows {leader} after a restart")
         await self._put_somewhere(others)
-        self._say(f"{full} restarted on its full disk and follows {leader}")
+        self._report(f"{full} restarted on its full disk and follows {leader}")
 
-    async def _goes_on(self, full: str) -> None:
+    async def _recovers(self, full: str) -> None:
         """Check that the member catches up and accepts puts by itself once space is freed."""
         begin = now()
         await self._until(lambda: self._takes_a_put(full), f"{full} accepts puts")
-        self._say(f"{full} accepted puts {now() - begin:.1f} s after space was freed")
+        self._report(f"{full} accepted puts {now() - begin:.1f} s after space was freed")
 
     async def _nothing_is_lost(self, full: str) -> None:
         """Check that all members hold every acknowledged put and no refused one."""
@@ -169,7 +169,7 @@ class Story:
         assert lost == [], shown(lost)
         entered = [key for key in self._refused if key in pairs]
         assert entered == [], shown(entered)
-        self._say(
+        self._report(
             f"{len(self._acknowledged)} acknowledged puts are on all, {len(self._refused)} refused on none"
         )
 
@@ -244,10 +244,10 @@ class Story:
             await asyncio.sleep(0.05)
 
 
-async def tell(cluster: FullDiskCluster, role: str, say: Callable[[str], None]) -> None:
+async def run_scenario(cluster: FullDiskCluster, role: str, report: Callable[[str], None]) -> None:
     """Run the scenario on a new cluster, filling the disk of the leader or of a follower."""
     async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=10)) as session:
-        await Story(cluster, session, say).tell(role)
+        await Scenario(cluster, session, report).run_scenario(role)
 
 
 # ---------------------------------------------------------------- with processes on small file systems
@@ -258,9 +258,9 @@ class MountedCluster:
 
     segment_bytes = 4 * MIB
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         flags = ("--heartbeat-interval", "50", "--election-timeout", "500")
-        self.processes = Processes(folder, flags, self.segment_bytes, 5000)
+        self.processes = Processes(directory, flags, self.segment_bytes, 5000)
         self._members = {member.name: member for member in self.processes.members}
         for member in self.processes.members:
             member.data.mkdir(parents=True)
@@ -286,38 +286,38 @@ def _run(*command: str) -> None:
     subprocess.run(command, check=True)
 
 
-def say(text: str) -> None:
+def report(text: str) -> None:
     """Print a line."""
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 
 
-def tell_inside(folder: Path, role: str) -> None:
+def run_inside(directory: Path, role: str) -> None:
     """Run the scenario; the process must be in its private mount namespace."""
-    say(f"a {role} whose disk gets full:")
-    cluster = MountedCluster(folder)
+    report(f"a {role} whose disk gets full:")
+    cluster = MountedCluster(directory)
     try:
-        asyncio.run(tell(cluster, role, lambda text: say(f"  {text}")))
+        asyncio.run(run_scenario(cluster, role, lambda text: report(f"  {text}")))
     finally:
         cluster.processes.end()
 
 
 def main() -> int:
     if sys.argv[1:2] == [INSIDE]:
-        tell_inside(Path(sys.argv[2]), sys.argv[3])
+        run_inside(Path(sys.argv[2]), sys.argv[3])
         return 0
-    return max(tell_in_a_namespace(role) for role in sys.argv[1:] or ("follower", "leader"))
+    return max(run_in_namespace(role) for role in sys.argv[1:] or ("follower", "leader"))
 
 
-def tell_in_a_namespace(role: str) -> int:
+def run_in_namespace(role: str) -> int:
     """Rerun this program in a new mount namespace, whose mounts disappear when it exits."""
-    folder = Path(tempfile.mkdtemp(prefix="raftkv-full-disk-"))
+    directory = Path(tempfile.mkdtemp(prefix="raftkv-full-disk-"))
     user = [] if os.geteuid() == 0 else ["--map-root-user"]
-    command = [sys.executable, "-m", "tests.tools.full_disk", INSIDE, str(folder), role]
+    command = [sys.executable, "-m", "tests.tools.full_disk", INSIDE, str(directory), role]
     try:
         return subprocess.run(["unshare", "--mount", *user, *command], check=False).returncode
     finally:
-        shutil.rmtree(folder)
+        shutil.rmtree(directory)
 
 
 if __name__ == "__main__":

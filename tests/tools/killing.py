@@ -25,16 +25,16 @@ import aiohttp
 
 from tests.e2e.processes import MIB, Member, Processes, environment, now, post
 from tests.e2e.traffic import Clients
-from tests.e2e.verdict import Content, content_of, differences, shown, wrong
+from tests.e2e.verdict import Content, content_of, differences, shown, violations
 
 CLIENTS = 12
 SEGMENT_BYTES = MIB
 SNAPSHOT_COUNT = 400
 TAIL_ENTRIES = 200
-MOST_SNAPSHOTS = 3 + 4
+MAX_SNAPSHOTS = 3 + 4
 """Snapshot files that a member may keep: the registered ones, and those fetched in the last 30 s."""
 
-MOST_SEGMENTS = 12
+MAX_SEGMENTS = 12
 """WAL segments that a member may keep: those after its oldest snapshot, the tail and a spare."""
 
 PAGE = 5000
@@ -78,7 +78,7 @@ class Killing:
                 deadline = now() + CALM_SECONDS
                 while not await _reads(session, member):
                     self.processes.check_runs(member)
-                    assert now() < deadline, f"no linearizable read; {member.last_words()}"
+                    assert now() < deadline, f"no linearizable read; {member.log_tail()}"
                     await asyncio.sleep(0.05)
 
     async def _round(self) -> None:
@@ -157,7 +157,7 @@ class Killing:
                 *self._idle(),
                 *self.clients.failures,
                 *differences(contents),
-                *wrong(self.clients.attempts, first[1], first[0]),
+                *violations(self.clients.attempts, first[1], first[0]),
                 *await self._history(session, first[0]),
                 *await self._files(),
             ]
@@ -207,9 +207,9 @@ class Killing:
                 len(list(member.snapshots.glob("*.snap"))),
                 len(list(member.segments.glob("*.wal"))),
             )
-            if kept > MOST_SNAPSHOTS:
+            if kept > MAX_SNAPSHOTS:
                 found.append(f"{member.name} keeps {kept} snapshots")
-            if segments > MOST_SEGMENTS:
+            if segments > MAX_SEGMENTS:
                 found.append(f"{member.name} keeps {segments} segments")
         return found
 
@@ -277,11 +277,11 @@ def _counts(counter: Counter[str] | dict[str, int]) -> str:
 
 
 def run(
-    folder: Path, restarts: int, seed: int, say: Callable[[str], object], *, check_rules: bool = False
+    directory: Path, restarts: int, seed: int, report: Callable[[str], object], *, check_rules: bool = False
 ) -> list[str]:
     """Do a whole run in a directory and return the violations."""
     flags = [*QUICK, "--snapshot-count", str(SNAPSHOT_COUNT), "--check-rules", str(check_rules).lower()]
-    processes = Processes(folder, flags, SEGMENT_BYTES, TAIL_ENTRIES)
+    processes = Processes(directory, flags, SEGMENT_BYTES, TAIL_ENTRIES)
     killing = Killing(processes, seed)
 
     async def both() -> list[str]:
@@ -290,13 +290,13 @@ def run(
 
     try:
         found = asyncio.run(both())
-        say(killing.summary())
+        report(killing.summary())
         return [*found, *killing.unsound_logs()]
     finally:
         processes.end()
 
 
-def say(text: str) -> None:
+def report(text: str) -> None:
     """Print a line."""
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
@@ -310,19 +310,19 @@ def main() -> int:
     parser.add_argument("--keep", action="store_true", help="keep the data if the run fails")
     parser.add_argument("--check-rules", action="store_true", help="check Raft's invariants at every step")
     options = parser.parse_args()
-    folder = Path(tempfile.mkdtemp(prefix="raftkv-killing-", dir=options.folder))
-    processes_folder = folder / "cluster"
+    directory = Path(tempfile.mkdtemp(prefix="raftkv-killing-", dir=options.folder))
+    processes_folder = directory / "cluster"
     processes_folder.mkdir()
     begin, found = now(), ["the run did not finish"]
     try:
         restarts, seed = options.restarts, options.seed
-        found = run(processes_folder, restarts, seed, say, check_rules=options.check_rules)
+        found = run(processes_folder, restarts, seed, report, check_rules=options.check_rules)
     finally:
         if found and options.keep:
-            say(f"kept: {folder}")
+            report(f"kept: {directory}")
         else:
-            shutil.rmtree(folder)
-    say(f"seed {options.seed}, {now() - begin:.0f} s: {'nothing wrong' if not found else shown(found)}")
+            shutil.rmtree(directory)
+    report(f"seed {options.seed}, {now() - begin:.0f} s: {'nothing wrong' if not found else shown(found)}")
     return 1 if found else 0
 
 

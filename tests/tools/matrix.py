@@ -1,8 +1,8 @@
 """Prints which tests catch which mutant of the core: ``python -m tests.tools.matrix [NAME ...]``.
 
 Each mutant of ``tests.raft.mutants`` runs against the claims (the property tests in ``test_paper*.py``), the
-scripted scenarios and random schedules. The claim that docs/reports/claims.md names for it is listed first. Mutants
-outside the core follow, each with the test that catches it. The exit status is 1 if a mutant survives.
+scripted scenarios and random schedules. The claim that docs/reports/claims.md names for it is listed first.
+Mutants outside the core follow, each with the test that catches it. The exit status is 1 if one survives.
 
 ``--claims`` inverts the table: for each claim, it lists the mutants and the faulty overrides of
 ``tests.raft.overrides`` that fail it, most specific first. One that fails more than a third of all claims

@@ -16,9 +16,9 @@ from raftkv.server.main import EventLog, Server
 from raftkv.server.storage.wal import Wal
 from tests.e2e.limited_disk import Volume
 from tests.e2e.processes import HOST, MIB
-from tests.tools.full_disk import NAMES, tell
+from tests.tools.full_disk import NAMES, run_scenario
 
-ROOM_LEFT = 2 * MIB
+FREE_BYTES = 2 * MIB
 
 
 class InProcessCluster:
@@ -26,12 +26,12 @@ class InProcessCluster:
 
     segment_bytes = MIB
 
-    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         ports = free_ports(6)
         self._monkeypatch = monkeypatch
         self._urls = {name: f"http://{HOST}:{ports[n]}" for n, name in enumerate(NAMES)}
         self._peers = {name: f"http://{HOST}:{ports[3 + n]}" for n, name in enumerate(NAMES)}
-        self._volumes = {name: Volume(folder / name) for name in NAMES}
+        self._volumes = {name: Volume(directory / name) for name in NAMES}
         self._servers: dict[str, tuple[Server, asyncio.Task[None]]] = {}
 
     async def start(self, name: str) -> None:
@@ -58,7 +58,7 @@ class InProcessCluster:
         await task
 
     async def limit(self, name: str) -> None:
-        self._volumes[name].capacity = self._volumes[name].used() + ROOM_LEFT
+        self._volumes[name].capacity = self._volumes[name].used() + FREE_BYTES
 
     async def unlimit(self, name: str) -> None:
         assert self._volumes[name].refusals, "the disk never refused anything"
@@ -89,6 +89,6 @@ async def test_member_with_a_full_disk_refuses_writes_still_votes_and_recovers(
     cluster: InProcessCluster, role: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     lines: list[str] = []
-    await tell(cluster, role, lines.append)
+    await run_scenario(cluster, role, lines.append)
     with capsys.disabled():
         sys.stdout.write("\n" + "\n".join(lines) + "\n")

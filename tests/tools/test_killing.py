@@ -16,7 +16,7 @@ def test_kills_do_not_lose_duplicate_or_reorder_writes(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     summaries: list[str] = []
-    found = run(tmp_path, RESTARTS, seed=7, say=summaries.append)
+    found = run(tmp_path, RESTARTS, seed=7, report=summaries.append)
     with capsys.disabled():
         sys.stdout.write(f"\n{summaries[0]}\n")
     assert found == [], shown(found)

@@ -32,13 +32,13 @@ DIFFERS = "as later versions of etcd"
 SECRET = b"a secret that both know, of many bytes, for it signs tokens here"
 
 
-def asked(step: Call, who: str = "") -> Call:
+def as_user(step: Call, who: str = "") -> Call:
     """Return the call with this user's token."""
     return step._replace(headers=(("Authorization", f"@{{{who}}}"),)) if who else step
 
 
 def auth(path: str, who: str = "", **fields: Any) -> Call:
-    return asked(call(f"auth/{path}", fields), who)
+    return as_user(call(f"auth/{path}", fields), who)
 
 
 def login(name: str, password: str) -> Call:
@@ -113,11 +113,11 @@ MANAGEMENT = (
     auth("user/add", "ann", name="more", password="x"),
     auth("enable", "root"),
     auth("user/changepw", "root", name="ann", password="b"),
-    asked(range_("a"), "ann"),
+    as_user(range_("a"), "ann"),
     login("ann", "b"),
-    asked(range_("a"), "ann"),
+    as_user(range_("a"), "ann"),
     auth("user/delete", "root", name="ann"),
-    asked(range_("a"), "ann"),
+    as_user(range_("a"), "ann"),
     auth("disable", "root"),
     auth("disable"),
     range_("a"),
@@ -142,7 +142,7 @@ RIGHTS = (
     range_("a"),
     put("a"),
     *(
-        asked(step, "ann")
+        as_user(step, "ann")
         for step in (
             range_("a"),
             range_("a", "b"),
@@ -175,27 +175,27 @@ RIGHTS = (
             call("cluster/member/add", {"peerURLs": ["http://127.0.0.1:1"]}),
         )
     ),
-    asked(range_("secret"), "root"),
-    asked(range_("a", ALL), "root"),
+    as_user(range_("secret"), "root"),
+    as_user(range_("a", ALL), "root"),
     auth("role/get", "ann", role="r"),
     auth("role/get", "ann", role="root"),
-    Open("w", asked(watching(create("a", "c")), "ann"), 1),
+    Open("w", as_user(watching(create("a", "c")), "ann"), 1),
     Drop("w"),
-    Open("w", asked(watching(create("a", "f")), "ann"), 1),
+    Open("w", as_user(watching(create("a", "f")), "ann"), 1),
     Drop("w"),
     Open("w", watching(create("a", "c")), 1),
     Drop("w"),
     Call("/v3/kv/range", '{"key":"YQ=="}', headers=(("Authorization", "junk"),)),
     Call("/v3/kv/range", '{"key":"YQ=="}', headers=(("Grpc-Metadata-token", "@{ann}"),)),
     auth("role/revoke", "root", role="r", key=b64("a"), range_end=b64("c")),
-    asked(range_("a"), "ann"),
-    asked(range_("c"), "ann"),
+    as_user(range_("a"), "ann"),
+    as_user(range_("c"), "ann"),
 )
 
 EDGES = (
     *RIGHTS[: RIGHTS.index(login("ann", "a")) + 1],
     *(
-        asked(step, "ann")
+        as_user(step, "ann")
         for step in (
             range_("a", "e\0"),
             range_("b", "d"),
@@ -215,7 +215,7 @@ EDGES = (
 """Requests at the boundaries of a user's permissions."""
 
 HOLES = tuple(
-    asked(step, "ann")
+    as_user(step, "ann")
     for step in (
         txn(then=(op_txn(then=(op_range("secret"),)),)),
         txn(then=(op_txn(compare("secret", version=1)),)),
@@ -241,25 +241,25 @@ MEANWHILE = (
     auth("enable"),
     login("root", "r"),
     login("ann", "a"),
-    asked(call("lock/lock", {"name": b64("l"), "lease": 7}), "ann"),
-    Open("lock", asked(call("lock/lock", {"name": b64("l"), "lease": 8}), "ann")),
-    Until(asked(range_("l/8"), "root"), '"count":"1"'),
+    as_user(call("lock/lock", {"name": b64("l"), "lease": 7}), "ann"),
+    Open("lock", as_user(call("lock/lock", {"name": b64("l"), "lease": 8}), "ann")),
+    Until(as_user(range_("l/8"), "root"), '"count":"1"'),
     auth("user/add", "root", name="more", password="x"),
-    asked(call("lock/unlock", {"key": b64("l/7")}), "ann"),
+    as_user(call("lock/unlock", {"key": b64("l/7")}), "ann"),
     End("lock"),
-    Open("watch", asked(watching(create("a", "c")), "ann"), 1),
+    Open("watch", as_user(watching(create("a", "c")), "ann"), 1),
     auth("user/delete", "root", name="ann"),
-    asked(put("a", "1"), "root"),
+    as_user(put("a", "1"), "root"),
     Read("watch"),
     Drop("watch"),
 )
 
 OURS = {
     str(Read("watch")): "permission denied",
-    str(asked(call("lease/timetolive", {"ID": 7, "keys": True}), "ann")): "403",
-    str(asked(call("maintenance/hash"), "ann")): "403",
-    str(asked(call("maintenance/defragment"), "ann")): "403",
-    str(Open("w", asked(watching(create("a", "f")), "ann"), 1)): '"watch_id":"-1"',
+    str(as_user(call("lease/timetolive", {"ID": 7, "keys": True}), "ann")): "403",
+    str(as_user(call("maintenance/hash"), "ann")): "403",
+    str(as_user(call("maintenance/defragment"), "ann")): "403",
+    str(Open("w", as_user(watching(create("a", "f")), "ann"), 1)): '"watch_id":"-1"',
     str(Open("w", watching(create("a", "c")), 1)): '"watch_id":"-1"',
 }
 """Requests that later versions of etcd refuse, but that 3.5.1 allows or gives no error code.
@@ -289,9 +289,9 @@ SIGNED = (
     login("root", "r"),
     login("ann", "a"),
     auth("status", "root"),
-    asked(range_("a"), "ann"),
-    asked(put("a", "1"), "ann"),
-    asked(put("x", "1"), "ann"),
+    as_user(range_("a"), "ann"),
+    as_user(put("a", "1"), "ann"),
+    as_user(put("x", "1"), "ann"),
     signed(range_("a"), revision=REVISION),
     signed(range_("a"), revision=REVISION, exp=1),
     signed(range_("a"), revision=REVISION, nbf=1 << 32),
@@ -303,19 +303,19 @@ SIGNED = (
 )
 
 SINCE = (
-    asked(range_("a"), "ann"),
-    asked(put("a", "2"), "ann"),
+    as_user(range_("a"), "ann"),
+    as_user(put("a", "2"), "ann"),
     auth("user/list", "root"),
     signed(put("a", "2"), revision=REVISION),
     login("ann", "a"),
-    asked(range_("a"), "ann"),
+    as_user(range_("a"), "ann"),
 )
 OLD = tuple((len(SIGNED) + place, "revision of auth store is old") for place in range(4))
 """Errors for a token older than a change of users. etcd 3.5.1 words them differently, and exempts root."""
 
 
 NOBODY, JUNK = "", "junk"
-TELLS: dict[str, str] = {
+REFUSALS: dict[str, str] = {
     NOBODY: "etcdserver: user name is empty",
     JUNK: "etcdserver: invalid auth token",
     "ann": "etcdserver: permission denied",
@@ -365,7 +365,7 @@ def calls_of(who: str) -> Iterator[tuple[str, Call]]:
         lease = {"ID": 1000 * (1 + len(who)) + number} if short == "lease/grant" else {}
         step = call(short, BODIES.get(path, {}) | lease)
         junk = step._replace(headers=(("Authorization", JUNK),))
-        yield short, junk if who == JUNK else asked(step, who)
+        yield short, junk if who == JUNK else as_user(step, who)
 
 
 def every_call() -> Case:
@@ -375,7 +375,7 @@ def every_call() -> Case:
     for who, closed in CLOSED.items():
         for path, step in calls_of(who):
             if path in closed:
-                ours.append((len(steps), TELLS[who]))
+                ours.append((len(steps), REFUSALS[who]))
             steps.append(step)
     return Case(LINES, tuple(steps), FRESH, FLAGS, DIFFERS, tuple(ours))
 
@@ -385,9 +385,9 @@ def _plain(steps: tuple[Step, ...]) -> Case:
     return Case(LINES, steps, FRESH, FLAGS, DIFFERS, ours)
 
 
-def cases(folder: Path) -> dict[str, Case]:
-    """Return all cases by name. The JWT secret is written to ``folder``."""
-    secret = folder / "secret"
+def cases(directory: Path) -> dict[str, Case]:
+    """Return all cases by name. The JWT secret is written to ``directory``."""
+    secret = directory / "secret"
     secret.write_bytes(SECRET)
     jwt_flags = (*FLAGS, ("auth_token", f"jwt,sign-method=HS256,priv-key={secret},ttl=10m"))
     return {

@@ -32,7 +32,7 @@ async def storages(urls: list[str], name: bytes) -> AsyncIterator[list[Storage]]
         yield [Storage(client, prefix) for client in clients]
 
 
-class Told:
+class BackgroundWatch:
     """A background watch whose responses can be awaited."""
 
     def __init__(self, storage: Storage, revision: int) -> None:
@@ -118,27 +118,27 @@ async def test_watch_continues_from_the_revision_of_the_list(storages: list[Stor
     listed = await second.list()
     before = listed.objects[key]
     updated = await first.update(key, b"2", before)
-    told = Told(third, listed.revision)
+    watching = BackgroundWatch(third, listed.revision)
     deleted = await first.delete(key, Object(b"2", updated.revision))
     now = Object(b"2", updated.revision)
     assert before == Object(b"1", created.revision)
-    assert await told.changes(2) == [
+    assert await watching.changes(2) == [
         (key, now, updated.revision, before),
         (key, None, deleted.revision, now),
     ]
-    await told.end()
+    await watching.end()
 
 
 async def test_idle_watch_receives_progress_notifications(storages: list[Storage]) -> None:
     first, second, _ = storages
-    told = Told(first, (await first.list()).revision)
+    watching = BackgroundWatch(first, (await first.list()).revision)
     elsewhere = Storage(second.client, prefix_of("elsewhere"))
     written = await elsewhere.create(elsewhere.prefix + first.prefix, b"")
-    reply = await told.next()
+    reply = await watching.next()
     while reply.header.revision < written.revision:
-        reply = await told.next()
+        reply = await watching.next()
     assert not reply.events
-    await told.end()
+    await watching.end()
 
 
 async def test_one_api_server_compacts_in_each_round(storages: list[Storage]) -> None:
@@ -157,9 +157,9 @@ async def test_one_api_server_compacts_in_each_round(storages: list[Storage]) ->
     with pytest.raises(grpc.aio.AioRpcError, match="compacted") as refused:
         await storages[1].page(1, page.header.revision, key)
     assert (refused.value.code(), refused.value.details()) == (grpc.StatusCode.OUT_OF_RANGE, COMPACTED)
-    told = Told(storages[1], page.header.revision)
+    watching = BackgroundWatch(storages[1], page.header.revision)
     with pytest.raises(TooOld, match=str(max(rounds))):
-        await told.next()
+        await watching.next()
 
 
 async def test_objects_with_the_same_ttl_share_a_lease(storages: list[Storage]) -> None:
@@ -170,12 +170,12 @@ async def test_objects_with_the_same_ttl_share_a_lease(storages: list[Storage]) 
     assert held[:1000] == held[:1] * 1000
     for number in range(20):
         await second.create(second.prefix + b"default/%02d" % number, b"", held[0])
-    told = Told(third, (await third.list()).revision)
+    watching = BackgroundWatch(third, (await third.list()).revision)
     reply = await first.client.call("LeaseRevoke", ID=held[0])
-    gone = await told.changes(20)
+    gone = await watching.changes(20)
     assert [key for key, *_ in gone] == [third.prefix + b"default/%02d" % number for number in range(20)]
     assert {(now, revision) for _, now, revision, _ in gone} == {(None, reply.header.revision)}
-    await told.end()
+    await watching.end()
 
 
 @pytest.mark.parametrize("system", list(SYSTEMS))

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.e2e
 
 SCRIPT = Path(__file__).parent / "etcd3.js"
 PACKAGE = "etcd3@1.1.2"
-STORIES = ("keys", "transactions", "leases", "locks", "elections", "watches", "cluster")
+SCENARIOS = ("keys", "transactions", "leases", "locks", "elections", "watches", "cluster")
 SECONDS = 60
 
 
@@ -21,15 +21,15 @@ SECONDS = 60
 def modules(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Install the package and return its node_modules directory."""
     npm = require("npm")
-    folder = tmp_path_factory.mktemp("node")
-    command = [npm, "install", "--no-audit", "--no-fund", "--prefix", str(folder), PACKAGE]
-    made = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=300, check=False)
+    directory = tmp_path_factory.mktemp("node")
+    command = [npm, "install", "--no-audit", "--no-fund", "--prefix", str(directory), PACKAGE]
+    made = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=300, check=False)
     assert made.returncode == 0, made.stderr
-    return folder / "node_modules"
+    return directory / "node_modules"
 
 
 @pytest.fixture(scope="module")
-def told(urls: list[str], modules: Path) -> dict[str, str | None]:
+def errors(urls: list[str], modules: Path) -> dict[str, str | None]:
     """The error of each scenario, or None. All run in one process, because loading etcd3 is slow."""
     done = subprocess.run(
         ["node", str(SCRIPT), "node/", *urls],
@@ -43,10 +43,10 @@ def told(urls: list[str], modules: Path) -> dict[str, str | None]:
     return dict(json.loads(line) for line in done.stdout.splitlines())
 
 
-@pytest.mark.parametrize("story", STORIES)
-def test_etcd3_scenario_passes(story: str, told: dict[str, str | None]) -> None:
-    assert told[story] is None, told[story]
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_etcd3_scenario_passes(scenario: str, errors: dict[str, str | None]) -> None:
+    assert errors[scenario] is None, errors[scenario]
 
 
-def test_every_scenario_is_listed(told: dict[str, str | None]) -> None:
-    assert sorted(told) == sorted(STORIES)
+def test_every_scenario_is_listed(errors: dict[str, str | None]) -> None:
+    assert sorted(errors) == sorted(SCENARIOS)

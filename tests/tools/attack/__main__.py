@@ -12,7 +12,7 @@ import json
 import signal
 import sys
 
-from tests.tools.attack.measure import CONNECTIONS, Result, measure, most_connections
+from tests.tools.attack.measure import CONNECTIONS, Result, max_connections, measure
 from tests.tools.attack.page import ATTACKS, missed, write_page
 
 
@@ -34,12 +34,12 @@ def main() -> int:
     parser.add_argument("--write", action="store_true", help="update docs/reports/attacks.md")
     arguments = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # unwind, so that the members are stopped too
-    if most_connections() < CONNECTIONS:
-        sys.stderr.write(f"the open file limit allows only {most_connections()} connections\n")
+    if max_connections() < CONNECTIONS:
+        sys.stderr.write(f"the open file limit allows only {max_connections()} connections\n")
     failed = 0
     for name in ATTACKS if "all" in arguments.attacks else dict.fromkeys(arguments.attacks):
         result = measure(name, arguments.rounds, arguments.seconds)
-        sys.stdout.write((json.dumps(result._asdict()) if arguments.json else told(result)) + "\n")
+        sys.stdout.write((json.dumps(result._asdict()) if arguments.json else format_result(result)) + "\n")
         sys.stdout.flush()
         failed += bool(missed(result))
         if arguments.write:
@@ -47,7 +47,7 @@ def main() -> int:
     return int(failed > 0)
 
 
-def told(result: Result) -> str:
+def format_result(result: Result) -> str:
     """Format a result as a line, followed by its missed goals."""
     line = (
         f"{result.attack:<10} {result.rate:>9,.0f}/s with {result.core:.2f} of a core  honest share "

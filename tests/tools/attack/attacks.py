@@ -41,14 +41,14 @@ from tests.tools.attack.honest import post, text
 from tests.tools.attack.pace import Pace, burn
 
 HOST: Final = "127.0.0.1"
-AT_ONCE: Final = 32
+DEFAULT_CONNECTIONS: Final = 32
 """Default number of connections of an attack."""
 
 KIB: Final = 1024
 MIB: Final = 1024 * KIB
 PIECE: Final = bytes(64 * KIB)
 WATCHES: Final = 100_000
-WATCHES_AT_ONCE: Final = 500
+WATCHES_PER_FRAME: Final = 500
 LARGEST_FRAME: Final = 16 * KIB
 
 Attack: TypeAlias = Callable[["Target"], Awaitable[None]]
@@ -76,7 +76,7 @@ class Target:
             writer.transport.abort()
 
 
-async def again(attack: Attack, target: Target) -> None:
+async def repeat(attack: Attack, target: Target) -> None:
     """Repeat an attack whenever the member closes the connection."""
     while True:
         with suppress(OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
@@ -84,11 +84,11 @@ async def again(attack: Attack, target: Target) -> None:
         await target.pace.keep()
 
 
-async def together(attack: Attack, target: Target, count: int = AT_ONCE) -> None:
+async def together(attack: Attack, target: Target, count: int = DEFAULT_CONNECTIONS) -> None:
     """Attack over many connections."""
     async with asyncio.TaskGroup() as group:
         for _ in range(count):
-            group.create_task(again(attack, target))
+            group.create_task(repeat(attack, target))
 
 
 async def drop_answers(reader: asyncio.StreamReader) -> None:
@@ -189,7 +189,7 @@ def deep_json() -> list[bytes]:
     return [post("/v3/kv/txn", b'{"compare":' + shape + b"}") for shape in shapes]
 
 
-def alike(count: int) -> list[str]:
+def colliding_names(count: int) -> list[str]:
     """Return distinct names that collide under a common unkeyed hash, for which "Aa" equals "BB"."""
     bits = count.bit_length()
     return ["".join("BB" if number >> bit & 1 else "Aa" for bit in range(bits)) for number in range(count)]
@@ -197,8 +197,8 @@ def alike(count: int) -> list[str]:
 
 def hashes() -> list[bytes]:
     """Return requests whose JSON field names, or whose keys, collide under an unkeyed hash."""
-    names = json.dumps(dict.fromkeys(alike(19_000), 1)).encode()
-    puts = [{"requestPut": {"key": text(name.encode())}} for name in alike(128)]
+    names = json.dumps(dict.fromkeys(colliding_names(19_000), 1)).encode()
+    puts = [{"requestPut": {"key": text(name.encode())}} for name in colliding_names(128)]
     txn = json.dumps({"success": puts}).encode()
     return [post("/v3/kv/range", names), post("/v3/kv/txn", txn)]
 
@@ -297,8 +297,8 @@ class Watching:
         Raises OSError if it disconnects.
         """
         while self._taken < WATCHES * len(WATCH_ALL):
-            await self._send(WATCH_ALL * WATCHES_AT_ONCE)
-            await pace.sent(WATCHES_AT_ONCE)
+            await self._send(WATCH_ALL * WATCHES_PER_FRAME)
+            await pace.sent(WATCHES_PER_FRAME)
 
     async def go_on(self, pace: Pace) -> None:
         """Keep replacing one watch with another. Raises OSError if the member disconnects."""
@@ -415,7 +415,7 @@ async def attack(name: str, port: int, seconds: float, share: float, connections
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):
             await begin(target)
-    target.pace.tell()
+    target.pace.report()
 
 
 def main() -> None:

@@ -8,8 +8,8 @@ from collections import Counter
 from typing import Final, NamedTuple
 
 CLIENTS: Final = 16
-CALLS_OF_A_CONNECTION: Final = 100
-PATIENCE: Final = 5.0
+CALLS_PER_CONNECTION: Final = 100
+TIMEOUT_SECONDS: Final = 5.0
 """Seconds after which a client gives up on a request."""
 
 _LENGTH = re.compile(rb"\r\ncontent-length: (\d+)\r\n", re.IGNORECASE)
@@ -85,7 +85,7 @@ async def _client(port: int, number: int, answers: Counter[int], errors: Counter
         try:
             await _connection(port, call, answers, errors)
         except TimeoutError:
-            errors[f"no answer within {PATIENCE:.0f} s"] += 1
+            errors[f"no answer within {TIMEOUT_SECONDS:.0f} s"] += 1
         except OSError as error:
             errors[error.strerror or str(error)] += 1
             await asyncio.sleep(0.01)
@@ -94,11 +94,11 @@ async def _client(port: int, number: int, answers: Counter[int], errors: Counter
 async def _connection(port: int, call: bytes, answers: Counter[int], errors: Counter[str]) -> None:
     """Make a series of calls on one connection. Raises OSError and TimeoutError."""
     loop = asyncio.get_running_loop()
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         _, connection = await loop.create_connection(Connection, "127.0.0.1", port)
     try:
-        for _ in range(CALLS_OF_A_CONNECTION):
-            async with asyncio.timeout(PATIENCE):
+        for _ in range(CALLS_PER_CONNECTION):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 status = await connection.ask(call)
             answers[status] += 1
             if status != 200:

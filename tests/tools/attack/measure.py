@@ -38,7 +38,7 @@ LONG: Final = {"watches": 10.0, "ranges": 10.0}
 """Minimum seconds per round, for attacks that take long to build up."""
 
 WARM_SECONDS: Final = 1.0
-LEAST_CORE: Final = 0.02
+MIN_CPU_SHARE: Final = 0.02
 """Minimum CPU share of the baseline process. Some attackers mostly wait for the member."""
 
 PREPARING_SECONDS: Final = 180.0
@@ -47,11 +47,11 @@ LATE_SECONDS: Final = 20.0
 
 BOUNDS: Final = ("max_unfinished_bytes", "max_stream_bytes", "max_uncommitted_bytes")
 CLIENTS_BYTES: Final[int] = sum(Config.__dataclass_fields__[name].default for name in BOUNDS)
-HELD_AT_MOST: Final = (CLIENTS_BYTES + MIN_SNAPSHOT_BYTES) // MIB
+MAX_HELD_MIB: Final = (CLIENTS_BYTES + MIN_SNAPSHOT_BYTES) // MIB
 """MiB that clients can make a member hold in addition to its data; see ``docs/reference/limits.md``."""
 
 
-class Reached(NamedTuple):
+class AttackStats(NamedTuple):
     """An attacker's statistics: the items sent, the seconds taken, and the share of a core used."""
 
     done: int
@@ -62,7 +62,7 @@ class Reached(NamedTuple):
 class Round(NamedTuple):
     """The attacker's statistics, and the honest clients' results under attack and in the baseline."""
 
-    reached: Reached
+    reached: AttackStats
     attacked: Served
     idle: Served
 
@@ -88,21 +88,21 @@ class Result(NamedTuple):
     connections: int
 
 
-def most_connections() -> int:
+def max_connections() -> int:
     """Return how many connections an attacker can hold open here."""
     return min(CONNECTIONS, getrlimit(RLIMIT_NOFILE)[1] - OWN_FILES)
 
 
 def measure(name: str, rounds: int, seconds: float) -> Result:
     """Attack the leader of a new cluster."""
-    with tempfile.TemporaryDirectory() as folder, running(Path(folder)) as cluster:
+    with tempfile.TemporaryDirectory() as directory, running(Path(directory)) as cluster:
         before = cluster.wait_healthy()
         leader = cluster.layout.member(before.leader)
         if name in KEYS:
             asyncio.run(fill(leader.client_port, KEYS[name]))
         pids = [process.pid for process in cluster.processes()]
-        bound = max(memory(pid, "VmRSS") for pid in pids) + HELD_AT_MOST
-        found = asyncio.run(take_turns(name, leader.client_port, rounds, seconds))
+        bound = max(memory(pid, "VmRSS") for pid in pids) + MAX_HELD_MIB
+        found = asyncio.run(run_rounds(name, leader.client_port, rounds, seconds))
         most = max(memory(pid, "VmHWM") for pid in pids)
         after = cluster.look()
     stayed = after.leader == before.leader and _term(after) == _term(before)
@@ -114,9 +114,9 @@ def _term(view: ClusterView) -> int:
 
 
 @contextmanager
-def running(folder: Path) -> Iterator[LocalCluster]:
+def running(directory: Path) -> Iterator[LocalCluster]:
     """Run three members on free ports of loopback until the end of the block."""
-    cluster = LocalCluster.open_or_create(folder / "cluster", 3, free_ports(6))
+    cluster = LocalCluster.open_or_create(directory / "cluster", 3, free_ports(6))
     cluster.up()
     try:
         yield cluster
@@ -150,7 +150,7 @@ def memory(pid: int | None, field: str) -> int:
     return int(status.partition(f"{field}:")[2].split()[0]) // 1024
 
 
-async def take_turns(name: str, port: int, rounds: int, seconds: float) -> list[Round]:
+async def run_rounds(name: str, port: int, rounds: int, seconds: float) -> list[Round]:
     """Alternate rounds of the attack and of the baseline."""
     usual = await serve_honestly(port, WARM_SECONDS)
     seconds = max(seconds, LONG.get(name, 0.0))
@@ -158,14 +158,14 @@ async def take_turns(name: str, port: int, rounds: int, seconds: float) -> list[
     for _ in range(rounds):
         reached, attacked = await beside(name, port, SHARE, seconds)
         await serve_honestly(port, WARM_SECONDS)  # let the member finish the attack's backlog
-        _, idle = await beside("nothing", port, max(reached.core, LEAST_CORE), seconds)
+        _, idle = await beside("nothing", port, max(reached.core, MIN_CPU_SHARE), seconds)
         if idle.rate < usual.rate / 2:  # a remaining backlog spoiled the baseline
             idle = usual._replace(errors=idle.errors)
         found.append(Round(reached, attacked, idle))
     return found
 
 
-async def beside(name: str, port: int, share: float, seconds: float) -> tuple[Reached, Served]:
+async def beside(name: str, port: int, share: float, seconds: float) -> tuple[AttackStats, Served]:
     """Run the honest clients while another process attacks with a share of a core."""
     command = (
         "-m",
@@ -174,7 +174,7 @@ async def beside(name: str, port: int, share: float, seconds: float) -> tuple[Re
         str(port),
         str(seconds),
         str(share),
-        str(most_connections()),
+        str(max_connections()),
     )
     process = await asyncio.create_subprocess_exec(sys.executable, *command, stdin=PIPE, stdout=PIPE)
     assert process.stdin is not None
@@ -190,7 +190,7 @@ async def beside(name: str, port: int, share: float, seconds: float) -> tuple[Re
         if process.returncode is None:
             process.kill()
             await process.wait()
-    return Reached(**json.loads(told)), served
+    return AttackStats(**json.loads(told)), served
 
 
 def summary(name: str, found: Sequence[Round], *, leader_stayed: bool, memory: int, bound: int) -> Result:
@@ -209,5 +209,5 @@ def summary(name: str, found: Sequence[Round], *, leader_stayed: bool, memory: i
         errors=dict(errors),
         idle_errors=dict(idle_errors),
         seconds=round(sum(one.attacked.seconds for one in found), 1),
-        connections=most_connections(),
+        connections=max_connections(),
     )

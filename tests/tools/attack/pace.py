@@ -6,7 +6,7 @@ import sys
 import time
 from typing import Final
 
-LONGEST_STEP: Final = 0.002
+SPIN_SECONDS: Final = 0.002
 """Seconds that ``burn`` spins between two checks of its pace."""
 
 
@@ -45,7 +45,7 @@ class Pace:
         """CPU seconds since the start."""
         return time.process_time() - self._used
 
-    def tell(self) -> None:
+    def report(self) -> None:
         """Print the statistics as JSON for the parent process."""
         told = {"done": self.done, "seconds": self.seconds, "core": self.used / self.seconds}
         sys.stdout.write(json.dumps(told) + "\n")
@@ -54,7 +54,7 @@ class Pace:
 async def burn(pace: Pace) -> None:
     """Spin to use up the CPU share."""
     while True:
-        end = time.process_time() + LONGEST_STEP
+        end = time.process_time() + SPIN_SECONDS
         while time.process_time() < end:
             pass
         await pace.keep()

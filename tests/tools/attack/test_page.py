@@ -8,7 +8,7 @@ import pytest
 from tests.tools.attack import page
 from tests.tools.attack.attacks import PREPARE
 from tests.tools.attack.honest import Served
-from tests.tools.attack.measure import Reached, Round, summary
+from tests.tools.attack.measure import AttackStats, Round, summary
 from tests.tools.attack.page import ATTACKS, PAGE, missed, rows_of, write_page
 
 
@@ -24,7 +24,7 @@ def test_page_is_up_to_date() -> None:
 
 def test_share_is_the_median_of_the_rounds(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(page, "PAGE", tmp_path / "page.md")
-    rounds = [Round(Reached(10, 2.0, 0.5), served(kept), served(100)) for kept in (10, 50, 90)]
+    rounds = [Round(AttackStats(10, 2.0, 0.5), served(kept), served(100)) for kept in (10, 50, 90)]
     result = summary("json", rounds, leader_stayed=True, memory=100, bound=600)
     assert (result.share, result.rate, missed(result)) == (0.5, 5.0, [])
     write_page(result)
@@ -35,7 +35,7 @@ def test_share_is_the_median_of_the_rounds(tmp_path: Path, monkeypatch: pytest.M
 
 
 def test_each_goal_can_be_missed() -> None:
-    rounds = [Round(Reached(10, 2.0, 0.5), served(39, gone=2), served(100))]
+    rounds = [Round(AttackStats(10, 2.0, 0.5), served(39, gone=2), served(100))]
     result = summary("json", rounds, leader_stayed=False, memory=601, bound=600)
     assert len(missed(result)) == 4
 

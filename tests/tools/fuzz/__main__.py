@@ -32,7 +32,7 @@ def main() -> int:
     parser.add_argument("--time", type=int, default=0, metavar="SECONDS", help="for each; 0: no limit")
     parser.add_argument("--jobs", type=int, default=1, metavar="N", help="decoders to fuzz in parallel")
     parser.add_argument(
-        "--corpus", type=Path, metavar="FOLDER", help="keep the corpus in this directory, and resume from it"
+        "--corpus", type=Path, metavar="DIR", help="keep the corpus in this directory, and resume from it"
     )
     parser.add_argument("--json", action="store_true", help="print a line of JSON for each")
     parser.add_argument("--write", action="store_true", help="add the figures to docs/reports/fuzzing.md")
@@ -43,7 +43,7 @@ def main() -> int:
     failed = 0
     limits = Limits(arguments.inputs, arguments.time, arguments.fill)
     for result in fuzz(map(TARGETS.__getitem__, names), limits, arguments.jobs, arguments.corpus):
-        sys.stdout.write((json.dumps(result._asdict()) if arguments.json else told(result)) + "\n")
+        sys.stdout.write((json.dumps(result._asdict()) if arguments.json else format_result(result)) + "\n")
         sys.stdout.flush()
         failed += bool(result.why)
         if arguments.write and result.inputs:
@@ -51,7 +51,7 @@ def main() -> int:
     return int(failed > 0)
 
 
-def told(result: Result) -> str:
+def format_result(result: Result) -> str:
     """Format a result as a line, followed by the reason if it failed."""
     line = (
         f"{result.target:<14} {result.inputs:>9,} inputs  {result.seconds:>7.1f} s  {result.peak_mib:>4} MiB"

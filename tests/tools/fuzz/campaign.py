@@ -23,7 +23,7 @@ from tests.tools.fuzz.page import ROOT, Result, counted
 from tests.tools.fuzz.target import Target, measured
 from tests.tools.fuzz.tracing import files_of, guiding, trace
 
-MOST_MIB = 1024
+MAX_MEMORY_MIB = 1024
 """Memory limit of a fuzzing process, including libFuzzer's corpus. Exceeding it is a finding."""
 
 HUNG_SECONDS = 60
@@ -50,8 +50,8 @@ class _Process:
 
     def __init__(self, target: Target, limits: Limits, corpus: Path | None) -> None:
         self.target = target
-        self._folder = TemporaryDirectory(prefix="raftkv-fuzz-")
-        self._path = Path(self._folder.name)
+        self._directory = TemporaryDirectory(prefix="raftkv-fuzz-")
+        self._path = Path(self._directory.name)
         (self._path / "found").mkdir()
         self._corpus = (corpus or self._path / "corpus") / target.name
         self._corpus.mkdir(parents=True, exist_ok=True)
@@ -80,7 +80,7 @@ class _Process:
                 for example in examples:
                     (self._corpus / sha256(example).hexdigest()).write_bytes(example)
                 trace(files)
-                check = guiding(keeping(measured(self.target.check), self._path / "found"))
+                check = guiding(saving_failures(measured(self.target.check), self._path / "found"))
                 atheris.Setup([sys.argv[0], *self._options(inputs, limits.seconds)], check)
                 atheris.Fuzz()
         except Exception:
@@ -98,7 +98,7 @@ class _Process:
             "max_total_time": seconds,
             "max_len": self.target.longest,
             "timeout": HUNG_SECONDS,
-            "rss_limit_mb": MOST_MIB,
+            "rss_limit_mb": MAX_MEMORY_MIB,
             "print_final_stats": 1,
             "artifact_prefix": f"{self._path}/found/",
             "dict": words,
@@ -115,12 +115,12 @@ class _Process:
         of = sources.read_text() if sources.exists() else ""
         result = Result(self.target.name, of, inputs, round(seconds, 1), covered, peak)
         ended = status in (0, SIGUSR1)  # the signal kills a process that has not started libFuzzer yet
-        if not ended and not self._stood_still():
+        if not ended and not self._was_machine_pause():
             result = result._replace(finding=_kept(self.target, self._path / "found"), why=_reason(text))
-        self._folder.cleanup()
+        self._directory.cleanup()
         return result
 
-    def _stood_still(self) -> bool:
+    def _was_machine_pause(self) -> bool:
         """Return whether a reported hang was a pause of the machine: the input passes when run again."""
         hung = next((self._path / "found").glob("timeout-*"), None)
         if hung is None:
@@ -162,14 +162,14 @@ def fuzz(
         yield running.pop(pid).result(status, usage.ru_utime + usage.ru_stime)
 
 
-def keeping(check: Callable[[bytes], object], folder: Path) -> Callable[[bytes], None]:
+def saving_failures(check: Callable[[bytes], object], directory: Path) -> Callable[[bytes], None]:
     """Wrap a check so that it saves a failing input. libFuzzer saves only those that crash the process."""
 
     def check_keeping(data: bytes) -> None:
         try:
             check(data)
         except BaseException:
-            (folder / "failed").write_bytes(data)
+            (directory / "failed").write_bytes(data)
             raise
 
     return check_keeping

@@ -29,7 +29,7 @@ from raftkv.server.auth.tokens import SimpleTokens
 from raftkv.server.state.machine import Machine
 from tests.server.service.fake_node import FakeNode
 from tests.tools.fuzz.messages import REQUESTS, examples
-from tests.tools.fuzz.target import Target, in_two, joined, pieces
+from tests.tools.fuzz.target import Target, joined, pieces, split_in_two
 
 # ---------------------------------------------------------------- messages
 
@@ -82,7 +82,7 @@ def names_in_json() -> tuple[bytes, ...]:
 def check_values(data: bytes) -> None:
     """Check that splitting a stream of JSON values loses only whitespace, however it is chunked."""
     values, found = JsonSplitter(), []
-    for piece in in_two(data):
+    for piece in split_in_two(data):
         values.feed(piece)
         with suppress(InvalidRequest):
             while (value := values.next()) is not None:
@@ -100,7 +100,7 @@ def value_examples() -> Iterator[bytes]:
 # ---------------------------------------------------------------- HTTP/2
 
 
-class Turns:
+class FakeLoop:
     """The minimal event loop that a connection needs. Tasks never run: only request parsing is fuzzed."""
 
     def __init__(self) -> None:
@@ -112,7 +112,7 @@ class Turns:
     def call_soon(self, callback: Callable[..., object], *args: object, context: object = None) -> None:
         self.due.append((callback, args))
 
-    def call_later(self, delay: float, callback: Callable[..., object], *args: object) -> "Turns":
+    def call_later(self, delay: float, callback: Callable[..., object], *args: object) -> "FakeLoop":
         return self
 
     def cancel(self) -> None:
@@ -121,7 +121,7 @@ class Turns:
     def add_done_callback(self, callback: Callable[..., object]) -> None:
         """Do nothing; the loop also stands in for its tasks."""
 
-    def create_task(self, task: Any) -> "Turns":
+    def create_task(self, task: Any) -> "FakeLoop":
         task.close()
         return self
 
@@ -131,7 +131,7 @@ class Turns:
             callback(*args)
 
 
-class Wire:
+class FakeTransport:
     """A transport that counts the bytes written to it."""
 
     def __init__(self) -> None:
@@ -165,7 +165,7 @@ def grpc_calls() -> tuple[GrpcCalls, BodyBudget]:
 @contextmanager
 def without_a_loop() -> Iterator[None]:
     """Install a fake event loop, so that connections can be created."""
-    asyncio._set_running_loop(Turns())  # type: ignore[arg-type]
+    asyncio._set_running_loop(FakeLoop())  # type: ignore[arg-type]
     try:
         grpc_calls()
         yield
@@ -188,7 +188,7 @@ def check_connection(data: bytes, cut: int) -> None:
     """Feed a connection two chunks; check that its buffers and output are bounded, and freed on close."""
     loop: Any = asyncio.get_running_loop()
     calls, budget = grpc_calls()
-    wire, lost = Wire(), list[Http2Connection]()
+    wire, lost = FakeTransport(), list[Http2Connection]()
     connection = Http2Connection(calls.begin, lost.append, loop.time)
     connection.connection_made(wire)  # type: ignore[arg-type]
     for piece in (data[:cut], data[cut:]):

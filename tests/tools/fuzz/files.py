@@ -39,7 +39,7 @@ from raftkv.text import LineReader
 from tests.server.state.snapshots import Recorded, some_request, written
 from tests.server.storage.damage import MARKED_STEPS, RELEASED_STEPS, STEPS, killed_log
 from tests.server.storage.logs import DIRECTORY, SMALL_SEGMENT
-from tests.tools.fuzz.target import Target, in_two, joined, pieces
+from tests.tools.fuzz.target import Target, joined, pieces, split_in_two
 
 # ---------------------------------------------------------------- the WAL
 
@@ -139,7 +139,7 @@ def check_snapshot(data: bytes) -> None:
     """Decode a snapshot that arrives in two chunks."""
     decoder = SnapshotDecoder()
     with suppress(SnapshotDamaged, FormatTooNew):
-        for piece in in_two(data):
+        for piece in split_in_two(data):
             for block in decoder.feed(piece):
                 assert len(block.data) <= len(data)
         decoder.finish()

@@ -22,10 +22,10 @@ NUMBERS = {
     Kind.UINT32: (1, 2**32 - 1),
 }
 TEXTS = ("a", "n1", "größe", "\U0001f511", "<&>\n", "3.5.0")
-DEEPEST = 3
+MAX_DEPTH = 3
 
 
-def some(cls: type, random: Random, depth: int = 0) -> Any:
+def random_message(cls: type, random: Random, depth: int = 0) -> Any:
     """Return a message with most fields set, and at most one of each oneof."""
     specs = fields_of(cls)
     chosen = {
@@ -49,7 +49,7 @@ def _value(spec: FieldSpec, random: Random, depth: int) -> Any:
     match spec.kind:
         case Kind.MESSAGE:
             assert spec.of is not None
-            return some(spec.of, random, depth + 1) if depth < DEEPEST else spec.of()
+            return random_message(spec.of, random, depth + 1) if depth < MAX_DEPTH else spec.of()
         case Kind.ENUM:
             return random.choice([int(one) for one in spec.of] + [99])  # type: ignore[union-attr]
         case Kind.BYTES:
@@ -66,4 +66,4 @@ def examples() -> Iterator[tuple[int, Any]]:
     """Yield two messages of each request class, with the index of the class in ``REQUESTS``."""
     for place, cls in enumerate(REQUESTS):
         for seed in range(2):
-            yield place, some(cls, Random(f"{cls.__name__} {seed}"))
+            yield place, random_message(cls, Random(f"{cls.__name__} {seed}"))

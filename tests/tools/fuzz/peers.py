@@ -44,7 +44,7 @@ from raftkv.server.state.membership import (
     encode_members,
 )
 from tests.server.state.snapshots import MEMBERS, Recorded, load, some_request, written
-from tests.tools.fuzz.target import Target, in_two, joined, pieces
+from tests.tools.fuzz.target import Target, joined, pieces, split_in_two
 
 GROUP = Configuration((1, 2, 3), (4,), (9,))
 MESSAGES: tuple[raft.Message, ...] = (
@@ -79,7 +79,7 @@ def check_message(data: bytes) -> None:
 
 def check_stream(data: bytes) -> None:
     """Check that splitting a stream in two does not change its frames."""
-    first, second = in_two(data)
+    first, second = split_in_two(data)
     assert payloads(first, second) == payloads(first + second)
 
 

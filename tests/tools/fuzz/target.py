@@ -7,13 +7,13 @@ from random import Random
 from resource import RUSAGE_SELF, getrusage
 from time import perf_counter, thread_time
 
-LONGEST = 4096
+MAX_INPUT_BYTES = 4096
 """Default maximum size of an input, in bytes."""
 
-FREE_SECONDS, SECONDS_A_BYTE = 0.1, 0.0002
+FREE_SECONDS, SECONDS_PER_BYTE = 0.1, 0.0002
 """CPU time allowed per input, fixed and per byte: a hundred times what the slowest decoder needs."""
 
-MOST_KIB = 48 * 1024
+MAX_GROWTH_KIB = 48 * 1024
 """An input fails if it raises the process's peak memory by more than this."""
 
 QUICK_SECONDS = 0.0005
@@ -43,7 +43,7 @@ class Target:
     seeds: Callable[[], Iterable[bytes]]
     words: tuple[bytes, ...] = ()
     around: Callable[[], AbstractContextManager[object]] = nullcontext
-    longest: int = LONGEST
+    longest: int = MAX_INPUT_BYTES
 
 
 def measured(check: Callable[[bytes], object]) -> Callable[[bytes], None]:
@@ -62,14 +62,14 @@ def measured(check: Callable[[bytes], object]) -> Callable[[bytes], None]:
 
     def check_measured(data: bytes) -> None:
         nonlocal highest
-        begin, most = perf_counter(), FREE_SECONDS + SECONDS_A_BYTE * len(data)
+        begin, most = perf_counter(), FREE_SECONDS + SECONDS_PER_BYTE * len(data)
         check(data)
         if (taken := perf_counter() - begin) < QUICK_SECONDS:
             return
         if taken > most and min(seconds(data), seconds(data), seconds(data)) > most:
             raise TooMuchWork(f"{len(data)} bytes take more than {most:.2f} s")
         before, highest = highest, getrusage(RUSAGE_SELF).ru_maxrss
-        if highest - before > MOST_KIB:
+        if highest - before > MAX_GROWTH_KIB:
             raise TooMuchMemory(f"{len(data)} bytes take {(highest - before) / 1024:.0f} MiB")
 
     return check_measured
@@ -89,13 +89,13 @@ def joined(parts: Iterable[bytes]) -> bytes:
     return b"".join(len(part).to_bytes(2) + part for part in parts)
 
 
-def in_two(data: bytes) -> tuple[bytes, bytes]:
+def split_in_two(data: bytes) -> tuple[bytes, bytes]:
     """Split an input in two at the position given by its first byte, as a network might."""
     place = 1 + (len(data) - 1) * data[0] // 255 if data else 0
     return data[1:place], data[max(place, 1) :]
 
 
-def changed(data: bytes, random: Random) -> bytes:
+def mutated(data: bytes, random: Random) -> bytes:
     """Return the input with up to four spans replaced, deleted or duplicated."""
     found = bytearray(data)
     for _ in range(random.randrange(1, 5)):

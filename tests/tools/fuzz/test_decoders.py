@@ -5,9 +5,9 @@ from random import Random
 import pytest
 
 from tests.tools.fuzz.catalogue import TARGETS, regressions
-from tests.tools.fuzz.target import Target, changed
+from tests.tools.fuzz.target import Target, mutated
 
-CHANGED = 200
+MUTATIONS = 200
 """Mutated inputs per decoder; ``--long`` runs fifty times as many."""
 
 
@@ -20,5 +20,5 @@ def test_decoder_accepts_input_or_raises_a_declared_error(target: Target, long: 
             target.check(path.read_bytes())
         for data in (b"", *seeds):
             target.check(data)
-        for _ in range(CHANGED * (50 if long else 1)):
-            target.check(changed(random.choice(seeds), random))
+        for _ in range(MUTATIONS * (50 if long else 1)):
+            target.check(mutated(random.choice(seeds), random))

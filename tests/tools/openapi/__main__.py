@@ -15,7 +15,7 @@ from time import perf_counter
 
 from tests.docs.security import REQUESTS, write_part
 from tests.tools.openapi.member import with_a_member
-from tests.tools.openapi.requests import MOST_MIB, ask_everything
+from tests.tools.openapi.requests import MAX_MEMORY_MIB, exercise_api
 
 PART = """\
 Schemathesis generates requests for every operation in `/openapi.json`, half of them valid and half invalid.
@@ -37,7 +37,7 @@ def main() -> int:
     parser.add_argument("--write", action="store_true", help="update docs/reports/security.md")
     arguments = parser.parse_args()
     begin = perf_counter()
-    statuses = asyncio.run(with_a_member(lambda url: ask_everything(url, arguments.requests, arguments.seed)))
+    statuses = asyncio.run(with_a_member(lambda url: exercise_api(url, arguments.requests, arguments.seed)))
     seconds = round(perf_counter() - begin, 1)
     told = {"requests": statuses.total(), "seconds": seconds, "statuses": dict(sorted(statuses.items()))}
     line = (
@@ -48,7 +48,7 @@ def main() -> int:
     sys.stdout.write(f"{line}\n")
     if arguments.write:
         text = PART.format(
-            most=MOST_MIB,
+            most=MAX_MEMORY_MIB,
             requests=statuses.total(),
             seconds=seconds,
             wanted=arguments.requests,

@@ -26,7 +26,7 @@ DEADLINE = {"Grpc-Timeout": "100m"}
 """A timeout for every call, because watches never end and a lock may be held."""
 
 ANSWER_SECONDS = 30.0
-MOST_MIB = 400
+MAX_MEMORY_MIB = 400
 LAST = ("/v3/maintenance/alarm",)
 """Paths tested last, because most other calls are refused once an alarm is raised."""
 
@@ -40,11 +40,11 @@ schemathesis.openapi.format("int64", st.integers(-(2**63), 2**63 - 1).map(str))
 schemathesis.openapi.format("uint64", st.integers(0, 2**64 - 1).map(str))
 
 
-class Wrong(AssertionError):
+class CheckFailed(AssertionError):
     """A response, or the member's state, failed a check."""
 
 
-def ask_everything(url: str, count: int, number: int = 0) -> Counter[int]:
+def exercise_api(url: str, count: int, number: int = 0) -> Counter[int]:
     """Send about ``count`` requests, divided among the operations; return the counts of each status.
 
     GET endpoints have few distinct requests, so the POST calls share the remainder. ``number`` is the seed.
@@ -101,24 +101,24 @@ def check(case: Any, response: Any) -> None:
     if streamed and response.status_code == 200:
         for line in response.content.splitlines():
             if not {*json.loads(line)} <= {"result", "error"}:
-                raise Wrong(f"{case.as_curl_command()}\n{line[:200]!r}")
+                raise CheckFailed(f"{case.as_curl_command()}\n{line[:200]!r}")
     else:
         checks.append(response_schema_conformance)
     case.validate_response(response, checks=checks)
-    if response.status_code >= 500 and is_unknown(response.content):
-        raise Wrong(f"{case.as_curl_command()}\n{response.status_code} {response.content[:500]!r}")
+    if response.status_code >= 500 and is_internal_error(response.content):
+        raise CheckFailed(f"{case.as_curl_command()}\n{response.status_code} {response.content[:500]!r}")
 
 
 def check_member(metrics: str) -> None:
-    """Check from its metrics that the member is still leader and within ``MOST_MIB``."""
+    """Check from its metrics that the member is still leader and within ``MAX_MEMORY_MIB``."""
     if "\netcd_server_is_leader 1" not in metrics:
-        raise Wrong("the member is no longer the leader")
+        raise CheckFailed("the member is no longer the leader")
     found = re.search(r"^process_resident_memory_bytes (\S+)", metrics, re.MULTILINE)
-    if found is not None and float(found[1]) > MOST_MIB << 20:
-        raise Wrong(f"the member uses {float(found[1]) / (1 << 20):.0f} MiB")
+    if found is not None and float(found[1]) > MAX_MEMORY_MIB << 20:
+        raise CheckFailed(f"the member uses {float(found[1]) / (1 << 20):.0f} MiB")
 
 
-def is_unknown(body: bytes) -> bool:
+def is_internal_error(body: bytes) -> bool:
     """Return whether an error response is an internal error."""
     try:
         told = json.loads(body)

@@ -1,9 +1,9 @@
 """A short run of ``python -m tests.tools.openapi``."""
 
 from tests.tools.openapi.member import with_a_member
-from tests.tools.openapi.requests import ask_everything
+from tests.tools.openapi.requests import exercise_api
 
 
 async def test_responses_match_the_openapi_document(long: bool) -> None:
-    statuses = await with_a_member(lambda url: ask_everything(url, 50_000 if long else 150))
+    statuses = await with_a_member(lambda url: exercise_api(url, 50_000 if long else 150))
     assert {200, 400} <= statuses.keys()

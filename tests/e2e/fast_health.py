@@ -1,6 +1,6 @@
 """Runs ``raftkv`` with peers counted as healthy after 0.1 s of connection instead of 5 s.
 
-python -m tests.e2e.hasty serve --name ...
+python -m tests.e2e.fast_health serve --name ...
 """
 
 import sys

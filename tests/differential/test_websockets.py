@@ -17,10 +17,10 @@ from tests.differential.systems import SECONDS, Pair, Run
 pytestmark = pytest.mark.e2e
 
 LINES = "2.4.websocket"
-Story: TypeAlias = list[dict[str, Any] | Call | int]
+Script: TypeAlias = list[dict[str, Any] | Call | int]
 """A dict is a message to send, a Call is a separate request, and an int counts messages to receive."""
 
-WATCH: Story = [
+WATCH: Script = [
     create("a"),
     1,
     put("a", "1"),
@@ -43,14 +43,14 @@ WATCH: Story = [
     create("b", "a"),
     1,
 ]
-KEEP_ALIVE: Story = [grant(7), {"ID": 7}, 1, {"ID": 9}, {"ID": "7"}, 2, revoke(7), {"ID": 7}, 1]
+KEEP_ALIVE: Script = [grant(7), {"ID": 7}, 1, {"ID": 9}, {"ID": "7"}, 2, revoke(7), {"ID": 7}, 1]
 
 
-async def told(run: Run, url: str, story: Story) -> list[str]:
+async def run_script(run: Run, url: str, script: Script) -> list[str]:
     """Run a script over a WebSocket and return the messages received."""
     seen: list[str] = []
     async with aiohttp.ClientSession() as session, session.ws_connect(url) as socket:
-        for step in story:
+        for step in script:
             if isinstance(step, dict):
                 await socket.send_str(run.filled(Call("", json.dumps(step))).body)  # type: ignore[arg-type]
             elif isinstance(step, Call):
@@ -61,13 +61,15 @@ async def told(run: Run, url: str, story: Story) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("path", "story"),
+    ("path", "script"),
     [("/v3/watch", WATCH), ("/v3/lease/keepalive", KEEP_ALIVE)],
     ids=["watch", "keepalive"],
 )
-async def test_websocket_stream_matches_etcd(shared: Pair, path: str, story: Story) -> None:
+async def test_websocket_stream_matches_etcd(shared: Pair, path: str, script: Script) -> None:
     """Observing an election is not tested, because etcd waits forever for the end of that request."""
     TALLY.cases += 1
-    etcd, raftkv = [await told(Run(one, fresh=False), one.place.client_url + path, story) for one in shared]
+    etcd, raftkv = [
+        await run_script(Run(one, fresh=False), one.place.client_url + path, script) for one in shared
+    ]
     assert raftkv == etcd
     TALLY.same += 1

@@ -21,7 +21,7 @@ LOGS = r'"raft\w+":"\d+"|"dbSize\w*":"\d+"|"(?:cluster_id|raft_term)":"\d+"'
 NEW = "http://127.0.0.1:1"
 
 
-Told = tuple[str, int, str]
+Exchange = tuple[str, int, str]
 """The member and the request's path; the status; the body."""
 
 
@@ -29,14 +29,14 @@ def urls_of(place: Place) -> dict[str, str]:
     return {"initial_advertise_peer_urls": place.peer_url, "advertise_client_urls": place.client_url}
 
 
-class Story:
+class Scenario:
     """Sends requests to the members of one cluster, and records the responses."""
 
     def __init__(self, places: Sequence[Place]) -> None:
         self._members = {place.name: System((), place, urls_of(place)) for place in places}
         self._names = {place.client_url: f"<{place.name} client>" for place in places}
         self._names |= {place.peer_url: f"<{place.name} peer>" for place in places}
-        self.told: list[Told] = []
+        self.told: list[Exchange] = []
 
     def learn_ids(self) -> dict[str, str]:
         """Return the id of each named member, and from now on record names in place of ids."""
@@ -61,7 +61,7 @@ class Story:
 
         assert wait_until(answered, SECONDS), self._asked(name, request)
 
-    def _asked(self, name: str, request: Call) -> Told:
+    def _asked(self, name: str, request: Call) -> Exchange:
         status, _, body = self._members[name].ask(request)
         text = re.sub(LOGS, '"#"', body.decode())
         for value, told in self._names.items():
@@ -81,7 +81,7 @@ class Story:
             member.close()
 
 
-def by_role(told: Sequence[Told], roles: dict[str, str]) -> list[Told]:
+def by_role(told: Sequence[Exchange], roles: dict[str, str]) -> list[Exchange]:
     """Replace member names by their roles in the scenario, because the first leader is random."""
 
     def renamed(text: str) -> str:
@@ -90,11 +90,11 @@ def by_role(told: Sequence[Told], roles: dict[str, str]) -> list[Told]:
     return [(renamed(what), status, normalise.in_order(renamed(text))) for what, status, text in told]
 
 
-def check_alike(story: Callable[[Sequence[str], Path], list[Told]], folder: Path) -> None:
+def check_matches_etcd(scenario: Callable[[Sequence[str], Path], list[Exchange]], directory: Path) -> None:
     """Run a scenario on etcd and then on raftkv; fail at the first response that differs."""
     TALLY.cases += 1
-    wanted = story(ETCD, folder / "etcd")
-    got = story(RAFTKV, folder / "raftkv")
+    wanted = scenario(ETCD, directory / "etcd")
+    got = scenario(RAFTKV, directory / "raftkv")
     for theirs, ours in zip(wanted, got, strict=True):
         assert ours == theirs, f"raftkv returned {ours}, etcd {theirs}"
     TALLY.same += 1

@@ -1,6 +1,6 @@
 """Overhead of TLS and of authentication: the same puts on clusters with either one and with neither.
 
-    .venv/bin/python bench/guards.py [--rounds K] [--seconds S] [--json] [--folder DIR]
+    .venv/bin/python bench/tls_auth.py [--rounds K] [--seconds S] [--json] [--folder DIR]
 
 All clusters have three members and run side by side. wrk loads all members over persistent connections, one
 cluster at a time; the result is the median of the per-round ratios. CPU time is that of the members. New
@@ -22,14 +22,14 @@ from statistics import median
 from typing import NamedTuple
 
 from generator import MISSING
-from put import put_load, temporary_folder, urls
+from put import put_load, temporary_directory, urls
 from systems import BenchError, cpu_seconds
 
 from raftkv.client import SyncClient
 from raftkv.lab.cluster import LocalCluster, free_ports
 
 MEMBERS = 3
-GUARDS = ("nothing", "TLS", "users")
+PROTECTIONS = ("nothing", "TLS", "users")
 CONNECTIONS = (1, 16)
 NEW_CONNECTIONS = 100
 PASSWORD = "of no worth"
@@ -42,21 +42,23 @@ class Round(NamedTuple):
     cpu_microseconds: float
 
 
-class Guarded(NamedTuple):
+class ProtectedCluster(NamedTuple):
     """A cluster, and the token that its clients need."""
 
     cluster: LocalCluster
     token: str = ""
 
 
-def start(folder: Path, guard: str) -> Guarded:
+def start(directory: Path, protection: str) -> ProtectedCluster:
     """Start a cluster with the given protection: "TLS", "users" or "nothing"."""
-    cluster = LocalCluster.open_or_create(folder, MEMBERS, free_ports(2 * MEMBERS), tls=guard == "TLS")
+    cluster = LocalCluster.open_or_create(
+        directory, MEMBERS, free_ports(2 * MEMBERS), tls=protection == "TLS"
+    )
     cluster.up()
-    return Guarded(cluster, let_in_users(cluster) if guard == "users" else "")
+    return ProtectedCluster(cluster, enable_auth(cluster) if protection == "users" else "")
 
 
-def let_in_users(cluster: LocalCluster) -> str:
+def enable_auth(cluster: LocalCluster) -> str:
     """Enable authentication; return the token of a user whose role may read and write all keys."""
     client = SyncClient(urls(cluster)[:1])
     everything = {"permType": "READWRITE", "key": "AA==", "range_end": "AA=="}
@@ -74,26 +76,26 @@ def let_in_users(cluster: LocalCluster) -> str:
     return str(answer["token"])
 
 
-def used(cluster: LocalCluster) -> float:
+def cluster_cpu_seconds(cluster: LocalCluster) -> float:
     """Return the total CPU seconds that the members have used."""
     return sum(cpu_seconds(process.pid) for process in cluster.processes() if process.pid is not None)
 
 
-def puts(guarded: Guarded, connections: int, seconds: int, tag: str) -> Round:
-    cluster, token = guarded
-    before = used(cluster)
+def puts(protected: ProtectedCluster, connections: int, seconds: int, tag: str) -> Round:
+    cluster, token = protected
+    before = cluster_cpu_seconds(cluster)
     load = put_load(
         "puts", urls(cluster)[: min(connections, MEMBERS)], connections, seconds, tag, token=token
     )
     if not load.acknowledged:
         raise BenchError(f"no put completed in {seconds} s")
-    return Round(load.rate, (used(cluster) - before) / load.acknowledged * 1e6)
+    return Round(load.rate, (cluster_cpu_seconds(cluster) - before) / load.acknowledged * 1e6)
 
 
-def connect(guarded: Guarded) -> float:
+def connect(protected: ProtectedCluster) -> float:
     """Return the milliseconds per read when each read opens a new connection."""
-    member = guarded.cluster.layout.members[0]
-    login = ("alice", PASSWORD) if guarded.token else None
+    member = protected.cluster.layout.members[0]
+    login = ("alice", PASSWORD) if protected.token else None
     client = SyncClient([member.client_url], tls=member.tls, login=login)
     client.get(b"key", serializable=True)  # log in before the timing starts
     begin = time.perf_counter()
@@ -105,19 +107,19 @@ def connect(guarded: Guarded) -> float:
 def row(name: str, rounds: Sequence[Sequence[float]]) -> dict[str, object]:
     """Return the unprotected cluster's median, and the median ratio to it of each other cluster."""
     ratios = {
-        guard: round(median(values[place] / values[0] for values in rounds), 2)
-        for place, guard in enumerate(GUARDS)
+        protection: round(median(values[place] / values[0] for values in rounds), 2)
+        for place, protection in enumerate(PROTECTIONS)
         if place
     }
-    return {"what": name, GUARDS[0]: round(median(values[0] for values in rounds), 2), **ratios}
+    return {"what": name, PROTECTIONS[0]: round(median(values[0] for values in rounds), 2), **ratios}
 
 
-def measure(folder: Path, rounds: int, seconds: int) -> list[dict[str, object]]:
+def measure(directory: Path, rounds: int, seconds: int) -> list[dict[str, object]]:
     rows = []
     with ExitStack() as stack:
         clusters = []
-        for guard in GUARDS:
-            clusters.append(start(folder / guard, guard))
+        for protection in PROTECTIONS:
+            clusters.append(start(directory / protection, protection))
             stack.callback(clusters[-1].cluster.down)
         for place, connections in enumerate(CONNECTIONS):
             found = [
@@ -146,15 +148,17 @@ def main() -> int:
         print(MISSING, file=sys.stderr)
         return 2
     try:
-        with temporary_folder(arguments.folder.absolute()) as folder:
-            rows = measure(folder, arguments.rounds, arguments.seconds)
+        with temporary_directory(arguments.folder.absolute()) as directory:
+            rows = measure(directory, arguments.rounds, arguments.seconds)
     except BenchError as error:
         print(error, file=sys.stderr)
         return 1
     if arguments.json:
         print(json.dumps(rows, indent=2, ensure_ascii=False))
         return 0
-    print(f"| | {GUARDS[0]} | {' | '.join(f'{guard}, ratio' for guard in GUARDS[1:])} |\n|---|---|---|---|")
+    print(
+        f"| | {PROTECTIONS[0]} | {' | '.join(f'{name}, ratio' for name in PROTECTIONS[1:])} |\n|---|---|---|---|"
+    )
     for one in rows:
         print(f"| {' | '.join(map(str, one.values()))} |")
     return 0
