@@ -1,9 +1,9 @@
-"""Clients of a cluster: ``Client`` for asyncio, and a small synchronous one for the command line."""
+"""Clients for raftkv and etcd: ``Client`` for asyncio, and ``SyncClient`` for the command line."""
 
 from typing import TYPE_CHECKING
 
 from raftkv.client.endpoint import Endpoint
-from raftkv.client.outcome import (
+from raftkv.client.errors import (
     Compacted,
     FutureRevision,
     KeyNotFound,
@@ -48,7 +48,7 @@ __all__ = [
     "WrongAnswer",
 ]
 
-# These need aiohttp, which the command line does without; the last one needs HTTP, as not every command does.
+# Imported on first use, so that the command line starts without aiohttp.
 __getattr__ = importing(
     __name__,
     {"Client": "client", "Event": "watch", "Lease": "lease", "Watch": "watch", "SyncClient": "sync"},

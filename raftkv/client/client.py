@@ -1,4 +1,4 @@
-"""The client for asyncio."""
+"""The asyncio client."""
 
 from collections.abc import Sequence
 from types import TracebackType
@@ -8,11 +8,10 @@ from raftkv.client import ops
 from raftkv.client.cluster import Cluster
 from raftkv.client.election import Election
 from raftkv.client.endpoint import Endpoints
-from raftkv.client.hold import Held, Holding
 from raftkv.client.http import Http
 from raftkv.client.keys import Text, as_bytes, prefix_of, range_of
-from raftkv.client.lease import Granting, Leases
-from raftkv.client.lock import lock
+from raftkv.client.lease import Leases, PendingLease
+from raftkv.client.lock import Acquisition, Held, lock
 from raftkv.client.ops import PutOptions, RangeOptions
 from raftkv.client.results import Deleted, Found, Written, deleted, found, revision_of, written
 from raftkv.client.txn import Txn
@@ -31,20 +30,15 @@ from raftkv.tls.trust import Tls
 
 
 class Client:
-    """A client of one cluster, raftkv's or etcd's, over the JSON gateway: ``async with Client([...])``.
+    """An asyncio client for a raftkv or etcd cluster, over the JSON gateway. Use it in ``async with``.
 
-    ``endpoints``: client URLs of members. Each call goes to the one that answered last, and on to the next
-    when a member is gone or can't serve. ``timeout``: seconds for one call with all its attempts. ``login``:
-    name and password of the user for whom all is asked. Keys and values are bytes, or texts that are taken as
-    UTF-8; what comes back is bytes. ``tls``: what is shown and trusted at https.
+    ``endpoints`` are the members' client URLs. A call goes to the member that responded last, and fails over
+    to the next. ``timeout`` is in seconds, for one call including its retries. ``login`` is a user name and
+    password. ``tls`` holds the certificates for https. Keys and values are bytes, or str encoded as UTF-8;
+    results are bytes.
 
-    Every call raises
-
-    - ``Refused`` (or one of its classes: Compacted, LeaseNotFound, ...) with the server's own error;
-    - ``Unreachable`` when no endpoint could be connected to: nothing was sent;
-    - ``OutcomeUnknown`` for a write that may have happened, or may still: it is never sent again;
-    - ``NoAnswer`` for a read that nobody answered;
-    - ``WrongAnswer`` when what answers is no member.
+    Calls raise the exceptions of ``raftkv.client.errors``. A write that may have taken effect is never
+    retried: it raises ``OutcomeUnknown``.
     """
 
     def __init__(
@@ -58,7 +52,7 @@ class Client:
         self._http = Http(Endpoints(endpoints, "http" if tls is None else "https"), timeout, login, tls)
         self._leases = Leases(self._http)
         self.cluster = Cluster(self._http)
-        """Its members."""
+        """The membership API."""
 
     async def __aenter__(self) -> Self:
         await self._http.open()
@@ -70,20 +64,21 @@ class Client:
         await self.close()
 
     async def close(self) -> None:
-        """Close all connections. Leases are kept alive no longer, and end by themselves."""
+        """Close all connections. Leases are no longer renewed, and expire by themselves."""
         await self._leases.close()
         await self._http.close()
 
     async def get(self, key: Text, *, revision: int = 0, serializable: bool = False) -> KeyValue | None:
-        """Read one key; None when it is not there.
+        """Read one key, or return None if it does not exist.
 
-        ``revision``: as of then, 0 = now. ``serializable``: whatever the member has, perhaps old.
+        A nonzero ``revision`` reads the past. A ``serializable`` read is served from one member's state and
+        may be stale.
         """
         answer = await self._range(ops.get(key, revision=revision, serializable=serializable))
         return answer.kvs[0] if answer.kvs else None
 
     async def get_range(self, start: Text, end: Text | None = None, **options: Unpack[RangeOptions]) -> Found:
-        """Read the keys in [start, end), without an end all from ``start`` on."""
+        """Read the keys in [start, end), or all keys from ``start`` if ``end`` is None."""
         return await self._range(ops.get_range(start, end, **options))
 
     async def get_prefix(self, prefix: Text, **options: Unpack[RangeOptions]) -> Found:
@@ -100,7 +95,7 @@ class Client:
         return await self._delete(ops.delete(key, prev_kv=prev_kv))
 
     async def delete_range(self, start: Text, end: Text | None = None, *, prev_kv: bool = False) -> Deleted:
-        """Delete the keys in [start, end), without an end all from ``start`` on."""
+        """Delete the keys in [start, end), or all keys from ``start`` if ``end`` is None."""
         return await self._delete(ops.delete_range(start, end, prev_kv=prev_kv))
 
     async def delete_prefix(self, prefix: Text, *, prev_kv: bool = False) -> Deleted:
@@ -108,13 +103,13 @@ class Client:
         return await self._delete(ops.delete_prefix(prefix, prev_kv=prev_kv))
 
     def txn(self) -> Txn:
-        """Begin a txn; nothing is sent before its ``commit``."""
+        """Start building a transaction. Nothing is sent before its ``commit``."""
         return Txn(self._http)
 
     async def compact(self, revision: int, *, physical: bool = False) -> int:
-        """Let history before ``revision`` go; return the current revision.
+        """Discard the history before ``revision``, and return the current revision.
 
-        ``physical``: return when it is gone on the member that is asked. Raises Compacted when it was before.
+        With ``physical``, wait until the member has freed it. Raises Compacted if it is already discarded.
         """
         request = CompactionRequest(revision=revision, physical=physical)
         reply = await self._http.call("/v3/kv/compaction", request, CompactionResponse, repeatable=False)
@@ -130,10 +125,10 @@ class Client:
         prev_kv: bool = False,
         filters: Sequence[FilterType] = (),
     ) -> Watch:
-        """Return the changes of a key, of [key, end), or of all keys that begin with ``key``.
+        """Return a watch of a key, of [key, end), or with ``prefix`` of all keys that begin with ``key``.
 
-        ``start_revision``: the first one wanted, 0 = those after the watch has begun. ``prev_kv``: with the
-        pairs before. ``filters``: kinds of events to leave out.
+        ``start_revision`` is the first revision to deliver; 0 starts with the next change. ``prev_kv`` adds
+        each key's previous pair. ``filters`` are event types to omit.
         """
         first, last = as_bytes(key), b""
         if prefix:
@@ -145,22 +140,23 @@ class Client:
         )
         return Watch(self._http, request)
 
-    def lease(self, ttl: int, *, lease_id: int = 0) -> Granting:
-        """Make a lease of ``ttl`` seconds, kept alive in the background: ``await`` it or ``async with`` it.
+    def lease(self, ttl: int, *, lease_id: int = 0) -> PendingLease:
+        """Grant a lease of ``ttl`` seconds that is renewed in the background.
 
-        ``lease_id`` 0: the server picks one. The server may grant more seconds than were asked for.
+        Use ``await`` or ``async with``.
+        If ``lease_id`` is 0, the server chooses one. The server may grant a longer TTL.
         """
-        return Granting(self._leases, ttl, lease_id)
+        return PendingLease(self._leases, ttl, lease_id)
 
-    def lock(self, name: Text, *, ttl: int = 10) -> Holding[Held]:
-        """Return a lock: ``async with`` it, and the block runs while nobody else holds it.
+    def lock(self, name: Text, *, ttl: int = 10) -> Acquisition[Held]:
+        """Return a distributed lock for ``async with``.
 
-        ``ttl``: seconds after which others may take it when this client is not heard of any more.
+        If this client stops renewing the lock's lease, others can acquire it after ``ttl`` seconds.
         """
         return lock(self._http, self._leases, as_bytes(name), ttl)
 
     def election(self, name: Text) -> Election:
-        """Return the election of this name."""
+        """Return the election with this name."""
         return Election(self._http, self._leases, name)
 
     async def _range(self, op: RequestOp) -> Found:

@@ -1,4 +1,4 @@
-"""The members of a cluster: who they are, and changes of them."""
+"""The membership API: listing, adding, removing and promoting members."""
 
 from collections.abc import Sequence
 
@@ -21,43 +21,43 @@ from raftkv.schema.maintenance import StatusRequest, StatusResponse
 
 
 class Cluster:
-    """The cluster behind a client: ``Client.cluster``. Changes raise as writes do."""
+    """The type of ``Client.cluster``. Membership changes raise the same errors as writes."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     async def members(self, *, linearizable: bool = True) -> list[Member]:
-        """Return the members; not linearizable: as the member that is asked knows them."""
+        """Return the members. Unless ``linearizable``, the list is one member's view and may be stale."""
         request = MemberListRequest(linearizable=linearizable)
         path = "/v3/cluster/member/list"
         return (await self._http.call(path, request, MemberListResponse, repeatable=True)).members
 
     async def add(self, peer_urls: Sequence[str], *, learner: bool = False) -> Member:
-        """Add a member that will listen at ``peer_urls``; return it, with its id and without a name."""
+        """Add a member that will listen on ``peer_urls``, and return it. It has no name until it starts."""
         request = MemberAddRequest(peerURLs=list(peer_urls), isLearner=learner)
         path = "/v3/cluster/member/add"
         reply = await self._http.call(path, request, MemberAddResponse, repeatable=False)
         return reply.member or Member()
 
     async def remove(self, member_id: int) -> list[Member]:
-        """Take a member out of the cluster for good; return those that are left."""
+        """Remove a member permanently, and return the remaining members."""
         request = MemberRemoveRequest(ID=member_id)
         path = "/v3/cluster/member/remove"
         return (await self._http.call(path, request, MemberRemoveResponse, repeatable=False)).members
 
     async def update(self, member_id: int, peer_urls: Sequence[str]) -> list[Member]:
-        """Give a member other peer URLs; return all members."""
+        """Change a member's peer URLs, and return all members."""
         request = MemberUpdateRequest(ID=member_id, peerURLs=list(peer_urls))
         path = "/v3/cluster/member/update"
         return (await self._http.call(path, request, MemberUpdateResponse, repeatable=False)).members
 
     async def promote(self, member_id: int) -> list[Member]:
-        """Give a learner its vote; return all members."""
+        """Promote a learner to a voter, and return all members."""
         request = MemberPromoteRequest(ID=member_id)
         path = "/v3/cluster/member/promote"
         return (await self._http.call(path, request, MemberPromoteResponse, repeatable=False)).members
 
     async def status(self, endpoint: str) -> StatusResponse:
-        """Ask one member, by its client URL, for its state. It need not be one of the client's own."""
+        """Return the status of the member at any client URL."""
         where = Endpoint.parse(endpoint)
         return await self._http.ask(where, "/v3/maintenance/status", StatusRequest(), StatusResponse)

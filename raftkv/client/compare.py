@@ -1,6 +1,6 @@
-"""The guards of a txn: ``compare.version("k").equals(3)``, ``compare.exists("k")``.
+"""Conditions for a transaction: ``compare.version("k").equals(3)``, ``compare.exists("k")``.
 
-A key that is not there has zero as its version, revisions and lease; its value compares with nothing.
+A missing key has version, revisions and lease 0, and every comparison of its value is false.
 """
 
 from raftkv.client.keys import Text, as_bytes
@@ -16,26 +16,26 @@ _FIELDS = {
 
 
 class Operand:
-    """One property of a key, to be compared with a number, or with a value."""
+    """One field of a key, to be compared with a number or a value."""
 
     def __init__(self, key: Text, target: CompareTarget) -> None:
         self._key = as_bytes(key)
         self._target = target
 
     def equals(self, other: Text | int) -> Compare:
-        """Hold when they are equal."""
+        """Return the condition that the field equals ``other``."""
         return self._compare(CompareResult.EQUAL, other)
 
     def differs_from(self, other: Text | int) -> Compare:
-        """Hold when they are not equal."""
+        """Return the condition that the field differs from ``other``."""
         return self._compare(CompareResult.NOT_EQUAL, other)
 
     def greater_than(self, other: Text | int) -> Compare:
-        """Hold when the key's property is greater; values compare byte by byte."""
+        """Return the condition that the field is greater than ``other``. Values compare bytewise."""
         return self._compare(CompareResult.GREATER, other)
 
     def less_than(self, other: Text | int) -> Compare:
-        """Hold when the key's property is less; values compare byte by byte."""
+        """Return the condition that the field is less than ``other``. Values compare bytewise."""
         return self._compare(CompareResult.LESS, other)
 
     def _compare(self, result: CompareResult, other: Text | int) -> Compare:
@@ -49,35 +49,35 @@ class Operand:
 
 
 def version(key: Text) -> Operand:
-    """Take the number of puts since the key came to life."""
+    """Select the key's version: the number of puts since it was created."""
     return Operand(key, CompareTarget.VERSION)
 
 
 def create_revision(key: Text) -> Operand:
-    """Take the revision at which the key came to life."""
+    """Select the revision at which the key was created."""
     return Operand(key, CompareTarget.CREATE)
 
 
 def mod_revision(key: Text) -> Operand:
-    """Take the revision of the key's last put."""
+    """Select the revision of the key's last put."""
     return Operand(key, CompareTarget.MOD)
 
 
 def value(key: Text) -> Operand:
-    """Take the key's value."""
+    """Select the key's value."""
     return Operand(key, CompareTarget.VALUE)
 
 
 def lease(key: Text) -> Operand:
-    """Take the id of the key's lease."""
+    """Select the id of the key's lease."""
     return Operand(key, CompareTarget.LEASE)
 
 
 def exists(key: Text) -> Compare:
-    """Hold when the key is there."""
+    """Return the condition that the key exists."""
     return create_revision(key).greater_than(0)
 
 
 def missing(key: Text) -> Compare:
-    """Hold when the key is not there."""
+    """Return the condition that the key does not exist."""
     return create_revision(key).equals(0)

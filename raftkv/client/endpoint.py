@@ -1,4 +1,4 @@
-"""The members' addresses, and which of them is asked first."""
+"""Members' client addresses, and the order in which they are tried."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -14,9 +14,9 @@ class Endpoint(NamedTuple):
 
     @classmethod
     def parse(cls, url: str, scheme: str = "http") -> "Endpoint":
-        """Read ``http://host:port`` or ``https://host:port``; ``scheme`` is for a URL without one.
+        """Parse ``http://host:port`` or ``https://host:port``; ``scheme`` is the default.
 
-        Raises ``ValueError`` with a text for people.
+        Raises ValueError.
         """
         parts = urlsplit(url if "//" in url else f"//{url}")
         if parts.scheme not in ("", "http", "https") or parts.hostname is None or parts.port is None:
@@ -31,9 +31,9 @@ class Endpoint(NamedTuple):
 
 
 class Endpoints:
-    """All addresses of a cluster; calls begin at the one that answered last.
+    """A cluster's addresses. Calls start at ``first``, the index of the one that responded last.
 
-    ``scheme`` is that of addresses without one.
+    ``scheme`` is the default for URLs without one.
     """
 
     def __init__(self, urls: Sequence[str], scheme: str = "http") -> None:
@@ -42,7 +42,7 @@ class Endpoints:
         self.all = tuple(Endpoint.parse(url, scheme) for url in urls)
         self.first = 0
 
-    def leave(self, place: int) -> None:
-        """Let later calls begin at the next one; nothing changes if another call has seen to that."""
-        if self.first == place:
-            self.first = (place + 1) % len(self.all)
+    def skip(self, index: int) -> None:
+        """Make later calls start after the failed endpoint, unless another call has already moved on."""
+        if self.first == index:
+            self.first = (index + 1) % len(self.all)

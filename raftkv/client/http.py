@@ -1,4 +1,4 @@
-"""Requests over HTTP with aiohttp, one attempt after the other as ``rules`` has it."""
+"""The aiohttp transport, which retries requests as ``raftkv.client.retry`` decides."""
 
 import asyncio
 import contextlib
@@ -11,19 +11,19 @@ from weakref import WeakSet
 
 import aiohttp
 
-from raftkv.client.answers import (
+from raftkv.client.decoding import Lines, message, only_result, result_of
+from raftkv.client.endpoint import Endpoint, Endpoints
+from raftkv.client.errors import LeaseLost, NoAnswer, Unreachable, WrongAnswer
+from raftkv.client.responses import (
     AUTHENTICATE,
-    MAX_REPLY,
+    MAX_REPLY_BYTES,
     NOT_ENABLED,
     OK,
-    TOKEN_IS_OVER,
+    TOKEN_EXPIRED,
     json_object,
     refusal,
 )
-from raftkv.client.endpoint import Endpoint, Endpoints
-from raftkv.client.outcome import LeaseLost, NoAnswer, Unreachable, WrongAnswer
-from raftkv.client.replies import Lines, message, only_result, result_of
-from raftkv.client.rules import CONNECT_SECONDS, Call, is_passing
+from raftkv.client.retry import CONNECT_SECONDS, Call, is_transient
 from raftkv.errors import RaftKvError
 from raftkv.schema import json_encode
 from raftkv.schema.kv import RangeRequest, RangeResponse
@@ -33,23 +33,22 @@ M = TypeVar("M")
 Read = Callable[[Endpoint, int, bytes, type[M]], M]
 
 CHECK_SECONDS = 10.0
-"""How often the member of a call that waits is asked whether it still serves, and how long it may take."""
+"""Seconds between health checks of the member that a blocked call waits on, and the timeout of each."""
 
 _KEEPALIVE = {"TCP_KEEPIDLE": 30, "TCP_KEEPALIVE": 30, "TCP_KEEPINTVL": 10, "TCP_KEEPCNT": 3}
-"""How a connection that may be silent is found to be broken: options of TCP, in seconds and in attempts. What
-begins it is called TCP_KEEPALIVE on macOS."""
+"""TCP keepalive options, in seconds and probes. macOS calls the idle time TCP_KEEPALIVE."""
 
 _HEADERS = {"Content-Type": "application/json"}
-_LEADER_NEEDED = {"Grpc-Metadata-hasleader": "true"}
-"""A member that is cut off from the others then ends its streams, instead of being silent."""
+_REQUIRE_LEADER = {"Grpc-Metadata-hasleader": "true"}
+"""Makes a member without a leader end its streams instead of staying silent."""
 
 
 class Silent(NoAnswer):
-    """Nothing came from a stream for a while, which may mean that nothing happened."""
+    """A stream delivered nothing within the timeout, perhaps because nothing happened."""
 
 
 class Http:
-    """The connections of one client to all members. Used inside ``async with``."""
+    """One client's connections to all members, between ``open`` and ``close``."""
 
     def __init__(
         self,
@@ -58,7 +57,7 @@ class Http:
         login: tuple[str, str] | None = None,
         tls: Tls | None = None,
     ) -> None:
-        """``login``: name and password of the user for whom all is asked. ``tls``: for https."""
+        """``login`` is a user name and password, and ``tls`` holds the certificates for https."""
         self._tls = tls or Tls()
         self._login = login
         self._token: str | None = None
@@ -69,10 +68,10 @@ class Http:
         self._streams: WeakSet[Stream[Any]] = WeakSet()
 
     async def open(self) -> None:
-        """Make ready for requests; nothing is sent. Raises ConfigError for files of no use."""
-        is_safe = any(endpoint.scheme == "https" for endpoint in self.endpoints.all)
-        context = self._tls.context() if is_safe else True
-        # without a limit: streams and locks hold a connection each for as long as they last
+        """Create the connection pool without connecting. Raises ConfigError for unusable TLS files."""
+        uses_tls = any(endpoint.scheme == "https" for endpoint in self.endpoints.all)
+        context = self._tls.context() if uses_tls else True
+        # no limit: each stream and each waiting lock holds a connection
         self._session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0, ssl=context))
 
     async def close(self) -> None:
@@ -80,11 +79,11 @@ class Http:
         if self._session is not None:
             await self._session.close()
         for stream in tuple(self._streams):
-            stream.close()  # who reads from it would wait for ever
+            stream.close()  # or its reader would wait forever
 
     @property
     def closed(self) -> bool:
-        """Whether it was open once and is no more."""
+        """Whether ``close`` was called after ``open``."""
         return self._session is not None and self._session.closed
 
     async def call(
@@ -97,9 +96,9 @@ class Http:
         timeout: float | None = None,  # noqa: ASYNC109  # of all attempts, which needs more than a scope
         streamed: bool = False,
     ) -> M:
-        """Send a request until its answer comes, or until nothing more may be done.
+        """Send a request, retrying where that is safe, and return the response.
 
-        ``streamed``: the answer is a stream of one message. Raises what ``Call.after`` does.
+        ``streamed`` means that the response is a stream of one message. Raises the errors of ``Call.after``.
         """
         clock = asyncio.get_running_loop().time
         body = json_encode.encode(request)
@@ -108,7 +107,7 @@ class Http:
         call = Call(self.endpoints, clock() + seconds, repeatable=repeatable)
         while True:
             try:
-                status, raw = await self._post(call.endpoint, path, body, call.patience(clock()))
+                status, raw = await self._post(call.endpoint, path, body, call.attempt_timeout(clock()))
                 return read(call.endpoint, status, raw, reply)
             except RaftKvError as error:
                 await asyncio.sleep(call.after(error, clock()))
@@ -116,24 +115,24 @@ class Http:
     async def ask(
         self, endpoint: Endpoint, path: str, request: Any, reply: type[M], *, streamed: bool = False
     ) -> M:
-        """Send a request to one member, once. ``streamed``: the answer is a stream of one message."""
+        """Send a request to one member, without retries. ``streamed`` is as for ``call``."""
         status, raw = await self._post(endpoint, path, json_encode.encode(request), self.timeout)
         read: Read[M] = only_result if streamed else message
         return read(endpoint, status, raw, reply)
 
     async def wait(self, path: str, request: Any, reply: type[M], lost: asyncio.Event) -> M:
-        """Send a request whose answer may take for ever. It is not repeated once it may have arrived.
+        """Send a request that may block indefinitely. It is not retried once it may have arrived.
 
-        Not even after an error with which other requests have certainly done nothing: this one may have
-        waited before, and what it left behind may still be taken back. Raises OutcomeUnknown also when the
-        member can no longer serve, and LeaseLost when ``lost`` is set.
+        That includes errors which prove for other requests that nothing happened: this one may already have
+        queued a key that the member will still delete. Raises OutcomeUnknown if the member stops serving, and
+        LeaseLost if ``lost`` is set.
         """
         clock = asyncio.get_running_loop().time
         body = json_encode.encode(request)
         call = Call(self.endpoints, clock() + self.timeout, repeatable=False)
         while True:
             try:
-                status, raw = await self._patiently(call.endpoint, path, body, lost)
+                status, raw = await self._post_and_wait(call.endpoint, path, body, lost)
                 return message(call.endpoint, status, raw, reply)
             except LeaseLost:
                 raise
@@ -143,7 +142,7 @@ class Http:
                     raise
                 await asyncio.sleep(pause)
 
-    async def _patiently(
+    async def _post_and_wait(
         self, endpoint: Endpoint, path: str, body: bytes, lost: asyncio.Event
     ) -> tuple[int, bytes]:
         answer = asyncio.ensure_future(self._post(endpoint, path, body, None))
@@ -152,9 +151,9 @@ class Http:
             while not answer.done():
                 await asyncio.wait({answer, loss}, timeout=CHECK_SECONDS, return_when="FIRST_COMPLETED")
                 if loss.done():
-                    raise LeaseLost("the lease ended while it was waited for")
+                    raise LeaseLost("the lease ended during the wait")
                 if not answer.done() and not await self.serves(endpoint):
-                    raise NoAnswer(f"{endpoint.url}: it was asked to wait, and serves no more")
+                    raise NoAnswer(f"{endpoint.url}: the member stopped serving during the wait")
             return answer.result()
         finally:
             answer.cancel()
@@ -162,37 +161,37 @@ class Http:
             await asyncio.gather(answer, loss, return_exceptions=True)
 
     async def serves(self, endpoint: Endpoint) -> bool:
-        """Tell whether a member answers reads, which takes a leader that it hears."""
+        """Return whether a member serves linearizable reads, which requires a leader."""
         body = json_encode.encode(RangeRequest(key=b"\0", count_only=True))
         try:
             message(endpoint, *await self._post(endpoint, "/v3/kv/range", body, CHECK_SECONDS), RangeResponse)
         except RaftKvError as error:
-            return not is_passing(error)
+            return not is_transient(error)
         return True
 
     async def _post(
-        self, endpoint: Endpoint, path: str, body: bytes, patience: float | None
+        self, endpoint: Endpoint, path: str, body: bytes, seconds: float | None
     ) -> tuple[int, bytes]:
-        """Make one attempt; return status and body. Raises Unreachable, NoAnswer and WrongAnswer.
+        """Make one attempt, and return the status and body. Raises Unreachable, NoAnswer and WrongAnswer.
 
-        A refusal that another token helps against is none: with a new one it is asked once more.
+        If the token has expired, log in again and resend the request once.
         """
         if self._login is not None and self._token is None:
-            await self._log_in(endpoint, patience, None)
+            await self._log_in(endpoint, seconds, None)
         token = self._token
-        status, raw = await self._post_once(endpoint, path, body, patience)
+        status, raw = await self._post_once(endpoint, path, body, seconds)
         if status != OK and self._login is not None:
             text = str(refusal(status, json_object(endpoint, status, raw)))
-            if text in TOKEN_IS_OVER:
-                await self._log_in(endpoint, patience, token)
-                return await self._post_once(endpoint, path, body, patience)
+            if text in TOKEN_EXPIRED:
+                await self._log_in(endpoint, seconds, token)
+                return await self._post_once(endpoint, path, body, seconds)
         return status, raw
 
-    async def _log_in(self, endpoint: Endpoint, patience: float | None, old: str | None) -> None:
-        """Get a token in place of ``old``, unless another call did so meanwhile.
+    async def _log_in(self, endpoint: Endpoint, seconds: float | None, old: str | None) -> None:
+        """Replace the token ``old``, unless another call has already done so.
 
-        There is none without a user, or while the cluster wants none. Raises Refused and Unreachable: the
-        request that needs the token was not sent.
+        There is no token without a login, or while authentication is disabled. Raises Refused and
+        Unreachable; the request that needed the token was not sent.
         """
         if self._login is None:
             return
@@ -202,7 +201,7 @@ class Http:
             name, password = self._login
             body = json.dumps({"name": name, "password": password}).encode()
             try:
-                status, raw = await self._post_once(endpoint, AUTHENTICATE, body, patience)
+                status, raw = await self._post_once(endpoint, AUTHENTICATE, body, seconds)
             except NoAnswer as error:
                 raise Unreachable(str(error)) from error
             answer = json_object(endpoint, status, raw)
@@ -211,22 +210,22 @@ class Http:
             self._token = str(answer.get("token", ""))
 
     async def _post_once(
-        self, endpoint: Endpoint, path: str, body: bytes, patience: float | None
+        self, endpoint: Endpoint, path: str, body: bytes, seconds: float | None
     ) -> tuple[int, bytes]:
         with _as_outcome(endpoint):
-            async with asyncio.timeout(patience):
-                async with self._request(endpoint, path, body, patience, _HEADERS) as response:
+            async with asyncio.timeout(seconds):
+                async with self._request(endpoint, path, body, seconds, _HEADERS) as response:
                     return response.status, await _content(endpoint, response)
 
     async def stream(
-        self, endpoint: Endpoint, path: str, request: Any, reply: type[M], patience: float
+        self, endpoint: Endpoint, path: str, request: Any, reply: type[M], seconds: float
     ) -> "Stream[M]":
-        """Open a stream of replies; it begins with the first of them. Raises as its ``next`` does."""
-        body, headers = json_encode.encode(request), _HEADERS | _LEADER_NEEDED
-        await self._log_in(endpoint, patience, self._token)  # etcd does not say that a watch lacks a token
+        """Open a stream of responses. Raises the same errors as ``Stream.next``."""
+        body, headers = json_encode.encode(request), _HEADERS | _REQUIRE_LEADER
+        await self._log_in(endpoint, seconds, self._token)  # etcd does not report an expired token on a watch
         with _as_outcome(endpoint):
-            async with asyncio.timeout(patience):
-                response = await self._request(endpoint, path, body, patience, headers)
+            async with asyncio.timeout(seconds):
+                response = await self._request(endpoint, path, body, seconds, headers)
                 if response.status == OK:
                     _keep_alive(response)
                     stream = Stream(endpoint, response, reply)
@@ -241,21 +240,21 @@ class Http:
         endpoint: Endpoint,
         path: str,
         body: bytes,
-        patience: float | None,
+        seconds: float | None,
         headers: dict[str, str],
     ) -> Any:
         if self._session is None or self._session.closed:
             raise RuntimeError("the client is not open: use it inside `async with`")
-        connect = CONNECT_SECONDS if patience is None else min(CONNECT_SECONDS, patience * 0.9)
+        connect = CONNECT_SECONDS if seconds is None else min(CONNECT_SECONDS, seconds * 0.9)
         limits = aiohttp.ClientTimeout(total=None, connect=connect)
         url = endpoint.url + path
-        if self._token and path != AUTHENTICATE:  # etcd looks at it there too, and it may be over
+        if self._token and path != AUTHENTICATE:  # etcd would reject the login for an expired token
             headers = headers | {"Authorization": self._token}
         return self._session.post(url, data=body, headers=headers, timeout=limits, allow_redirects=False)
 
 
 class Stream(Generic[M]):
-    """An open stream of replies from one member."""
+    """An open stream of responses from one member."""
 
     def __init__(self, endpoint: Endpoint, response: aiohttp.ClientResponse, reply: type[M]) -> None:
         self._endpoint = endpoint
@@ -264,33 +263,31 @@ class Stream(Generic[M]):
         self._lines = Lines(endpoint)
         self._ready: deque[bytes] = deque()
 
-    async def next(self, patience: float) -> M:
-        """Return the next reply.
+    async def next(self, seconds: float) -> M:
+        """Return the next response. Cancelling the call loses no data.
 
-        Raises Silent when none comes for ``patience`` seconds, NoAnswer when none comes any more, Refused and
+        Raises Silent after ``seconds`` seconds without data, NoAnswer at the end of the stream, Refused and
         WrongAnswer.
-
-        A call that is cancelled takes nothing away from the next one.
         """
         while not self._ready:
             with _as_outcome(self._endpoint):
                 try:
-                    async with asyncio.timeout(patience):
+                    async with asyncio.timeout(seconds):
                         data = await self._response.content.readany()
                 except TimeoutError:
-                    raise Silent(f"{self._endpoint.url}: nothing came for {patience:g} s") from None
+                    raise Silent(f"{self._endpoint.url}: no data for {seconds:g} s") from None
             self._ready.extend(self._lines.feed(data) if data else self._lines.end())
             if not data and not self._ready:
                 raise NoAnswer(f"{self._endpoint.url}: the stream ended")
         return result_of(self._endpoint, self._ready.popleft(), self._reply)
 
     def close(self) -> None:
-        """Drop the connection, which is how a member learns that nobody listens."""
+        """Close the connection, which cancels the stream on the member."""
         self._response.close()
 
 
 def _keep_alive(response: aiohttp.ClientResponse) -> None:
-    """Let the system look after a connection that may be silent for long."""
+    """Enable TCP keepalive on a connection that may be idle for a long time."""
     transport = response.connection.transport if response.connection is not None else None
     found = transport.get_extra_info("socket") if transport is not None else None
     if found is None:
@@ -306,14 +303,16 @@ async def _content(endpoint: Endpoint, response: aiohttp.ClientResponse) -> byte
     async for part in response.content.iter_any():
         parts.append(part)
         size += len(part)
-        if size > MAX_REPLY:
-            raise WrongAnswer(f"{endpoint.url}: the reply is larger than {MAX_REPLY} bytes", response.status)
+        if size > MAX_REPLY_BYTES:
+            raise WrongAnswer(
+                f"{endpoint.url}: the response exceeds {MAX_REPLY_BYTES} bytes", response.status
+            )
     return b"".join(parts)
 
 
 @contextlib.contextmanager
 def _as_outcome(endpoint: Endpoint) -> Iterator[None]:
-    """Say of aiohttp's errors what became of the request."""
+    """Translate aiohttp's errors into Unreachable (not sent) or NoAnswer (possibly sent)."""
     try:
         yield
     except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:

@@ -1,14 +1,14 @@
-"""Keys and values as callers give them, and the ranges that are made of them."""
+"""Conversion of keys and values to bytes, and key ranges."""
 
 Text = bytes | str
-"""A key or a value: bytes, or a text that is taken as UTF-8."""
+"""A key or a value: bytes, or a str that is encoded as UTF-8."""
 
 EVERYTHING = b"\0"
-"""As the end of a range: every key from its start on."""
+"""The range end that means every key from the start onwards."""
 
 
 def as_bytes(text: Text) -> bytes:
-    """Return what goes over the wire. Raises TypeError for anything else, a number for one."""
+    """Return a key or value as bytes. Raises TypeError for other types."""
     if isinstance(text, str):
         return text.encode()
     if isinstance(text, bytes):
@@ -17,12 +17,12 @@ def as_bytes(text: Text) -> bytes:
 
 
 def range_of(start: Text, end: Text | None) -> tuple[bytes, bytes]:
-    """Return start and end of [start, end); an end of None: every key from ``start`` on."""
+    """Return the bounds of [start, end). An ``end`` of None means no upper bound."""
     return as_bytes(start) or b"\0", EVERYTHING if end is None else as_bytes(end)
 
 
 def prefix_of(prefix: Text) -> tuple[bytes, bytes]:
-    """Return start and end of all keys that begin with ``prefix``; of all keys when it is empty."""
+    """Return the bounds of the keys that begin with ``prefix``. An empty prefix matches all keys."""
     start = as_bytes(prefix)
     stem = start.rstrip(b"\xff")
     end = stem[:-1] + bytes([stem[-1] + 1]) if stem else EVERYTHING

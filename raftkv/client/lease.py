@@ -1,12 +1,12 @@
-"""Leases, kept alive in the background until they are revoked, lost, or the client is closed."""
+"""Leases that are renewed in the background until they are revoked or lost, or the client closes."""
 
 import asyncio
 from collections.abc import Generator
 from types import TracebackType
 
+from raftkv.client.errors import LeaseNotFound
 from raftkv.client.http import Http
-from raftkv.client.outcome import LeaseNotFound
-from raftkv.client.rules import FIRST_WAIT
+from raftkv.client.retry import MIN_BACKOFF_SECONDS
 from raftkv.errors import RaftKvError
 from raftkv.schema.lease import (
     LeaseGrantRequest,
@@ -19,16 +19,16 @@ from raftkv.schema.lease import (
     LeaseTimeToLiveResponse,
 )
 
-RENEWALS = 3
-"""How often a lease is renewed in the time that it lasts, as etcd's own client does."""
+RENEWALS_PER_TTL = 3
+"""Renewals per TTL, as in etcd's client."""
 
 
 class Lease:
-    """A lease that is kept alive. Made by ``Client.lease``.
+    """A lease that is renewed in the background, as returned by ``Client.lease``.
 
-    ``id`` goes into ``put(..., lease=lease.id)``; ``ttl`` in seconds, as granted. ``lost`` is set when the
-    lease is gone, or may be: it was not renewed for ``ttl`` seconds by this clock, counted from before the
-    last renewal that worked was sent. So it is set before the server ends the lease, never after.
+    ``ttl`` is the granted TTL in seconds. ``lost`` is set when the lease is or may be gone: ``ttl`` seconds
+    have passed on this clock since the last successful renewal was sent. So it is set before the server
+    expires the lease, never after.
     """
 
     def __init__(self, http: Http, granted: LeaseGrantResponse, asked_at: float, *, picked: bool) -> None:
@@ -36,25 +36,27 @@ class Lease:
         self.ttl = granted.TTL
         self.lost = asyncio.Event()
         self._http = http
-        self._picked = picked  # the id was, by the server: no other lease gets it
+        self._picked = picked  # by the server, so no other lease reuses the id
         self._deadline = asked_at + granted.TTL
-        self._keeper: asyncio.Task[None] | None = None
+        self._renewer: asyncio.Task[None] | None = None
 
     def keep_alive(self) -> None:
-        """Begin to renew the lease in the background."""
-        assert self._keeper is None, "kept alive already"
-        self._keeper = asyncio.get_running_loop().create_task(self._keep(), name=f"lease {self.id:x}")
+        """Start renewing the lease in the background."""
+        assert self._renewer is None, "already being renewed"
+        self._renewer = asyncio.get_running_loop().create_task(
+            self._renew_forever(), name=f"lease {self.id:x}"
+        )
 
     async def revoke(self) -> None:
-        """End the lease; its keys are deleted. One that is gone already is no error.
+        """Revoke the lease and delete its keys. A lease that is already gone is not an error.
 
-        With an id of one's own it is a write like others, and may raise OutcomeUnknown.
+        If the caller chose the id, this is not retried and may raise OutcomeUnknown.
         """
         await self.stop()
         await self._revoke(self._http.timeout)
 
     async def release(self) -> None:
-        """End the lease if a member can be told, else let it run out: it is not kept alive any more."""
+        """Revoke the lease if a member is reachable; otherwise let it expire."""
         await self.stop()
         try:
             await self._revoke(min(self.ttl, self._http.timeout))
@@ -62,14 +64,14 @@ class Lease:
             return
 
     async def stop(self) -> None:
-        """Keep the lease alive no longer; it ends after at most ``ttl`` seconds. ``lost`` is set."""
+        """Stop renewing and set ``lost``. The lease expires within ``ttl`` seconds."""
         self.lost.set()
-        if self._keeper is not None:
-            self._keeper.cancel()
-            await asyncio.gather(self._keeper, return_exceptions=True)
+        if self._renewer is not None:
+            self._renewer.cancel()
+            await asyncio.gather(self._renewer, return_exceptions=True)
 
     async def time_to_live(self, *, keys: bool = False) -> LeaseTimeToLiveResponse:
-        """Ask how many seconds are left (-1: the lease is gone), and which keys hang on the lease."""
+        """Return the remaining seconds (-1 if the lease is gone), and with ``keys`` the attached keys."""
         request = LeaseTimeToLiveRequest(ID=self.id, keys=keys)
         return await self._http.call(
             "/v3/lease/timetolive", request, LeaseTimeToLiveResponse, repeatable=True
@@ -78,28 +80,28 @@ class Lease:
     async def _revoke(self, seconds: float) -> None:
         request = LeaseRevokeRequest(ID=self.id)
         try:
-            # again is as good as once, unless someone else may have a lease of this id by then
+            # idempotent, unless another client may have been granted the same id meanwhile
             await self._http.call(
                 "/v3/lease/revoke", request, LeaseRevokeResponse, repeatable=self._picked, timeout=seconds
             )
         except LeaseNotFound:
             return
 
-    async def _keep(self) -> None:
+    async def _renew_forever(self) -> None:
         clock = asyncio.get_running_loop().time
         now = self._deadline - self.ttl
         try:
             while not self.lost.is_set():
-                due = now + max((self._deadline - now) / RENEWALS, FIRST_WAIT)
+                due = now + max((self._deadline - now) / RENEWALS_PER_TTL, MIN_BACKOFF_SECONDS)
                 await asyncio.sleep(max(min(due, self._deadline) - clock(), 0.0))
                 now = clock()
                 if now >= self._deadline or not await self._renew(now):
                     self.lost.set()
         finally:
-            self.lost.set()  # nobody renews it any more, whatever the reason
+            self.lost.set()  # whatever the reason, renewals have stopped
 
     async def _renew(self, now: float) -> bool:
-        """Renew once, trying for as long as the lease lasts; return False when it is gone."""
+        """Renew once, retrying until the deadline. Return False if the lease is gone."""
         request = LeaseKeepAliveRequest(ID=self.id)
         try:
             reply = await self._http.call(
@@ -111,23 +113,23 @@ class Lease:
                 streamed=True,
             )
         except RaftKvError:
-            return True  # tried again until the deadline says that it is lost
+            return True  # the caller retries until the deadline
         self._deadline = now + reply.TTL
         return reply.TTL > 0
 
 
 class Leases:
-    """All leases of one client, ended with it."""
+    """The leases that one client is renewing."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
-        self._kept: list[Lease] = []
+        self._active: list[Lease] = []
 
     async def grant(self, ttl: int, lease_id: int = 0) -> Lease:
-        """Make a lease and keep it alive.
+        """Grant a lease and start renewing it.
 
-        When the server picks the id, an attempt in doubt is repeated: the lease that nobody knows of, if
-        there is one, holds no key and runs out. With an id of one's own it is a write like others.
+        If the server chooses the id, an attempt with an unknown outcome is retried: an orphaned lease holds
+        no keys and expires. With a chosen id, it is not.
         """
         asked_at = asyncio.get_running_loop().time()
         request = LeaseGrantRequest(TTL=ttl, ID=lease_id)
@@ -135,20 +137,20 @@ class Leases:
             "/v3/lease/grant", request, LeaseGrantResponse, repeatable=lease_id == 0
         )
         lease = Lease(self._http, granted, asked_at, picked=lease_id == 0)
-        self._kept = [kept for kept in self._kept if not kept.lost.is_set()]
-        self._kept.append(lease)
+        self._active = [active for active in self._active if not active.lost.is_set()]
+        self._active.append(lease)
         lease.keep_alive()
         return lease
 
     async def close(self) -> None:
-        """Keep none alive any more. They are not revoked: they end by themselves."""
-        for lease in self._kept:
+        """Stop renewing all leases. They are not revoked, and expire by themselves."""
+        for lease in self._active:
             await lease.stop()
-        self._kept = []
+        self._active = []
 
 
-class Granting:
-    """A lease to be: ``await`` it, or use it with ``async with``, at whose end it is revoked."""
+class PendingLease:
+    """A lease that is not granted yet. Await it, or use ``async with``, which revokes it at the end."""
 
     def __init__(self, leases: Leases, ttl: int, lease_id: int) -> None:
         self._leases = leases

@@ -1,7 +1,4 @@
-"""The operations of a txn.
-
-Each function makes what ``Client``'s method of the same name does at once.
-"""
+"""Operations for a transaction. Each function corresponds to the ``Client`` method of the same name."""
 
 from typing import TypedDict, Unpack
 
@@ -10,10 +7,10 @@ from raftkv.schema.kv import DeleteRangeRequest, PutRequest, RangeRequest, Reque
 
 
 class RangeOptions(TypedDict, total=False):
-    """What a read of several keys can be told; all but ``serializable`` and ``revision`` shape the answer.
+    """Options of a range read, with the meanings of etcd's RangeRequest.
 
-    ``sort_order`` and ``sort_target`` are ``SortOrder`` and ``SortTarget``. The four limits of revisions
-    drop pairs below the minimum or above the maximum.
+    ``sort_order`` is a ``SortOrder`` and ``sort_target`` a ``SortTarget``. The four revision bounds filter
+    out pairs below the minimum or above the maximum.
     """
 
     limit: int
@@ -30,9 +27,10 @@ class RangeOptions(TypedDict, total=False):
 
 
 class PutOptions(TypedDict, total=False):
-    """``lease``: the id of a lease, at whose end the key goes; ``prev_kv``: the pair before is wanted.
+    """Options of a put.
 
-    ``ignore_value`` and ``ignore_lease`` keep what the key has; the key must be there.
+    ``lease`` attaches the key to a lease, and ``prev_kv`` returns the previous pair. ``ignore_value`` and
+    ``ignore_lease`` keep the current value or lease; the key must exist.
     """
 
     lease: int
@@ -48,7 +46,7 @@ def get(key: Text, *, revision: int = 0, serializable: bool = False) -> RequestO
 
 
 def get_range(start: Text, end: Text | None = None, **options: Unpack[RangeOptions]) -> RequestOp:
-    """Read the keys in [start, end), without an end all from ``start`` on."""
+    """Read the keys in [start, end), or all keys from ``start`` if ``end`` is None."""
     first, last = range_of(start, end)
     return RequestOp(request_range=RangeRequest(key=first, range_end=last, **options))
 
@@ -70,7 +68,7 @@ def delete(key: Text, *, prev_kv: bool = False) -> RequestOp:
 
 
 def delete_range(start: Text, end: Text | None = None, *, prev_kv: bool = False) -> RequestOp:
-    """Delete the keys in [start, end), without an end all from ``start`` on."""
+    """Delete the keys in [start, end), or all keys from ``start`` if ``end`` is None."""
     first, last = range_of(start, end)
     return RequestOp(request_delete_range=DeleteRangeRequest(key=first, range_end=last, prev_kv=prev_kv))
 

@@ -1,4 +1,4 @@
-"""What the calls of a client return."""
+"""The results of client calls."""
 
 from dataclasses import dataclass
 
@@ -15,9 +15,10 @@ from raftkv.schema.kv import (
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """What a read found at ``revision``, the current one.
+    """The result of a range read; ``revision`` is the store's current revision.
 
-    ``count``: keys in the range, whatever limit and filters there were; ``more``: the limit cut some off.
+    ``count`` is the number of keys in the range, regardless of limit and filters. ``more`` is true if the
+    limit left some out.
     """
 
     revision: int
@@ -28,7 +29,7 @@ class Found:
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """A put took effect at ``revision``; ``prev_kv``: the pair before, if there was one and it was wanted."""
+    """The result of a put. ``prev_kv`` is the previous pair, if it was requested and the key existed."""
 
     revision: int
     prev_kv: KeyValue | None
@@ -36,7 +37,7 @@ class Written:
 
 @dataclass(frozen=True, slots=True)
 class Deleted:
-    """``deleted`` keys went at ``revision``; ``prev_kvs``: their pairs, if they were wanted."""
+    """The result of a deletion: the number of ``deleted`` keys and, if requested, their pairs."""
 
     revision: int
     deleted: int
@@ -45,7 +46,7 @@ class Deleted:
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """A txn took effect; ``succeeded``: its guards held; ``results``: one of each operation, in order."""
+    """The result of a transaction: whether its conditions held, and one result per operation executed."""
 
     revision: int
     succeeded: bool
@@ -56,27 +57,27 @@ Result = Found | Written | Deleted | Committed
 
 
 def revision_of(header: ResponseHeader | None) -> int:
-    """Return the header's revision, 0 where there is none."""
+    """Return the header's revision, or 0 without a header."""
     return header.revision if header is not None else 0
 
 
 def found(response: RangeResponse) -> Found:
-    """Read the answer to a range."""
+    """Convert a range response."""
     return Found(revision_of(response.header), response.kvs, response.count, response.more)
 
 
 def written(response: PutResponse) -> Written:
-    """Read the answer to a put."""
+    """Convert a put response."""
     return Written(revision_of(response.header), response.prev_kv)
 
 
 def deleted(response: DeleteRangeResponse) -> Deleted:
-    """Read the answer to a deletion."""
+    """Convert a delete response."""
     return Deleted(revision_of(response.header), response.deleted, response.prev_kvs)
 
 
 def committed(response: TxnResponse) -> Committed:
-    """Read the answer to a txn."""
+    """Convert a transaction response."""
     results = [_result(each) for each in response.responses]
     return Committed(revision_of(response.header), response.succeeded, results)
 

@@ -1,4 +1,4 @@
-"""Streams that outlive a connection: opened anew at another member, from where the last one ended."""
+"""Streams that survive a lost connection by resuming on another member."""
 
 import asyncio
 import math
@@ -6,7 +6,7 @@ from collections import deque
 from typing import Any, Generic, Protocol, Self, TypeVar
 
 from raftkv.client.http import Http, Silent, Stream
-from raftkv.client.rules import LONGEST_WAIT, Call
+from raftkv.client.retry import MAX_BACKOFF_SECONDS, Call
 from raftkv.errors import RaftKvError
 
 M_contra = TypeVar("M_contra", contravariant=True)
@@ -14,40 +14,41 @@ M = TypeVar("M")
 T = TypeVar("T")
 
 START_SECONDS = 10.0
-"""How long a member may take to say that a stream has begun."""
+"""Seconds that a member has to confirm a new stream; then the next member is tried."""
 
 SILENCE_SECONDS = 60.0
-"""After so long without a reply the member is asked whether it still serves: one that is gone says nothing
-either."""
+"""Seconds without a response after which the member is checked, since a dead member is silent too."""
 
-LONGEST_SILENCES = 12
-"""After so many of these in a row the stream is opened anew all the same. By default members tell how far
-they are every 10 or 11 minutes: a stream that is opened anew more often would never hear of it, and a watch
-of keys that do not change would be left behind what is compacted."""
+MAX_SILENCES = 12
+"""Consecutive silent periods after which the stream is reopened even if the member is healthy.
+
+Members send progress notifications every 10 to 11 minutes by default. A stream that is reopened more often
+would never get one, and a watch of idle keys would fall behind compaction.
+"""
 
 
 class Source(Protocol[M_contra, T]):
-    """What is wanted of the stream, and how far it has come: the part without input or output."""
+    """The request and position of a stream: the part of a subscription that does no I/O."""
 
     @property
     def started(self) -> bool:
-        """Whether the current stream has begun, so that silence means that nothing happens."""
+        """Whether the member has confirmed the current stream, so that silence means no events."""
 
     def request(self) -> Any:
-        """Begin a stream; return the request that goes on where the last one ended."""
+        """Return the request that opens a stream where the last one ended."""
 
     def take(self, reply: M_contra) -> list[T]:
-        """Return what a reply brings. Raises an error of ``outcome`` when the stream is over."""
+        """Return the items in a response. Raises a client error if the response ends the stream."""
 
 
 class Subscription(Generic[M, T]):
-    """An asynchronous iterator over what a stream brings, for one task.
+    """An asynchronous iterator over the items of a stream, for one task.
 
-    Inside ``async with`` it has begun when the block does, and its connection is closed with it. Without,
-    it begins with the first item and ends with ``close``, with the client, or when nobody refers to it.
+    With ``async with``, the stream is established before the block starts and closed when it ends. Otherwise
+    it opens on the first read, and ends with ``close``, with the client, or on garbage collection.
 
-    A lost connection, a member that stops or is cut off: it goes on at the next member, for as long as it
-    takes; only its very first connection has to come about within the client's timeout. What lasts is raised.
+    If the connection or its member is lost, the stream resumes on the next member, however long that takes.
+    Only the first connection is subject to the client's timeout. Permanent errors are raised.
     """
 
     def __init__(self, http: Http, path: str, reply: type[M], source: Source[M, T]) -> None:
@@ -58,13 +59,13 @@ class Subscription(Generic[M, T]):
         self._stream: Stream[M] | None = None
         self._items: deque[T] = deque()
         self._call: Call | None = None
-        self._has_begun = False
+        self._established = False
         self._opened_at = 0.0
         self._closed = False
 
     async def __aenter__(self) -> Self:
         await self._first_call()
-        while not self._has_begun:
+        while not self._established:
             await self._advance()
         return self
 
@@ -72,7 +73,7 @@ class Subscription(Generic[M, T]):
         self.close()
 
     def __del__(self) -> None:
-        self._drop()  # a loop was left with break; aiohttp would warn of a connection left open
+        self._drop()  # after a break from the loop; aiohttp would warn about the open connection
 
     def __aiter__(self) -> Self:
         return self
@@ -85,23 +86,23 @@ class Subscription(Generic[M, T]):
         return self._items.popleft()
 
     def close(self) -> None:
-        """End the stream. What it has already brought can still be taken."""
+        """End the stream. Items that were already received can still be read."""
         self._closed = True
         self._drop()
 
     async def _prepare(self) -> None:
-        """Do what has to be done before the first stream."""
+        """Do any work that must precede the first stream."""
 
     async def _first_call(self) -> Call:
         if self._call is None:
             await self._prepare()
             now = asyncio.get_running_loop().time()
-            deadline = math.inf if self._has_begun else now + self._http.timeout
+            deadline = math.inf if self._established else now + self._http.timeout
             self._call = Call(self._http.endpoints, deadline, repeatable=True)
         return self._call
 
     async def _advance(self) -> None:
-        """Take one reply, or one step on the way to a stream that gives one. Raises what lasts."""
+        """Process one response, or make one attempt to reconnect. Raises permanent errors."""
         call, clock = await self._first_call(), asyncio.get_running_loop().time
         try:
             self._items.extend(await self._receive(call))
@@ -111,34 +112,34 @@ class Subscription(Generic[M, T]):
                 await asyncio.sleep(self._wait(call, error))
         else:
             if self._source.started:
-                # streams that begin and end at once are failures too: they must not follow without a pause
-                if not self._has_begun or clock() - self._opened_at >= LONGEST_WAIT:
-                    call.begin_anew(math.inf)
-                self._has_begun = True
+                # a stream that ends right after it starts counts as a failure, so that backoff applies
+                if not self._established or clock() - self._opened_at >= MAX_BACKOFF_SECONDS:
+                    call.reset(math.inf)
+                self._established = True
 
     async def _receive(self, call: Call) -> list[T]:
         if self._stream is None:
             request = self._source.request()
             self._opened_at = asyncio.get_running_loop().time()
             self._stream = await self._http.stream(
-                call.endpoint, self._path, request, self._reply, self._patience()
+                call.endpoint, self._path, request, self._reply, self._timeout()
             )
         return self._source.take(await self._next(self._stream, call))
 
     async def _next(self, stream: Stream[M], call: Call) -> M:
-        """Wait for the next reply, through silences as well while the member serves others."""
+        """Wait for the next response, through silent periods as long as the member serves reads."""
         silences = 0
         while True:
             try:
-                return await stream.next(self._patience())
+                return await stream.next(self._timeout())
             except Silent:
                 silences += 1
-                if not self._source.started or silences == LONGEST_SILENCES:
+                if not self._source.started or silences == MAX_SILENCES:
                     raise
                 if not await self._http.serves(call.endpoint):
                     raise
 
-    def _patience(self) -> float:
+    def _timeout(self) -> float:
         return SILENCE_SECONDS if self._source.started else START_SECONDS
 
     def _wait(self, call: Call, error: RaftKvError) -> float:

@@ -1,6 +1,7 @@
-"""A small synchronous client on the standard library, for the command line and for scripts.
+"""A low-level synchronous client that uses only the standard library, for the command line.
 
-Each endpoint is asked at most once, and only while nothing can have happened; see ``raftkv.client.rules``.
+It starts quickly and returns etcd's JSON as is. Each endpoint is tried at most once per call, and only if the
+earlier attempts had no effect; see ``raftkv.client.retry``.
 """
 
 import base64
@@ -12,25 +13,34 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from typing import Any, TypeVar
 
-from raftkv.client.answers import (
+from raftkv.client.endpoint import Endpoint, Endpoints
+from raftkv.client.errors import (
+    COMPACTED,
+    Compacted,
+    NoAnswer,
+    Refused,
+    Unreachable,
+    WatchCanceled,
+    WrongAnswer,
+)
+from raftkv.client.responses import (
     AUTHENTICATE,
-    MAX_REPLY,
+    MAX_REPLY_BYTES,
     NOT_ENABLED,
-    TOKEN_IS_OVER,
+    TOKEN_EXPIRED,
     WITH_PASSWORD,
     json_object,
     refusal,
 )
-from raftkv.client.endpoint import Endpoint, Endpoints
-from raftkv.client.outcome import NoAnswer, Refused, Unreachable, WrongAnswer
-from raftkv.client.rules import Call
+from raftkv.client.retry import Call, backoff, is_transient
 from raftkv.errors import RaftKvError
 from raftkv.tls.trust import Tls, handshake_failure
 
 T = TypeVar("T")
+Message = dict[str, Any]
 _JSON = {"Content-Type": "application/json"}
-_LEADER_NEEDED = {"Grpc-Metadata-hasleader": "true"}
-"""Without it a member that is cut off from the others would leave a stream open that brings nothing."""
+_REQUIRE_LEADER = {"Grpc-Metadata-hasleader": "true"}
+"""Without this header, a member that has lost its leader would keep a silent stream open."""
 
 
 def _no_clock() -> float:
@@ -38,13 +48,12 @@ def _no_clock() -> float:
 
 
 class SyncClient:
-    """Talks to the members in the order given.
+    """A client that opens one connection per request, and tries the members in order.
 
-    ``timeout`` in seconds bounds each step of a request; ``patience`` in its place the waits for an answer.
-    With a ``clock`` (``time.monotonic``) it is all the time that a request has at all members together.
-    ``watcher`` is told each request before it is sent, address and body, unless a password is in it.
-    ``login``: name and password of the user for whom all is asked. ``tls``: what is shown and trusted at
-    https; raises ConfigError for files of no use.
+    ``timeout`` limits each step of a request, in seconds; ``patience`` overrides it for the wait for a
+    response. With a ``clock`` such as ``time.monotonic``, that limit covers all members together. ``watcher``
+    is called with the URL and body of each request that holds no password. ``login`` is a user name and
+    password. ``tls`` holds the certificates for https; unusable files raise ConfigError.
     """
 
     def __init__(
@@ -59,43 +68,44 @@ class SyncClient:
         tls: Tls | None = None,
     ) -> None:
         self._endpoints = Endpoints(endpoints, "http" if tls is None else "https")
-        is_safe = any(endpoint.scheme == "https" for endpoint in self._endpoints.all)
-        self._context = (tls or Tls()).context() if is_safe else None
+        uses_tls = any(endpoint.scheme == "https" for endpoint in self._endpoints.all)
+        self._context = (tls or Tls()).context() if uses_tls else None
         self._first = self._endpoints.all[0]
         self._timeout = timeout
-        self._patience = patience or timeout
+        self._response_timeout = patience or timeout
         self._clock = clock
         self._watcher = watcher
         self._login = login
         self._token: str | None = None
 
     def read(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
-        """Call what changes nothing, so that another member may be asked when one does not answer."""
-        return self._answer(self._call(repeatable=True), path, body)
+        """Send a read-only request, failing over to the next member if there is no response."""
+        return self._send(self._call(repeatable=True), path, body)
 
     def write(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
-        """Call what changes something. Raises OutcomeUnknown when it was sent and no answer came."""
-        return self._answer(self._call(repeatable=False), path, body)
+        """Send a write. Raises OutcomeUnknown if it was sent and no response arrived."""
+        return self._send(self._call(repeatable=False), path, body)
 
     def wait(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
-        """Call what is answered when its turn comes, as a lock is: without a limit of time."""
-        return self._answer(self._call(repeatable=False), path, body, forever=True)
+        """Send a blocking request, such as for a lock, without a timeout."""
+        return self._send(self._call(repeatable=False), path, body, forever=True)
 
     def stream(self, path: str, body: dict[str, Any], *, begins: bool = True) -> Iterator[dict[str, Any]]:
-        """Yield the messages of a stream, from the first member that begins one.
+        """Yield the messages of a stream from the first member that starts one.
 
-        ``begins``: its first message comes at once, so a member without it is left. Raises NoAnswer when the
-        connection is lost, and what ends the stream otherwise. The next one then begins at another member.
+        ``begins`` means that the first message is due immediately, so a silent member is skipped. Raises
+        NoAnswer if the connection is lost, or the error that ends the stream. The next stream starts at
+        another member.
         """
         call = self._call(repeatable=True)
         while True:
             begun = False
             try:
-                patience = call.patience(self._clock()) if begins else math.inf
-                for answer in self._messages(call.endpoint, path, json.dumps(body).encode(), patience):
+                seconds = call.attempt_timeout(self._clock()) if begins else math.inf
+                for answer in self._messages(call.endpoint, path, json.dumps(body).encode(), seconds):
                     begun = True
                     yield answer
-                self._endpoints.leave(self._endpoints.all.index(call.endpoint))  # it may be about to stop
+                self._endpoints.skip(self._endpoints.all.index(call.endpoint))  # it may be stopping
                 return
             except RaftKvError as error:
                 call.after(error, self._clock())
@@ -103,32 +113,32 @@ class SyncClient:
                     raise
 
     def _messages(
-        self, endpoint: Endpoint, path: str, body: bytes, patience: float
+        self, endpoint: Endpoint, path: str, body: bytes, seconds: float
     ) -> Iterator[dict[str, Any]]:
         self._log_in(endpoint)
-        with self._asked(endpoint, "POST", path, body, patience=patience, stream=True) as reply:
-            while line := _read(endpoint, lambda: reply.readline(MAX_REPLY)):
+        with self._exchange(endpoint, "POST", path, body, seconds=seconds, stream=True) as reply:
+            while line := _read(endpoint, lambda: reply.readline(MAX_REPLY_BYTES)):
                 answer = json_object(endpoint, reply.status, line)
                 if reply.status != http.client.OK or "error" in answer:
                     raise refusal(reply.status, answer)
                 yield answer.get("result") or {}
 
     def put(self, key: bytes, value: bytes) -> dict[str, Any]:
-        """Write one key. ``OutcomeUnknown`` means that the write may or may not take effect."""
+        """Write one key. Raises OutcomeUnknown if the write may or may not have taken effect."""
         return self.write("/v3/kv/put", {"key": _base64(key), "value": _base64(value)})
 
     def get(self, key: bytes, *, serializable: bool = False) -> bytes | None:
-        """Read one key; None when it is not there. A serializable read may be stale."""
+        """Return a key's value, or None if it does not exist. A serializable read may be stale."""
         body = {"key": _base64(key), "serializable": serializable}
         kvs = self.read("/v3/kv/range", body).get("kvs", [])
         return base64.b64decode(kvs[0].get("value", "")) if kvs else None
 
     def status(self) -> dict[str, Any]:
-        """Return the state of the first endpoint itself, as etcd's StatusResponse in JSON."""
+        """Return the first endpoint's status, as etcd's StatusResponse in JSON."""
         return self._post(self._first, "/v3/maintenance/status", {})
 
     def health(self) -> tuple[bool, str]:
-        """Ask the first endpoint whether it can serve; the text is the reason when it can't."""
+        """Return whether the first endpoint is healthy and, if not, the reason."""
         status, body = self._request(self._first, "GET", "/health", None)
         answer = json_object(self._first, status, body)
         return answer.get("health") == "true", str(answer.get("reason", ""))
@@ -141,60 +151,60 @@ class SyncClient:
         return json_object(self._first, status, body)
 
     def get_text(self, path: str) -> str:
-        """GET a text from the first endpoint, as its metrics are. Raises WrongAnswer for any other status."""
+        """GET text, such as metrics, from the first endpoint. Raises WrongAnswer unless the status is 200."""
         status, body = self._request(self._first, "GET", path, None)
         if status != http.client.OK:
             raise WrongAnswer(f"{self._first.url}{path}: HTTP {status}", status)
         return body.decode("utf-8", "replace")
 
     def post_json(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
-        """POST to the first endpoint; raises ``Refused`` for an error of the API."""
+        """POST to the first endpoint. Raises Refused for an API error."""
         return self._post(self._first, path, body)
 
     def compact(self, revision: int, *, physical: bool = False) -> dict[str, Any]:
-        """Let history before ``revision`` go; ``physical`` waits until it is gone on that member."""
+        """Discard the history before ``revision``. With ``physical``, wait until the member has freed it."""
         return self.write("/v3/kv/compaction", {"revision": revision, "physical": physical})
 
     def alarms(self) -> list[tuple[int, str]]:
-        """Return (member, alarm) of every alarm that is raised."""
+        """Return the active alarms as (member id, alarm)."""
         answer = self.read("/v3/maintenance/alarm", {})
         return [(int(a.get("memberID", 0)), str(a.get("alarm", "NONE"))) for a in answer.get("alarms", [])]
 
     def disarm(self, member: int, alarm: str) -> None:
-        """Clear one alarm; nothing happens when it is not raised."""
+        """Clear one alarm, if it is active."""
         body = {"action": "DEACTIVATE", "memberID": str(member), "alarm": alarm}
         self.write("/v3/maintenance/alarm", body)
 
     def members(self, *, serializable: bool = False) -> list[dict[str, Any]]:
-        """Return the members as in etcd's API; a serializable list is what one member knows."""
+        """Return the members in etcd's JSON format. A serializable list is one member's view."""
         body = {"linearizable": not serializable}
         members: list[dict[str, Any]] = self.read("/v3/cluster/member/list", body).get("members", [])
         return members
 
     def change_members(self, verb: str, body: dict[str, Any]) -> dict[str, Any]:
-        """Let the cluster ``add``, ``remove``, ``update`` or ``promote`` a member; see etcd's API."""
+        """Send etcd's request to ``add``, ``remove``, ``update`` or ``promote`` a member."""
         return self.write(f"/v3/cluster/member/{verb}", body)
 
     def backup(self, write: Callable[[bytes], object]) -> int:
-        """Hand a backup of the first endpoint that can be reached to ``write``, piece by piece.
+        """Pass a backup from the first reachable endpoint to ``write`` in chunks, and return its size.
 
-        The last piece is the SHA-256 of those before; it was checked. Return the size of all pieces.
-        Raises WrongAnswer when the stream ends early or was changed on its way.
+        The last chunk is the verified SHA-256 of the others. Raises WrongAnswer if the stream is truncated or
+        corrupt.
         """
         call = self._call(repeatable=True)
         while True:
             try:
                 return self._backup(call.endpoint, write)
-            except Unreachable as error:  # any other one may come when pieces were handed over
+            except Unreachable as error:  # other errors may occur after chunks were written
                 call.after(error, 0.0)
 
     def _backup(self, endpoint: Endpoint, write: Callable[[bytes], object]) -> int:
-        from hashlib import sha256  # it takes a while to import, and no other call needs it
+        from hashlib import sha256  # slow to import, and needed only here
 
         hashed, held, size = sha256(), b"", 0
         self._log_in(endpoint)
-        with self._asked(endpoint, "POST", "/v3/maintenance/snapshot", b"{}") as reply:
-            while line := _read(endpoint, lambda: reply.readline(MAX_REPLY)):
+        with self._exchange(endpoint, "POST", "/v3/maintenance/snapshot", b"{}") as reply:
+            while line := _read(endpoint, lambda: reply.readline(MAX_REPLY_BYTES)):
                 answer = json_object(endpoint, reply.status, line)
                 if reply.status != http.client.OK or "error" in answer:
                     raise refusal(reply.status, answer)
@@ -203,48 +213,46 @@ class SyncClient:
                 held = _blob(endpoint, answer)
                 size += len(held)
         if held != hashed.digest():
-            raise WrongAnswer(f"{endpoint.url}: the backup came incomplete or damaged")
+            raise WrongAnswer(f"{endpoint.url}: the backup is incomplete or corrupt")
         write(held)
         return size
 
     def _call(self, *, repeatable: bool) -> Call:
-        """Each endpoint once, without a wait between them."""
-        return Call(self._endpoints, self._clock() + self._patience, repeatable=repeatable, rounds=1)
+        """Return a retry state that tries each endpoint once, without backoff."""
+        return Call(self._endpoints, self._clock() + self._response_timeout, repeatable=repeatable, rounds=1)
 
-    def _answer(
-        self, call: Call, path: str, body: dict[str, Any], *, forever: bool = False
-    ) -> dict[str, Any]:
+    def _send(self, call: Call, path: str, body: dict[str, Any], *, forever: bool = False) -> dict[str, Any]:
         while True:
-            patience = math.inf if forever else call.patience(self._clock())
+            seconds = math.inf if forever else call.attempt_timeout(self._clock())
             try:
-                return self._post(call.endpoint, path, body, patience)
+                return self._post(call.endpoint, path, body, seconds)
             except RaftKvError as error:
                 call.after(error, self._clock())
 
     def _post(
-        self, endpoint: Endpoint, path: str, body: dict[str, Any], patience: float | None = None
+        self, endpoint: Endpoint, path: str, body: dict[str, Any], seconds: float | None = None
     ) -> dict[str, Any]:
         if self._token is None:
             self._log_in(endpoint)
         try:
-            return self._post_once(endpoint, path, body, patience)
+            return self._post_once(endpoint, path, body, seconds)
         except Refused as error:
-            if self._login is None or str(error) not in TOKEN_IS_OVER:
+            if self._login is None or str(error) not in TOKEN_EXPIRED:
                 raise
             self._log_in(endpoint)
-            return self._post_once(endpoint, path, body, patience)
+            return self._post_once(endpoint, path, body, seconds)
 
     def _post_once(
-        self, endpoint: Endpoint, path: str, body: dict[str, Any], patience: float | None = None
+        self, endpoint: Endpoint, path: str, body: dict[str, Any], seconds: float | None = None
     ) -> dict[str, Any]:
-        status, raw = self._request(endpoint, "POST", path, json.dumps(body).encode(), patience)
+        status, raw = self._request(endpoint, "POST", path, json.dumps(body).encode(), seconds)
         answer = json_object(endpoint, status, raw)
         if status != http.client.OK:
             raise refusal(status, answer)
         return answer
 
     def _log_in(self, endpoint: Endpoint) -> None:
-        """Get a new token for the user, if there is one and the cluster wants tokens. Raises Refused."""
+        """Get a new token, if there is a login and authentication is enabled. Raises Refused."""
         if self._login is None:
             return
         name, password = self._login
@@ -260,33 +268,33 @@ class SyncClient:
         self._token = str(answer.get("token", ""))
 
     def _request(
-        self, endpoint: Endpoint, method: str, path: str, body: bytes | None, patience: float | None = None
+        self, endpoint: Endpoint, method: str, path: str, body: bytes | None, seconds: float | None = None
     ) -> tuple[int, bytes]:
-        with self._asked(endpoint, method, path, body, patience=patience) as reply:
-            raw = _read(endpoint, lambda: reply.read(MAX_REPLY + 1))
-        if len(raw) > MAX_REPLY:
-            raise WrongAnswer(f"{endpoint.url}: the reply is larger than {MAX_REPLY} bytes")
+        with self._exchange(endpoint, method, path, body, seconds=seconds) as reply:
+            raw = _read(endpoint, lambda: reply.read(MAX_REPLY_BYTES + 1))
+        if len(raw) > MAX_REPLY_BYTES:
+            raise WrongAnswer(f"{endpoint.url}: the response exceeds {MAX_REPLY_BYTES} bytes")
         return reply.status, raw
 
     @contextmanager
-    def _asked(
+    def _exchange(
         self,
         endpoint: Endpoint,
         method: str,
         path: str,
         body: bytes | None,
         *,
-        patience: float | None = None,
+        seconds: float | None = None,
         stream: bool = False,
     ) -> Iterator[http.client.HTTPResponse]:
-        """Send a request and lend its reply; connection and reply are closed at the end.
+        """Send a request and yield its response; close the connection afterwards.
 
-        ``patience`` in seconds bounds each wait for a part of the answer, of a stream only the first one.
+        ``seconds`` is the timeout in seconds of each read, or for a stream of the first one only.
         """
         if self._watcher is not None and path not in WITH_PASSWORD:
             self._watcher(f"{endpoint.url}{path}", body or b"")
         connection = self._connection(endpoint)
-        headers = {**_JSON, **(_LEADER_NEEDED if stream else {})}
+        headers = {**_JSON, **(_REQUIRE_LEADER if stream else {})}
         if self._token:
             headers["Authorization"] = self._token
 
@@ -301,14 +309,14 @@ class SyncClient:
                 reason = handshake_failure(error) if endpoint.scheme == "https" else ""
                 raise Unreachable(f"{endpoint.url}: {reason or error.strerror or error}") from error
             connected = connection.sock
-            _limit(connected, self._patience if patience is None else patience)
+            _set_timeout(connected, self._response_timeout if seconds is None else seconds)
             with closing(_read(endpoint, ask)) as reply:
                 if stream:
-                    _limit(connected, math.inf)
+                    _set_timeout(connected, math.inf)
                 yield reply
 
     def _connection(self, endpoint: Endpoint) -> http.client.HTTPConnection:
-        """Return a connection that is not made yet."""
+        """Return an unopened connection."""
         if endpoint.scheme == "http":
             return http.client.HTTPConnection(endpoint.host, endpoint.port, timeout=self._timeout)
         return http.client.HTTPSConnection(
@@ -316,14 +324,14 @@ class SyncClient:
         )
 
 
-def _limit(connected: socket.socket, seconds: float) -> None:
-    """Bound each wait on a connection; where there is no bound, the kernel asks whether it still stands."""
+def _set_timeout(connected: socket.socket, seconds: float) -> None:
+    """Set a socket's timeout. Without one, enable TCP keepalive to detect a dead connection."""
     connected.settimeout(None if seconds == math.inf else seconds)
     connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, seconds == math.inf)
 
 
 def _read(endpoint: Endpoint, read: Callable[[], T]) -> T:
-    """Do something on a connection on which a request was sent: what goes wrong leaves it in doubt."""
+    """Run I/O on a connection on which a request was sent, translating failures into NoAnswer."""
     try:
         return read()
     except (OSError, http.client.HTTPException) as error:
@@ -337,8 +345,67 @@ def _blob(endpoint: Endpoint, answer: dict[str, Any]) -> bytes:
     try:
         return base64.b64decode(answer["result"].get("blob", ""), validate=True)
     except (KeyError, AttributeError, TypeError, ValueError):
-        raise WrongAnswer(f"{endpoint.url}: what came is no backup") from None
+        raise WrongAnswer(f"{endpoint.url}: the response is not a backup") from None
 
 
 def _base64(data: bytes) -> str:
     return base64.b64encode(data).decode("ascii")
+
+
+def watch(client: SyncClient, request: Message, pause: Callable[[float], object]) -> Iterator[Message]:
+    """Yield the JSON responses of the watch that ``request``, a WatchCreateRequest, describes.
+
+    After a lost connection, it resumes after the last complete response. Raises Compacted, WatchCanceled, and
+    the errors of ``reconnecting``.
+    """
+    start = int(request.get("start_revision", 0))
+
+    def begin() -> Iterator[Message]:
+        nonlocal start
+        body = {"create_request": {**request, "start_revision": str(start)}}
+        for reply in client.stream("/v3/watch", body):
+            _raise_if_cancelled(reply)
+            start = _next_revision(reply, start)
+            yield reply
+
+    return reconnecting(begin, pause, begun=False)
+
+
+def reconnecting(
+    begin: Callable[[], Iterator[Message]], pause: Callable[[float], object], *, begun: bool
+) -> Iterator[Message]:
+    """Yield the messages of a stream, and reopen it with ``begin`` whenever it is lost.
+
+    ``pause`` sleeps between attempts. Permanent errors are raised, and so is any error before the stream has
+    ``begun``.
+    """
+    failures = 0
+    while True:
+        try:
+            for message in begin():
+                begun, failures = True, 0
+                yield message
+            raise NoAnswer("the member ended the stream")
+        except RaftKvError as error:
+            if not begun or not is_transient(error):
+                raise
+        pause(backoff(failures))
+        failures += 1
+
+
+def _raise_if_cancelled(reply: Message) -> None:
+    oldest = int(reply.get("compact_revision", 0))
+    if oldest or reply.get("cancel_reason") == COMPACTED:
+        raise Compacted(400, 11, COMPACTED, oldest)
+    if reply.get("canceled"):
+        raise WatchCanceled(str(reply.get("cancel_reason") or "the server ended the watch"))
+
+
+def _next_revision(reply: Message, start: int) -> int:
+    """Return the start revision with which a new watch neither misses nor repeats an event."""
+    if events := reply.get("events"):
+        # after a fragment, more events of the same revision may follow
+        return int(events[-1]["kv"]["mod_revision"]) + (not reply.get("fragment"))
+    if reply.get("created") and start:
+        return start  # the requested history has not arrived yet
+    return max(start, int(reply.get("header", {}).get("revision", 0)) + 1)

@@ -1,4 +1,4 @@
-"""Transactions: guards, and what is done if they hold or not, all at one revision."""
+"""Transactions: conditions, and two lists of operations of which one runs atomically."""
 
 from typing import Self
 
@@ -8,33 +8,33 @@ from raftkv.schema.kv import Compare, RequestOp, TxnRequest, TxnResponse
 
 
 class Txn:
-    """A txn in the making: ``await client.txn().when(...).then(...).otherwise(...).commit()``."""
+    """A transaction builder: ``await client.txn().when(...).then(...).otherwise(...).commit()``."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
         self._request = TxnRequest()
 
     def when(self, *guards: Compare) -> Self:
-        """Add guards, made by ``compare``. All have to hold; without any they do."""
+        """Add conditions from ``compare``. The transaction succeeds if all of them hold."""
         self._request.compare.extend(guards)
         return self
 
     def then(self, *ops: RequestOp) -> Self:
-        """Add operations, made by ``ops``, for when the guards hold."""
+        """Add operations from ``ops`` to run if all conditions hold."""
         self._request.success.extend(ops)
         return self
 
     def otherwise(self, *ops: RequestOp) -> Self:
-        """Add operations for when a guard does not hold."""
+        """Add operations to run if a condition fails."""
         self._request.failure.extend(ops)
         return self
 
     def as_op(self) -> RequestOp:
-        """Return the txn as an operation of another one."""
+        """Return this transaction as an operation, to nest it in another."""
         return RequestOp(request_txn=self._request)
 
     async def commit(self) -> Committed:
-        """Send it. Raises OutcomeUnknown when it may have taken effect, unless it only reads."""
+        """Execute the transaction. Unless it only reads, this may raise OutcomeUnknown."""
         ops = [*self._request.success, *self._request.failure]
         only_reads = all(op.request_range is not None for op in ops)
         reply = await self._http.call("/v3/kv/txn", self._request, TxnResponse, repeatable=only_reads)

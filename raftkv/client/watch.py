@@ -1,22 +1,20 @@
-"""Watches: every change of a range, in order, without a gap and without a double."""
+"""Watches, which deliver every change of a key range in order and exactly once."""
 
 from dataclasses import dataclass
 
+from raftkv.client.errors import COMPACTED, Compacted, WatchCanceled, WrongAnswer
 from raftkv.client.http import Http
-from raftkv.client.outcome import Compacted, WatchCanceled, WrongAnswer
 from raftkv.client.subscription import Subscription
 from raftkv.schema import watch as wire
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.watch import EventType, WatchCreateRequest, WatchRequest, WatchResponse
 
-COMPACTED = "etcdserver: mvcc: required revision has been compacted"
-
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One change of one key. ``kv`` of a deletion has only the key and the revision.
+    """One change of one key. For a deletion, ``kv`` has only the key and the revision.
 
-    ``prev_kv``: the pair before, if the watch asked for it, there was one and it is not compacted away.
+    ``prev_kv`` is the previous pair, if it was requested, existed, and has not been compacted.
     """
 
     type: EventType
@@ -30,12 +28,12 @@ class Event:
 
     @property
     def value(self) -> bytes:
-        """The value it was given; empty for a deletion."""
+        """The new value; empty for a deletion."""
         return self.kv.value
 
     @property
     def revision(self) -> int:
-        """The revision of the change; changes of one txn share it."""
+        """The revision of the change. All changes of one transaction share it."""
         return self.kv.mod_revision
 
     @property
@@ -45,50 +43,50 @@ class Event:
 
 
 class Position:
-    """How far a watch has come, and what its replies mean. No input or output.
+    """The position of a watch in the store's history, updated from its responses. Does no I/O.
 
-    A stream is only ever left at the end of a revision: etcd never splits one over two replies but for
-    fragments, and the fragments of a reply are held back until the last one is there.
+    A stream is resumed only at a revision boundary. etcd splits a revision only across fragments, and those
+    are buffered until the last one arrives.
     """
 
     def __init__(self, request: WatchCreateRequest) -> None:
-        self._wanted = request
-        self._held: list[wire.Event] = []
+        self._request = request
+        self._fragments: list[wire.Event] = []
         self._cluster = 0
         self.started = False
         self.next_revision = max(request.start_revision, 0)
-        """Everything before it was given out; 0 = from when the watch begins."""
+        """All events before this revision were delivered; 0 means that the watch starts at the present."""
 
     def request(self) -> WatchRequest:
-        """Begin a stream; return the request that goes on where the last one ended."""
-        self._held = []
+        """Return the request that opens a stream where the last one ended."""
+        self._fragments = []
         self.started = False
-        wanted = self._wanted
+        original = self._request
         create = WatchCreateRequest(
-            key=wanted.key,
-            range_end=wanted.range_end,
+            key=original.key,
+            range_end=original.range_end,
             start_revision=self.next_revision,
             progress_notify=True,
-            filters=wanted.filters,
-            prev_kv=wanted.prev_kv,
+            filters=original.filters,
+            prev_kv=original.prev_kv,
             fragment=True,
         )
         return WatchRequest(create_request=create)
 
     def take(self, reply: WatchResponse) -> list[Event]:
-        """Return the events that are complete with this reply.
+        """Return the events that this response completes.
 
-        Raises Compacted (with the oldest revision left), WatchCanceled, and WrongAnswer for a reply of
-        another cluster or of a revision that was given out.
+        Raises Compacted, WatchCanceled, or WrongAnswer for a response from another cluster or with a revision
+        that was already delivered.
         """
         self._check_cluster(reply)
         if reply.canceled:
             raise _end_of(reply)
-        self._held.extend(reply.events)
+        self._fragments.extend(reply.events)
         if reply.fragment:
             return []
-        events = [_event(event) for event in self._held]
-        self._held = []
+        events = [_event(event) for event in self._fragments]
+        self._fragments = []
         if events:
             self._move_past(events)
         elif reply.header is not None and reply.watch_id >= 0:
@@ -105,11 +103,11 @@ class Position:
     def _move_past(self, events: list[Event]) -> None:
         revisions = [event.revision for event in events]
         if revisions != sorted(revisions) or revisions[0] < self.next_revision:
-            raise WrongAnswer(f"an event of revision {min(revisions)} behind those before it")
+            raise WrongAnswer(f"an event of revision {min(revisions)} arrived out of order")
         self.next_revision = revisions[-1] + 1
 
     def _note_progress(self, revision: int) -> None:
-        """Note that no event up to ``revision`` is still to come: the watch began, or is in step."""
+        """Record that no event up to ``revision`` is outstanding."""
         begins_here = self.next_revision == 0
         if self.started or begins_here:
             self.next_revision = max(self.next_revision, revision + 1)
@@ -128,7 +126,7 @@ def _end_of(reply: WatchResponse) -> Exception:
 
 
 class Watch(Subscription[WatchResponse, Event]):
-    """The events of a watch, one by one: ``async for event in watch``."""
+    """An iterator over the events of a watch: ``async for event in watch``."""
 
     def __init__(self, http: Http, request: WatchCreateRequest) -> None:
         self._position = Position(request)
@@ -136,8 +134,9 @@ class Watch(Subscription[WatchResponse, Event]):
 
     @property
     def next_revision(self) -> int:
-        """The ``start_revision`` with which another watch would miss nothing of what was not taken yet.
+        """The ``start_revision`` for a new watch that misses none of the unread events.
 
-        In the middle of a txn's events it is still the txn's revision: what was taken of it comes again.
+        In the middle of a transaction's events it is that transaction's revision, so the events already read
+        would repeat.
         """
         return self._items[0].revision if self._items else self._position.next_revision

@@ -1,4 +1,4 @@
-"""A client of each system, and keys that no other test uses."""
+"""Fixtures: a client of each system, and a key prefix per test."""
 
 from collections.abc import AsyncIterator, Iterator
 from itertools import count
@@ -28,5 +28,5 @@ async def client(urls: list[str]) -> AsyncIterator[Client]:
 
 @pytest.fixture
 def name() -> str:
-    """The beginning of the test's own keys."""
+    """A key prefix that no other test uses."""
     return f"test-{next(_numbers)}/"

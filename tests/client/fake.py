@@ -1,4 +1,4 @@
-"""A member that does what a test tells it: answers, is silent, hangs up at any byte."""
+"""A scriptable fake member that can respond, stay silent, or disconnect at any byte."""
 
 import asyncio
 import json
@@ -9,15 +9,15 @@ from typing import Any, NamedTuple
 HEADER = {"cluster_id": "7", "member_id": "1", "revision": "5", "raft_term": "2"}
 
 
-class Asked(NamedTuple):
-    """A request that came in."""
+class Request(NamedTuple):
+    """A received request."""
 
     path: str
     body: dict[str, Any]
 
 
 class Reply:
-    """Where an answer goes. ``cut`` bytes are sent at most, then the connection ends."""
+    """Writes a response, and closes the connection after ``cut`` bytes."""
 
     def __init__(self, writer: asyncio.StreamWriter, cut: int | None) -> None:
         self._writer = writer
@@ -55,22 +55,22 @@ class Reply:
         await self.send(b"0\r\n\r\n")
 
 
-Act = Callable[[Asked, Reply], Awaitable[None]]
+Handler = Callable[[Request, Reply], Awaitable[None]]
 
 
 class Member:
-    """A listening member. ``act`` answers each request; it may be replaced at any time."""
+    """A fake member. ``handler`` handles each request, and may be replaced at any time."""
 
-    def __init__(self, act: Act) -> None:
-        self.act = act
-        self.asked: list[Asked] = []
+    def __init__(self, handler: Handler) -> None:
+        self.handler = handler
+        self.received: list[Request] = []
         self.cut: int | None = None
         self.url = ""
         self._tasks: set[asyncio.Task[None]] = set()
 
     @property
     def paths(self) -> list[str]:
-        return [asked.path for asked in self.asked]
+        return [received.path for received in self.received]
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator["Member"]:
@@ -97,36 +97,36 @@ class Member:
                     int(f.partition(":")[2]) for f in fields if f.lower().startswith("content-length")
                 )
                 body = await reader.readexactly(length)
-                asked = Asked(fields[0].split()[1], json.loads(body))
-                self.asked.append(asked)
-                await self.act(asked, Reply(writer, self.cut))
+                received = Request(fields[0].split()[1], json.loads(body))
+                self.received.append(received)
+                await self.handler(received, Reply(writer, self.cut))
         except (ConnectionError, asyncio.IncompleteReadError):
             pass
         finally:
             writer.close()
 
 
-async def succeeds(asked: Asked, reply: Reply) -> None:
+async def succeeds(received: Request, reply: Reply) -> None:
     await reply.json({"header": HEADER})
 
 
-async def hangs_up(asked: Asked, reply: Reply) -> None:
+async def disconnects(received: Request, reply: Reply) -> None:
     raise ConnectionAbortedError
 
 
-async def is_silent(asked: Asked, reply: Reply) -> None:
+async def is_silent(received: Request, reply: Reply) -> None:
     await asyncio.Event().wait()
 
 
-def refuses(message: str, code: int = 14, status: int = 503) -> Act:
-    async def act(asked: Asked, reply: Reply) -> None:
+def refuses(message: str, code: int = 14, status: int = 503) -> Handler:
+    async def handler(received: Request, reply: Reply) -> None:
         await reply.refuse(message, code, status)
 
-    return act
+    return handler
 
 
-def answers(text: str, status: int = 200, headers: str = "") -> Act:
-    async def act(asked: Asked, reply: Reply) -> None:
+def answers(text: str, status: int = 200, headers: str = "") -> Handler:
+    async def handler(received: Request, reply: Reply) -> None:
         await reply.text(text, status, headers)
 
-    return act
+    return handler

@@ -11,12 +11,12 @@ START_SECONDS = 60.0
 
 
 @contextmanager
-def etcd(folder: Path, *flags: str) -> Iterator[list[str]]:
+def etcd(directory: Path, *flags: str) -> Iterator[list[str]]:
     """Run a single etcd member and yield its client URLs."""
-    config = MemberConfig.on_free_ports("default", folder / "data")
+    config = MemberConfig.on_free_ports("default", directory / "data")
     command = [bundled_etcd() or find_etcd(), *config.flags([config])]
     member = MemberChild(
-        "etcd", [*command, "--unsafe-no-fsync", "--log-level", "error", *flags], folder / "log"
+        "etcd", [*command, "--unsafe-no-fsync", "--log-level", "error", *flags], directory / "log"
     )
     try:
         member.wait_ready(lambda: is_healthy(config.client_url), START_SECONDS)
@@ -26,9 +26,9 @@ def etcd(folder: Path, *flags: str) -> Iterator[list[str]]:
 
 
 @contextmanager
-def raftkv(folder: Path, *flags: str) -> Iterator[list[str]]:
+def raftkv(directory: Path, *flags: str) -> Iterator[list[str]]:
     """Run three raftkv members and yield their client URLs."""
-    cluster = LocalCluster.open_or_create(folder / "cluster", 3, free_ports(6), flags)
+    cluster = LocalCluster.open_or_create(directory / "cluster", 3, free_ports(6), flags)
     cluster.up()
     try:
         yield [member.client_url for member in cluster.layout.members]

@@ -1,4 +1,4 @@
-"""Calls to members that fail in every way: what is sent again, where, and what the caller is told."""
+"""Calls to failing members: which requests are retried, where, and which error the caller gets."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -18,9 +18,19 @@ from raftkv.client import (
     ops,
 )
 from raftkv.lab.cluster import free_ports
-from tests.client.fake import Act, Asked, Member, Reply, answers, hangs_up, is_silent, refuses, succeeds
+from tests.client.fake import (
+    Handler,
+    Member,
+    Reply,
+    Request,
+    answers,
+    disconnects,
+    is_silent,
+    refuses,
+    succeeds,
+)
 
-Start = Callable[[Act], Awaitable[Member]]
+Start = Callable[[Handler], Awaitable[Member]]
 
 NOTHING_HAPPENED = [
     refuses("etcdserver: no leader"),
@@ -28,7 +38,7 @@ NOTHING_HAPPENED = [
     refuses("raft proposal dropped", 2, 500),
 ]
 IN_DOUBT = [
-    hangs_up,
+    disconnects,
     refuses("etcdserver: request timed out"),
     refuses("context deadline exceeded", 4, 504),
     refuses("etcdserver: server stopped"),
@@ -38,11 +48,11 @@ IN_DOUBT = [
 
 @pytest.fixture
 async def start() -> AsyncIterator[Start]:
-    """Start members; they end with the test."""
+    """Start fake members that stop at the end of the test."""
     async with AsyncExitStack() as stack:
 
-        async def begin(act: Act) -> Member:
-            return await stack.enter_async_context(Member(act).serving())
+        async def begin(handler: Handler) -> Member:
+            return await stack.enter_async_context(Member(handler).serving())
 
         yield begin
 
@@ -51,24 +61,24 @@ def closed_url() -> str:
     return f"http://127.0.0.1:{free_ports(1)[0]}"
 
 
-async def test_a_write_goes_on_when_no_connection_could_be_made(start: Start) -> None:
+async def test_write_fails_over_if_the_connection_is_refused(start: Start) -> None:
     member = await start(succeeds)
     async with Client([closed_url(), member.url]) as client:
         assert (await client.put("k", "v")).revision == 5
-    assert member.asked == [Asked("/v3/kv/put", {"key": "aw==", "value": "dg=="})]
+    assert member.received == [Request("/v3/kv/put", {"key": "aw==", "value": "dg=="})]
 
 
-@pytest.mark.parametrize("act", NOTHING_HAPPENED)
-async def test_a_write_goes_on_when_the_member_did_certainly_not_propose_it(start: Start, act: Act) -> None:
-    first, second = await start(act), await start(succeeds)
+@pytest.mark.parametrize("handler", NOTHING_HAPPENED)
+async def test_write_fails_over_if_it_was_not_proposed(start: Start, handler: Handler) -> None:
+    first, second = await start(handler), await start(succeeds)
     async with Client([first.url, second.url]) as client:
         await client.put("k", "v")
     assert (first.paths, second.paths) == (["/v3/kv/put"], ["/v3/kv/put"])
 
 
-@pytest.mark.parametrize("act", IN_DOUBT)
-async def test_a_write_that_may_have_happened_is_never_sent_again(start: Start, act: Act) -> None:
-    first, second = await start(act), await start(succeeds)
+@pytest.mark.parametrize("handler", IN_DOUBT)
+async def test_write_that_may_have_happened_is_never_resent(start: Start, handler: Handler) -> None:
+    first, second = await start(handler), await start(succeeds)
     async with Client([first.url, second.url]) as client:
         for write in (
             lambda: client.put("k", "v"),
@@ -81,13 +91,13 @@ async def test_a_write_that_may_have_happened_is_never_sent_again(start: Start, 
             client._http.endpoints.first = 0
             with pytest.raises(OutcomeUnknown, match="the write may have happened"):
                 await write()
-    assert len(first.asked) == 6
-    assert second.asked == []
+    assert len(first.received) == 6
+    assert second.received == []
 
 
-@pytest.mark.parametrize("act", IN_DOUBT + NOTHING_HAPPENED)
-async def test_a_read_goes_on_whatever_happened(start: Start, act: Act) -> None:
-    first, second = await start(act), await start(succeeds)
+@pytest.mark.parametrize("handler", IN_DOUBT + NOTHING_HAPPENED)
+async def test_read_fails_over_after_any_transient_failure(start: Start, handler: Handler) -> None:
+    first, second = await start(handler), await start(succeeds)
     async with Client([first.url, second.url]) as client:
         for read in (
             lambda: client.get("k"),
@@ -98,36 +108,36 @@ async def test_a_read_goes_on_whatever_happened(start: Start, act: Act) -> None:
             client._http.endpoints.first = 0
             await read()
     assert first.paths == second.paths
-    assert len(first.asked) == 4
+    assert len(first.received) == 4
 
 
-async def test_a_connection_that_was_used_before_makes_no_difference(start: Start) -> None:
-    """HTTP libraries like to repeat a request whose kept connection turns out to be closed."""
+async def test_write_on_a_reused_connection_is_not_resent(start: Start) -> None:
+    """HTTP libraries tend to resend a request if its pooled connection turns out to be closed."""
     member = await start(succeeds)
     async with Client([member.url]) as client:
         await client.put("k", "1")
-        member.act = hangs_up
+        member.handler = disconnects
         with pytest.raises(OutcomeUnknown):
             await client.put("k", "2")
-        assert len(member.asked) == 2
-        member.act = succeeds
+        assert len(member.received) == 2
+        member.handler = succeeds
         await client.put("k", "3")
 
 
 @pytest.mark.parametrize("cut", [0, 1, 20, 60, 120])
-async def test_an_answer_that_is_cut_off_is_no_answer(start: Start, cut: int) -> None:
+async def test_truncated_response_counts_as_no_response(start: Start, cut: int) -> None:
     first, second = await start(succeeds), await start(succeeds)
     first.cut = cut
     async with Client([first.url, second.url]) as client:
         await client.get("k")
-        assert len(second.asked) == 1
+        assert len(second.received) == 1
         client._http.endpoints.first = 0
         with pytest.raises(OutcomeUnknown):
             await client.put("k", "v")
-    assert len(second.asked) == 1
+    assert len(second.received) == 1
 
 
-async def test_a_refusal_is_final(start: Start) -> None:
+async def test_rejected_request_is_not_retried(start: Start) -> None:
     first, second = await start(refuses("etcdserver: key is not provided", 3, 400)), await start(succeeds)
     async with Client([first.url, second.url]) as client:
         with pytest.raises(Refused, match="key is not provided"):
@@ -135,10 +145,10 @@ async def test_a_refusal_is_final(start: Start) -> None:
         client._http.endpoints.first = 0
         with pytest.raises(Refused, match="key is not provided"):
             await client.get("")
-    assert second.asked == []
+    assert second.received == []
 
 
-async def test_a_silent_member_costs_a_read_half_of_its_time_and_leaves_a_write_in_doubt(
+async def test_silent_member_delays_a_read_and_makes_a_write_unknown(
     start: Start,
 ) -> None:
     first, second = await start(is_silent), await start(succeeds)
@@ -150,7 +160,7 @@ async def test_a_silent_member_costs_a_read_half_of_its_time_and_leaves_a_write_
     assert (first.paths, second.paths) == (["/v3/kv/range", "/v3/kv/put"], ["/v3/kv/range"])
 
 
-async def test_a_call_gives_up_in_time(start: Start) -> None:
+async def test_call_gives_up_at_its_timeout(start: Start) -> None:
     silent = await start(is_silent)
     async with Client([silent.url], timeout=0.3) as client:
         with pytest.raises(NoAnswer):
@@ -164,52 +174,52 @@ async def test_a_call_gives_up_in_time(start: Start) -> None:
     async with Client([no_leader.url], timeout=0.3) as client:
         with pytest.raises(Refused, match="no leader"):
             await client.put("k", "v")
-    assert len(no_leader.asked) > 1
+    assert len(no_leader.received) > 1
 
 
-async def test_a_call_waits_for_a_leader(start: Start) -> None:
+async def test_call_waits_for_a_leader(start: Start) -> None:
     member = await start(refuses("etcdserver: no leader"))
     async with Client([member.url]) as client:
         writing = asyncio.create_task(client.put("k", "v"))
-        while len(member.asked) < 3:
+        while len(member.received) < 3:
             await asyncio.sleep(0.01)
-        member.act = succeeds
+        member.handler = succeeds
         await writing
 
 
-async def test_calls_stay_with_the_member_that_answers(start: Start) -> None:
-    first, second = await start(hangs_up), await start(succeeds)
+async def test_calls_stay_with_the_member_that_responds(start: Start) -> None:
+    first, second = await start(disconnects), await start(succeeds)
     async with Client([first.url, second.url]) as client:
         for _ in range(5):
             await client.get("k")
-    assert (len(first.asked), len(second.asked)) == (1, 5)
+    assert (len(first.received), len(second.received)) == (1, 5)
 
 
 @pytest.mark.parametrize(
-    ("act", "of_a_write"),
+    ("handler", "write_error"),
     [
         (answers("Not Found", 404), WrongAnswer),
         (answers("moved", 301, "Location: /x\r\n"), OutcomeUnknown),
         (answers("<html>please log in</html>"), OutcomeUnknown),
     ],
 )
-async def test_what_is_no_member_is_said_to_be_none(
-    start: Start, act: Act, of_a_write: type[Exception]
+async def test_response_from_another_service_is_reported(
+    start: Start, handler: Handler, write_error: type[Exception]
 ) -> None:
-    member = await start(act)
+    member = await start(handler)
     async with Client([member.url]) as client:
-        with pytest.raises(of_a_write, match="is this a member"):
+        with pytest.raises(write_error, match="is this a member"):
             await client.put("k", "v")
         with pytest.raises(WrongAnswer, match="is this a member"):
             await client.get("k")
-    assert len(member.asked) == 2
+    assert len(member.received) == 2
 
 
-async def test_a_reply_without_end_is_not_kept(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http, "MAX_REPLY", 1000)
+async def test_oversized_response_is_rejected(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(http, "MAX_REPLY_BYTES", 1000)
     member = await start(answers("x" * 2000))
     async with Client([member.url]) as client:
-        with pytest.raises(WrongAnswer, match="larger than 1000 bytes"):
+        with pytest.raises(WrongAnswer, match="exceeds 1000 bytes"):
             await client.get("k")
 
 
@@ -217,40 +227,40 @@ async def test_a_reply_without_end_is_not_kept(start: Start, monkeypatch: pytest
 
 
 class Leases:
-    """A member that grants leases of a second, numbered from 1, and notes what becomes of them."""
+    """A fake member that grants one-second leases, numbered from 1, and records their use."""
 
     def __init__(self) -> None:
         self.granted = 0
         self.ended: list[int] = []
         self.locks: list[int] = []
-        self.lock: Act = succeeds
-        self.keep_alive: Act = is_silent
+        self.lock: Handler = succeeds
+        self.keep_alive: Handler = is_silent
         self.ttl = 1
 
-    async def __call__(self, asked: Asked, reply: Reply) -> None:
-        match asked.path:
+    async def __call__(self, received: Request, reply: Reply) -> None:
+        match received.path:
             case "/v3/lease/grant":
                 self.granted += 1
                 await reply.json({"header": {}, "ID": str(self.granted), "TTL": str(self.ttl)})
             case "/v3/lease/revoke":
-                self.ended.append(int(asked.body["ID"]))
+                self.ended.append(int(received.body["ID"]))
                 await reply.json({"header": {}})
             case "/v3/lease/keepalive":
-                await self.keep_alive(asked, reply)
+                await self.keep_alive(received, reply)
             case "/v3/lock/lock":
-                self.locks.append(int(asked.body["lease"]))
-                await self.lock(asked, reply)
+                self.locks.append(int(received.body["lease"]))
+                await self.lock(received, reply)
             case path:
                 raise AssertionError(path)
 
 
-async def renews(asked: Asked, reply: Reply) -> None:
+async def renews(received: Request, reply: Reply) -> None:
     await reply.begin_stream()
-    await reply.result({"header": {}, "ID": asked.body["ID"], "TTL": "1"})
+    await reply.result({"header": {}, "ID": received.body["ID"], "TTL": "1"})
     await reply.end_stream()
 
 
-async def test_a_lease_that_is_not_renewed_is_lost_when_its_time_is_over(start: Start) -> None:
+async def test_lease_that_is_not_renewed_is_lost_after_its_ttl(start: Start) -> None:
     member = await start(Leases())
     clock = asyncio.get_running_loop().time
     async with Client([member.url]) as client:
@@ -262,7 +272,7 @@ async def test_a_lease_that_is_not_renewed_is_lost_when_its_time_is_over(start: 
     assert "/v3/lease/keepalive" in member.paths
 
 
-async def test_a_lease_that_nobody_can_renew_any_more_is_lost(
+async def test_lease_is_lost_if_its_renewal_task_crashes(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def fails(lease: Lease, now: float) -> bool:
@@ -277,9 +287,9 @@ async def test_a_lease_that_nobody_can_renew_any_more_is_lost(
         await lease.lost.wait()
 
 
-async def test_a_lease_is_renewed_at_another_member(start: Start) -> None:
+async def test_lease_renewal_fails_over(start: Start) -> None:
     leases, other = Leases(), Leases()
-    leases.ttl, leases.keep_alive, other.keep_alive = 3, hangs_up, renews
+    leases.ttl, leases.keep_alive, other.keep_alive = 3, disconnects, renews
     first, second = await start(leases), await start(other)
     async with Client([first.url, second.url]) as client:
         lease = await client.lease(3)
@@ -290,17 +300,15 @@ async def test_a_lease_is_renewed_at_another_member(start: Start) -> None:
 
 
 @pytest.mark.parametrize("lease_id", [0, 1])
-async def test_a_lease_that_may_be_someone_else_s_by_now_is_not_ended_again(
-    start: Start, lease_id: int
-) -> None:
-    """With an id of one's own: it may be gone, and granted anew to another client."""
+async def test_revocation_is_retried_only_if_the_server_chose_the_id(start: Start, lease_id: int) -> None:
+    """A chosen id may meanwhile have been granted to another client."""
     first, second = Leases(), Leases()
     first.ttl = 60
 
-    async def hangs_up_in_the_end(asked: Asked, reply: Reply) -> None:
-        await (hangs_up if asked.path == "/v3/lease/revoke" else first)(asked, reply)
+    async def disconnects_on_revoke(received: Request, reply: Reply) -> None:
+        await (disconnects if received.path == "/v3/lease/revoke" else first)(received, reply)
 
-    one, other = await start(hangs_up_in_the_end), await start(second)
+    one, other = await start(disconnects_on_revoke), await start(second)
     async with Client([one.url, other.url]) as client:
         lease = await client.lease(60, lease_id=lease_id)
         if lease_id:
@@ -311,20 +319,20 @@ async def test_a_lease_that_may_be_someone_else_s_by_now_is_not_ended_again(
     assert second.ended == ([] if lease_id else [1])
 
 
-async def test_a_lease_of_which_nothing_is_known_is_asked_for_again(start: Start) -> None:
-    first, second = await start(hangs_up), await start(Leases())
+async def test_grant_with_unknown_outcome_is_retried(start: Start) -> None:
+    first, second = await start(disconnects), await start(Leases())
     async with Client([first.url, second.url]) as client, client.lease(5) as lease:
         assert lease.id == 1
     assert first.paths == ["/v3/lease/grant"]
 
 
 @pytest.mark.parametrize(
-    "act", [*IN_DOUBT, refuses("etcdserver: request timed out", 2, 500), *NOTHING_HAPPENED]
+    "handler", [*IN_DOUBT, refuses("etcdserver: request timed out", 2, 500), *NOTHING_HAPPENED]
 )
-async def test_a_lock_in_doubt_is_asked_for_again_with_another_lease_only(start: Start, act: Act) -> None:
-    """The first lease is ended before, so that the first attempt can't get the lock any more."""
+async def test_lock_with_unknown_outcome_is_retried_with_a_new_lease(start: Start, handler: Handler) -> None:
+    """The first lease is revoked beforehand, so that the first attempt can no longer get the lock."""
     first, second = Leases(), Leases()
-    first.lock, second.granted = act, 100
+    first.lock, second.granted = handler, 100
     one, other = await start(first), await start(second)
     async with Client([one.url, other.url]) as client:
         async with client.lock("name") as held:
@@ -334,19 +342,19 @@ async def test_a_lock_in_doubt_is_asked_for_again_with_another_lease_only(start:
     assert (first.locks, second.locks) == ([1], [101])
 
 
-async def test_a_lock_is_not_waited_for_at_a_member_that_serves_no_more(
+async def test_lock_wait_leaves_a_member_that_stops_serving(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(http, "CHECK_SECONDS", 0.5)  # an answer may take as long, also on a busy machine
+    monkeypatch.setattr(http, "CHECK_SECONDS", 0.5)  # also the check's timeout, so allow for a busy machine
     checks: list[str] = []
     first, second = Leases(), Leases()
     first.lock, first.ttl, second.ttl = is_silent, 30, 30
 
-    async def loses_its_leader(asked: Asked, reply: Reply) -> None:
-        if asked.path != "/v3/kv/range":
-            await first(asked, reply)
+    async def loses_its_leader(received: Request, reply: Reply) -> None:
+        if received.path != "/v3/kv/range":
+            await first(received, reply)
         elif len(checks) < 3:
-            checks.append(asked.path)
+            checks.append(received.path)
             await reply.json({"header": {}})
         else:
             await reply.refuse("etcdserver: request timed out")
@@ -356,7 +364,7 @@ async def test_a_lock_is_not_waited_for_at_a_member_that_serves_no_more(
         assert (len(checks), len(second.locks)) == (3, 1)
 
 
-async def test_a_lock_that_is_refused_for_good_is_not_asked_for_again(start: Start) -> None:
+async def test_lock_is_not_retried_after_a_permanent_error(start: Start) -> None:
     leases = Leases()
     leases.lock = refuses("something that nobody has seen", 2, 500)
     member = await start(leases)

@@ -7,7 +7,7 @@ from raftkv.client.results import Committed, Deleted, Found, Written
 from raftkv.schema.kv import Compare, SortOrder, SortTarget
 
 
-async def test_a_key_that_was_written_is_read_until_it_is_deleted(client: Client, name: str) -> None:
+async def test_put_get_and_delete(client: Client, name: str) -> None:
     assert await client.get(name) is None
     first = await client.put(name, "one")
     second = await client.put(name, b"\xff\x00", prev_kv=True)
@@ -50,21 +50,21 @@ async def test_ranges_and_prefixes(client: Client, name: str) -> None:
     assert await keys(await client.get_prefix(name)) == ["b", "c"]
 
 
-async def test_a_prefix_that_ends_with_the_greatest_byte(client: Client, name: str) -> None:
+async def test_prefix_that_ends_with_0xff(client: Client, name: str) -> None:
     prefix = name.encode() + b"\xff\xff"
     await client.put(prefix + b"in")
     await client.put(name.encode() + b"\xffout")
     assert [kv.key for kv in (await client.get_prefix(prefix)).kvs] == [prefix + b"in"]
 
 
-async def test_everything_is_a_prefix_of_nothing(client: Client, name: str) -> None:
+async def test_empty_prefix_matches_all_keys(client: Client, name: str) -> None:
     await client.put(name)
     found = await client.get_prefix("")
     assert name.encode() in [kv.key for kv in found.kvs]
     assert found.count == (await client.get_range("")).count
 
 
-async def test_a_txn_does_one_thing_or_the_other(client: Client, name: str) -> None:
+async def test_txn_runs_one_of_its_branches(client: Client, name: str) -> None:
     async def create(value: str) -> Committed:
         txn = client.txn().when(compare.missing(name)).then(ops.put(name, value)).otherwise(ops.get(name))
         return await txn.commit()
@@ -77,7 +77,7 @@ async def test_a_txn_does_one_thing_or_the_other(client: Client, name: str) -> N
     assert [kv.value for kv in read.kvs] == [b"first"]
 
 
-async def test_a_txn_in_a_txn_and_every_kind_of_result(client: Client, name: str) -> None:
+async def test_nested_txn_and_every_result_type(client: Client, name: str) -> None:
     inner = client.txn().then(ops.put(name + "c", "3"), ops.get_prefix(name))
     outer = client.txn().then(
         ops.put(name + "a", "1"), ops.delete(name + "none"), ops.get_range(name, name + "b"), inner.as_op()
@@ -130,7 +130,7 @@ async def test_every_comparison(client: Client, name: str) -> None:
         assert not (await client.txn().when(*true, false[0]).commit()).succeeded
 
 
-async def test_errors_of_the_server_have_its_code_and_text(client: Client, name: str) -> None:
+async def test_server_errors_keep_their_code_and_text(client: Client, name: str) -> None:
     revision = (await client.put(name, "1")).revision
     with pytest.raises(FutureRevision, match="future revision"):
         await client.get(name, revision=revision + 1000)
@@ -144,7 +144,7 @@ async def test_errors_of_the_server_have_its_code_and_text(client: Client, name:
     assert (await client.get_prefix(name)).revision == revision
 
 
-async def test_history_that_was_compacted_is_gone(client: Client, name: str) -> None:
+async def test_compacted_history_cannot_be_read(client: Client, name: str) -> None:
     old = (await client.put(name, "1")).revision
     new = (await client.put(name, "2")).revision
     assert await client.compact(new, physical=True) == new
@@ -155,20 +155,20 @@ async def test_history_that_was_compacted_is_gone(client: Client, name: str) -> 
 
 
 @pytest.mark.parametrize("wrong", [1, None, ["a"], bytearray(b"a")])
-async def test_a_key_is_bytes_or_text(wrong: object) -> None:
+async def test_key_must_be_bytes_or_str(wrong: object) -> None:
     async with Client(["http://127.0.0.1:1"]) as client:
         with pytest.raises(TypeError):
             await client.put(wrong, "1")  # type: ignore[arg-type]
 
 
-def test_what_can_t_be_compared_is_refused() -> None:
+def test_comparison_with_the_wrong_type_is_rejected() -> None:
     with pytest.raises(TypeError, match="version is compared with a number"):
         compare.version("k").equals("1")
     with pytest.raises(TypeError, match="value is compared with bytes or str"):
         compare.value("k").equals(1)
 
 
-async def test_the_members_and_their_state(client: Client, urls: list[str]) -> None:
+async def test_member_list_and_status(client: Client, urls: list[str]) -> None:
     members = await client.cluster.members()
     assert sorted(url for member in members for url in member.clientURLs) == sorted(urls)
     states = [await client.cluster.status(url) for url in urls]
@@ -177,6 +177,6 @@ async def test_the_members_and_their_state(client: Client, urls: list[str]) -> N
         await client.cluster.remove(12345)
 
 
-async def test_a_client_that_is_not_open_says_so() -> None:
+async def test_unopened_client_raises() -> None:
     with pytest.raises(RuntimeError, match="async with"):
         await Client(["http://127.0.0.1:1"]).get("k")

@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 import pytest
 
 from raftkv.client import Client, LeaseLost, LeaseNotFound, Refused, ops
-from raftkv.client.hold import Held
+from raftkv.client.lock import Held
 
 
 async def until(condition: asyncio.Event, seconds: float = 30) -> None:
@@ -17,7 +17,7 @@ async def until(condition: asyncio.Event, seconds: float = 30) -> None:
 # ---------------------------------------------------------------- leases
 
 
-async def test_a_lease_lives_on_while_it_is_kept_and_ends_with_its_block(client: Client, name: str) -> None:
+async def test_lease_is_renewed_during_its_block_and_revoked_after_it(client: Client, name: str) -> None:
     async with client.lease(2) as lease:
         await client.put(name, "here", lease=lease.id)
         await asyncio.sleep(2 * lease.ttl + 0.5)
@@ -30,7 +30,7 @@ async def test_a_lease_lives_on_while_it_is_kept_and_ends_with_its_block(client:
     assert (await lease.time_to_live()).TTL == -1
 
 
-async def test_a_lease_that_is_awaited_lives_until_it_is_revoked(client: Client, name: str) -> None:
+async def test_awaited_lease_lives_until_revoked(client: Client, name: str) -> None:
     lease = await client.lease(60, lease_id=4711)
     assert (lease.id, lease.ttl) == (4711, 60)
     await client.put(name, lease=lease.id)
@@ -43,7 +43,7 @@ async def test_a_lease_that_is_awaited_lives_until_it_is_revoked(client: Client,
         await client.put(name, lease=lease.id)
 
 
-async def test_a_lease_that_someone_revokes_is_lost(client: Client, urls: list[str]) -> None:
+async def test_lease_revoked_by_another_client_is_lost(client: Client, urls: list[str]) -> None:
     lease = await client.lease(3)
     async with Client(urls) as other:
         other_lease = await other.lease(60)
@@ -53,16 +53,14 @@ async def test_a_lease_that_someone_revokes_is_lost(client: Client, urls: list[s
 
 
 async def end(client: Client, lease_id: int) -> None:
-    """Revoke a lease behind its holder's back."""
+    """Revoke a lease without its holder's knowledge."""
     from raftkv.schema.lease import LeaseRevokeRequest, LeaseRevokeResponse
 
     request = LeaseRevokeRequest(ID=lease_id)
     await client._http.call("/v3/lease/revoke", request, LeaseRevokeResponse, repeatable=True)
 
 
-async def test_a_client_that_is_closed_lets_its_leases_run_out(
-    client: Client, urls: list[str], name: str
-) -> None:
+async def test_leases_of_a_closed_client_expire(client: Client, urls: list[str], name: str) -> None:
     async with Client(urls) as other:
         lease = await other.lease(2)
         await other.put(name, lease=lease.id)
@@ -73,7 +71,7 @@ async def test_a_client_that_is_closed_lets_its_leases_run_out(
             assert (await anext(watch)).is_delete
 
 
-async def test_many_leases_are_kept_at_once(client: Client) -> None:
+async def test_many_leases_are_renewed_concurrently(client: Client) -> None:
     leases = await asyncio.gather(*(client.lease(4) for _ in range(20)))
     await asyncio.sleep(5)
     assert [lease.lost.is_set() for lease in leases] == [False] * 20
@@ -85,7 +83,7 @@ async def test_many_leases_are_kept_at_once(client: Client) -> None:
 # ---------------------------------------------------------------- locks
 
 
-async def test_a_lock_is_held_by_one_at_a_time(client: Client, urls: list[str], name: str) -> None:
+async def test_lock_has_one_holder_at_a_time(client: Client, urls: list[str], name: str) -> None:
     holders, turns = [], []
 
     async def work(number: int) -> None:
@@ -102,7 +100,7 @@ async def test_a_lock_is_held_by_one_at_a_time(client: Client, urls: list[str], 
     assert (await client.get_prefix(name)).count == 0
 
 
-async def test_a_wait_for_a_lock_that_is_given_up_leaves_nothing(client: Client, name: str) -> None:
+async def test_cancelled_lock_wait_leaves_no_key(client: Client, name: str) -> None:
     async with client.lock(name) as held:
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.3), client.lock(name):
@@ -112,7 +110,7 @@ async def test_a_wait_for_a_lock_that_is_given_up_leaves_nothing(client: Client,
         pass
 
 
-async def test_writes_can_be_tied_to_a_lock(client: Client, name: str) -> None:
+async def test_txn_can_require_the_lock(client: Client, name: str) -> None:
     async def write(held: Held, value: str) -> bool:
         return (
             await client.txn().when(held.is_held()).then(ops.put(name + "data", value)).commit()
@@ -126,7 +124,7 @@ async def test_writes_can_be_tied_to_a_lock(client: Client, name: str) -> None:
     assert pair.value == b"inside"
 
 
-async def test_one_lock_object_does_not_let_two_blocks_in(client: Client, name: str) -> None:
+async def test_lock_object_rejects_a_second_block(client: Client, name: str) -> None:
     lock = client.lock(name)
     for _ in range(2):
         async with lock:
@@ -135,7 +133,7 @@ async def test_one_lock_object_does_not_let_two_blocks_in(client: Client, name: 
                     raise AssertionError("locked twice")
 
 
-async def test_a_lock_whose_lease_ends_is_lost_and_the_next_one_has_it(client: Client, name: str) -> None:
+async def test_lock_passes_on_when_its_lease_ends(client: Client, name: str) -> None:
     async with client.lock(name, ttl=3) as held:
         await end(client, held.lease.id)
         async with asyncio.timeout(10), client.lock(name) as next_:
@@ -143,7 +141,7 @@ async def test_a_lock_whose_lease_ends_is_lost_and_the_next_one_has_it(client: C
         await until(held.lost)
 
 
-async def test_a_waiter_whose_lease_ends_waits_on_with_another_one(client: Client, name: str) -> None:
+async def test_waiter_whose_lease_ends_queues_again(client: Client, name: str) -> None:
     async with AsyncExitStack() as stack:
         first = await stack.enter_async_context(client.lock(name))
         waiting = asyncio.create_task(stack.enter_async_context(client.lock(name, ttl=2)))
@@ -163,7 +161,7 @@ async def test_a_waiter_whose_lease_ends_waits_on_with_another_one(client: Clien
 # ---------------------------------------------------------------- elections
 
 
-async def test_one_candidate_leads_until_it_resigns_and_then_the_next(client: Client, name: str) -> None:
+async def test_next_candidate_leads_after_a_resignation(client: Client, name: str) -> None:
     election = client.election(name)
     assert await election.leader() is None
     async with AsyncExitStack() as stack:
@@ -187,7 +185,7 @@ async def test_one_candidate_leads_until_it_resigns_and_then_the_next(client: Cl
     assert await election.leader() is None
 
 
-async def test_who_leads_and_what_is_proclaimed_is_observed(client: Client, name: str) -> None:
+async def test_observer_sees_leaders_and_proclamations(client: Client, name: str) -> None:
     election = client.election(name)
     seen = []
 
@@ -209,13 +207,13 @@ async def test_who_leads_and_what_is_proclaimed_is_observed(client: Client, name
     assert seen == [b"one", b"two", b"end"]
 
 
-async def test_an_observation_is_entered_while_nobody_leads(client: Client, name: str) -> None:
+async def test_observation_starts_without_a_leader(client: Client, name: str) -> None:
     election = client.election(name)
     async with election.observe() as leaders, election.campaign("one"), asyncio.timeout(20):
         assert (await anext(leaders)).value == b"one"
 
 
-async def test_a_lease_can_t_be_lost_unnoticed_while_a_lock_is_waited_for(client: Client, name: str) -> None:
+async def test_lock_wait_ends_when_the_lease_is_lost(client: Client, name: str) -> None:
     lost = asyncio.Event()
     lost.set()
     from raftkv.schema.lock import LockRequest, LockResponse

@@ -1,4 +1,4 @@
-"""What the package offers, and what it takes to import it."""
+"""The package's exports, and their import cost."""
 
 import subprocess
 import sys
@@ -8,13 +8,13 @@ import pytest
 import raftkv.client
 
 
-def test_everything_that_is_offered_is_there() -> None:
+def test_every_export_exists() -> None:
     assert [name for name in raftkv.client.__all__ if not hasattr(raftkv.client, name)] == []
     with pytest.raises(AttributeError, match="no attribute 'nothing'"):
         _ = raftkv.client.nothing
 
 
-def test_aiohttp_is_imported_only_with_what_needs_it() -> None:
+def test_aiohttp_is_imported_lazily() -> None:
     """The command line would start 200 ms later with it."""
     program = (
         "import sys, raftkv.client\n"

@@ -1,4 +1,4 @@
-"""How far a watch has come, without a connection."""
+"""The position of a watch, tested without a connection."""
 
 import pytest
 
@@ -38,22 +38,22 @@ def taken(position: Position, *replies: WatchResponse) -> list[int]:
     return [event.revision for reply in replies for event in position.take(reply)]
 
 
-def test_a_watch_from_now_on_resumes_behind_the_revision_at_which_it_began() -> None:
+def test_live_watch_resumes_after_its_creation_revision() -> None:
     assert resumes_at(Position(WatchCreateRequest(key=b"k"))) == 0
     assert resumes_at(begun(now=5)) == 6
 
 
-def test_a_watch_of_history_does_not_skip_it_because_it_began() -> None:
+def test_creation_does_not_skip_requested_history() -> None:
     assert resumes_at(begun(start=2, now=5)) == 2
 
 
-def test_a_watch_resumes_behind_the_last_event() -> None:
+def test_watch_resumes_after_the_last_event() -> None:
     position = begun(start=2)
     assert taken(position, brings(2, 2, 4), brings(7)) == [2, 2, 4, 7]
     assert resumes_at(position) == 8
 
 
-def test_progress_moves_the_position_so_that_a_quiet_range_is_not_compacted_away() -> None:
+def test_progress_notification_advances_the_position() -> None:
     position = begun()
     assert taken(position, WatchResponse(header=header(50))) == []
     assert resumes_at(position) == 51
@@ -61,27 +61,27 @@ def test_progress_moves_the_position_so_that_a_quiet_range_is_not_compacted_away
     assert resumes_at(position) == 51
 
 
-def test_progress_does_not_pull_back_a_watch_of_the_future() -> None:
+def test_progress_does_not_rewind_a_future_watch() -> None:
     position = begun(start=100, now=5)
     position.take(WatchResponse(header=header(50)))
     assert resumes_at(position) == 100
 
 
-def test_progress_of_the_whole_stream_is_not_believed() -> None:
-    """Etcd before 3.5.8 answers it although history is still to come."""
+def test_stream_wide_progress_is_ignored() -> None:
+    """Before 3.5.8, etcd sends it even if history is still outstanding."""
     position = begun(start=2)
     position.take(WatchResponse(header=header(50), watch_id=-1))
     assert resumes_at(position) == 2
 
 
-def test_fragments_are_held_back_until_the_last_one() -> None:
+def test_fragments_are_buffered_until_the_last_one() -> None:
     position = begun(start=2)
     assert taken(position, brings(2, 3, fragment=True), brings(3, fragment=True)) == []
     assert taken(position, brings(3, 4)) == [2, 3, 3, 3, 4]
     assert resumes_at(position) == 5
 
 
-def test_fragments_without_their_end_are_forgotten() -> None:
+def test_incomplete_fragments_are_dropped_on_reconnect() -> None:
     position = begun(start=2)
     assert taken(position, brings(2, 3, fragment=True)) == []
     assert resumes_at(position) == 2
@@ -89,14 +89,14 @@ def test_fragments_without_their_end_are_forgotten() -> None:
 
 
 @pytest.mark.parametrize("revisions", [(4,), (3, 4), (6, 5)])
-def test_what_was_given_out_or_is_out_of_order_is_no_event(revisions: tuple[int, ...]) -> None:
+def test_repeated_or_reordered_events_are_rejected(revisions: tuple[int, ...]) -> None:
     position = begun(start=2)
     position.take(brings(2, 4))
-    with pytest.raises(WrongAnswer, match="behind those before it"):
+    with pytest.raises(WrongAnswer, match="arrived out of order"):
         position.take(brings(*revisions))
 
 
-def test_another_cluster_is_noticed() -> None:
+def test_response_from_another_cluster_is_rejected() -> None:
     position = begun()
     position.request()
     with pytest.raises(WrongAnswer, match="began in cluster 7, and this is 8"):
@@ -104,7 +104,7 @@ def test_another_cluster_is_noticed() -> None:
 
 
 @pytest.mark.parametrize("revision", [0, 30])
-def test_history_that_is_compacted_ends_the_watch(revision: int) -> None:
+def test_compaction_ends_the_watch(revision: int) -> None:
     reason = "" if revision else "etcdserver: mvcc: required revision has been compacted"
     reply = WatchResponse(header=header(0), canceled=True, compact_revision=revision, cancel_reason=reason)
     with pytest.raises(Compacted) as raised:
@@ -112,7 +112,7 @@ def test_history_that_is_compacted_ends_the_watch(revision: int) -> None:
     assert raised.value.revision == revision
 
 
-def test_a_watch_that_the_server_ends_says_why() -> None:
+def test_cancelled_watch_reports_the_reason() -> None:
     refused = WatchResponse(
         header=header(5), created=True, canceled=True, watch_id=-1, cancel_reason="no permission"
     )
@@ -120,6 +120,6 @@ def test_a_watch_that_the_server_ends_says_why() -> None:
         Position(WatchCreateRequest(key=b"k")).take(refused)
 
 
-def test_an_event_of_a_type_that_does_not_exist_is_a_wrong_answer() -> None:
+def test_unknown_event_type_is_rejected() -> None:
     with pytest.raises(WrongAnswer, match="unknown type 7"):
         begun().take(WatchResponse(header=header(9), events=[Event(type=7)]))

@@ -1,4 +1,4 @@
-"""Both clients at https: what they trust and show, and what they say when that does not do."""
+"""The clients over https: certificates, and the errors for unusable ones."""
 
 import asyncio
 import ssl
@@ -24,19 +24,19 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 
 @pytest.fixture
 async def url(authority: Authority) -> AsyncIterator[str]:
-    """A member that wants certificates."""
+    """A member that requires client certificates."""
     node = FakeNode()
     clients = api.build(node, lambda: 1e9)  # type: ignore[arg-type]
     context = server_context(authority.issue("server", "127.0.0.1"))
     await clients.start(["https://127.0.0.1:0"], tls=lambda: context)
     yield f"https://127.0.0.1:{clients.addresses[0][1]}"
     await clients.stop()
-    assert node.machine.store.revision in (1, 3), "who was turned away wrote nothing"
+    assert node.machine.store.revision in (1, 3), "rejected clients wrote nothing"
 
 
 async def put(url: str, tls: Tls | None) -> object:
     async with Client([url], tls=tls, timeout=20.0) as client:
-        await client.cluster.status(url)  # this is asked once, where a put tries again for as long as it may
+        await client.cluster.status(url)  # one attempt, whereas a put retries until its timeout
         return await client.put("k", "v")
 
 
@@ -44,23 +44,23 @@ async def put_without_asyncio(url: str, tls: Tls | None) -> object:
     return await asyncio.to_thread(lambda: SyncClient([url], tls=tls).put(b"k", b"v"))
 
 
-def shown(authority: Authority, name: str, days: float = 1.0) -> Tls:
+def client_tls(authority: Authority, name: str, days: float = 1.0) -> Tls:
     files = authority.issue(name, days=days)
     return Tls(authority.path, files.certificate, files.key)
 
 
-async def test_what_is_shown_lets_a_client_in(url: str, authority: Authority) -> None:
-    await put(url, shown(authority, "alice"))
+async def test_valid_client_certificate_is_accepted(url: str, authority: Authority) -> None:
+    await put(url, client_tls(authority, "alice"))
     await put_without_asyncio(
-        url.removeprefix("https://"), shown(authority, "alice")._replace(cacert="", trusts_all=True)
+        url.removeprefix("https://"), client_tls(authority, "alice")._replace(cacert="", trusts_all=True)
     )
 
 
 @pytest.mark.parametrize("put", [put, put_without_asyncio])
-async def test_a_write_that_was_turned_away_is_known_not_to_have_happened(
+async def test_failed_handshake_means_that_the_write_was_not_sent(
     url: str, authority: Authority, tmp_path: Path, put: Put
 ) -> None:
-    stranger = shown(Authority(tmp_path), "alice")
+    stranger = client_tls(Authority(tmp_path), "alice")
     for tls, reason in (
         (None, "its certificate is not trusted: unable to get local issuer certificate"),
         (Tls(authority.path), "it requires a client certificate: use --cert and --key"),
@@ -91,8 +91,8 @@ def put_after_a_refusal_without_asyncio(url: str, tls: Tls) -> None:
         SyncClient([url], tls=tls).put(b"k", b"v")
 
 
-async def test_a_write_is_in_doubt_whatever_its_caller_was_dealing_with(authority: Authority) -> None:
-    """It was taken for turned away, and sent again and again, for the context of its error was a refusal."""
+async def test_write_inside_a_handler_for_a_tls_error_is_not_resent(authority: Authority) -> None:
+    """The error's ``__context__`` is a handshake failure, which must not be taken for its cause."""
     sent: list[bytes] = []
 
     async def hang_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -110,11 +110,11 @@ async def test_a_write_is_in_doubt_whatever_its_caller_was_dealing_with(authorit
 
 
 @pytest.mark.parametrize("put", [put, put_without_asyncio])
-async def test_files_of_no_use_are_named_before_anything_is_sent(authority: Authority, put: Put) -> None:
+async def test_unusable_files_are_reported_before_anything_is_sent(authority: Authority, put: Put) -> None:
     for tls, reason in (
         (Tls("none.pem"), "--cacert none.pem: No such file or directory"),
         (Tls(cert=authority.path), "--cert and --key must be given together"),
-        (shown(authority, "late", days=-1), "late.pem: this certificate expired on"),
+        (client_tls(authority, "late", days=-1), "late.pem: this certificate expired on"),
     ):
         with pytest.raises(ConfigError) as failure:
             await put("https://127.0.0.1:1", tls)

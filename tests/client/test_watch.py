@@ -1,4 +1,4 @@
-"""Watches, against real systems; what a cut connection does to them is in test_cut_streams."""
+"""Watches against real systems. Broken connections are covered by ``test_subscription.py``."""
 
 import asyncio
 
@@ -17,7 +17,7 @@ def brief(events: list[Event], name: str) -> list[tuple[str, str, bytes]]:
     return [(event.type.name, event.key.decode().removeprefix(name), event.value) for event in events]
 
 
-async def test_a_watch_brings_what_happens_after_it_was_entered(client: Client, name: str) -> None:
+async def test_watch_delivers_changes_after_it_is_entered(client: Client, name: str) -> None:
     await client.put(name + "a", "before")
     async with client.watch(name, prefix=True) as watch:
         await client.put(name + "a", "1")
@@ -29,7 +29,7 @@ async def test_a_watch_brings_what_happens_after_it_was_entered(client: Client, 
     assert watch.next_revision == last.revision + 1
 
 
-async def test_a_watch_brings_history_and_then_what_happens(client: Client, name: str) -> None:
+async def test_watch_delivers_history_then_live_changes(client: Client, name: str) -> None:
     first = await client.put(name, "1")
     await client.put(name, "2")
     watch = client.watch(name, start_revision=first.revision)
@@ -40,9 +40,7 @@ async def test_a_watch_brings_history_and_then_what_happens(client: Client, name
     assert [event.value for event in history + live] == [b"1", b"2", b"3"]
 
 
-async def test_a_watch_of_the_future_begins_at_once_and_brings_nothing_before_it(
-    client: Client, name: str
-) -> None:
+async def test_watch_of_a_future_revision_skips_earlier_changes(client: Client, name: str) -> None:
     now = (await client.put(name, "0")).revision
     async with asyncio.timeout(5), client.watch(name, start_revision=now + 3) as watch:
         for number in range(1, 5):
@@ -51,7 +49,7 @@ async def test_a_watch_of_the_future_begins_at_once_and_brings_nothing_before_it
     assert [(event.revision, event.value) for event in events] == [(now + 3, b"3"), (now + 4, b"4")]
 
 
-async def test_pairs_before_come_when_they_are_wanted(client: Client, name: str) -> None:
+async def test_watch_with_prev_kv(client: Client, name: str) -> None:
     async with client.watch(name, prev_kv=True) as watch:
         await client.put(name, "1")
         await client.put(name, "2")
@@ -59,7 +57,7 @@ async def test_pairs_before_come_when_they_are_wanted(client: Client, name: str)
     assert [event.prev_kv and event.prev_kv.value for event in events] == [None, b"1"]
 
 
-async def test_a_range_and_a_filter(client: Client, name: str) -> None:
+async def test_watch_of_a_range_with_a_filter(client: Client, name: str) -> None:
     only_deletions = [FilterType.NOPUT]
     async with client.watch(name + "b", name + "d", filters=only_deletions) as watch:
         for key in "abcd":
@@ -69,9 +67,7 @@ async def test_a_range_and_a_filter(client: Client, name: str) -> None:
     assert brief(events, name) == [("DELETE", "b", b""), ("DELETE", "c", b"")]
 
 
-async def test_changes_of_one_txn_share_a_revision_and_the_next_start_is_behind_all_of_them(
-    client: Client, name: str
-) -> None:
+async def test_next_revision_advances_after_all_events_of_a_txn(client: Client, name: str) -> None:
     async with client.watch(name, prefix=True) as watch:
         done = await client.txn().then(ops.put(name + "a"), ops.put(name + "b")).commit()
         await take(watch, 1)
@@ -81,7 +77,7 @@ async def test_changes_of_one_txn_share_a_revision_and_the_next_start_is_behind_
     assert watch.next_revision == done.revision + 1
 
 
-async def test_a_big_txn_comes_in_fragments_and_is_whole(client: Client, name: str) -> None:
+async def test_fragmented_response_is_reassembled(client: Client, name: str) -> None:
     value = b"x" * 700_000
     async with client.watch(name, prefix=True) as watch:
         first = await client.put(name + "0", value)
@@ -93,7 +89,7 @@ async def test_a_big_txn_comes_in_fragments_and_is_whole(client: Client, name: s
     assert [event.value for event in events] == [value] * 5
 
 
-async def test_history_that_is_gone_is_reported_with_what_is_left(client: Client, name: str) -> None:
+async def test_compacted_watch_reports_the_oldest_revision(client: Client, name: str) -> None:
     old = await client.put(name, "1")
     new = await client.put(name, "2")
     await client.compact(new.revision)
@@ -105,7 +101,7 @@ async def test_history_that_is_gone_is_reported_with_what_is_left(client: Client
     again.close()
 
 
-async def test_a_watch_that_the_server_refuses_is_over(client: Client, name: str) -> None:
+async def test_rejected_watch_raises_and_ends(client: Client, name: str) -> None:
     watch = client.watch(name + "b", name + "a")
     with pytest.raises(WatchCanceled, match="watcher range is empty"):
         await anext(watch)
@@ -113,7 +109,7 @@ async def test_a_watch_that_the_server_refuses_is_over(client: Client, name: str
         await anext(watch)
 
 
-async def test_a_wait_that_is_given_up_takes_nothing_away(client: Client, name: str) -> None:
+async def test_timed_out_read_loses_no_event(client: Client, name: str) -> None:
     async with client.watch(name) as watch:
         for number in range(20):
             with pytest.raises(TimeoutError):
@@ -123,7 +119,7 @@ async def test_a_wait_that_is_given_up_takes_nothing_away(client: Client, name: 
             assert [event.value for event in await take(watch, 1)] == [str(number).encode()]
 
 
-async def test_a_watch_that_is_closed_ends_its_loop(client: Client, name: str) -> None:
+async def test_closing_a_watch_ends_its_loop(client: Client, name: str) -> None:
     seen = []
 
     async def follow(watch: Watch) -> None:
@@ -140,8 +136,7 @@ async def test_a_watch_that_is_closed_ends_its_loop(client: Client, name: str) -
     assert seen == [b"1"]
 
 
-async def test_a_counter_that_many_count_is_seen_as_it_grows(client: Client, name: str) -> None:
-    """Every value of the counter comes once and in order, whoever wrote it."""
+async def test_watch_sees_every_increment_of_a_shared_counter(client: Client, name: str) -> None:
 
     async def add(times: int) -> None:
         for _ in range(times):
@@ -159,9 +154,7 @@ async def test_a_counter_that_many_count_is_seen_as_it_grows(client: Client, nam
         assert [int(event.value) for event in await take(watch, 20)] == list(range(1, 21))
 
 
-async def test_a_loop_that_is_left_and_a_client_that_is_closed_end_a_watch(
-    urls: list[str], name: str
-) -> None:
+async def test_break_and_closing_the_client_end_a_watch(urls: list[str], name: str) -> None:
     async with Client(urls) as client:
         first = await client.put(name, "1")
         async for event in client.watch(name, start_revision=first.revision):

@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from raftkv.client import Client, OutcomeUnknown, Unreachable, ops
-from raftkv.client.hold import Held
+from raftkv.client.lock import Held
 from raftkv.lab.cluster import LocalCluster, free_ports
 
 KILLS = 2

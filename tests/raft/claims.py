@@ -213,7 +213,7 @@ ELSEWHERE = [
     (
         "T2",
         "events are repeated after a reconnect",
-        "tests/client/test_cut_streams.py: test_a_stream_that_is_cut_at_any_byte_goes_on_elsewhere",
+        "tests/client/test_subscription.py: test_stream_cut_at_any_byte_resumes_on_another_member",
     ),
     (
         "T4",

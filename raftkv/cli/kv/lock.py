@@ -19,8 +19,8 @@ from raftkv.cli.kv.leases import RENEWALS_PER_TTL
 from raftkv.cli.kv.printers import RangePrinter
 from raftkv.cli.output import print_streamed
 from raftkv.client import OutcomeUnknown, SyncClient
-from raftkv.client.rules import backoff, is_passing
-from raftkv.client.sync_watch import lasting
+from raftkv.client.retry import backoff, is_transient
+from raftkv.client.sync import reconnecting
 from raftkv.errors import ConfigError, RaftKvError
 
 ELECTION_TTL_SECONDS = 60
@@ -104,7 +104,7 @@ def acquire_and_use(
             try:
                 response = acquire(session.lease)
             except OutcomeUnknown as error:
-                if not isinstance(error.__cause__, RaftKvError) or not is_passing(error.__cause__):
+                if not isinstance(error.__cause__, RaftKvError) or not is_transient(error.__cause__):
                     raise
             else:
                 return use(session, response)
@@ -211,6 +211,6 @@ def _observe(client: SyncClient, name: str, arguments: argparse.Namespace) -> in
     def begin() -> Iterator[dict[str, Any]]:
         return client.stream("/v3/election/observe", {"name": name}, begins=False)
 
-    for response in lasting(begin, time.sleep, begun=True):
+    for response in reconnecting(begin, time.sleep, begun=True):
         print_streamed(RangePrinter({**response, "kvs": [response["kv"]], "count": 1}, arguments), arguments)
     return Exit.OK

@@ -13,8 +13,8 @@ from raftkv.cli.encoding import from_base64, to_base64
 from raftkv.cli.kv.ranges import pages
 from raftkv.client import Refused, SyncClient, Unreachable
 from raftkv.client.keys import prefix_of
-from raftkv.client.rules import backoff, is_passing
-from raftkv.client.sync_watch import watch
+from raftkv.client.retry import backoff, is_transient
+from raftkv.client.sync import watch
 from raftkv.errors import ConfigError
 
 REPORT_SECONDS = 30.0
@@ -65,7 +65,7 @@ class Mirror:
             try:
                 self._destination.write("/v3/kv/txn", {"success": operations})
             except (Refused, Unreachable) as error:
-                if not self.total or not is_passing(error):
+                if not self.total or not is_transient(error):
                     raise
                 time.sleep(backoff(failures))  # wait for the destination to accept writes again
                 failures += 1

@@ -13,7 +13,7 @@ from random import Random
 from struct import Struct
 from typing import Any
 
-from raftkv.client.outcome import OutcomeUnknown
+from raftkv.client.errors import OutcomeUnknown
 from raftkv.errors import (
     FormatTooNew,
     MemberRefused,

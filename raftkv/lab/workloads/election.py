@@ -16,7 +16,7 @@ from contextlib import suppress
 from random import Random
 from typing import Any
 
-from raftkv.client.outcome import Refused
+from raftkv.client.errors import Refused
 from raftkv.errors import ConfigError, ElectionNoLeader, ElectionNotLeader, RaftKvError
 from raftkv.lab.checkers.etcd.election import ElectionRun, check_elections
 from raftkv.lab.checkers.formats.runs_jsonl import write_elections

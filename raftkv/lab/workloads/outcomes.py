@@ -1,8 +1,8 @@
 """Classification of errors by whether their request may have taken effect."""
 
 from raftkv import errors
-from raftkv.client import outcome
-from raftkv.client.rules import Meaning, meaning_of
+from raftkv.client import errors as outcome
+from raftkv.client.retry import Effect, effect_of
 from raftkv.errors import RaftKvError
 
 
@@ -17,7 +17,7 @@ class WrongAnswer(Exception):
 def is_definite(error: RaftKvError) -> bool:
     """Return whether an error, from a member or a client, means that the request definitely had no effect."""
     own = NotSent | errors.RequestError | errors.ProposalDropped | errors.NoSpace
-    return isinstance(error, own) or meaning_of(error) is Meaning.NOT_DONE
+    return isinstance(error, own) or effect_of(error) is Effect.NOT_DONE
 
 
 def left_nothing(error: RaftKvError) -> bool:

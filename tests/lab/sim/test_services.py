@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from raftkv.client.outcome import OutcomeUnknown
+from raftkv.client.errors import OutcomeUnknown
 from raftkv.lab.sim.clients import SimPort
 from raftkv.lab.sim.services import WINDOW
 from raftkv.lab.workloads.outcomes import NotSent

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from raftkv.client.outcome import OutcomeUnknown
+from raftkv.client.errors import OutcomeUnknown
 from raftkv.errors import ProposalDropped
 from raftkv.lab.checkers import Validity
 from raftkv.lab.workloads import NAMES

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from raftkv.client.outcome import OutcomeUnknown
+from raftkv.client.errors import OutcomeUnknown
 from raftkv.errors import NoLeader, RaftKvError
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.compactions import Compactions

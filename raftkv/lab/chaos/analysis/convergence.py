@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from raftkv.client.endpoint import Endpoint
+from raftkv.client.errors import Refused, WrongAnswer
 from raftkv.client.http import Http
-from raftkv.client.outcome import Refused, WrongAnswer
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.clients.credentials import connections
 from raftkv.lab.chaos.record import FinalState

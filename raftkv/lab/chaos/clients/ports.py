@@ -11,11 +11,11 @@ from functools import singledispatchmethod
 from types import TracebackType
 from typing import Any, NamedTuple, Self, TypeVar
 
-from raftkv.client import Watch, outcome, results
+from raftkv.client import Watch, errors, results
 from raftkv.client import watch as client_watch
 from raftkv.client.endpoint import Endpoint
+from raftkv.client.errors import Compacted, NoAnswer, WatchCanceled
 from raftkv.client.http import Stream
-from raftkv.client.outcome import Compacted, NoAnswer, WatchCanceled
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.clients.credentials import client, connections
 from raftkv.lab.workloads.outcomes import NotSent, WrongAnswer
@@ -84,11 +84,11 @@ def workload_error(error: RaftKvError) -> Exception:
     becomes ``WrongAnswer``, which is a finding and not a failure. For all other errors, the client's rules
     decide whether they are definite.
     """
-    reason = error.__cause__ if isinstance(error, outcome.OutcomeUnknown) else error
+    reason = error.__cause__ if isinstance(error, errors.OutcomeUnknown) else error
     match reason:
-        case outcome.Unreachable():
+        case errors.Unreachable():
             return NotSent(str(reason))
-        case outcome.WrongAnswer(status=status) if status == HTTP_OK:
+        case errors.WrongAnswer(status=status) if status == HTTP_OK:
             return WrongAnswer(str(reason))
     return error
 
@@ -210,7 +210,7 @@ async def _responses(stream: Stream[M]) -> AsyncGenerator[M, None]:
     """Yield a stream's responses until it ends. A malformed line raises ``WrongAnswer``."""
     while True:
         try:
-            response = await stream.next(patience=float("inf"))
+            response = await stream.next(seconds=float("inf"))
         except NoAnswer:
             return
         except RaftKvError as error:

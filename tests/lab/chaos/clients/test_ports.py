@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftkv.client.outcome import LeaseNotFound
+from raftkv.client.errors import LeaseNotFound
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.clients.ports import ROUTES, ClientPort, HttpPort
 from raftkv.lab.cluster import free_ports
@@ -25,12 +25,12 @@ from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseT
 from raftkv.schema.watch import WatchCreateRequest
 from tests.client.fake import (
     HEADER,
-    Act,
-    Asked,
+    Handler,
     Member,
     Reply,
+    Request,
     answers,
-    hangs_up,
+    disconnects,
     is_silent,
     refuses,
     succeeds,
@@ -81,7 +81,7 @@ async def test_request_to_a_stopped_node_is_not_sent() -> None:
 @pytest.mark.parametrize(
     "act",
     [
-        pytest.param(hangs_up, id="reset after sending"),
+        pytest.param(disconnects, id="reset after sending"),
         pytest.param(is_silent, id="silent"),
         pytest.param(refuses("etcdserver: request timed out"), id="timed out inside"),
         pytest.param(refuses("etcdserver: leader changed"), id="leader changed"),
@@ -92,13 +92,13 @@ async def test_request_to_a_stopped_node_is_not_sent() -> None:
     ],
 )
 async def test_indeterminate_write_is_unknown_and_not_retried(
-    act: Act, make_port: Callable[[], Any], member: Member
+    act: Handler, make_port: Callable[[], Any], member: Member
 ) -> None:
-    member.act = act
+    member.handler = act
     error = await failure(make_port)
     assert isinstance(error, RaftKvError)
     assert not is_definite(error)
-    assert len(member.asked) == 1
+    assert len(member.received) == 1
 
 
 async def test_truncated_response_is_unknown(make_port: Callable[[], Any], member: Member) -> None:
@@ -118,26 +118,26 @@ async def test_truncated_response_is_unknown(make_port: Callable[[], Any], membe
     ],
 )
 async def test_rejected_request_is_a_definite_failure(
-    act: Act, make_port: Callable[[], Any], member: Member
+    act: Handler, make_port: Callable[[], Any], member: Member
 ) -> None:
-    member.act = act
+    member.handler = act
     error = await failure(make_port)
     assert isinstance(error, RaftKvError)
     assert is_definite(error)
 
 
 async def test_no_leader_is_definite_and_only_the_client_port_retries(member: Member) -> None:
-    member.act = refuses("etcdserver: no leader")
+    member.handler = refuses("etcdserver: no leader")
     error = await failure(lambda: HttpPort(member.url, clock, 0.5))
     assert isinstance(error, RaftKvError)
     assert is_definite(error)
-    assert len(member.asked) == 1
+    assert len(member.received) == 1
     await failure(lambda: ClientPort([member.url], clock, 0.5))
-    assert len(member.asked) > 2
+    assert len(member.received) > 2
 
 
 async def test_errors_keep_their_type(make_port: Callable[[], Any], member: Member) -> None:
-    member.act = refuses("etcdserver: requested lease not found", 5, 404)
+    member.handler = refuses("etcdserver: requested lease not found", 5, 404)
     assert isinstance(await failure(make_port, LeaseTimeToLiveRequest(ID=7)), LeaseNotFound)
 
 
@@ -145,30 +145,30 @@ async def test_errors_keep_their_type(make_port: Callable[[], Any], member: Memb
 async def test_malformed_complete_response_is_a_finding(
     text: str, make_port: Callable[[], Any], member: Member
 ) -> None:
-    member.act = answers(text)
+    member.handler = answers(text)
     assert isinstance(await failure(make_port), WrongAnswer)
 
 
 async def test_port_is_usable_after_a_cancelled_write(member: Member) -> None:
-    member.act = is_silent
+    member.handler = is_silent
     async with HttpPort(member.url, clock, 60.0) as port:
         task = asyncio.create_task(port.call(PUT))
-        while not member.asked:
+        while not member.received:
             await asyncio.sleep(0)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         assert task.cancelled()
-        member.act = succeeds
+        member.handler = succeeds
         assert (await port.call(PUT)).header.revision == 5  # on a new connection
 
 
 async def test_a_keepalive_is_one_request_and_one_response(
     make_port: Callable[[], Any], member: Member
 ) -> None:
-    async def act(request: Asked, reply: Reply) -> None:
+    async def act(request: Request, reply: Reply) -> None:
         await reply.json({"result": {"header": HEADER, "ID": request.body["ID"], "TTL": "9"}})
 
-    member.act = act
+    member.handler = act
     async with make_port() as port:
         response = await port.call(LeaseKeepAliveRequest(ID=7))
     assert (response.ID, response.TTL) == (7, 9)
@@ -188,18 +188,18 @@ async def test_compaction_waits_for_the_watchers(member: Member, monkeypatch: py
         async with make() as port:
             await port.call(CompactionRequest(revision=5))
             assert seen == [5]
-            assert len(member.asked) == 1
+            assert len(member.received) == 1
             monkeypatch.setattr("raftkv.lab.chaos.clients.ports.SEEN_SECONDS", 0.05)
             with pytest.raises(NotSent):
                 await port.call(CompactionRequest(revision=6))
-            assert len(member.asked) == 1
-        member.asked.clear()
+            assert len(member.received) == 1
+        member.received.clear()
 
 
 # ---------------------------------------------------------------- watches
 
 
-async def _one_event(request: Asked, reply: Reply) -> None:
+async def _one_event(request: Request, reply: Reply) -> None:
     await reply.begin_stream()
     await reply.result({"header": HEADER, "created": True})
     await reply.result({"header": HEADER, "events": [{"kv": {"key": "aw==", "mod_revision": "5"}}]})
@@ -207,7 +207,7 @@ async def _one_event(request: Asked, reply: Reply) -> None:
 
 
 async def test_watch_yields_its_responses_and_ends_with_its_stream(member: Member) -> None:
-    member.act = _one_event
+    member.handler = _one_event
     async with (
         HttpPort(member.url, clock, 0.5) as port,
         port.watch(WatchCreateRequest(key=b"k")) as responses,
@@ -215,16 +215,16 @@ async def test_watch_yields_its_responses_and_ends_with_its_stream(member: Membe
         found = [response async for response in responses]
     assert [response.created for response in found] == [True, False]
     assert found[1].events[0].kv.mod_revision == 5
-    assert len(member.asked) == 1
+    assert len(member.received) == 1
 
 
 async def test_cancelled_watch_ends_with_the_cancel_response(member: Member) -> None:
-    async def act(request: Asked, reply: Reply) -> None:
+    async def act(request: Request, reply: Reply) -> None:
         await reply.begin_stream()
         await reply.result({"header": HEADER, "canceled": True, "compact_revision": "9"})
         await asyncio.Event().wait()
 
-    member.act = act
+    member.handler = act
     async with (
         HttpPort(member.url, clock, 0.5) as port,
         port.watch(WatchCreateRequest(key=b"k")) as responses,
@@ -233,15 +233,15 @@ async def test_cancelled_watch_ends_with_the_cancel_response(member: Member) -> 
 
 
 async def test_compacted_watch_ends_with_a_cancel_response_through_the_client(member: Member) -> None:
-    async def act(request: Asked, reply: Reply) -> None:
+    async def act(request: Request, reply: Reply) -> None:
         await reply.begin_stream()
         await reply.result({"header": HEADER, "created": True})
-        if len(member.asked) > 1:
+        if len(member.received) > 1:
             await reply.result({"header": HEADER, "canceled": True, "compact_revision": "9"})
             await asyncio.Event().wait()
         await reply.end_stream()
 
-    member.act = act
+    member.handler = act
     wanted = WatchCreateRequest(key=b"k", start_revision=2)
     async with ClientPort([member.url], clock, 0.5) as port, port.watch(wanted) as responses:
         found = [response async for response in responses]
@@ -258,14 +258,14 @@ async def test_watch_on_a_stopped_node_is_not_sent() -> None:
 
 
 async def test_a_watch_through_the_client_keeps_a_revision_together(member: Member) -> None:
-    async def act(request: Asked, reply: Reply) -> None:
+    async def act(request: Request, reply: Reply) -> None:
         await reply.begin_stream()
         await reply.result({"header": HEADER, "created": True})
         events = [{"kv": {"key": key, "mod_revision": number}} for key, number in TWO_AND_ONE]
         await reply.result({"header": HEADER, "events": events})
         await asyncio.Event().wait()
 
-    member.act = act
+    member.handler = act
     wanted = WatchCreateRequest(key=b"k", start_revision=5)
     async with ClientPort([member.url], clock, 0.5) as port, port.watch(wanted) as responses:
         created = await anext(responses)
@@ -278,12 +278,12 @@ TWO_AND_ONE = (("aw==", "6"), ("bA==", "6"), ("aw==", "7"))
 
 
 async def test_malformed_watch_line_is_a_finding(member: Member) -> None:
-    async def act(request: Asked, reply: Reply) -> None:
+    async def act(request: Request, reply: Reply) -> None:
         await reply.begin_stream()
         await reply.chunk(b'{"result": 7}\n')
         await asyncio.Event().wait()
 
-    member.act = act
+    member.handler = act
     async with (
         HttpPort(member.url, clock, 0.5) as port,
         port.watch(WatchCreateRequest(key=b"k")) as responses,
@@ -293,12 +293,12 @@ async def test_malformed_watch_line_is_a_finding(member: Member) -> None:
 
 
 async def test_election_leaders_are_streamed(make_port: Callable[[], Any], member: Member) -> None:
-    async def act(request: Asked, reply: Reply) -> None:
+    async def act(request: Request, reply: Reply) -> None:
         await reply.begin_stream()
         await reply.result({"header": HEADER, "kv": {"key": "aw=="}})
         await reply.end_stream()
 
-    member.act = act
+    member.handler = act
     async with make_port() as port, port.observe(LeaderRequest(name=b"e")) as leaders:
         assert [one.kv.key async for one in leaders] == [b"k"]
 

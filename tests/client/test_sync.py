@@ -1,4 +1,4 @@
-"""Streams of the synchronous client: across lost connections without a gap or a double, and to their ends."""
+"""Streams of ``SyncClient``: resumption after a lost connection, and permanent errors."""
 
 import json
 import math
@@ -11,23 +11,23 @@ from typing import Any
 import pytest
 
 from raftkv.client import Compacted, NoAnswer, Refused, SyncClient, Unreachable, WatchCanceled
-from raftkv.client.sync_watch import watch
+from raftkv.client.sync import watch
 from tests.cli.fake_member import closed_url
 
 Reply = dict[str, Any]
 
 
 class Streamer:
-    """A member that answers each stream with the next of ``scripts``, then hangs up; None says nothing."""
+    """A fake member that plays the next script on each stream and disconnects. None means silence."""
 
     def __init__(self, *scripts: list[Reply] | None) -> None:
-        self.asked: list[Any] = []
+        self.received: list[Any] = []
         self.released = Event()
         streamer, left = self, list(scripts)
 
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self) -> None:
-                streamer.asked.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+                streamer.received.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
                 script = left.pop(0) if left else []
                 if script is None:
                     streamer.released.wait()
@@ -63,7 +63,7 @@ def streamer() -> Iterator[Any]:
 
 
 class Pauses:
-    """Takes no time, and ends a test that would go on for ever."""
+    """A sleep function that returns immediately, and fails a test that would retry forever."""
 
     def __init__(self) -> None:
         self._left = 10
@@ -83,7 +83,7 @@ def events(*revisions: int, **more: Any) -> Reply:
 
 
 def revisions(replies: Iterator[Reply], count: int) -> list[int]:
-    """Take events until there were ``count``."""
+    """Return the revisions of at least ``count`` events."""
     found: list[int] = []
     for reply in replies:
         found += [int(event["kv"]["mod_revision"]) for event in reply.get("events", [])]
@@ -92,25 +92,25 @@ def revisions(replies: Iterator[Reply], count: int) -> list[int]:
     raise AssertionError("a watch does not end by itself")
 
 
-def starts(asked: list[Any]) -> list[str]:
-    return [body["create_request"]["start_revision"] for body in asked]
+def starts(received: list[Any]) -> list[str]:
+    return [body["create_request"]["start_revision"] for body in received]
 
 
-def test_a_watch_goes_on_at_another_member_behind_what_it_had(streamer: Any) -> None:
+def test_watch_resumes_on_another_member(streamer: Any) -> None:
     first = streamer([created(5), events(7, 8), events(9, fragment=True)])
     second = streamer([], [created(9), events(9, 10)])
     client = SyncClient([first.url, second.url])
     assert revisions(watch(client, {"key": "aw=="}, Pauses()), 5) == [7, 8, 9, 9, 10]
-    assert starts(first.asked) == ["0", "9"]
-    assert starts(second.asked) == ["9", "9"]
+    assert starts(first.received) == ["0", "9"]
+    assert starts(second.received) == ["9", "9"]
 
 
-def test_a_watch_that_had_nothing_yet_begins_where_it_began(streamer: Any) -> None:
+def test_watch_without_events_resumes_at_its_start(streamer: Any) -> None:
     member = streamer([created(5)], [created(9), events(6)], [created(9)], [created(9), events(8)])
     client = SyncClient([member.url])
     assert revisions(watch(client, {"key": "aw=="}, Pauses()), 1) == [6]
     assert revisions(watch(client, {"key": "aw==", "start_revision": 3}, Pauses()), 1) == [8]
-    assert starts(member.asked) == ["0", "6", "3", "3"]
+    assert starts(member.received) == ["0", "6", "3", "3"]
 
 
 @pytest.mark.parametrize(
@@ -121,20 +121,20 @@ def test_a_watch_that_had_nothing_yet_begins_where_it_began(streamer: Any) -> No
         ({"error": {"grpc_code": 3, "message": "no"}}, Refused),
     ],
 )
-def test_what_lasts_ends_a_watch(streamer: Any, reply: Reply, error: type[Exception]) -> None:
+def test_permanent_error_ends_a_watch(streamer: Any, reply: Reply, error: type[Exception]) -> None:
     member = streamer([created(5), reply])
     with pytest.raises(error) as raised:
         revisions(watch(SyncClient([member.url]), {"key": "aw=="}, Pauses()), 1)
     assert getattr(raised.value, "revision", 12) == 12
-    assert len(member.asked) == 1
+    assert len(member.received) == 1
 
 
-def test_a_watch_that_cannot_begin_says_why() -> None:
+def test_watch_that_cannot_start_raises() -> None:
     with pytest.raises(Unreachable):
         next(watch(SyncClient([closed_url()]), {"key": "aw=="}, Pauses()))
 
 
-def test_a_silent_member_does_not_use_up_the_time_of_the_next(streamer: Any) -> None:
+def test_silent_member_leaves_time_for_the_next(streamer: Any) -> None:
     silent, good = streamer(None, None), streamer([{"count": "1"}], [created(5)])
     client = SyncClient([silent.url, good.url], timeout=0.4)
     assert client.read("/v3/kv/range", {}) == {"count": "1"}
@@ -142,10 +142,10 @@ def test_a_silent_member_does_not_use_up_the_time_of_the_next(streamer: Any) -> 
     assert next(client.stream("/v3/watch", {})) == created(5)["result"]
 
 
-def test_a_wait_has_no_limit_and_a_lost_one_is_no_answer(streamer: Any) -> None:
+def test_idle_stream_has_no_timeout_and_reports_a_lost_connection(streamer: Any) -> None:
     member = streamer(None)
     client = SyncClient([member.url], timeout=0.1)
     Thread(target=lambda: (member.released.wait(0.5), member.released.set())).start()
     with pytest.raises(NoAnswer):
         next(client.stream("/v3/election/observe", {}, begins=False))
-    assert math.inf > len(member.asked) == 1
+    assert math.inf > len(member.received) == 1

@@ -1,12 +1,12 @@
-"""Replies read: errors of several versions of etcd, and streams cut anywhere."""
+"""Decoding of responses: the error formats of several etcd versions, and streams split at any byte."""
 
 import json
 
 import pytest
 
 from raftkv.client import Endpoint, Refused, WrongAnswer
-from raftkv.client.answers import refusal
-from raftkv.client.replies import Lines, message, result_of
+from raftkv.client.decoding import Lines, message, result_of
+from raftkv.client.responses import refusal
 from raftkv.schema.kv import PutResponse, RangeResponse
 
 HERE = Endpoint("127.0.0.1", 1)
@@ -24,19 +24,19 @@ STREAM = b'{"result":{"count":"1"}}\n{"result":{"count":"2"}}\n\n{"error":{"grpc
         ({}, 2, "{}"),
     ],
 )
-def test_errors_of_every_version_are_read(answer: dict[str, object], code: int, text: str) -> None:
+def test_every_error_format_is_decoded(answer: dict[str, object], code: int, text: str) -> None:
     error = refusal(503, answer)
     assert (error.status, error.code, str(error)) == (503, code, text)
 
 
-def test_a_reply_is_read_however_many_pairs_it_has() -> None:
+def test_response_with_many_pairs_is_decoded() -> None:
     pairs = [{"key": "aw==", "version": "7"}] * 30_000
     reply = message(HERE, 200, json.dumps({"kvs": pairs, "count": "30000"}).encode(), RangeResponse)
     assert (reply.count, len(reply.kvs), reply.kvs[-1].version) == (30_000, 30_000, 7)
 
 
 @pytest.mark.parametrize("raw", [b'{"header":7}', b"[]", b'{"header":', b'{"prev_kv":{"key":"?"}}'])
-def test_what_is_no_reply_is_a_wrong_answer(raw: bytes) -> None:
+def test_malformed_response_is_rejected(raw: bytes) -> None:
     with pytest.raises(WrongAnswer):
         message(HERE, 200, raw, PutResponse)
 
@@ -53,18 +53,18 @@ def test_what_is_no_reply_is_a_wrong_answer(raw: bytes) -> None:
         b"<html>",
     ],
 )
-def test_what_is_no_line_of_a_stream_is_a_wrong_answer(line: bytes) -> None:
+def test_malformed_stream_line_is_rejected(line: bytes) -> None:
     with pytest.raises(WrongAnswer):
         result_of(HERE, line, RangeResponse)
 
 
-def test_an_error_in_a_stream_is_raised() -> None:
+def test_error_in_a_stream_is_raised() -> None:
     with pytest.raises(Refused, match="m"):
         result_of(HERE, b'{"error":{"grpc_code":14,"message":"m"}}', RangeResponse)
 
 
 @pytest.mark.parametrize("step", range(1, len(STREAM) + 1))
-def test_a_stream_gives_the_same_lines_however_it_is_cut(step: int) -> None:
+def test_lines_do_not_depend_on_chunk_size(step: int) -> None:
     lines = Lines(HERE)
     found = [
         line for start in range(0, len(STREAM), step) for line in lines.feed(STREAM[start : start + step])
@@ -75,7 +75,7 @@ def test_a_stream_gives_the_same_lines_however_it_is_cut(step: int) -> None:
 
 
 @pytest.mark.parametrize("cut", range(len(STREAM)))
-def test_a_line_that_is_cut_off_is_not_given(cut: int) -> None:
+def test_truncated_line_is_not_delivered(cut: int) -> None:
     lines = Lines(HERE)
     found = [*lines.feed(STREAM[:cut]), *lines.end()]
     whole = [line for line in STREAM.split(b"\n") if line]

@@ -1,12 +1,12 @@
-"""What members answer, read: messages, and lines of a stream. No input or output."""
+"""Decoding of response bodies and stream lines into schema messages. Does no I/O."""
 
 import json
 from collections.abc import Iterator
 from typing import TypeVar
 
-from raftkv.client.answers import MAX_REPLY, OK, json_object, refusal
 from raftkv.client.endpoint import Endpoint
-from raftkv.client.outcome import WrongAnswer
+from raftkv.client.errors import WrongAnswer
+from raftkv.client.responses import MAX_REPLY_BYTES, OK, json_object, refusal
 from raftkv.errors import InvalidRequest
 from raftkv.schema import json_decode
 from raftkv.schema.json_decode import decoder_of
@@ -15,7 +15,7 @@ M = TypeVar("M")
 
 
 def message(endpoint: Endpoint, status: int, raw: bytes, cls: type[M]) -> M:
-    """Read the reply of a call. Raises Refused and WrongAnswer."""
+    """Decode the response to a call. Raises Refused and WrongAnswer."""
     if status != OK:
         raise refusal(status, json_object(endpoint, status, raw))
     try:
@@ -25,8 +25,8 @@ def message(endpoint: Endpoint, status: int, raw: bytes, cls: type[M]) -> M:
 
 
 def result_of(endpoint: Endpoint, line: bytes, cls: type[M]) -> M:
-    """Read one line of a stream. Raises Refused for an error in it, and WrongAnswer."""
-    # no message has a number with a point: as a text it is refused like others
+    """Decode one line of a stream. Raises Refused if it holds an error, and WrongAnswer."""
+    # no message has a float: keep them as strings, which the decoder rejects
     answer = json_object(endpoint, OK, line, parse_float=str, parse_constant=str)
     if "error" in answer:
         raise refusal(OK, answer)
@@ -37,18 +37,18 @@ def result_of(endpoint: Endpoint, line: bytes, cls: type[M]) -> M:
             return read
     except InvalidRequest as error:
         raise WrongAnswer(f"{endpoint.url}: {error}", OK) from None
-    raise WrongAnswer(f"{endpoint.url}: a line of a stream without a result", OK)
+    raise WrongAnswer(f"{endpoint.url}: a stream line has no result", OK)
 
 
 def only_result(endpoint: Endpoint, status: int, raw: bytes, cls: type[M]) -> M:
-    """Read a stream of one message that came as a whole. Raises Refused and WrongAnswer."""
+    """Decode a complete stream that holds one message. Raises Refused and WrongAnswer."""
     if status != OK:
         raise refusal(status, json_object(endpoint, status, raw))
     return result_of(endpoint, raw.partition(b"\n")[0], cls)
 
 
 class Lines:
-    """Bytes as they come, cut into lines. A line that is not whole yet is kept back."""
+    """Splits a byte stream into lines, and buffers an incomplete last line."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
@@ -56,7 +56,7 @@ class Lines:
         self._size = 0
 
     def feed(self, data: bytes) -> Iterator[bytes]:
-        """Take bytes and yield the lines that they complete. Raises WrongAnswer for one without an end."""
+        """Yield the lines that ``data`` completes. Raises WrongAnswer for an oversized line."""
         *whole, rest = data.split(b"\n")
         for end in whole:
             line = b"".join([*self._parts, end])
@@ -65,11 +65,11 @@ class Lines:
                 yield line
         self._parts.append(rest)
         self._size += len(rest)
-        if self._size > MAX_REPLY:
-            raise WrongAnswer(f"{self._endpoint.url}: a line of more than {MAX_REPLY} bytes", OK)
+        if self._size > MAX_REPLY_BYTES:
+            raise WrongAnswer(f"{self._endpoint.url}: a line of more than {MAX_REPLY_BYTES} bytes", OK)
 
     def end(self) -> Iterator[bytes]:
-        """Yield what stands behind the last line's end, if it is one whole object: etcd's errors are."""
+        """Yield the unterminated last line if it is complete JSON. etcd sends errors without a newline."""
         rest, self._parts = b"".join(self._parts), []
         try:
             json.loads(rest)

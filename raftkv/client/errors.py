@@ -1,0 +1,81 @@
+"""The clients' exceptions. ``raftkv.client.retry`` decides which failures are retried."""
+
+from raftkv.errors import RaftKvError
+
+COMPACTED = "etcdserver: mvcc: required revision has been compacted"
+
+
+class Unreachable(RaftKvError):
+    """No connection could be made, so nothing was sent."""
+
+
+class NoAnswer(RaftKvError):
+    """A request was sent, but no complete response arrived. A read can safely be retried."""
+
+
+class OutcomeUnknown(RaftKvError):
+    """A write was sent, and it may have taken effect or may still do so."""
+
+
+class WrongAnswer(RaftKvError):
+    """The response does not follow the API. ``status`` is the HTTP status, or 0 if there is none."""
+
+    def __init__(self, message: str, status: int = 0) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+class Refused(RaftKvError):
+    """The server rejected the request, with an HTTP ``status``, a gRPC ``code`` and a message."""
+
+    def __init__(self, status: int, code: int, message: str) -> None:
+        super().__init__(message)
+        self.status = status
+        self.code = code
+
+
+class Compacted(Refused):
+    """The requested revision was compacted. ``revision`` is the oldest one left, or 0 if unknown."""
+
+    def __init__(self, status: int, code: int, message: str, revision: int = 0) -> None:
+        super().__init__(status, code, message)
+        self.revision = revision
+
+
+class FutureRevision(Refused):
+    """The requested revision is above the current one."""
+
+
+class LeaseNotFound(Refused):
+    """The lease does not exist, or has expired."""
+
+
+class KeyNotFound(Refused):
+    """``ignore_value`` or ``ignore_lease`` on a missing key."""
+
+
+class NoSpace(Refused):
+    """The storage quota is exhausted: only reads, deletions and compactions are accepted."""
+
+
+class WatchCanceled(RaftKvError):
+    """The server cancelled the watch for a permanent reason, which the message gives."""
+
+
+class LeaseLost(RaftKvError):
+    """The lease expired or was revoked, so another client may now hold the lock or leadership."""
+
+
+_BY_TEXT: dict[str, type[Refused]] = {
+    COMPACTED: Compacted,
+    "etcdserver: mvcc: required revision is a future revision": FutureRevision,
+    "etcdserver: requested lease not found": LeaseNotFound,
+    "etcdserver: key not found": KeyNotFound,
+    "etcdserver: mvcc: database space exceeded": NoSpace,
+}
+"""Keyed by text, because the lock and election services give every error the code 2."""
+
+
+def refused(status: int, code: int, message: str) -> Refused:
+    """Return the most specific exception for a server error."""
+    return _BY_TEXT.get(message, Refused)(status, code, message)

@@ -1,0 +1,185 @@
+"""The retry policy as a table: the classification of each failure, and the client's next step."""
+
+import math
+
+import pytest
+
+from raftkv.client import NoAnswer, OutcomeUnknown, Refused, Unreachable, WrongAnswer
+from raftkv.client.endpoint import Endpoints
+from raftkv.client.errors import Compacted, KeyNotFound, LeaseNotFound, NoSpace, refused
+from raftkv.client.retry import (
+    MAX_BACKOFF_SECONDS,
+    MIN_BACKOFF_SECONDS,
+    Call,
+    Effect,
+    effect_of,
+    is_transient,
+)
+from raftkv.errors import RaftKvError
+
+URLS = ["http://a:1", "http://b:2", "http://c:3"]
+NOT_DONE, IN_DOUBT = Effect.NOT_DONE, Effect.IN_DOUBT
+TRANSIENT, PERMANENT = True, False
+
+FAILURES: list[tuple[RaftKvError, Effect, bool]] = [
+    (Unreachable("refused"), NOT_DONE, TRANSIENT),
+    (NoAnswer("the connection is lost"), IN_DOUBT, TRANSIENT),
+    # before the proposal, on etcd and on raftkv alike
+    (Refused(503, 14, "etcdserver: no leader"), NOT_DONE, TRANSIENT),
+    (Refused(500, 2, "etcdserver: too many requests"), NOT_DONE, TRANSIENT),
+    (Refused(500, 2, "raft proposal dropped"), NOT_DONE, TRANSIENT),
+    (Refused(503, 14, "etcdserver: rpc not supported for learner"), NOT_DONE, TRANSIENT),
+    # proposed, with an unknown outcome
+    (Refused(503, 14, "etcdserver: request timed out"), IN_DOUBT, TRANSIENT),
+    (
+        Refused(503, 14, "etcdserver: request timed out, possibly due to previous leader failure"),
+        IN_DOUBT,
+        TRANSIENT,
+    ),
+    (
+        Refused(503, 14, "etcdserver: request timed out, possibly due to connection lost"),
+        IN_DOUBT,
+        TRANSIENT,
+    ),
+    (Refused(503, 14, "etcdserver: leader changed"), IN_DOUBT, TRANSIENT),
+    (Refused(503, 14, "etcdserver: server stopped"), IN_DOUBT, TRANSIENT),
+    (Refused(503, 14, "transport is closing"), IN_DOUBT, TRANSIENT),
+    (Refused(504, 4, "context deadline exceeded"), IN_DOUBT, TRANSIENT),
+    (Refused(500, 2, "context deadline exceeded"), IN_DOUBT, TRANSIENT),
+    (Refused(500, 2, "etcdserver: request timed out"), IN_DOUBT, TRANSIENT),
+    (Refused(500, 2, "etcdserver: server stopped"), IN_DOUBT, TRANSIENT),
+    (Refused(408, 1, "context canceled"), IN_DOUBT, TRANSIENT),
+    (Refused(408, 1, "etcdserver: request canceled"), IN_DOUBT, PERMANENT),
+    (Refused(500, 13, "raftkv: something new"), IN_DOUBT, PERMANENT),
+    (Refused(500, 2, "something that nobody has seen"), IN_DOUBT, PERMANENT),
+    # rejected
+    (Refused(400, 3, "etcdserver: key is not provided"), NOT_DONE, PERMANENT),
+    (Refused(400, 11, "etcdserver: mvcc: required revision has been compacted"), NOT_DONE, PERMANENT),
+    (Refused(404, 5, "etcdserver: requested lease not found"), NOT_DONE, PERMANENT),
+    (Refused(500, 2, "etcdserver: requested lease not found"), NOT_DONE, PERMANENT),
+    (Refused(429, 8, "etcdserver: mvcc: database space exceeded"), NOT_DONE, PERMANENT),
+    (Refused(401, 16, "etcdserver: invalid auth token"), NOT_DONE, PERMANENT),
+    (Refused(403, 7, "etcdserver: permission denied"), NOT_DONE, PERMANENT),
+    (Refused(503, 14, "etcdserver: unhealthy cluster"), NOT_DONE, PERMANENT),
+    (Refused(503, 14, "etcdserver: not capable"), NOT_DONE, PERMANENT),
+    (Refused(500, 15, "etcdserver: corrupt cluster"), NOT_DONE, PERMANENT),
+    (Refused(500, 2, "election: not leader"), NOT_DONE, PERMANENT),
+    # from another service, or a proxy
+    (WrongAnswer("Not Found", 404), NOT_DONE, PERMANENT),
+    (WrongAnswer("a proxy's time-out", 408), IN_DOUBT, PERMANENT),
+    (WrongAnswer("bad gateway", 502), IN_DOUBT, TRANSIENT),
+    (WrongAnswer("a login page", 200), IN_DOUBT, PERMANENT),
+]
+
+
+def name_of(value: object) -> str | None:
+    return f"{type(value).__name__}: {value}" if isinstance(value, RaftKvError) else None
+
+
+def call(*, repeatable: bool, deadline: float = 10.0, rounds: int | None = None, count: int = 3) -> Call:
+    return Call(Endpoints(URLS[:count]), deadline, repeatable=repeatable, rounds=rounds)
+
+
+@pytest.mark.parametrize(("failure", "effect", "transient"), FAILURES, ids=name_of)
+def test_failure_classification(failure: RaftKvError, effect: Effect, transient: bool) -> None:
+    assert (effect_of(failure), is_transient(failure)) == (effect, transient)
+
+
+@pytest.mark.parametrize(("failure", "effect", "transient"), FAILURES, ids=name_of)
+def test_write_is_retried_only_if_it_had_no_effect(
+    failure: RaftKvError, effect: Effect, transient: bool
+) -> None:
+    write = call(repeatable=False)
+    if effect is IN_DOUBT:
+        with pytest.raises(OutcomeUnknown, match="may have happened") as raised:
+            write.after(failure, 0.0)
+        assert raised.value.__cause__ is failure
+    elif transient:
+        assert write.after(failure, 0.0) == 0.0
+        assert write.endpoint.url == URLS[1]
+    else:
+        with pytest.raises(type(failure), match=str(failure)):
+            write.after(failure, 0.0)
+
+
+@pytest.mark.parametrize(("failure", "effect", "transient"), FAILURES, ids=name_of)
+def test_read_is_retried_after_every_transient_failure(
+    failure: RaftKvError, effect: Effect, transient: bool
+) -> None:
+    read = call(repeatable=True)
+    if transient:
+        assert read.after(failure, 0.0) == 0.0
+        assert read.endpoint.url == URLS[1]
+    else:
+        with pytest.raises(type(failure), match=str(failure)):
+            read.after(failure, 0.0)
+
+
+def test_backoff_starts_after_a_full_round_and_is_capped() -> None:
+    read = call(repeatable=True, deadline=math.inf, count=2)
+    waits = [read.after(Unreachable("refused"), 0.0) for _ in range(20)]
+    assert waits[::2] == [0.0] * 10
+    assert waits[1::2] == [min(MIN_BACKOFF_SECONDS * 2**n, MAX_BACKOFF_SECONDS) for n in range(10)]
+    assert waits[-1] == MAX_BACKOFF_SECONDS
+
+
+def test_call_ends_if_the_next_attempt_would_miss_the_deadline() -> None:
+    write = call(repeatable=False, deadline=5.0, count=1)
+    assert write.after(Unreachable("one"), 4.0) == MIN_BACKOFF_SECONDS
+    with pytest.raises(Unreachable, match="two"):
+        write.after(Unreachable("two"), 5.0 - MIN_BACKOFF_SECONDS)
+
+
+def test_final_error_names_all_unreachable_endpoints() -> None:
+    write = call(repeatable=False, deadline=math.inf, rounds=1, count=2)
+    write.after(Unreachable("a: refused"), 0.0)
+    with pytest.raises(Unreachable, match="a: refused; b: refused"):
+        write.after(Unreachable("b: refused"), 0.0)
+
+
+def test_server_error_is_preferred_to_unreachable() -> None:
+    write = call(repeatable=False, deadline=math.inf, rounds=1, count=2)
+    write.after(Refused(503, 14, "etcdserver: no leader"), 0.0)
+    with pytest.raises(Refused, match="no leader"):
+        write.after(Unreachable("b: refused"), 0.0)
+
+
+def test_attempt_gets_half_the_time_for_a_read_and_all_for_a_write() -> None:
+    read, write = call(repeatable=True), call(repeatable=False)
+    assert read.attempt_timeout(0.0) == 5.0
+    read.after(NoAnswer("silent"), 5.0)
+    assert read.attempt_timeout(5.0) == 2.5
+    assert write.attempt_timeout(2.0) == 8.0
+    assert write.attempt_timeout(11.0) == 0.0
+    assert call(repeatable=True, count=1).attempt_timeout(0.0) == 10.0
+
+
+def test_later_calls_start_at_the_endpoint_that_responded() -> None:
+    endpoints = Endpoints(URLS)
+    first = Call(endpoints, 10.0, repeatable=True)
+    other = Call(endpoints, 10.0, repeatable=True)
+    first.after(Unreachable("refused"), 0.0)
+    other.after(Unreachable("refused"), 0.0)
+    assert Call(endpoints, 10.0, repeatable=True).endpoint.url == URLS[1]
+
+
+@pytest.mark.parametrize("urls", [[], "http://a:1"])
+def test_endpoints_are_a_list(urls: list[str]) -> None:
+    with pytest.raises(ValueError, match="list"):
+        Endpoints(urls)
+
+
+@pytest.mark.parametrize(
+    ("text", "cls"),
+    [
+        ("etcdserver: mvcc: required revision has been compacted", Compacted),
+        ("etcdserver: requested lease not found", LeaseNotFound),
+        ("etcdserver: key not found", KeyNotFound),
+        ("etcdserver: mvcc: database space exceeded", NoSpace),
+        ("etcdserver: key is not provided", Refused),
+    ],
+)
+def test_common_errors_have_their_own_classes(text: str, cls: type[Refused]) -> None:
+    error = refused(400, 3, text)
+    assert type(error) is cls
+    assert (error.status, error.code, str(error)) == (400, 3, text)
